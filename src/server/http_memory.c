@@ -214,19 +214,24 @@ ssize_t http_body_write(void *ctx, const char *data, size_t bytes)
     return (ssize_t)bytes;
 }
 
-/* An account's uploads leave twice their memory free, for the handlers that will consume them. */
+/* A handler copies an upload several times on its way to the log, so each upload must leave a
+ * multiple of the others free. Those of other accounts count for less, so that no account can keep
+ * the others out. */
 static bool try_admit_upload(struct http_queue *queue, struct http_ticket *ticket)
 {
     struct exchange *exchange = container_of(ticket, struct exchange, upload_ticket);
     size_t bytes = UPLOAD_COPIES * exchange->announced_bytes;
-    size_t other_bytes = 0;
+    size_t spare_bytes = 0;
     LIST_FOREACH (link, &queue->admitted) {
         const struct exchange *other = container_of(link, struct exchange, upload_ticket.link);
+        size_t other_bytes = UPLOAD_COPIES * other->announced_bytes;
         if (other->request.account == exchange->request.account) {
-            other_bytes += UPLOAD_COPIES * other->announced_bytes;
+            spare_bytes += 4 * other_bytes;
+        } else {
+            spare_bytes += 3 * MIN(other_bytes, bytes);
         }
     }
-    if (memory_take(exchange, bytes, 2 * other_bytes) != GRANT_OK) {
+    if (memory_take(exchange, bytes, spare_bytes) != GRANT_OK) {
         return false;
     }
     body_set_charge(&exchange->upload, bytes);

@@ -10,48 +10,63 @@ import rdkafka
 import test_schemas
 
 
+@harness.margin
 class Bursts(test_schemas.WithRegistry):
     SETTINGS = {"limits.memory": "64MiB"}
+
+    def require_sql(self):
+        if not harness.has_sqlite():
+            self.skipTest("this build has no SQLite")
 
     def check_all_succeed(self, responses):
         self.assertEqual(collections.Counter(str(value)[:200] for status, value in responses if status != 200), {})
 
-    def burst(self, requests):
-        """Send the pairs of a path and a body in @requests at once, and return the responses."""
+    def burst(self, requests, accounts=1):
+        """Send the pairs of a path and a body in @requests at once from @accounts addresses, and return the responses."""
         barrier = threading.Barrier(len(requests))
 
         def send(request):
-            barrier.wait()
-            return self.send("POST", *request)
+            number = barrier.wait()
+            return self.send("POST", *request, source=f"127.0.0.{1 + number % accounts}")
         with ThreadPoolExecutor(len(requests)) as pool:
             responses = list(pool.map(send, requests))
         self.check_all_succeed(responses)
         return [value for _, value in responses]
 
-    @harness.margin
     def test_registrations(self):
-        """bursts: 100 simultaneous registrations all succeed, in different subjects and in one"""
+        """bursts: 100 simultaneous registrations all succeed, by one account in many subjects, and by many in one"""
         schemas = [{"schema": json.dumps({"type": "record", "name": "R", "fields": [{"name": f"f{number}", "type": "int", "default": 0}]})}
                    for number in range(100)]
         apart = self.burst([(f"/subjects/s{number}/versions", schema) for number, schema in enumerate(schemas)])
         self.assertEqual(len({one["id"] for one in apart}), 100)
-        together = self.burst([("/subjects/shared/versions", schema) for schema in schemas])
+        together = self.burst([("/subjects/shared/versions", schema) for schema in schemas], accounts=100)
         self.assertEqual(len({one["version"] for one in together}), 100)
 
-    @harness.margin
     def test_statements(self):
         """bursts: 50 simultaneous SQL statements all succeed"""
+        self.require_sql()
         self.burst([("/api/v1/sql", {"statement": "SELECT 1"})] * 50)
 
-    @harness.margin
+    def test_turns(self):
+        """bursts: another account's statement does not wait for the whole burst"""
+        self.require_sql()
+        request = "POST", "/api/v1/sql", {"statement": "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 300000) SELECT max(i) FROM n"}
+        with ThreadPoolExecutor(40) as pool:
+            burst = [pool.submit(self.send, *request) for _ in range(40)]
+            harness.wait_for("the burst has begun", lambda: sum(one.done() for one in burst) >= 2)
+            self.ok(*request, source="127.0.0.2")
+            self.assertLess(sum(one.done() for one in burst), 20)
+        self.check_all_succeed(one.result() for one in burst)
+
     def test_uploads(self):
         """bursts: 60 simultaneous records of 1 MB over HTTP are all written"""
         self.run_ok("topic", "create", "uploads")
-        self.burst([("/api/v1/topics/uploads/records", {"value": "x" * 1_000_000})] * 60)
+        for accounts in 1, 60:
+            self.burst([("/api/v1/topics/uploads/records", {"value": "x" * 1_000_000})] * 60, accounts)
 
-    @harness.margin
     def test_statements_beside_producers(self):
         """bursts: SQL succeeds while 20 producers of the same account send records of 1 MB"""
+        self.require_sql()
         self.run_ok("topic", "create", "--partitions=1", "--segment-bytes=16MiB", "--retention-bytes=16MiB", "large")
         self.run_ok("topic", "create", "small")
         self.run_ok("produce", "small", lines="one\n")

@@ -48,15 +48,15 @@ class WithRegistry(unittest.TestCase):
         cls.cluster = cls.enterClassContext(harness.Cluster(cls.NODES, cls.SETTINGS, with_proxy=False, is_secure=cls.IS_SECURE))
         cls.cluster.start()
 
-    def send(self, method, path, body=None, node=1, user="admin", cluster=None):
+    def send(self, method, path, body=None, node=1, user="admin", cluster=None, source="127.0.0.1"):
         """Return the status and the JSON of a response."""
         cluster = cluster or self.cluster
         address, headers = str(cluster.nodes[node].http), {"Content-Type": "application/vnd.schemaregistry.v1+json"}
         if cluster.security:
             headers["Authorization"] = "Basic " + base64.b64encode(f"{user}:{harness.PASSWORD}".encode()).decode()
-            connection = http.client.HTTPSConnection(address, timeout=60, context=cluster.security.context)
+            connection = http.client.HTTPSConnection(address, timeout=60, source_address=(source, 0), context=cluster.security.context)
         else:
-            connection = http.client.HTTPConnection(address, timeout=60)
+            connection = http.client.HTTPConnection(address, timeout=60, source_address=(source, 0))
         with contextlib.closing(connection):
             connection.request(method, path, body if body is None else json.dumps(body), headers)
             response = connection.getresponse()

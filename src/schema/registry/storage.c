@@ -5,8 +5,8 @@
  * Every change reads NEXT_ID_KEY first, and rewrites it on the condition that it is unchanged. So
  * changes are serial, whichever nodes make them, and no id is given out twice (REG-1).
  *
- * Two queues keep the changes on one node from spoiling each other's attempts. An account makes one
- * change at a time. A change that is ready to commit then waits for its turn among the accounts,
+ * Two queues keep the changes on one node from spoiling each other's attempts. Each account and
+ * each subject has one change at a time. A change that is ready to commit then waits for its turn,
  * and keeps the turn if it must start again, unless it needs another worker.
  */
 #include <inttypes.h>
@@ -191,6 +191,14 @@ static void audit_change(const struct registry_call *call, enum pyr_err err)
 
 static bool try_admit_change(struct http_queue *queue, struct http_ticket *ticket)
 {
+    const char *subject = ticket->request->args[0];
+
+    LIST_FOREACH (link, &queue->admitted) {
+        const char *other = container_of(link, struct http_ticket, link)->request->args[0];
+        if (subject && other && strcmp(subject, other) == 0) {
+            return false;
+        }
+    }
     return http_queue_account_count(queue, ticket) == 0;
 }
 
