@@ -10,8 +10,7 @@ import rdkafka
 import test_schemas
 
 
-@harness.margin
-class Bursts(test_schemas.WithRegistry):
+class WithBursts(test_schemas.WithRegistry):
     SETTINGS = {"limits.memory": "64MiB"}
 
     def require_sql(self):
@@ -21,25 +20,38 @@ class Bursts(test_schemas.WithRegistry):
     def check_all_succeed(self, responses):
         self.assertEqual(collections.Counter(str(value)[:200] for status, value in responses if status != 200), {})
 
-    def burst(self, requests, accounts=1):
-        """Send the pairs of a path and a body in @requests at once from @accounts addresses, and return the responses."""
+    def burst(self, requests, addresses=1):
+        """Send the pairs of a path and a body in @requests at once from that many @addresses, and return the responses."""
         barrier = threading.Barrier(len(requests))
 
         def send(request):
             number = barrier.wait()
-            return self.send("POST", *request, source=f"127.0.0.{1 + number % accounts}")
+            return self.send("POST", *request, source=f"127.0.0.{1 + number % addresses}")
         with ThreadPoolExecutor(len(requests)) as pool:
             responses = list(pool.map(send, requests))
         self.check_all_succeed(responses)
         return [value for _, value in responses]
 
+
+@harness.margin
+class BurstsWithLogins(WithBursts):
+    IS_SECURE = True
+
+    def test_registrations(self):
+        """bursts: 100 simultaneous registrations all succeed if one user sends them from 100 addresses"""
+        self.cluster.security.add_users(self.cluster)
+        self.burst([(f"/subjects/s{number}/versions", {"schema": json.dumps(test_schemas.record())}) for number in range(100)], addresses=100)
+
+
+@harness.margin
+class Bursts(WithBursts):
     def test_registrations(self):
         """bursts: 100 simultaneous registrations all succeed, by one account in many subjects, and by many in one"""
         schemas = [{"schema": json.dumps({"type": "record", "name": "R", "fields": [{"name": f"f{number}", "type": "int", "default": 0}]})}
                    for number in range(100)]
         apart = self.burst([(f"/subjects/s{number}/versions", schema) for number, schema in enumerate(schemas)])
         self.assertEqual(len({one["id"] for one in apart}), 100)
-        together = self.burst([("/subjects/shared/versions", schema) for schema in schemas], accounts=100)
+        together = self.burst([("/subjects/shared/versions", schema) for schema in schemas], addresses=100)
         self.assertEqual(len({one["version"] for one in together}), 100)
 
     def test_statements(self):
@@ -61,8 +73,8 @@ class Bursts(test_schemas.WithRegistry):
     def test_uploads(self):
         """bursts: 60 simultaneous records of 1 MB over HTTP are all written"""
         self.run_ok("topic", "create", "uploads")
-        for accounts in 1, 60:
-            self.burst([("/api/v1/topics/uploads/records", {"value": "x" * 1_000_000})] * 60, accounts)
+        for addresses in 1, 60:
+            self.burst([("/api/v1/topics/uploads/records", {"value": "x" * 1_000_000})] * 60, addresses)
 
     def test_statements_beside_producers(self):
         """bursts: SQL succeeds while 20 producers of the same account send records of 1 MB"""

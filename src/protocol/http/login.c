@@ -19,7 +19,7 @@
 enum {
     READY_MAX = 32, /* Cached clients. More are kept only while they are in use. */
     CLIENTS_MAX = 64,
-    CLIENT_BYTES = 128 * KIB, /* An estimate for an idle client and its threads. */
+    CLIENT_BYTES = 256 * KIB, /* An estimate for an idle client and its threads. */
     PENDING_MAX = 12,         /* Logins that are being verified. */
     HOST_PENDING_MAX = 4,     /* The same for one address. */
     LOGINS_MAX = CLIENTS_MAX + HTTP_CONNECTIONS_MAX,
@@ -33,7 +33,7 @@ enum {
 
 #define IDLE_NS     (300 * NS_PER_S)
 #define SWEEP_NS    (10 * NS_PER_S)
-#define WAIT_NS_MAX (15 * NS_PER_S)
+#define WAIT_NS_MAX (HTTP_QUEUE_WAIT_MS * NS_PER_MS)
 #define POLL_NS     (100 * NS_PER_MS)
 
 /* A salted hash. The time that a comparison takes tells nothing about the hashed secret. */
@@ -166,8 +166,8 @@ static struct http_login *login_find(struct http_logins *logins,
 {
     for (size_t index = 0; index < LOGINS_MAX; index++) {
         struct http_login *login = &logins->logins[index];
-        if (login->state == state &&
-            (!key || (digest_equal(&login->key, key) && strcmp(login->caller, caller) == 0))) {
+        if (login->state == state && (!key || digest_equal(&login->key, key)) &&
+            (!caller || strcmp(login->caller, caller) == 0)) {
             return login;
         }
     }
@@ -185,16 +185,36 @@ static void login_drop(struct http_logins *logins, struct http_login *login, enu
     }
 }
 
+/* Return whether the credentials @key have all the clients that they may. Each address needs its
+ * own client, and one application must leave memory for its requests, and slots for others. */
+static bool has_all_clients(const struct http_logins *logins, const struct digest *key)
+{
+    uint64_t bytes_max = budget_fraction(logins->options.api->io, FRACTION_HTTP_LOGINS);
+    uint32_t count = 0;
+    for (size_t index = 0; index < LOGINS_MAX; index++) {
+        const struct http_login *login = &logins->logins[index];
+        if (login->client && digest_equal(&login->key, key)) {
+            count++;
+        }
+    }
+    return count >= MIN(bytes_max / CLIENT_BYTES, CLIENTS_MAX * 3 / 4);
+}
+
 /* Return a login whose client should be closed, or NULL. */
 static struct http_login *find_victim(struct http_logins *logins, uint64_t now_ns)
 {
     struct http_login *oldest = NULL;
+    bool has_queued = count_of(logins, LOGIN_QUEUED) > 0;
     for (size_t index = 0; index < LOGINS_MAX; index++) {
         struct http_login *login = &logins->logins[index];
         if (login->state == LOGIN_FREE || login->references > 0) {
             continue;
         }
         if (login->state != LOGIN_READY || login->used_ns + IDLE_NS < now_ns) {
+            return login;
+        }
+        if (has_queued && login_find(logins, LOGIN_QUEUED, &login->key, NULL) &&
+            has_all_clients(logins, &login->key)) {
             return login;
         }
         oldest = oldest && oldest->used_ns < login->used_ns ? oldest : login;
@@ -323,7 +343,7 @@ static bool may_verify(const struct http_logins *logins, const struct http_login
         }
     }
     return client_count < CLIENTS_MAX && host_count < HOST_PENDING_MAX &&
-           count_of(logins, LOGIN_PENDING) < PENDING_MAX;
+           count_of(logins, LOGIN_PENDING) < PENDING_MAX && !has_all_clients(logins, &login->key);
 }
 
 /* Wait until this thread or another has verified the login of @request. The lock is released
@@ -394,6 +414,7 @@ static enum pyr_err login_acquire(struct http_logins *logins,
     if (is_new) {
         *login = (struct http_login){.state = LOGIN_QUEUED, .key = key, .references = 1};
         memcpy(login->caller, caller, sizeof caller);
+        (void)pthread_cond_broadcast(&logins->changed); /* The sweeper may have to make space. */
     }
     enum pyr_err err = login_await(logins, request, secret, reterr);
     if (err != PYR_OK) {
