@@ -8,7 +8,9 @@
 #include <cjson/cJSON.h>
 
 #include "base/strbuf.h"
+#include "client/relay.h"
 #include "fuzz/fake/cluster.h"
+#include "fuzz/fake/replace.h"
 #include "fuzz/fuzz.h"
 #include "fuzz/helpers.h"
 #include "protocol/http/api.h"
@@ -25,6 +27,20 @@ static const struct http_table tables[] = {
     {.routes = http_table_routes, .prepare = http_table_prepare},
     {.routes = http_user_routes, .prepare = http_api_prepare},
 };
+
+REPLACE(relay_open);
+
+/* An SQL worker needs its relay first. */
+enum pyr_err fake_relay_open(struct io *io,
+                             struct client *client,
+                             struct relay **ret_relay,
+                             int *ret_fd,
+                             struct pyr_error *reterr)
+{
+    (void)io, (void)client, (void)ret_relay;
+    *ret_fd = -1;
+    return err_set(reterr, PYR_ERR_BUSY, "the fuzzer starts no process");
+}
 
 /* The fake cluster cannot serve a consumer, which fetches in the background. */
 static bool needs_consumer(const struct http_route *route)
@@ -83,15 +99,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
     struct bytes rest = {data, count};
     struct bytes target = fuzz_take_until(&rest, '\n');
     char *method = fuzz_copy(fuzz_take_until(&target, ' '));
-    /* All slots for SQL statements are taken, so that no request starts a process. */
     struct http_api api = {.client_address = "a:1",
                            .lock = PTHREAD_MUTEX_INITIALIZER,
                            .client = fake_cluster_reset()};
     api.io = api.client->io;
-    for (uint32_t index = 0; index < HTTP_WORKERS_MAX; index++) {
-        api.worker_slots[WORKER_SQL][index] =
-            (struct worker_slot){.worker = &api, .account = index + 1};
-    }
 
     request = (struct http_request){.method = method,
                                     .body = rest,

@@ -9,7 +9,7 @@ fuzz_targets = {
   'batch': record_dep,
   'config': config_dep,
   'handlers': script_dep,
-  'http': [http_dep, embed_dep, fake_cluster_dep],
+  'http': declare_dependency(dependencies: [http_dep, embed_dep, fake_cluster_dep], link_args: '-Wl,--wrap=relay_open'),
   'index': segment_dep,
   'jwt': jwt_dep,
   'kafka': kafka_codec_dep,
