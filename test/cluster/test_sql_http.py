@@ -196,7 +196,9 @@ class SmallNode(Statements):
         bystanders = self.start_frozen(1, source="127.0.0.4")
         connections = []
         while (response := self.start("SELECT 1", timeout_ms=2000).getresponse()).status != 429:
-            connections += self.start_frozen(1)
+            for pid in self.workers():
+                os.kill(pid, signal.SIGSTOP)
+            connections.append(self.start(ENDLESS))  # The last one may have to wait.
         self.assertIn("no memory for another SQL statement", response.read().decode())
         self.sql("SELECT 1", source="127.0.0.2")
         # One more worker may just fit beside the first user's, but two do not.
