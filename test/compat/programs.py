@@ -12,7 +12,7 @@ SOURCES = ("bench", "bindings", "configs", "docs", "examples", "include", "packa
 
 def build(tree):
     """Build the source @tree without optimization, which is quicker, and return its program."""
-    subprocess.run(["meson", "setup", "-Dbuildtype=plain", "-Dtests=disabled", "build"], cwd=tree, stdout=2, check=True)
+    subprocess.run(["meson", "setup", "-Dbuildtype=plain", "-Dc_args=-w", "-Dtests=disabled", "build"], cwd=tree, stdout=2, check=True)
     subprocess.run(["ninja", "--quiet", "-C", "build", TARGET], cwd=tree, stdout=2, check=True)
     return tree / "build" / TARGET
 
