@@ -145,7 +145,8 @@ class Generator:
             return self.body(field.body, kind)
         if field.type == "rows":
             return self.rows(field, kind, is_extreme or rng.random() < 0.05)
-        if not is_extreme:
+        # A node closes the connection of a client whose versions it does not support.
+        if not is_extreme or (kind == "CLIENT_HELLO" and field.name.startswith("version")):
             return self.plausible(field, kind)
         if field.type == "id":
             return rng.choice((bytes(16), b"\xff" * 16, rng.randbytes(16), self.partition["log"][:12] + b"\xff" * 4))
