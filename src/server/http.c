@@ -499,6 +499,7 @@ static ssize_t on_read(void *ctx, uint64_t position, char *buffer, size_t bytes_
     size_t bytes = MIN(left, bytes_max);
     memcpy(buffer, exchange->page.data + exchange->sent_bytes, bytes);
     exchange->sent_bytes += bytes;
+    http_count_progress(exchange, bytes);
     socket_memory_before_write(exchange->socket, bytes);
     return (ssize_t)bytes;
 }
@@ -592,6 +593,7 @@ static enum MHD_Result on_request(void *ctx,
         return exchange_respond(exchange, connection);
     }
     socket_memory_after_read(exchange->socket, *upload_bytes);
+    http_count_progress(exchange, *upload_bytes);
     /* The body of a rejected request is discarded, so that the client can read the error. */
     if (error->code == PYR_OK && exchange->upload.count + *upload_bytes > BODY_BYTES_MAX) {
         (void)err_set(error, PYR_ERR_TOO_LARGE, "the request body is too large (maximum %d bytes)",

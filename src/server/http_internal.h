@@ -72,14 +72,19 @@ struct exchange {
     bool is_started;
     _Atomic bool is_running;    /* The exchange is not waiting for its client. */
     _Atomic uint64_t events_ns; /* When a stream last filled `page`; 0 for other requests. */
+    /* When the exchange began to hold memory, or when its client last made progress. */
+    _Atomic uint64_t progress_ns;
+    size_t progress_bytes; /* Transferred since then. */
 
     /* The server's lock guards the rest. */
     struct list_node link;
     size_t held_bytes; /* Of bodies and decompressed batches. */
-    uint64_t held_since_ns;
 };
 
 /* -- http_memory.c -- */
+
+/** Record that the client of @exchange has sent or accepted @bytes of a body. */
+void http_count_progress(struct exchange *exchange, size_t bytes);
 
 /** The `charge` of the `budget` of the exchange @ctx. */
 bool http_charge(void *ctx, int64_t bytes);

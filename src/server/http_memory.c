@@ -12,7 +12,10 @@
 #include "node/service/client_memory.h"
 #include "server/http_internal.h"
 
-/* A client that has held memory for SLOW_MS may be disconnected when others need it. */
+/* A client that holds memory, and has transferred less than PROGRESS_BYTES in SLOW_MS, may be
+ * disconnected when others need that memory. */
+enum { PROGRESS_BYTES = 64 * KIB };
+
 enum { SLOW_MS = 2000, MEMORY_WAIT_MS = 5000, MEMORY_POLL_MS = 20, RECLAIM_INTERVAL_MS = 250 };
 
 enum grant { GRANT_OK, GRANT_LATER, GRANT_REFUSED };
@@ -23,9 +26,18 @@ enum grant { GRANT_OK, GRANT_LATER, GRANT_REFUSED };
  * that its consumer has fetched ahead. The caller must hold the lock. */
 static bool is_slow_holder(const struct exchange *exchange, uint64_t now_ns)
 {
-    uint64_t since_ns = exchange->held_bytes > 0 ? exchange->held_since_ns : exchange->events_ns;
+    uint64_t since_ns = exchange->held_bytes > 0 ? exchange->progress_ns : exchange->events_ns;
 
     return !exchange->is_running && since_ns > 0 && now_ns > since_ns + (SLOW_MS * NS_PER_MS);
+}
+
+void http_count_progress(struct exchange *exchange, size_t bytes)
+{
+    exchange->progress_bytes += bytes;
+    if (exchange->progress_bytes >= PROGRESS_BYTES) {
+        exchange->progress_bytes = 0;
+        exchange->progress_ns = io_now_mono_ns(exchange->http->options.io);
+    }
 }
 
 const char *http_step(struct http *http)
@@ -94,7 +106,7 @@ static enum grant memory_take(struct exchange *exchange, size_t bytes, size_t sp
     enum grant grant = GRANT_OK;
     (void)pthread_mutex_lock(&http->lock);
     if (exchange->held_bytes == 0) {
-        exchange->held_since_ns = io_now_mono_ns(io);
+        exchange->progress_ns = io_now_mono_ns(io);
     }
     /* Handlers also need memory for their calls to the cluster, without which none could finish. */
     spare_bytes += client_usual_bytes(io) / 2;

@@ -21,6 +21,13 @@ enum { RELAYED_MAX = 2 * HTTP_CONNECTIONS_MAX };
 
 enum { ADDRESS_BYTES = 64, BUFFER_BYTES = 16 << 10, TICK_MS = 1000 };
 
+/* A request that waits for its turn must hold little memory. So the socket pair takes only two
+ * buffers, and the client's receive buffer stays small until the HTTP server is known to read. */
+enum {
+    PAIR_BYTES = 2 * BUFFER_BYTES,
+    UNREAD_BYTES_MAX = PAIR_BYTES + (2 * BUFFER_BYTES) + HTTP_CONNECTION_BYTES_MAX,
+};
+
 #define LINGER_NS (10 * NS_PER_S)
 
 /* Plaintext on its way in one direction. */
@@ -37,6 +44,7 @@ struct relayed {
     struct socket_memory *client_memory;
     struct socket_memory *server_memory;
     uint64_t opened_ns;
+    uint64_t received_bytes; /* All plaintext that the client has sent. */
     /* The end of the socket pair that the HTTP server owns. It becomes -1 when the HTTP server has
      * closed it and a newer connection reuses its descriptor number. */
     int given_fd;
@@ -183,6 +191,7 @@ static bool connection_start(struct tls_relay *relay, int fd, const struct socke
         (void)close(pair[1]);
         return false;
     }
+    connection->server_memory->send_bytes_max = PAIR_BYTES;
     options->on_accept(options->ctx, pair[1], remote);
     return true;
 }
@@ -224,7 +233,10 @@ static bool relay_request(struct tls_relay *relay, struct relayed *connection)
         buffer->start = 0;
         int error = tls_read(connection->session, &(struct iovec){buffer->data, BUFFER_BYTES}, 1,
                              &buffer->end);
-        socket_memory_after_read(connection->client_memory, buffer->end);
+        connection->received_bytes += buffer->end;
+        if (connection->received_bytes > UNREAD_BYTES_MAX) {
+            socket_memory_after_read(connection->client_memory, buffer->end);
+        }
         if (error != 0) {
             connection->has_input_ended = true;
             (void)shutdown(connection->server_fd, SHUT_WR);

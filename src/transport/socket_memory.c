@@ -292,6 +292,9 @@ static uint64_t send_limit(const struct socket_memory *memory)
     uint64_t available = budget_available(memory->io, memory->account, MEMORY_SEND_BUFFERS);
     uint64_t limit = (charged_send_bytes(memory) + available) / SEND_SHARE;
 
+    if (memory->send_bytes_max > 0) {
+        return MIN(limit, memory->send_bytes_max);
+    }
     return memory->is_for_peer ? MAX(limit, PEER_BUFFER_BYTES_MIN) : limit;
 }
 

@@ -44,6 +44,7 @@ struct socket_memory {
     struct io *io; /* NULL if the socket is closed, or is left alone. */
     int fd;
     bool is_for_peer; /* The owner may set this, so that clients cannot slow down replication. */
+    uint64_t send_bytes_max; /* The owner may limit the send buffer to this; 0 means no limit. */
     uint64_t first_buffer_bytes; /* The first size of the receive buffer; 0 for a Unix socket. */
 
     pthread_mutex_t lock; /* Guards the fields below. */

@@ -1,8 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests that ordinary bursts of HTTP requests wait on a node of 64 MiB, and are not refused. Covers protocol/http/queue.c."""
 import collections
+import contextlib
+import http.client
 import json
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import harness
@@ -32,6 +35,11 @@ class WithBursts(test_schemas.WithRegistry):
         self.check_all_succeed(responses)
         return [value for _, value in responses]
 
+    def burst_uploads(self):
+        self.run_ok("topic", "create", "uploads")
+        for addresses in 1, 60:
+            self.burst([("/api/v1/topics/uploads/records", {"value": "x" * 1_000_000})] * 60, addresses)
+
 
 @harness.margin
 class BurstsWithLogins(WithBursts):
@@ -41,6 +49,10 @@ class BurstsWithLogins(WithBursts):
         """bursts: 100 simultaneous registrations all succeed if one user sends them from 100 addresses"""
         self.cluster.security.add_users(self.cluster)
         self.burst([(f"/subjects/s{number}/versions", {"schema": json.dumps(test_schemas.record())}) for number in range(100)], addresses=100)
+
+    def test_uploads(self):
+        """bursts: 60 simultaneous records of 1 MB over HTTPS are all written"""
+        self.burst_uploads()
 
 
 @harness.margin
@@ -72,9 +84,26 @@ class Bursts(WithBursts):
 
     def test_uploads(self):
         """bursts: 60 simultaneous records of 1 MB over HTTP are all written"""
-        self.run_ok("topic", "create", "uploads")
-        for addresses in 1, 60:
-            self.burst([("/api/v1/topics/uploads/records", {"value": "x" * 1_000_000})] * 60, addresses)
+        self.burst_uploads()
+
+    def test_slow_link(self):
+        """bursts: an upload that waits for memory does not displace one that is still arriving"""
+        self.run_ok("topic", "create", "remote")
+        body = json.dumps({"records": [{"value": "x" * 900_000}] * 4}).encode()
+
+        def paced_body():
+            for start in range(0, len(body), 100_000):
+                yield body[start:start + 100_000]
+                time.sleep(0.1)
+
+        def upload(_):
+            with contextlib.closing(http.client.HTTPConnection(str(self.cluster.nodes[1].http), timeout=60)) as connection:
+                connection.request("POST", "/api/v1/topics/remote/records", paced_body(),
+                                   {"Content-Type": "application/json", "Content-Length": len(body)})
+                response = connection.getresponse()
+                return response.status, response.read()
+        with ThreadPoolExecutor(2) as pool:
+            self.check_all_succeed(pool.map(upload, range(2)))
 
     def test_statements_beside_producers(self):
         """bursts: SQL succeeds while 20 producers of the same account send records of 1 MB"""
