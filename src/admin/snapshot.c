@@ -19,7 +19,7 @@
 
 /* -- Parsing a shard's status -- */
 
-/* Return the number or flag @name, times @unit. A field that an older node omits reads as zero. */
+/* Return the number or flag @name, times @unit. A missing field reads as zero. */
 static uint64_t number_of(const cJSON *object, const char *name, uint64_t unit)
 {
     const cJSON *field = cJSON_GetObjectItemCaseSensitive(object, name);

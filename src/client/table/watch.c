@@ -280,19 +280,6 @@ static void batch_finish(struct served_watch *watch)
     }
 }
 
-/* Make all partitions read committed data. Return false if they already do. */
-static bool fall_back_all(struct served_watch *watch)
-{
-    bool has_changed = false;
-    for (uint32_t index = 0; index < watch->table->partition_count; index++) {
-        if (watch->partitions[index].is_unfiltered) {
-            fall_back(watch, index);
-            has_changed = true;
-        }
-    }
-    return has_changed;
-}
-
 /* Replace the finished batch with the next one. */
 static enum pyr_err batch_poll(struct served_watch *watch,
                                int64_t timeout_ms,
@@ -310,13 +297,9 @@ static enum pyr_err batch_poll(struct served_watch *watch,
     }
     TRY(api_check_fork(watch->table->client, reterr));
     batch_finish(watch);
-    enum pyr_err err = pyr_consumer_poll(watch->consumer, timeout_ms, batch, reterr);
-    if (err != PYR_OK) {
-        /* During an upgrade, the new leader may be a node that cannot serve unfiltered reads. */
-        return err == PYR_ERR_VERSION && fall_back_all(watch) ? PYR_OK : err;
-    }
+    TRY(pyr_consumer_poll(watch->consumer, timeout_ms, batch, reterr));
     /* The consumer would follow the name to a new topic, whose versions are unrelated. */
-    err = served_call_init(watch->table, 0, &unused, reterr);
+    enum pyr_err err = served_call_init(watch->table, 0, &unused, reterr);
     watch->returned = err == PYR_OK ? 0 : batch->record_count;
     return err;
 }

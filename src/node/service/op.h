@@ -218,7 +218,7 @@ struct listed_owner owner_names_find(struct owner_names *names, uint64_t account
 
 /** Return whether the ACLs allow @action now to @author, which op_name_author has made earlier. The
  * node uses this for work that it does on a user's behalf. An empty @author is unknown and may do
- * nothing, except during an upgrade, while the controller cannot store an author yet. */
+ * nothing. */
 bool author_may(struct broker_shard *broker, struct bytes author, struct acl_action action);
 
 /* The buffer size for the text "user@host:port". */
