@@ -479,6 +479,7 @@ class Access(WithRegistry):
             self.refused(40301, method, path, body, user="bob")
         self.refused(401, "GET", "/subjects", user="nobody")
         self.assertEqual(self.send("PUT", "/api/v1/tables/__schemas/keys/next-id", {"value": "1"}, user="bob")[0], 403)
+        self.assertEqual(self.send("GET", "/api/v1/tables/__schemas/keys", user="bob")[0], 403)  # They identify the owners.
 
         self.run_ok("topic", "create", "--partitions=1", "mixed")
         for number in own, secret:

@@ -58,13 +58,18 @@ static struct acl_action client_action(const struct session *session, struct acl
 }
 
 /* Return whether @action would show @session owners that it may not see. The records of
- * the coordinators name their owners, except when they are translated for Kafka's clients. */
+ * the schema registry identify their owners. So do those of the coordinators, except when they are
+ * translated for Kafka's clients. */
 static bool reveals_owners(const struct session *session,
                            struct broker_shard *broker,
                            struct acl_action action)
 {
-    if (!session->user || action.resource != ACL_TOPIC || action.operation != ACL_READ ||
-        !cluster_topic_has_coordinators(client_action(session, action).name)) {
+    if (!session->user || action.resource != ACL_TOPIC || action.operation != ACL_READ) {
+        return false;
+    }
+    const struct bytes name = client_action(session, action).name;
+    if (!cluster_topic_has_coordinators(name) &&
+        !bytes_equal(name, bytes_of_text(REGISTRY_TOPIC))) {
         return false;
     }
     return !access_allows(service_metadata(broker)->access, bytes_of_text(session->user),
