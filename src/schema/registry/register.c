@@ -220,7 +220,11 @@ static enum pyr_err run_schema_job(struct registry_call *call, struct pyr_error 
     outbuf_clear(&call->result);
     TRY(registry_charge(call, reterr));
     enum pyr_err err = worker_call_run(call->registry->api, call->request, &run, reterr);
-    if (err == PYR_ERR_TOO_LARGE || (err == PYR_ERR_TIMEOUT && http_sleep(call->request, 0))) {
+    /* The node's own jobs compile schemas that have been accepted before. Their timeouts only mean
+     * that the machine is busy. */
+    bool is_too_slow = err == PYR_ERR_TIMEOUT && call->request->account != ACCOUNT_NODE &&
+                       http_sleep(call->request, 0);
+    if (err == PYR_ERR_TOO_LARGE || is_too_slow) {
         return registry_refuse(call, REFUSAL_TOO_LARGE, reterr, "Schema is too large: %s",
                                reterr->message);
     }
