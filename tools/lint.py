@@ -293,6 +293,7 @@ STATE_ALLOWED = {
     "src/profile/sampler.c": {"samplers"},  # The same, for SIGPROF.
     "src/transport/nng_stream.c": {"nng_once"},  # nng is initialized once per process.
     "src/transport/http_client.c": {"curl", "curl_once"},  # libcurl is loaded once per process.
+    "src/security/tls_memory.c": {"watcher", "thread_sum"},  # OpenSSL passes no context to its allocator.
     "src/sql/extension.c": {"sqlite3_api"},  # SQLite requires this global of every extension.
 }
 

@@ -56,7 +56,7 @@ static bool is_shortened_name(const char *name)
 
 struct account_label account_label_of(uint64_t account, const char *name)
 {
-    struct account_label label;
+    struct account_label label = {0};
     struct strbuf text = strbuf_of(label.text, sizeof label.text);
 
     strbuf_put_printable(&text, bytes_of_text(name));
@@ -73,7 +73,7 @@ struct account_label account_describe(uint64_t account, const char *name)
         [ACCOUNT_KIND_HOST] = "address",
         [ACCOUNT_KIND_USER] = "user",
     };
-    struct account_label label;
+    struct account_label label = {0};
     struct strbuf text = strbuf_of(label.text, sizeof label.text);
     const char *kind = name[0] == '\0' ? "account" : kinds[account_kind_of(account)];
 

@@ -32,7 +32,7 @@ static struct strbuf begin_key(struct registry_key *key, const char *kind)
 
 struct registry_key key_of_id(const char *kind, int64_t id)
 {
-    struct registry_key key;
+    struct registry_key key = {0};
     struct strbuf text = begin_key(&key, kind);
 
     put_key_number(&text, id);
@@ -41,7 +41,7 @@ struct registry_key key_of_id(const char *kind, int64_t id)
 
 struct registry_key key_of_compiler(int32_t id)
 {
-    struct registry_key key;
+    struct registry_key key = {0};
     struct strbuf text = begin_key(&key, "layout");
 
     put_key_number(&text, id);
@@ -63,7 +63,7 @@ bool compiler_is_current(struct bytes value)
 
 struct registry_key key_of_guid(const uint8_t *guid)
 {
-    struct registry_key key;
+    struct registry_key key = {0};
     struct strbuf text = begin_key(&key, "guid");
 
     logical_put_uuid(&text, guid);
@@ -72,7 +72,7 @@ struct registry_key key_of_guid(const uint8_t *guid)
 
 struct registry_key key_of_subject(const char *kind, struct bytes subject)
 {
-    struct registry_key key;
+    struct registry_key key = {0};
     struct strbuf text = begin_key(&key, kind);
 
     strbuf_put_bytes(&text, subject);
@@ -81,7 +81,7 @@ struct registry_key key_of_subject(const char *kind, struct bytes subject)
 
 struct registry_key key_of_version(struct bytes subject, int64_t version)
 {
-    struct registry_key key;
+    struct registry_key key = {0};
     struct strbuf text = begin_key(&key, "version");
 
     put_key_version(&text, subject, version);
@@ -90,7 +90,7 @@ struct registry_key key_of_version(struct bytes subject, int64_t version)
 
 struct registry_key key_of_use(int32_t id, const struct subject_version *version)
 {
-    struct registry_key key;
+    struct registry_key key = {0};
     struct strbuf text = begin_key(&key, "use");
 
     put_key_number(&text, id);
@@ -103,7 +103,7 @@ struct registry_key key_of_use(int32_t id, const struct subject_version *version
 
 struct registry_key key_of_reference(struct bytes subject, int64_t version, int64_t id)
 {
-    struct registry_key key;
+    struct registry_key key = {0};
     struct strbuf text = begin_key(&key, "reference");
 
     put_key_version(&text, subject, version);
@@ -114,7 +114,7 @@ struct registry_key key_of_reference(struct bytes subject, int64_t version, int6
 
 struct registry_key key_of_owner(struct registry_key owned)
 {
-    struct registry_key key;
+    struct registry_key key = {0};
     struct strbuf text = strbuf_of(key.text, sizeof key.text);
 
     strbuf_format(&text, OWNER_KEY_PREFIX "%s", owned.text);
@@ -123,7 +123,7 @@ struct registry_key key_of_owner(struct registry_key owned)
 
 struct registry_key key_of_account(uint64_t account)
 {
-    struct registry_key key;
+    struct registry_key key = {0};
     struct strbuf text = strbuf_of(key.text, sizeof key.text);
 
     strbuf_format(&text, ACCOUNT_KEY_PREFIX "%016" PRIx64, account);
