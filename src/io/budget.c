@@ -13,6 +13,7 @@
 #define SHARE_FACTOR 7
 
 /* State may take five eighths of the limit, less this much for the node's fixed structures. */
+#define STATE_PARTS           5
 #define STATE_DEDUCTION_BYTES ((uint64_t)(24 * MIB))
 
 /* A core's allocations reach the total in steps of at most this size. */
@@ -24,7 +25,8 @@
 /* Allocations of this size are the first to fail near the limit. */
 #define LARGE_ALLOCATION_BYTES ((uint64_t)(64 * KIB))
 
-ASSERT_STATIC(BUDGET_BYTES_MIN / 8 * 5 > STATE_DEDUCTION_BYTES, "the smallest node can hold state");
+ASSERT_STATIC(BUDGET_BYTES_MIN / FRACTION_STATE_PART * STATE_PARTS > STATE_DEDUCTION_BYTES,
+              "the smallest node can hold state");
 
 /* An account exists while it holds memory. */
 struct account {
@@ -79,7 +81,8 @@ void budget_configure(struct io *io, struct budget_options options)
     ASSERT(options.bytes_max >= BUDGET_BYTES_MIN);
 
     budget->bytes_max = (int64_t)MIN(options.bytes_max, BUDGET_UNLIMITED);
-    budget->step_bytes = options.is_exact ? 0 : MIN(budget->bytes_max / 2048, STEP_BYTES_MAX);
+    budget->step_bytes =
+        options.is_exact ? 0 : MIN(budget->bytes_max / FRACTION_COUNTING_STEP, STEP_BYTES_MAX);
     for (size_t core = 0; core < io->usage.core_count; core++) {
         struct usage *usage = io->usage.cores[core];
         if (usage) {
@@ -96,7 +99,8 @@ uint64_t budget_limit(const struct io *io)
 
 uint64_t budget_state_ceiling(uint64_t bytes_max)
 {
-    return (bytes_max / 8 * 5) - STATE_DEDUCTION_BYTES;
+    return (memory_fraction_of(bytes_max, FRACTION_STATE_PART) * STATE_PARTS) -
+           STATE_DEDUCTION_BYTES;
 }
 
 void budget_set_shards(struct io *io, uint32_t shards)

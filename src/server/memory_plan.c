@@ -93,7 +93,7 @@ enum pyr_err memory_plan_check(const struct memory_plan *plan,
                        " MiB; lower limits.memory, or remove it to use the default",
                        mib, host_source_name(host->memory_source), host->memory_bytes / MIB);
     }
-    if (plan->cache_bytes > plan->bytes_max / 4) {
+    if (plan->cache_bytes > memory_fraction_of(plan->bytes_max, FRACTION_WRITE_CACHE_MAX)) {
         return err_set(reterr, PYR_ERR_NO_MEMORY,
                        "storage.cache_config.max_size is %" PRIu64
                        " MiB, more than a quarter of the memory budget of %" PRIu64

@@ -38,8 +38,9 @@ static void configure_allocator(uint64_t bytes)
     if (bytes < HEAPS_TUNED * BYTES_PER_HEAP) {
         (void)mallopt(M_ARENA_MAX, (int)MAX(bytes / BYTES_PER_HEAP, 1));
         /* Larger blocks are unmapped when they are freed. By default, this rises to 32 MiB. */
-        (void)mallopt(M_MMAP_THRESHOLD, (int)MIN(bytes / 64, 16 * MIB));
-        (void)mallopt(M_TRIM_THRESHOLD, (int)(bytes / 32));
+        (void)mallopt(M_MMAP_THRESHOLD,
+                      (int)MIN(memory_fraction_of(bytes, FRACTION_HEAP_BLOCK), 16 * MIB));
+        (void)mallopt(M_TRIM_THRESHOLD, (int)memory_fraction_of(bytes, FRACTION_HEAP_TOP));
     }
     if (bytes < BYTES_PER_HEAP) {
         /* Each thread's stack and each sparse buffer could take 2 MiB. */
@@ -107,7 +108,7 @@ static void update_overhead(struct process_memory *memory, struct io *io, uint64
         return;
     }
     memory->update_ns = now_ns + UPDATE_INTERVAL_NS;
-    bool is_scarce = totals.bytes - before + overhead > totals.bytes_max / 2;
+    bool is_scarce = totals.bytes - before + overhead > budget_fraction(io, FRACTION_SCARCE);
 
     if (overhead > budget_fraction(io, FRACTION_OVERHEAD) / (is_scarce ? 2 : 1)) {
         io_trim_heap();

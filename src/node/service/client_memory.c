@@ -22,7 +22,7 @@ size_t client_request_bytes_max(const struct io *io)
 
 size_t client_usual_bytes(const struct io *io)
 {
-    return client_request_bytes_max(io) / 16;
+    return (size_t)MIN(budget_fraction(io, FRACTION_USUAL_REQUEST), 4 * MIB);
 }
 
 /* -- Requests -- */
