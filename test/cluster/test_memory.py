@@ -6,6 +6,7 @@ The cases whose names start with test_weak_user also run under control groups v2
 """
 import contextlib
 import gzip
+import itertools
 import json
 import os
 import re
@@ -51,6 +52,11 @@ def count_whole_batches(path):
             count += record_count == 2
             file.seek(length + 12 - BATCH_HEADER.size, os.SEEK_CUR)
     return count
+
+
+def parts_over_bound(report):
+    """Return the parts in @report, which is from /debug/memory, that hold more than their bounds and their charges."""
+    return {name: part for name, part in report["parts"].items() if part["bytes"] > part["allowed_bytes"]}
 
 
 class Ledger(workloads.Workload):
@@ -129,6 +135,9 @@ class Memory(unittest.TestCase):
         # The two may drift apart for a moment: the allocator keeps freed memory, and new buffers are not resident yet.
         self.assertLess(max(peaks["overhead"], peaks["untouched"]), self.limit_bytes / 4)
         self.assertLess(statistics.median(one["external"]["overhead"] for one in reports), self.limit_bytes / 8)
+        # A report reads the charges before the allocations, so a single one can show an excess that never existed.
+        for earlier, later in itertools.pairwise(reports):
+            self.assertEqual({name: part for name, part in parts_over_bound(later).items() if name in parts_over_bound(earlier)}, {})
 
     def crash_and_restart(self):
         self.check_ledger()
