@@ -195,3 +195,8 @@ int io_write_whole(struct io *io,
     ASSERT(transfer.count_done == span.count); /* IO-10 */
     return 0;
 }
+
+bool io_error_is_damage(int error)
+{
+    return error == EIO || error == EBADMSG || error == EUCLEAN || error == ENODATA;
+}

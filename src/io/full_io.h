@@ -50,6 +50,9 @@ void io_transfer_start(struct io_loop *loop, struct io_transfer *transfer);
 /** Perform @transfer on the calling thread, and set its results. Does not call `complete`. */
 void io_transfer_run(struct io_transfer *transfer);
 
+/** Return whether a read failed with @error because the disk or the file system is damaged. */
+bool io_error_is_damage(int error);
+
 /** Read into all of @span at @position, blocking. *@ret_count is short only at the file's end.
  * Return 0 or an errno value. */
 MUST_CHECK int io_read_whole(struct io *io,

@@ -14,6 +14,7 @@
 #include "base/parse.h"
 #include "io/by_path.h"
 #include "io/grow.h"
+#include "io/mirror.h"
 #include "partition/cleanup/progress_file.h"
 #include "partition/datadir/ballast.h"
 #include "partition/shard/internal.h"
@@ -150,18 +151,12 @@ static bool parse_wal_name(const char *name, uint32_t *ret_generation)
 /* Return whether @name is a file that belongs to a WAL; see docs/reference/formats/wal.md. */
 static bool is_wal_file(const char *name)
 {
-    static const char *const names[] = {"checkpoint", "checkpoint.new",   "run",
-                                        "run.new",    PROGRESS_FILE_NAME, PROGRESS_FILE_NEW_NAME};
     const char *ending = name + strspn(name, "0123456789");
     if (ending > name) {
         return strcmp(ending, ".wal") == 0 || strcmp(ending, ".new") == 0;
     }
-    for (size_t index = 0; index < COUNT_OF(names); index++) {
-        if (strcmp(name, names[index]) == 0) {
-            return true;
-        }
-    }
-    return false;
+    return io_mirror_owns("checkpoint", name) || io_mirror_owns("run", name) ||
+           strcmp(name, PROGRESS_FILE_NAME) == 0 || strcmp(name, PROGRESS_FILE_NEW_NAME) == 0;
 }
 
 /* Remove the WAL in wal/@name. Unknown files are kept, along with the directory. */

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "io/mirror.h"
 #include "segment/writer.h"
 
 static enum pyr_err write_run(struct io_task *task, struct pyr_error *reterr)
@@ -17,12 +18,15 @@ static enum pyr_err write_run(struct io_task *task, struct pyr_error *reterr)
         segment_path_join(path, write->dir, write->name);
         write->is_new = io_stat(write->io, path, &stat) != 0;
     }
+    const struct bytes data = {write->data, write->count};
     enum pyr_err err;
     if (error != 0 && error != EEXIST) {
         err = err_set_errno(reterr, error, "create directory '%s'", write->dir);
+    } else if (write->is_mirrored) {
+        const struct io_mirror mirror = {.io = write->io, .dir = write->dir, .name = write->name};
+        err = io_mirror_write(&mirror, data, reterr);
     } else {
-        err = segment_file_replace(write->io, write->dir, write->name,
-                                   (struct bytes){write->data, write->count}, reterr);
+        err = segment_file_replace(write->io, write->dir, write->name, data, reterr);
     }
     write->retry_ns = err == PYR_OK ? 0 : io_now_mono_ns(write->io) + DISK_FULL_RETRY_NS;
     return err;
@@ -50,6 +54,7 @@ enum pyr_err file_write_poll(struct file_write **slot,
         (void)snprintf(write->dir, sizeof write->dir, "%s", options->dir);
         (void)snprintf(write->name, sizeof write->name, "%s", options->name);
         write->creates_dir = options->creates_dir;
+        write->is_mirrored = options->is_mirrored;
         write->count = data.count;
         memcpy(write->data, data.data, data.count);
         *slot = write;

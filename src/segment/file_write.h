@@ -15,6 +15,7 @@ struct file_write_options {
     const char *dir;
     const char *name;
     bool creates_dir;
+    bool is_mirrored;                   /* Keep the file twice; see io/mirror.h. */
     void (*done)(struct io_task *task); /* Optional. task->job.ctx is `ctx`. */
     void *ctx;
 };
@@ -25,6 +26,7 @@ struct file_write {
     char dir[PATH_BYTES_MAX];
     char name[64];
     bool creates_dir;
+    bool is_mirrored;
     bool is_new;       /* Result, if creates_dir is set: the file did not exist before. */
     uint64_t retry_ns; /* Result: a failed write is not repeated before this time. */
     size_t count;

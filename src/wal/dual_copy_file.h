@@ -1,30 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A small file that is replaced atomically and holds two copies of its contents. Used for the WAL's
- * `checkpoint` and `run` files.
+ * The framing of the WAL's `checkpoint` and `run` files, which are mirrored (io/mirror.h).
  *
- * To replace it: write `<name>.new`, sync it, rename it to `<name>`, and sync the directory. The
- * second copy keeps one bad sector from preventing startup. The previous version is not kept: the
- * WAL files that it refers to may have been recycled, so falling back to it would silently lose
+ * The second copy keeps one bad sector from preventing startup. The previous version is not kept:
+ * the WAL files that it refers to may have been recycled, so falling back to it would silently lose
  * records.
  *
- *   +--------+------+-------+--------+------+-------+
- *   | header | body | zeros | header | body | zeros |      both halves are whole blocks
- *   +--------+------+-------+--------+------+-------+
+ *   +--------+------+-------+
+ *   | header | body | zeros |      whole blocks; a reader ignores whatever follows the body
+ *   +--------+------+-------+
  *
  *   header:  0 u32 magic   4 u16 version   6 u16 kind   8 16 storage id   24 u32 shard
  *           28 u32 zero   32 u64 body bytes   40 u64 checksum of 0 to 40 and the body
- *
- * After PYR_ERR_DISK_FULL or PYR_ERR_NO_MEMORY the old file remains and the write can be retried.
- * After any other error it is unknown which version is durable.
- *
- * Invariants:
- *   TWIN-1  After wal_dual_file_write() succeeds, the new contents survive any crash. Before that,
- *           a crash leaves either the old or the new contents.
- *   TWIN-2  Damage to one copy does not change what is read.
- *   TWIN-3  After each replacement, `<name>.new` is created again and preallocated to the size of
- *           `<name>`, ready for the next one. A full disk therefore prevents neither startup nor
- *           the checkpoint that frees WAL files.
  *
  * Threads: any; blocks.
  */
@@ -49,7 +36,7 @@ struct wal_dual_file {
     uint32_t copies_bad;          /* 0 or 1. */
 };
 
-/** The file stores its header and body twice. Return the size of one copy, including padding, for a
+/** Return the size of one copy, including padding, for a
  * body of @body_bytes. */
 uint64_t wal_dual_file_image_bytes(uint64_t body_bytes);
 
@@ -60,8 +47,8 @@ void wal_dual_file_seal(struct bytes_mut image,
                         const struct wal_identity *identity,
                         uint64_t body_bytes);
 
-/** Atomically replace the @kind file in @dir (TWIN-1). The new file holds @image twice, so that it
- * survives a bad sector. @image must have been prepared by wal_dual_file_seal(). Blocks. */
+/** Replace the @kind file in @dir like io_mirror_write(). @image must have been prepared by
+ * wal_dual_file_seal(). Blocks. */
 MUST_CHECK enum pyr_err wal_dual_file_write(struct io *io,
                                             const char *dir,
                                             enum wal_dual_file_kind kind,
@@ -73,7 +60,8 @@ MUST_CHECK enum pyr_err wal_dual_file_write(struct io *io,
  * wal_dual_file_free(). Blocks.
  *
  * Errors: PYR_ERR_NOT_FOUND, PYR_ERR_CORRUPT if both copies are bad, PYR_ERR_VERSION, and
- * PYR_ERR_FOREIGN if the storage ID or shard differs from @identity, which may be NULL.
+ * PYR_ERR_FOREIGN if the storage ID or shard differs from @identity. Offline inspection passes
+ * NULL, and a bad copy is then not rewritten.
  */
 MUST_CHECK enum pyr_err wal_dual_file_read(struct io *io,
                                            const char *dir,

@@ -6,8 +6,8 @@
  * counts the WAL's starts. A directory with neither `run` nor WAL data is an interrupted creation
  * and is created again.
  *
- * Opening reads `run` and `checkpoint`, then syncs each file and reads its headers. The only change
- * that it makes is to remove partly created files.
+ * Opening reads `run` and `checkpoint`, then syncs each file and reads its headers. It only removes
+ * partly created files, and rewrites a bad copy of those two.
  *
  * Starting repairs bad or stale file headers, marks the files past the end of the valid data as
  * available for new writes, and increments the count in `run` (WAL-7).
@@ -43,7 +43,7 @@ ASSERT_STATIC(WAL_FILE_BYTES_MIN - WAL_FILE_DATA_POSITION - BLOCK_BYTES >
 
 static enum pyr_err options_check(const struct wal_options *options, struct pyr_error *reterr)
 {
-    if (strlen(options->dir) + sizeof "/checkpoint.new" > PATH_BYTES_MAX) {
+    if (strlen(options->dir) + sizeof "/checkpoint.copy.new" > PATH_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_INVALID, "the WAL directory path is too long");
     }
     bool is_file = options->file_bytes >= (uint64_t)WAL_FILE_BYTES_MIN &&

@@ -396,6 +396,7 @@ TEST(log_repair, recreates_a_missing_run_file)
 {
     store_make();
     CHECK_INT(unlink("store/wal/1.0/run"), 0);
+    CHECK_INT(unlink("store/wal/1.0/run.copy"), 0);
     check_refused("'store/wal/1.0/run' is missing", 3, "'store/wal/1.0/run' is missing");
 
     check_end(PROGRAM("pyralog", "log", "repair", "store"), 3, "");
@@ -436,6 +437,8 @@ TEST(pyralog_dir, names_a_damaged_marker)
 {
     store_make();
     byte_flip("store/pyralog.store", 20);
+    check_end(PROGRAM("pyralog", "log", "stat", "store"), 0, "");
+    byte_flip("store/pyralog.store.copy", 20);
 
     check_end(PROGRAM("pyralog", "log", "stat", "store"), 3, "store/pyralog.store'");
     check_end(PROGRAM("pyralog-load", "--embedded=store", "--mode=read"), 3,

@@ -301,7 +301,8 @@ class Growth(unittest.TestCase):
 
         def repair():
             cluster.stop(1)
-            next(first.data.glob("wal/*/run")).unlink()
+            for name in ("run", "run.copy"):
+                (min(first.data.glob("wal/*")) / name).unlink()
             return json.loads(offline("repair", "--yes", "--json", first.data).stdout)
 
         first.configure({}, {})

@@ -144,7 +144,7 @@ static bool is_payload(const char *path)
 {
     const char *end = strrchr(path, '.');
     return end && (strcmp(end, ".log") == 0 || strcmp(end, ".wal") == 0 ||
-                   strcmp(end, ".digest") == 0 || strcmp(path, "/data/wal/1.0/checkpoint") == 0);
+                   strcmp(end, ".digest") == 0 || strstr(path, "/checkpoint"));
 }
 
 /* Read the file at @path into @data and return its size. */

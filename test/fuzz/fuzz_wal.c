@@ -174,7 +174,6 @@ static void change_apply(uint8_t *file, uint8_t *checkpoint, const uint8_t *chan
         checkpoint[WAL_DUAL_FILE_HEADER_BYTES + at % WAL_CHECKPOINT_HEADER_BYTES] = change[4];
         wal_dual_file_seal((struct bytes_mut){checkpoint, BLOCK_BYTES}, WAL_DUAL_FILE_CHECKPOINT,
                            &identity, WAL_CHECKPOINT_HEADER_BYTES + 4);
-        memcpy(checkpoint + BLOCK_BYTES, checkpoint, BLOCK_BYTES);
         break;
     }
 }
@@ -234,7 +233,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
 {
     static struct sim_disk *good;
     static uint8_t file[FILE_BYTES];
-    static uint8_t checkpoint[2 * BLOCK_BYTES];
+    static uint8_t checkpoint[BLOCK_BYTES];
     good = good ? good : wal_make();
     slurp(good, "/0/00000000.wal", file, sizeof file);
     slurp(good, "/0/checkpoint", checkpoint, sizeof checkpoint);

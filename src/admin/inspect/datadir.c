@@ -339,7 +339,10 @@ static enum pyr_err lock_and_read(struct offline *offline,
     int error =
         io_loop_create(offline->io, &(struct io_loop_options){.ops_max = 16}, &offline->loop);
     TRY(err_check_errno(reterr, error, "create an event loop"));
-    const struct dir_options options = {.path = path, .must_exist = true, .shards = 1};
+    const struct dir_options options = {.path = path,
+                                        .must_exist = true,
+                                        .is_read_only = true,
+                                        .shards = 1};
     TRY(dir_open(offline->loop, &options, &offline->dir, reterr));
     return offline_read(offline, reterr);
 }

@@ -1,11 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/controller/node_list.h"
 
-#include <errno.h>
 #include <inttypes.h>
 
 #include "base/time_units.h"
-#include "io/by_path.h"
+#include "io/mirror.h"
 #include "node/controller/metadata_manager.h"
 #include "node/replica/reassignment.h"
 #include "segment/file_write.h"
@@ -65,12 +64,30 @@ static void merge_rows(struct metadata_manager *manager, const struct wire_added
     }
 }
 
+/* Merge the copy of the file at @path into the list of @ctx, which is the metadata manager. */
+static enum pyr_err merge_peers_file(void *ctx,
+                                     struct bytes file,
+                                     const char *path,
+                                     struct pyr_error *reterr)
+{
+    struct metadata_manager *manager = ctx;
+    struct wire_arena space = {.data = manager->broker->scratch, .bytes = BROKER_SCRATCH_BYTES};
+    struct wire_message message;
+
+    if (wire_decode(file, &space, &message, NULL) != PYR_OK || message.kind != WIRE_ADDED_NODES) {
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "'%s' is corrupt and has no intact copy: delete both, and the node will get "
+                       "their contents from the nodes in node.cluster_nodes",
+                       path);
+    }
+    merge_rows(manager, &message.as.added_nodes);
+    return PYR_OK;
+}
+
 enum pyr_err node_list_open(struct metadata_manager *manager, struct pyr_error *reterr)
 {
     struct broker_shard *broker = manager->broker;
     const struct broker_node *self = broker->node;
-    char path[PATH_BYTES_MAX];
-    size_t count = 0;
 
     for (uint32_t seed = 0; seed < self->seed_count; seed++) {
         struct cluster_peer *entry = &manager->node_list.nodes[self->seeds[seed].node.value];
@@ -78,22 +95,16 @@ enum pyr_err node_list_open(struct metadata_manager *manager, struct pyr_error *
         memcpy(entry->address, self->seeds[seed].address, sizeof entry->address);
     }
     count_nodes(manager);
-    dir_path(self->dir, PEERS_FILE_NAME, path);
-    int error = io_path_read(broker->io, path, (struct bytes_mut){broker->rows, BROKER_ROWS_BYTES},
-                             0, &count);
-    if (error != 0) {
-        return error == ENOENT ? PYR_OK : err_set_errno(reterr, error, "read '%s'", path);
-    }
-    struct wire_message message;
-    const struct broker_frame frame = {.bytes = {broker->rows, count}};
-    if (!broker_decode(broker, &frame, &message) || message.kind != WIRE_ADDED_NODES) {
-        return err_set(reterr, PYR_ERR_CORRUPT,
-                       "'%s' is corrupt: delete it, and the node will get its contents from the "
-                       "nodes in node.cluster_nodes",
-                       path);
-    }
-    merge_rows(manager, &message.as.added_nodes);
-    return PYR_OK;
+    const struct io_mirror mirror = {.io = broker->io,
+                                     .dir = self->dir->path,
+                                     .name = PEERS_FILE_NAME,
+                                     .bytes_max = BROKER_SCRATCH_BYTES,
+                                     .check = merge_peers_file,
+                                     .ctx = manager};
+    struct io_mirror_contents contents = {0};
+    enum pyr_err err = io_mirror_read(&mirror, &contents, reterr);
+    io_free(broker->io, contents.data.data);
+    return err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
 }
 
 /* Return the address at which to connect to @node, or "" if it was removed. */
@@ -131,7 +142,8 @@ static enum pyr_err save_node_list(struct broker_shard *broker,
                     reterr));
     const struct file_write_options options = {.loop = broker->loop,
                                                .dir = broker->node->dir->path,
-                                               .name = PEERS_FILE_NAME};
+                                               .name = PEERS_FILE_NAME,
+                                               .is_mirrored = true};
     return file_write_poll(&broker->manager->node_list.write, &options,
                            (struct bytes){broker->scratch, bytes}, reterr);
 }

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/shard/identity.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -9,10 +8,9 @@
 #include "base/assert.h"
 #include "base/checksum.h"
 #include "base/endian.h"
-#include "io/by_path.h"
+#include "io/mirror.h"
 #include "partition/datadir/ballast.h"
 #include "segment/file_write.h"
-#include "segment/writer.h"
 
 static const uint8_t magic[4] = {'P', 'N', 'O', 'D'};
 
@@ -106,22 +104,14 @@ static enum pyr_err blank_check(const struct dir *dir, struct pyr_error *reterr)
     return PYR_OK;
 }
 
-/* Read the file at @path. Return PYR_ERR_NOT_FOUND, without a message, if there is none. */
-static enum pyr_err identity_read(struct io *io,
-                                  const char *path,
-                                  struct identity *ret_identity,
-                                  struct pyr_error *reterr)
+/* Decode the copy of the file at @path into @ctx, which is a struct identity. */
+static enum pyr_err identity_check_copy(void *ctx,
+                                        struct bytes file,
+                                        const char *path,
+                                        struct pyr_error *reterr)
 {
-    uint8_t data[FILE_BYTES_MAX + 1];
-    size_t count = 0;
-    int error = io_path_read(io, path, (struct bytes_mut){data, sizeof data}, 0, &count);
-    if (error == ENOENT) {
-        return PYR_ERR_NOT_FOUND;
-    }
-    if (error != 0) {
-        (void)err_set_errno(reterr, error, "read '%s'", path);
-        return PYR_ERR_IO;
-    }
+    const uint8_t *data = file.data;
+    size_t count = file.count;
     bool is_intact = count >= HEAD_BYTES + CRC_BYTES && memcmp(data, magic, sizeof magic) == 0 &&
                      get_le32(data + count - CRC_BYTES) ==
                          checksum_crc32c(0, (struct bytes){data, count - CRC_BYTES});
@@ -129,9 +119,11 @@ static enum pyr_err identity_read(struct io *io,
         return err_set(reterr, PYR_ERR_VERSION, "'%s' was written by a newer version of pyralog",
                        path);
     }
-    if (!is_intact || !identity_decode((struct bytes){data, count}, ret_identity)) {
+    if (!is_intact || !identity_decode(file, ctx)) {
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "'%s' is corrupt: restore it from a backup of this data directory", path);
+                       "'%s' is corrupt and has no intact copy: restore it from a backup of this "
+                       "data directory",
+                       path);
     }
     return PYR_OK;
 }
@@ -140,9 +132,17 @@ enum pyr_err identity_load(const struct dir *dir,
                            struct identity *ret_identity,
                            struct pyr_error *reterr)
 {
-    char path[PATH_BYTES_MAX];
-    dir_path(dir, DIR_NODE_NAME, path);
-    enum pyr_err err = identity_read(dir->io, path, ret_identity, reterr);
+    /* A bad copy needs no repair here, because identity_start() saves the file at every start. */
+    const struct io_mirror mirror = {.io = dir->io,
+                                     .dir = dir->path,
+                                     .name = DIR_NODE_NAME,
+                                     .is_read_only = true,
+                                     .bytes_max = DIR_NODE_BYTES_MAX,
+                                     .check = identity_check_copy,
+                                     .ctx = ret_identity};
+    struct io_mirror_contents contents = {0};
+    enum pyr_err err = io_mirror_read(&mirror, &contents, reterr);
+    io_free(dir->io, contents.data.data);
     if (err == PYR_ERR_NOT_FOUND) {
         *ret_identity = (struct identity){0};
         return blank_check(dir, reterr);
@@ -156,7 +156,8 @@ enum pyr_err identity_save(const struct dir *dir,
 {
     uint8_t data[FILE_BYTES_MAX];
     struct bytes file = {data, identity_encode(identity, data)};
-    return segment_file_replace(dir->io, dir->path, DIR_NODE_NAME, file, reterr);
+    const struct io_mirror mirror = {.io = dir->io, .dir = dir->path, .name = DIR_NODE_NAME};
+    return io_mirror_write(&mirror, file, reterr);
 }
 
 enum pyr_err identity_save_poll(struct file_write **slot,
@@ -168,7 +169,8 @@ enum pyr_err identity_save_poll(struct file_write **slot,
     uint8_t data[FILE_BYTES_MAX];
     const struct file_write_options options = {.loop = loop,
                                                .dir = dir->path,
-                                               .name = DIR_NODE_NAME};
+                                               .name = DIR_NODE_NAME,
+                                               .is_mirrored = true};
     size_t bytes = identity_encode(identity, data);
     return file_write_poll(slot, &options, (struct bytes){data, bytes}, reterr);
 }

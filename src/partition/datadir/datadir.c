@@ -18,8 +18,10 @@
 #include "base/checksum.h"
 #include "base/endian.h"
 #include "io/by_path.h"
+#include "io/full_io.h"
+#include "io/mirror.h"
 
-#define MARKER_NEW_NAME  "pyralog.store.new"
+#define MARKER_COPY_NAME DIR_MARKER_NAME IO_MIRROR_SUFFIX
 #define FORMAT_VERSION   2
 #define STATE_NEW        "new"
 #define STATE_READY      "ready"
@@ -87,11 +89,11 @@ static enum pyr_err content_read(struct dir *dir,
     enum dir_content content = CONTENT_EMPTY;
     for (size_t index = 0; index < entries.count; index++) {
         const char *name = entries.rows[index].name;
-        if (strcmp(name, DIR_MARKER_NAME) == 0) {
+        if (strcmp(name, DIR_MARKER_NAME) == 0 || strcmp(name, MARKER_COPY_NAME) == 0) {
             content = CONTENT_STORE;
             break;
         }
-        if (strcmp(name, DIR_LOCK_NAME) != 0 && strcmp(name, MARKER_NEW_NAME) != 0) {
+        if (strcmp(name, DIR_LOCK_NAME) != 0 && !io_mirror_owns(DIR_MARKER_NAME, name)) {
             content = CONTENT_FOREIGN;
         }
     }
@@ -177,16 +179,11 @@ static int marker_print(const struct dir *dir, char *text)
 /* Atomically and durably replace the marker file that identifies the data directory. */
 static enum pyr_err marker_write(struct dir *dir, struct pyr_error *reterr)
 {
-    char path[PATH_BYTES_MAX];
-    char path_new[PATH_BYTES_MAX];
+    const struct io_mirror mirror = {.io = dir->io, .dir = dir->path, .name = DIR_MARKER_NAME};
     char text[MARKER_BYTES_MAX];
-    dir_path(dir, DIR_MARKER_NAME, path);
-    dir_path(dir, MARKER_NEW_NAME, path_new);
     size_t bytes = (size_t)marker_print(dir, text);
 
-    TRY(io_path_replace(dir->io, path, path_new, (struct bytes){(const uint8_t *)text, bytes}, true,
-                        reterr));
-    return io_dir_sync(dir->io, dir->path, reterr);
+    return io_mirror_write(&mirror, (struct bytes){(const uint8_t *)text, bytes}, reterr);
 }
 
 /* If the line at *@cursor starts with "@key ", return the rest of it and advance *@cursor to the
@@ -261,14 +258,18 @@ static bool marker_checksum_matches(const char *text, size_t bytes)
     return strcmp(text + covered, expected) == 0;
 }
 
-static enum pyr_err marker_parse(struct dir *dir,
-                                 char *text,
-                                 size_t bytes,
+/* Parse the copy of the marker file at @path into @ctx, which is a struct dir. */
+static enum pyr_err marker_parse(void *ctx,
+                                 struct bytes data,
+                                 const char *path,
                                  struct pyr_error *reterr)
 {
-    ASSERT(bytes < MARKER_BYTES_MAX);
+    ASSERT(data.count < MARKER_BYTES_MAX);
 
-    bool is_intact = marker_checksum_matches(text, bytes);
+    struct dir *dir = ctx;
+    char text[MARKER_BYTES_MAX] = {0};
+    memcpy(text, data.data, data.count);
+    bool is_intact = marker_checksum_matches(text, data.count);
     char *cursor = text;
     uint32_t version = 0;
     uint32_t shards = 0;
@@ -293,8 +294,9 @@ static enum pyr_err marker_parse(struct dir *dir,
                    state_parse(line_value(&cursor, "state"), &dir->is_new);
     if (!is_good || shards == 0) {
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "marker file '%s/%s' is damaged; restore it from a backup of this directory",
-                       dir->path, DIR_MARKER_NAME);
+                       "marker file '%s' is damaged and has no intact copy; restore it from a "
+                       "backup of this directory",
+                       path);
     }
     if (shards > DIR_SHARDS_MAX) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
@@ -305,19 +307,21 @@ static enum pyr_err marker_parse(struct dir *dir,
     return PYR_OK;
 }
 
-static enum pyr_err read_marker_file(struct dir *dir, struct pyr_error *reterr)
+static enum pyr_err read_marker_file(struct dir *dir, bool is_read_only, struct pyr_error *reterr)
 {
-    char path[PATH_BYTES_MAX];
-    dir_path(dir, DIR_MARKER_NAME, path);
-    char text[MARKER_BYTES_MAX] = {0};
-    size_t bytes = 0;
-    int error = io_path_read(dir->io, path, (struct bytes_mut){(uint8_t *)text, sizeof text - 1}, 0,
-                             &bytes);
-    TRY(err_check_errno(reterr, error, "read '%s'", path));
+    const struct io_mirror mirror = {.io = dir->io,
+                                     .dir = dir->path,
+                                     .name = DIR_MARKER_NAME,
+                                     .is_read_only = is_read_only,
+                                     .bytes_max = MARKER_BYTES_MAX - 1,
+                                     .check = marker_parse,
+                                     .ctx = dir};
+    struct io_mirror_contents contents;
+    TRY(io_mirror_read(&mirror, &contents, reterr));
+    io_free(dir->io, contents.data.data);
     /* The process that wrote the file just read may have been killed before it synced the
      * directory, so sync the directory now (FLD-4). */
-    TRY(io_dir_sync(dir->io, dir->path, reterr));
-    return marker_parse(dir, text, bytes, reterr);
+    return io_dir_sync(dir->io, dir->path, reterr);
 }
 
 enum pyr_err dir_init_store(struct dir *dir, uint32_t shards, struct pyr_error *reterr)
@@ -342,15 +346,17 @@ static enum pyr_err create_wal_dir(struct dir *dir, struct pyr_error *reterr)
     return io_dir_sync(dir->io, dir->path, reterr);
 }
 
-static enum pyr_err open_locked(struct dir *dir, uint32_t shards, struct pyr_error *reterr)
+static enum pyr_err open_locked(struct dir *dir,
+                                const struct dir_options *options,
+                                struct pyr_error *reterr)
 {
     /* Another process may have created the store while this one waited for the lock. */
     enum dir_content content = CONTENT_FOREIGN;
     TRY(content_read(dir, &content, reterr));
     if (content == CONTENT_STORE) {
-        TRY(read_marker_file(dir, reterr));
+        TRY(read_marker_file(dir, options->is_read_only, reterr));
     } else {
-        TRY(dir_init_store(dir, shards, reterr));
+        TRY(dir_init_store(dir, options->shards, reterr));
     }
     if (dir->is_new) {
         TRY(create_wal_dir(dir, reterr));
@@ -371,7 +377,8 @@ static enum pyr_err check_node_version(const struct dir *dir, struct pyr_error *
     dir_path(dir, DIR_NODE_NAME, path);
     int error = io_path_read(dir->io, path, (struct bytes_mut){data, sizeof data}, 0, &bytes);
     if (error != 0 || bytes < VERSION_END + CHECKSUM_BYTES) {
-        return err_check_errno(reterr, error == ENOENT ? 0 : error, "read '%s'", path);
+        bool is_damaged = error == ENOENT || io_error_is_damage(error);
+        return err_check_errno(reterr, is_damaged ? 0 : error, "read '%s'", path);
     }
     const struct bytes body = {data, bytes - CHECKSUM_BYTES};
     bool is_intact = get_le32(data + body.count) == checksum_crc32c(0, body);
@@ -417,7 +424,7 @@ enum pyr_err dir_open(struct io_loop *loop,
         TRY(check_node_version(&dir, reterr));
     }
     TRY(lock_acquire(&dir, loop, reterr)); /* FLD-2 */
-    enum pyr_err err = open_locked(&dir, options->shards, reterr);
+    enum pyr_err err = open_locked(&dir, options, reterr);
     if (err != PYR_OK) {
         dir_close(&dir);
         return err;
@@ -544,10 +551,13 @@ static enum pyr_err store_move(struct dir *dir, const char *path, struct pyr_err
     dir_path(dir, DIR_QUARANTINE_NAME, quarantine);
     TRY(err_check_errno(reterr, io_create_dir(dir->io, path), "create the directory"));
     TRY(moves_sync(dir, quarantine, reterr));
-    TRY(err_check_errno(reterr, entry_move(dir, DIR_MARKER_NAME, path), "move " DIR_MARKER_NAME));
+    int error = entry_move(dir, MARKER_COPY_NAME, path);
+    TRY(err_check_errno(reterr, error == ENOENT ? 0 : error, "move " MARKER_COPY_NAME));
+    error = entry_move(dir, DIR_MARKER_NAME, path);
+    TRY(err_check_errno(reterr, error == ENOENT ? 0 : error, "move " DIR_MARKER_NAME));
     TRY(moves_sync(dir, path, reterr));
     TRY(io_dir_list(dir->io, dir->path, &entries, reterr));
-    int error = 0;
+    error = 0;
     for (size_t index = 0; index < entries.count && error == 0; index++) {
         const char *name = entries.rows[index].name;
         if (strcmp(name, DIR_LOCK_NAME) != 0 && strcmp(name, DIR_QUARANTINE_NAME) != 0) {

@@ -10,7 +10,8 @@
  *   <data>/quarantine/               unexpected files; never deleted automatically
  *
  * A directory with a marker file is called a store; any other non-empty directory is never
- * modified. The marker file is replaced atomically. Resharding starts a new generation of WALs.
+ * modified. The marker file and the identity are mirrored (io/mirror.h). Resharding starts a new
+ * generation of WALs.
  *
  * A log's shard is (CRC32C(topic name) + partition number) modulo the shard count, so a topic's
  * partitions are spread round-robin from an arbitrary first shard. This rule is part of the on-disk
@@ -63,8 +64,9 @@ struct dir {
 
 struct dir_options {
     const char *path;
-    bool must_exist; /* Return PYR_ERR_NOT_FOUND instead of creating a store. */
-    uint32_t shards; /* For a new store; an existing one keeps its count. */
+    bool must_exist;   /* Return PYR_ERR_NOT_FOUND instead of creating a store. */
+    bool is_read_only; /* Do not rewrite a damaged copy of the marker file. */
+    uint32_t shards;   /* For a new store; an existing one keeps its count. */
 };
 
 /**

@@ -18,6 +18,7 @@ foreach implementation, sources : {'posix': ['test_timers.c'], 'uring': ['test_u
 endforeach
 test('budget', executable('test_budget', 'test_account.c', 'test_budget.c', 'test_memory_parts.c', dependencies: [sim_dep, case_dep]),
   protocol: 'tap', suite: 'unit')
+test('mirror', executable('test_mirror', 'test_mirror.c', dependencies: [sim_dep, case_dep]), protocol: 'tap', suite: 'unit')
 test('region', executable('test_region', 'test_region.c', dependencies: [sim_dep, case_dep]), protocol: 'tap', suite: 'unit')
 test('usage', executable('test_usage', 'test_usage.c', dependencies: [io_dep, case_dep]), protocol: 'tap',
   suite: ['unit', 'threads'])

@@ -112,7 +112,7 @@ TEST(identity, round_trips_all_fields)
 }
 
 /* Treating a corrupt file as missing would let a voter vote twice. */
-TEST(identity, refuses_every_flipped_byte)
+TEST(identity, uses_the_copy_but_refuses_every_flipped_byte_of_it)
 {
     struct fixture fixture;
     struct identity identity = {.state = IDENTITY_FORMED,
@@ -123,6 +123,10 @@ TEST(identity, refuses_every_flipped_byte)
     fixture_open(&fixture);
     CHECK_INT(identity_save(&fixture.dir, &identity, NULL), PYR_OK);
     dir_path(&fixture.dir, "pyralog.node", path);
+    CHECK_INT(io_remove(fixture.io, path), 0);
+    CHECK_INT(identity_load(&fixture.dir, &identity, NULL), PYR_OK);
+    CHECK_INT(identity.state, IDENTITY_FORMED);
+    dir_path(&fixture.dir, "pyralog.node.copy", path);
     FILE *file = fopen(path, "r+b");
     CHECK(file != NULL);
     CHECK_INT(fseek(file, 0, SEEK_END), 0);

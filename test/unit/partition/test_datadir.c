@@ -148,6 +148,7 @@ SLOW_TEST(dir_open, notices_every_flipped_bit_of_the_marker)
     size_t bytes = fread(text, 1, sizeof text - 1, file);
     (void)fclose(file);
     CHECK(bytes > 100);
+    file_write(fixture.path, "pyralog.store.copy", "");
 
     for (size_t bit = 0; bit < 8 * bytes; bit++) {
         text[bit / 8] = (char)(text[bit / 8] ^ (1 << (bit % 8)));
@@ -159,6 +160,25 @@ SLOW_TEST(dir_open, notices_every_flipped_bit_of_the_marker)
         CHECK(err == PYR_ERR_CORRUPT || err == PYR_ERR_VERSION);
         text[bit / 8] = (char)(text[bit / 8] ^ (1 << (bit % 8)));
     }
+    fixture_close(&fixture);
+}
+
+TEST(dir_open, restores_a_deleted_marker_from_its_copy)
+{
+    struct fixture fixture = fixture_open();
+    struct dir first;
+    struct dir second;
+    char marker[600];
+    (void)snprintf(marker, sizeof marker, "%s/pyralog.store", fixture.path);
+    CHECK_INT(dir_try(&fixture, &first, NULL), PYR_OK);
+    dir_close(&first);
+    CHECK_INT(unlink(marker), 0);
+
+    CHECK_INT(dir_try(&fixture, &second, NULL), PYR_OK);
+
+    CHECK_BYTES(second.storage_id, first.storage_id, DIR_STORAGE_ID_BYTES);
+    CHECK_INT(access(marker, F_OK), 0);
+    dir_close(&second);
     fixture_close(&fixture);
 }
 

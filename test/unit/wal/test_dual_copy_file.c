@@ -18,62 +18,63 @@ static void killed_with_checkpoint(struct wal_case *c)
     wal_case_kill(c);
 }
 
-static int64_t file_bytes(struct wal_case *c, const char *name)
-{
-    struct io_stat stat;
-    CHECK_INT(io_stat(c->io, backend_path(c->options.dir, name), &stat), 0);
-    return stat.bytes;
-}
+static const char *const copies[][2] = {{"checkpoint", "checkpoint.copy"}, {"run", "run.copy"}};
 
-/* One bad sector must not prevent startup (TWIN-2). */
+/* One bad sector must not prevent startup (TWIN-2), and the start repairs it. */
 TEST(twin, reads_on_when_one_copy_is_bad)
 {
-    static const char *const names[] = {"checkpoint", "run"};
-    for (size_t name = 0; name < 2; name++) {
-        for (int64_t copy = 0; copy < 2; copy++) {
-            struct wal_case c;
-            killed_with_checkpoint(&c);
-            int64_t half = file_bytes(&c, names[name]) / 2;
-            wal_case_flip(&c, names[name], copy * half + 50, 5);
-
-            wal_case_start(&c);
-
-            CHECK_TEXT(c.body, "body");
-            CHECK_TEXT(wal_case_texts(&c), "two");
-            wal_case_deinit(&c);
-        }
-    }
-}
-
-/* Two bad copies are corruption, and must not be mistaken for a new WAL. */
-TEST(twin, refuses_when_both_copies_are_bad)
-{
-    static const char *const names[] = {"checkpoint", "run"};
     for (size_t name = 0; name < 2; name++) {
         struct wal_case c;
         killed_with_checkpoint(&c);
-        int64_t half = file_bytes(&c, names[name]) / 2;
-        wal_case_flip(&c, names[name], 50, 5);
-        wal_case_flip(&c, names[name], half + 50, 5);
+        for (size_t copy = 0; copy < 2; copy++) {
+            wal_case_flip(&c, copies[name][copy], 50, 5);
 
-        CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
+            CHECK_INT(wal_case_replay(&c), PYR_OK);
 
-        CHECK(strstr(c.error.message, names[name]) != NULL);
+            CHECK_TEXT(c.body, "body");
+            CHECK_TEXT(wal_case_texts(&c), "two");
+        }
         wal_case_deinit(&c);
     }
 }
 
-TEST(twin, refuses_when_a_file_is_missing)
+/* Up to version 0.3.0, there was one file with both copies. */
+TEST(twin, reads_one_file_with_both_copies)
 {
-    static const char *const names[] = {"checkpoint", "run"};
+    static uint8_t block[BLOCK_BYTES];
+    struct wal_case c;
+    killed_with_checkpoint(&c);
     for (size_t name = 0; name < 2; name++) {
+        wal_case_read(&c, copies[name][0], 0, (struct bytes_mut){block, sizeof block});
+        wal_case_damage(&c, copies[name][0], BLOCK_BYTES, (struct bytes){block, sizeof block});
+        CHECK_INT(io_remove(c.io, backend_path(c.options.dir, copies[name][1])), 0);
+    }
+
+    wal_case_start(&c);
+
+    CHECK_TEXT(c.body, "body");
+    CHECK_TEXT(wal_case_texts(&c), "two");
+    wal_case_deinit(&c);
+}
+
+/* Two bad or missing copies are corruption, and must not be mistaken for a new WAL. */
+TEST(twin, refuses_when_both_copies_are_lost)
+{
+    for (size_t variant = 0; variant < 4; variant++) {
+        const char *const *names = copies[variant % 2];
         struct wal_case c;
         killed_with_checkpoint(&c);
-        CHECK_INT(io_remove(c.io, backend_path(c.options.dir, names[name])), 0);
+        for (size_t copy = 0; copy < 2; copy++) {
+            if (variant < 2) {
+                wal_case_flip(&c, names[copy], 50, 5);
+            } else {
+                CHECK_INT(io_remove(c.io, backend_path(c.options.dir, names[copy])), 0);
+            }
+        }
 
         CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
 
-        CHECK(strstr(c.error.message, names[name]) != NULL);
+        CHECK(strstr(c.error.message, names[0]) != NULL);
         wal_case_deinit(&c);
     }
 }
@@ -82,9 +83,9 @@ TEST(twin, tolerates_any_flipped_bit)
 {
     struct wal_case c;
     killed_with_checkpoint(&c);
-    for (int64_t number = 0; number < INT64_C(2) * BLOCK_BYTES * 8; number++) {
+    for (int64_t number = 0; number < (int64_t)BLOCK_BYTES * 8; number++) {
         int64_t position = number / 8;
-        bool is_in = position % BLOCK_BYTES <= 150;
+        bool is_in = position <= 150;
         if ((!is_in && number % 1021 != 0) || (backend_is_real() && number % 97 != 0)) {
             continue;
         }
@@ -93,7 +94,6 @@ TEST(twin, tolerates_any_flipped_bit)
         CHECK_INT(wal_case_replay(&c), PYR_OK);
 
         CHECK_TEXT(c.body, "body");
-        wal_case_flip(&c, "checkpoint", position, (unsigned)(number % 8));
     }
     wal_case_deinit(&c);
 }
@@ -106,7 +106,7 @@ TEST(wal_checkpoint, refuses_a_checkpoint_older_than_its_mark)
     wal_case_init(&c);
     wal_case_start(&c);
     wal_case_durable(&c, "one");
-    static uint8_t old[2 * BLOCK_BYTES];
+    static uint8_t old[BLOCK_BYTES];
     wal_case_read(&c, "checkpoint", 0, (struct bytes_mut){old, sizeof old});
     wal_case_checkpoint(&c, "newer", wal_durable_position(c.wal));
     wal_case_kill(&c);
@@ -125,7 +125,7 @@ TEST(wal_start, refuses_a_run_below_that_of_the_wal)
     wal_case_init(&c);
     wal_case_start(&c);
     wal_case_durable(&c, "one");
-    static uint8_t old[2 * BLOCK_BYTES];
+    static uint8_t old[BLOCK_BYTES];
     wal_case_read(&c, "run", 0, (struct bytes_mut){old, sizeof old});
     wal_case_stop(&c);
     wal_case_start(&c);

@@ -234,7 +234,7 @@ TEST(inspect, repairs_a_lost_run_number)
     struct wal_case c;
     wal_case_killed_with(&c, 2);
     wal_case_flip(&c, "run", 50, 0);
-    wal_case_flip(&c, "run", BLOCK_BYTES + 50, 0);
+    wal_case_flip(&c, "run.copy", 50, 0);
     CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
 
     (void)look(&c, true);
@@ -249,6 +249,7 @@ TEST(inspect, reports_and_repairs_a_missing_run_file)
     struct wal_case c;
     wal_case_killed_with(&c, 2);
     CHECK_INT(io_remove(c.io, backend_path(c.options.dir, "run")), 0);
+    CHECK_INT(io_remove(c.io, backend_path(c.options.dir, "run.copy")), 0);
     c.options.may_create = false;
     CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
 
@@ -286,13 +287,14 @@ TEST(inspect, refuses_without_a_checkpoint)
     struct wal_case c;
     wal_case_killed_with(&c, 2);
     wal_case_flip(&c, "checkpoint", 50, 0);
-    wal_case_flip(&c, "checkpoint", BLOCK_BYTES + 50, 0);
+    wal_case_flip(&c, "checkpoint.copy", 50, 0);
 
     struct findings found = look(&c, false);
 
     CHECK_INT(found.err, PYR_ERR_CORRUPT);
     CHECK(strstr(c.error.message, "checkpoint") != NULL);
     CHECK_INT(io_remove(c.io, backend_path(c.options.dir, "checkpoint")), 0);
+    CHECK_INT(io_remove(c.io, backend_path(c.options.dir, "checkpoint.copy")), 0);
     found = look(&c, false);
     CHECK_INT(found.err, PYR_ERR_CORRUPT);
     CHECK(strstr(c.error.message, "/checkpoint' is missing") != NULL);

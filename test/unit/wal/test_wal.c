@@ -414,10 +414,11 @@ TEST(wal_open, rejects_a_newer_format_version)
         wal_case_stop(&c);
         const char *file = kind == 0 ? "00000000.wal" : "run";
 
-        make_newer(&c, file, BLOCK_BYTES, kind == 0 ? 48 : 40,
-                   kind == 0 ? 0 : WAL_DUAL_FILE_HEADER_BYTES);
-        if (kind == 1) {
-            make_newer(&c, file, 0, 40, WAL_DUAL_FILE_HEADER_BYTES);
+        if (kind == 0) {
+            make_newer(&c, file, BLOCK_BYTES, 48, 0);
+        } else {
+            make_newer(&c, "run", 0, 40, WAL_DUAL_FILE_HEADER_BYTES);
+            make_newer(&c, "run.copy", 0, 40, WAL_DUAL_FILE_HEADER_BYTES);
         }
 
         CHECK_INT(wal_case_open(&c), PYR_ERR_VERSION);
