@@ -681,6 +681,7 @@ TEST(reclaim, bounds_unread_responses_and_serves_other_accounts)
     int other = connect_from(HOST_TWO);
     check_echo(other, 500000);
 
+    leave_free(0); /* The kernel may have emptied its send buffers, which would end the shortage. */
     pass_ms(2 * CHANNEL_PROGRESS_MS);
     CHECK(counters().connections <= CLIENTS && counters().connections > CLIENTS / 2);
     check_echo(other, 500000);
