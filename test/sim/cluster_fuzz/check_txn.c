@@ -290,6 +290,9 @@ void txn_readers_step(struct fuzz_txns *txns)
                    reader->call.node + 1);
         call_open(txns->fuzz, &reader->call, NS_PER_S);
     }
+    if (reader->call.is_open && reader->request.kind == WIRE_TOPIC_CREATE) {
+        reader->request = create_request(txns); /* Other workloads have replaced its settings. */
+    }
     call_send(txns->fuzz, &reader->call, &reader->request);
     if (txns->topic_count == SIM_TXN_LOGS) {
         consumer_step(txns, &txns->consumer);
