@@ -288,6 +288,13 @@ void view_release(struct view_publisher *publisher, uint32_t shard)
     }
 }
 
+uint64_t view_count_held(const struct view_publisher *publisher, uint32_t shard)
+{
+    uint64_t in_use = atomic_load(&publisher->in_use[shard]);
+
+    return in_use == 0 ? 0 : newest_of(publisher)->number + 1 - in_use;
+}
+
 void view_detach(struct view_publisher *publisher, uint32_t shard)
 {
     atomic_store(&publisher->in_use[shard], 0);

@@ -79,6 +79,9 @@ void view_release(struct view_publisher *publisher, uint32_t shard);
 /** Declare that the shard number @shard will never read a view again. Any shard may call this. */
 void view_detach(struct view_publisher *publisher, uint32_t shard);
 
+/** Return how many views that are no longer the newest the shard number @shard may be using. */
+uint64_t view_count_held(const struct view_publisher *publisher, uint32_t shard);
+
 /** Free the memory of the views that all @shard_count shards have released. */
 void view_free_unused(struct view_publisher *publisher, struct io *io, uint32_t shard_count);
 

@@ -126,6 +126,8 @@ void broker_on_shard_msg(struct broker_shard *broker, struct shard_msg *msg)
     case SHARD_MSG_REASSIGNED:
         manager_on_reassigned(broker->manager, &msg->log, msg->move);
         break;
+    case SHARD_MSG_RELEASE_VIEW:
+        break;
     }
     shard_msg_free(broker, msg);
 }

@@ -20,7 +20,8 @@
 #include "record/tier_mark.h"
 
 enum {
-    ACTS_MAX = 256, /* Partitions examined per step. */
+    ACTS_MAX = 256,     /* Partitions examined per step. */
+    VIEWS_HELD_MAX = 8, /* A shard that keeps this many old views is woken. */
     /* Maximum bytes of the metadata log applied per step: a few dozen records. */
     METADATA_READ_BYTES_MAX = 8 << 10
 };
@@ -611,17 +612,40 @@ static struct leader_report find_leader(void *ctx, const struct log_id *log)
     return leaders_find(ctx, log);
 }
 
+/* An idle shard keeps every view since its last step, which a burst of changes makes expensive. */
+static void wake_holders_of_views(struct broker_shard *broker)
+{
+    for (uint32_t shard = 1; shard < broker->node->dir->shards; shard++) {
+        uint64_t held = view_count_held(broker->node->views, shard);
+        if (held == 0 || held % VIEWS_HELD_MAX != 0) {
+            continue;
+        }
+        struct shard_msg *msg = io_alloc(broker->io, sizeof *msg, _Alignof(struct shard_msg));
+        if (!msg) {
+            return;
+        }
+        msg->kind = SHARD_MSG_RELEASE_VIEW;
+        if (!broker->env.post_shard_msg(broker->env.ctx, shard, msg)) {
+            shard_msg_free(broker, msg); /* The shard has other messages, which wake it. */
+        }
+    }
+}
+
 /* See view_publish. */
 static bool publish_view(struct metadata_manager *manager, bool is_complete)
 {
     struct broker_shard *broker = manager->broker;
     const struct view_source source = {broker->io, manager->meta, find_leader, broker,
                                        broker->node->self.node};
+    const struct metadata_view *before = service_metadata(broker);
     struct view_status status;
 
     read_view_status(broker, &status);
     if (!view_publish(broker->node->views, &source, &status, is_complete)) {
         return false;
+    }
+    if (service_metadata(broker) != before) {
+        wake_holders_of_views(broker);
     }
     if (is_complete) {
         metadata_image_forget_changed_groups(manager->meta);

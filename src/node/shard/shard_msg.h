@@ -17,6 +17,7 @@ enum shard_msg_kind {
     SHARD_MSG_LEADER_CHANGED, /* Carries a report of a partition's leader. */
     SHARD_MSG_CHECK_STRAY,    /* Asks whether a local log was deleted or reassigned. */
     SHARD_MSG_REASSIGNED,     /* Reports that the log's reassignment is complete. */
+    SHARD_MSG_RELEASE_VIEW,   /* Only wakes a shard, which then lets go of old metadata. */
     SHARD_MSG_OPS,            /* Operations and results, between any two shards. */
 };
 
