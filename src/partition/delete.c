@@ -35,7 +35,7 @@
 #include "partition/log/internal.h"
 #include "partition/recovery/load.h"
 #include "partition/recovery/recovery.h"
-#include "segment/writer.h"
+#include "segment/state_file.h"
 
 /* A move of a log's directory into the trash, or out of it. */
 struct log_move {
@@ -211,8 +211,8 @@ static enum pyr_err delete_run(struct io_task *task, struct pyr_error *reterr)
     if (move->inline_log) {
         TRY(inline_create_dir(move->inline_log, reterr));
     }
-    TRY(segment_file_replace(move->shard->io, move->path, DELETED_STATE_FILE_NAME,
-                             (struct bytes){move->state.data, move->state.count}, reterr));
+    TRY(state_file_write(move->shard->io, move->path, DELETED_STATE_FILE_NAME,
+                         (struct bytes){move->state.data, move->state.count}, reterr));
     return move_rename(move, move->path, move->trash_path, reterr);
 }
 

@@ -8,6 +8,7 @@
 #include "base/assert.h"
 #include "base/checksum.h"
 #include "base/endian.h"
+#include "io/mirror.h"
 #include "segment/segment_limits.h"
 
 #define DIGEST_MAGIC        "PYRDIGST"
@@ -148,6 +149,29 @@ int64_t segment_name_base(const char *name, enum segment_kind kind, enum segment
     enum segment_suffix found_suffix;
     bool is_segment = segment_name_parse(name, &base, &found_kind, &found_suffix);
     return is_segment && found_kind == kind && found_suffix == suffix ? base : -1;
+}
+
+bool segment_name_is_log_wide(const char *name, const char *suffix)
+{
+    static const char *const names[] = {
+        SEGMENT_EPOCH_FILE_NAME,
+        SEGMENT_METADATA_FILE_NAME,
+        SEGMENT_TABLE_FILE_NAME,
+        SEGMENT_DELETED_FILE_NAME,
+        SEGMENT_STATE_FILE_NAME,
+        SEGMENT_INSTALL_FILE_NAME,
+        SEGMENT_DELETED_FILE_NAME IO_MIRROR_SUFFIX,
+        SEGMENT_STATE_FILE_NAME IO_MIRROR_SUFFIX,
+        SEGMENT_INSTALL_FILE_NAME IO_MIRROR_SUFFIX,
+    };
+
+    for (size_t index = 0; index < COUNT_OF(names); index++) {
+        size_t count = strlen(names[index]);
+        if (strncmp(name, names[index], count) == 0 && strcmp(name + count, suffix) == 0) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* -- Digest file -- */

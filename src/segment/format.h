@@ -209,6 +209,10 @@ MUST_CHECK bool segment_path_try_join(char *path, const char *dir, const char *n
 /** Return the base offset if @name is a segment's file of @kind with @suffix, and otherwise -1. */
 int64_t segment_name_base(const char *name, enum segment_kind kind, enum segment_suffix suffix);
 
+/** Return whether @name is that of a file which describes a log as a whole, or of its second copy,
+ * followed by @suffix. */
+bool segment_name_is_log_wide(const char *name, const char *suffix);
+
 /** Parse a segment file name. Returns false if @name is not one. */
 MUST_CHECK bool segment_name_parse(const char *name,
                                    int64_t *ret_offset_base,

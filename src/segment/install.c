@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "segment/install.h"
 
-#include <errno.h>
-
 #include "base/assert.h"
 #include "base/checksum.h"
 #include "base/endian.h"
@@ -12,6 +10,7 @@
 #include "record/builder.h"
 #include "segment/internal.h"
 #include "segment/remove.h"
+#include "segment/state_file.h"
 
 enum { VERSION = 1, HEAD_BYTES = 56, BOUNDARY_BYTES = 36, EPOCH_BYTES = 20, CRC_BYTES = 4 };
 
@@ -377,11 +376,11 @@ enum pyr_err segment_install_commit(struct segment_install *install)
     struct bytes state = manifest->data;
     if (manifest->tombstones_purged_to < manifest->purged_to && !MUTANT(install_forgets_markers)) {
         put_le64(install->encoded + state.count, (uint64_t)manifest->tombstones_purged_to);
-        checksum_put(install->encoded + state.count, TRAILER_BYTES);
         state.count += TRAILER_BYTES;
+        checksum_put(install->encoded, state.count);
     }
     TRY(io_dir_sync(install->io, install->dir, NULL));
-    return segment_file_replace(install->io, install->dir, SEGMENT_INSTALL_FILE_NAME, state, NULL);
+    return state_file_write(install->io, install->dir, SEGMENT_INSTALL_FILE_NAME, state, NULL);
 }
 
 enum pyr_err segment_install_rename(struct io *io,
@@ -493,13 +492,9 @@ static enum pyr_err replace_segments(struct io *io,
                        "'%s/%s' is damaged; cannot finish installing segments from another replica",
                        dir, SEGMENT_INSTALL_FILE_NAME);
     }
-    /* If the trailer is damaged, it is safe to assume that more tombstones were purged. */
     struct bytes trailer = bytes_after(state, ret_manifest->data.count);
-    bool has_trailer =
-        trailer.count == TRAILER_BYTES &&
-        get_le32(trailer.data + 8) == checksum_crc32c(0, (struct bytes){trailer.data, 8});
     ret_manifest->tombstones_purged_to =
-        has_trailer ? (int64_t)get_le64(trailer.data) : ret_manifest->purged_to;
+        trailer.count == TRAILER_BYTES ? (int64_t)get_le64(trailer.data) : ret_manifest->purged_to;
     TRY(segment_install_rename(io, dir, ret_manifest, reterr));
     TRY(old_segments_remove(io, dir, ret_manifest, reterr));
     return io_dir_sync(io, dir, reterr);
@@ -510,14 +505,8 @@ enum pyr_err segment_install_finish(struct io *io,
                                     struct segment_manifest *ret_manifest,
                                     struct pyr_error *reterr)
 {
-    char path[PATH_BYTES_MAX];
     struct bytes_mut data = {0};
-    segment_path_join(path, dir, SEGMENT_INSTALL_FILE_NAME);
-    int errnum = io_path_load(io, path, INT64_MAX, &data);
-    if (errnum == ENOENT) {
-        return PYR_ERR_NOT_FOUND;
-    }
-    TRY(err_check_errno(reterr, errnum, "read '%s'", path));
+    TRY(state_file_read(io, dir, SEGMENT_INSTALL_FILE_NAME, INT64_MAX, &data, reterr));
     enum pyr_err err =
         replace_segments(io, dir, (struct bytes){data.data, data.count}, ret_manifest, reterr);
     io_free(io, data.data);
@@ -527,11 +516,6 @@ enum pyr_err segment_install_finish(struct io *io,
 
 enum pyr_err segment_install_forget(struct io *io, const char *dir, struct pyr_error *reterr)
 {
-    char path[PATH_BYTES_MAX];
-    segment_path_join(path, dir, SEGMENT_INSTALL_FILE_NAME);
-    int errnum = io_remove(io, path);
-    if (errnum != 0 && errnum != ENOENT) {
-        return err_set_errno(reterr, errnum, "remove '%s'", path);
-    }
+    TRY(state_file_remove(io, dir, SEGMENT_INSTALL_FILE_NAME, reterr));
     return io_dir_commit(io, dir, reterr);
 }

@@ -303,10 +303,6 @@ static enum pyr_err recreate_missing_logs(struct io *io,
 static enum action choose_action(const struct io_entries *entries, size_t place)
 {
     const struct io_entry *entry = &entries->rows[place];
-
-    static const char *const kept[] = {SEGMENT_EPOCH_FILE_NAME,   SEGMENT_METADATA_FILE_NAME,
-                                       SEGMENT_DELETED_FILE_NAME, SEGMENT_STATE_FILE_NAME,
-                                       SEGMENT_TABLE_FILE_NAME,   SEGMENT_INSTALL_FILE_NAME};
     int64_t base = 0;
     enum segment_kind kind;
     enum segment_suffix suffix;
@@ -316,17 +312,11 @@ static enum action choose_action(const struct io_entries *entries, size_t place)
     if (entry->kind != IO_KIND_FILE) {
         return ACTION_QUARANTINE;
     }
-    for (size_t index = 0; index < COUNT_OF(kept); index++) {
-        size_t length = strlen(kept[index]);
-        if (strcmp(entry->name, kept[index]) == 0) {
-            return ACTION_KEEP;
-        }
-        if (strncmp(entry->name, kept[index], length) == 0 &&
-            strcmp(entry->name + length, SEGMENT_NEW_SUFFIX) == 0) {
-            return ACTION_REMOVE;
-        }
+    if (segment_name_is_log_wide(entry->name, "")) {
+        return ACTION_KEEP;
     }
-    if (strcmp(entry->name, SEGMENT_PREPARED_FILE_NAME) == 0) {
+    if (segment_name_is_log_wide(entry->name, SEGMENT_NEW_SUFFIX) ||
+        strcmp(entry->name, SEGMENT_PREPARED_FILE_NAME) == 0) {
         return ACTION_REMOVE;
     }
     if (!segment_name_parse(entry->name, &base, &kind, &suffix)) {

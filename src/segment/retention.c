@@ -14,6 +14,7 @@
 #include "io/by_path.h"
 #include "segment/internal.h"
 #include "segment/remove.h"
+#include "segment/state_file.h"
 
 /* Return the retention timestamp (the time from which a segment's age is measured) of the first
  * segment that has one, or INT64_MAX if none does. Retention also uses this timestamp for all
@@ -189,9 +190,8 @@ bool segment_removal_step(struct segment_removal *job, int64_t step_bytes)
         return true;
     }
     if (job->has_deleted_state) {
-        char path[PATH_BYTES_MAX];
-        segment_path_join(path, job->dir, SEGMENT_DELETED_FILE_NAME);
-        (void)!io_remove(job->io, path); /* A leftover file is ignored. */
+        /* A leftover file is ignored. */
+        (void)!state_file_remove(job->io, job->dir, SEGMENT_DELETED_FILE_NAME, NULL);
     }
     return false;
 }

@@ -62,13 +62,7 @@ static void classify_file(struct pass *pass, const char *name)
     enum segment_suffix suffix = SEGMENT_SUFFIX_NONE;
     bool is_segment = segment_name_parse(name, &base, &kind, &suffix);
     bool is_own = strcmp(name, SEGMENT_PREPARED_FILE_NAME) == 0 ||
-                  strcmp(name, SEGMENT_INSTALL_FILE_NAME) == 0 ||
-                  strcmp(name, SEGMENT_EPOCH_FILE_NAME) == 0 ||
-                  strcmp(name, SEGMENT_METADATA_FILE_NAME) == 0 ||
-                  strcmp(name, SEGMENT_DELETED_FILE_NAME) == 0 ||
-                  strcmp(name, SEGMENT_STATE_FILE_NAME) == 0 ||
-                  strcmp(name, SEGMENT_TABLE_FILE_NAME) == 0 ||
-                  strcmp(name, SEGMENT_QUARANTINE_NAME) == 0;
+                  segment_name_is_log_wide(name, "") || strcmp(name, SEGMENT_QUARANTINE_NAME) == 0;
     pass->is_interrupted |=
         suffix == SEGMENT_SUFFIX_SWAP || strcmp(name, SEGMENT_INSTALL_FILE_NAME) == 0;
     if (is_segment && suffix == SEGMENT_SUFFIX_NONE) {

@@ -113,7 +113,7 @@ class Disks:
     def damage(self, rng, number, log, kinds=None):
         """Corrupt a segment of @log on stopped node @number. Return a description, or [] (DSK-2)."""
         directory = self.cluster.nodes[number].data / log
-        if any(path.suffix == ".swap" or path.name == "install.state" for path in directory.glob("*")):
+        if any(path.suffix == ".swap" or path.name.startswith("install.state") for path in directory.glob("*")):
             return []  # Recovery is about to replace some of these files.
         rows = [row for row in files_of(directory) if segments.batches_of(row[2], {}, is_last=True)
                 and not any(damage.overlaps(*row[:2]) for damage in self.damages if damage.directory.name == log)]

@@ -287,7 +287,7 @@ TEST(replica_log_start, waits_for_the_slowest_by_retention)
 
 /* -- Replicas that cannot read their configuration -- */
 
-/* Flip a bit in the middle of replica @number's file whose path contains @name. */
+/* Flip a bit in the middle of replica @number's file whose path ends with @name. */
 static void flip(int number, const char *name)
 {
     struct sim_disk *disk = node_of(number)->disk;
@@ -295,7 +295,8 @@ static void flip(int number, const char *name)
     for (size_t index = 0; index < sim_disk_file_count(disk); index++) {
         int64_t bytes =
             sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
-        if (strstr(path, name)) {
+        const char *found = strstr(path, name);
+        if (found && strcmp(found, name) == 0) {
             CHECK(sim_disk_flip(disk, path, bytes / 2, 3));
             return;
         }
@@ -368,6 +369,61 @@ TEST(replica_log_start, recovers_config_from_peer)
     trio_deinit();
 }
 
+/* Each copy of the snapshot is damaged in turn, so each start depends on the previous repair. */
+TEST(replica_log_start, restores_a_snapshot_from_its_copy)
+{
+    static const char *const names[] = {"replica-0/replica.state", "replica-0/replica.state.copy"};
+    int leader = begin(RECORDS);
+    int one = (leader + 1) % REPLICAS;
+    delete_before(leader, node_of(leader)->log->offset_committed);
+    segments_wait();
+    trio.state_save_bytes = UINT32_MAX; /* No later snapshot replaces the damaged one. */
+
+    for (size_t round = 0; round < 3; round++) {
+        trio_stop(one, true);
+        flip(one, names[round % 2]);
+        trio_start(one);
+        CHECK(!is_config_unknown(one));
+        trio_run(20);
+        CHECK_INT(replica_counts(node_of(one)->replica)->snapshots_loaded, 1);
+        CHECK_INT(replica_counts(node_of(one)->replica)->repairs, 1);
+    }
+
+    flip(one, names[0]);
+    node_of(one)->log->wants_snapshot_check = true;
+    shard_wake_replica(node_of(one)->log);
+    trio_run(100);
+    CHECK_INT(replica_counts(node_of(one)->replica)->repairs, 2);
+    check_replicas(leader);
+    trio_deinit();
+}
+
+/* MBS-3: no snapshot covers the configuration, and the second start has flushed none. */
+TEST(replica_log_start, checkpoint_holds_the_newest_configuration)
+{
+    int leader = begin(10);
+    int one = (leader + 1) % REPLICAS;
+    change_config(leader);
+    trio_append_many(leader, 10, RECORDS);
+    trio_await_sync();
+    for (int round = 0; round < 2; round++) {
+        trio_stop(one, false);
+        trio_start(one);
+    }
+    struct replica *replica = node_of(one)->replica;
+    CHECK_INT(replica_counts(replica)->snapshots_loaded, 0);
+
+    /* Open the replica as if its state had been built without the configuration batches. */
+    replica->membership.count = 0;
+    replica->membership.is_known = false;
+    CHECK_INT(config_open(replica, NULL), PYR_OK);
+
+    struct replica_config config;
+    replica_config(replica, &config);
+    CHECK_INT(config.config.rules.read_quorum, REPLICAS);
+    trio_deinit();
+}
+
 /* The configuration was only in a snapshot that is now corrupt. That must not force the operator to
  * wipe the node. */
 TEST(replica_log_start, replaces_a_snapshot_that_is_damaged)
@@ -379,6 +435,7 @@ TEST(replica_log_start, replaces_a_snapshot_that_is_damaged)
     segments_wait();
     trio_stop(one, false);
     flip(one, "replica-0/replica.state");
+    flip(one, "replica-0/replica.state.copy");
 
     trio_start(one);
     CHECK(node_of(one)->log->offset_start > 0);
@@ -424,6 +481,7 @@ TEST(replica_log_start, keeps_tail_when_first_segment_is_corrupt)
     trio_stop(one, true);
     flip(one, "replica-0/00000000000000000000.log");
     flip(one, "replica-0/replica.state");
+    flip(one, "replica-0/replica.state.copy");
 
     trio_start(one);
     CHECK_INT(node_of(one)->log->offset_start, 0);

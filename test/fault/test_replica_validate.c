@@ -474,22 +474,22 @@ TEST(replica_validate, recovers_state_after_crash)
     trio_deinit();
 }
 
-static void path_of(int number, char *path)
+static void path_of(int number, const char *name, char *path)
 {
     char dir[PATH_BYTES_MAX];
     dir_path(&trio.nodes[number].fixture.dir, "replica-0", dir);
-    segment_path_join(path, dir, SNAPSHOT_FILE_NAME);
+    segment_path_join(path, dir, name);
 }
 
-/* Corrupt one byte of replica @number's snapshot. */
-static void corrupt_snapshot(int number)
+/* Corrupt one byte of replica @number's file @name. */
+static void corrupt_snapshot(int number, const char *name)
 {
     struct io *io = trio.nodes[number].fixture.io;
     struct io_file *file = NULL;
     char path[PATH_BYTES_MAX];
     uint8_t byte = 0;
     size_t count = 0;
-    path_of(number, path);
+    path_of(number, name, path);
     assert_int_equal(io_open(io, path, IO_OPEN_READ | IO_OPEN_WRITE, &file), 0);
     assert_int_equal(io_read_whole(io, file, (struct bytes_mut){&byte, 1}, 30, &count), 0);
     byte ^= 1;
@@ -515,11 +515,14 @@ TEST(replica_validate, recovers_without_snapshot)
     }
     check_state_machines();
 
-    corrupt_snapshot(0);
+    corrupt_snapshot(0, SNAPSHOT_FILE_NAME);
+    corrupt_snapshot(0, SNAPSHOT_FILE_NAME ".copy");
     restart(0, true);
     CHECK_INT(snapshots(0), 0);
     char path[PATH_BYTES_MAX];
-    path_of(1, path);
+    path_of(1, SNAPSHOT_FILE_NAME ".copy", path);
+    assert_int_equal(io_remove(trio.nodes[1].fixture.io, path), 0);
+    path_of(1, SNAPSHOT_FILE_NAME, path);
     assert_int_equal(io_remove(trio.nodes[1].fixture.io, path), 0);
     *strrchr(path, '/') = '\0';
     /* Otherwise the crash could undo the removal. */

@@ -104,6 +104,17 @@ static void save_position(struct shard *shard)
         shard, (struct scrub_position){shard->scrub.partition->id, shard->scrub.inner.offset});
 }
 
+/* Start scrubbing the current log at @offset. Its replica checks the snapshot meanwhile. */
+static void scrub_enter_log(struct shard *shard, int64_t offset)
+{
+    struct partition *partition = shard->scrub.partition;
+
+    segment_scrub_start(&shard->scrub.inner, partition->segments, offset);
+    save_position(shard);
+    partition->wants_snapshot_check = true;
+    shard_wake_replica(partition);
+}
+
 static void pass_start(struct shard *shard, uint64_t now_ns)
 {
     struct shard_scrub *scrub = &shard->scrub;
@@ -118,9 +129,7 @@ static void pass_start(struct shard *shard, uint64_t now_ns)
     scrub->partition = next_log_by_id(shard, position ? &position->log : NULL, true);
     if (scrub->partition) {
         bool is_there = position && log_id_equal(&scrub->partition->id, &position->log);
-        segment_scrub_start(&scrub->inner, scrub->partition->segments,
-                            is_there ? position->offset : 0);
-        save_position(shard);
+        scrub_enter_log(shard, is_there ? position->offset : 0);
     }
 }
 
@@ -148,8 +157,7 @@ static void pass_next(struct shard *shard)
     scrub->partition->scrub.passes++;
     scrub->partition = next_log_by_id(shard, &scrub->partition->id, false);
     if (scrub->partition) {
-        segment_scrub_start(&scrub->inner, scrub->partition->segments, 0);
-        save_position(shard);
+        scrub_enter_log(shard, 0);
     }
 }
 

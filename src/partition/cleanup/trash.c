@@ -17,6 +17,7 @@
 #include "config/config_limits.h"
 #include "io/by_path.h"
 #include "partition/shard/internal.h"
+#include "segment/state_file.h"
 #include "segment/writer.h"
 
 #define DELETED_SUFFIX "-deleted"
@@ -135,20 +136,12 @@ enum pyr_err deleted_state_read(struct io *io,
                                 struct log_state *ret_state,
                                 struct pyr_error *reterr)
 {
-    char file[PATH_BYTES_MAX];
     struct bytes_mut body = {NULL, 0};
-    segment_path_join(file, path, DELETED_STATE_FILE_NAME);
-    int error = io_path_load(io, file, STATE_FILE_BYTES_MAX, &body);
-    if (error == ENOENT) {
-        return err_set(reterr, PYR_ERR_NOT_FOUND, "'%s' does not exist", file);
-    }
-    if (error != 0 && error != EFBIG) { /* An oversized file is reported as corrupt below. */
-        return err_set_errno(reterr, error, "read '%s'", file);
-    }
+    TRY(state_file_read(io, path, DELETED_STATE_FILE_NAME, STATE_FILE_BYTES_MAX, &body, reterr));
     enum pyr_err err = state_decode((struct bytes){body.data, body.count}, id, ret_state);
     if (err != PYR_OK) {
         io_free(io, body.data);
-        return err_set(reterr, err, "'%s': %s", file, err_text(err));
+        return err_set(reterr, err, "'%s/" DELETED_STATE_FILE_NAME "': %s", path, err_text(err));
     }
     *ret_body = body;
     return PYR_OK;
@@ -381,7 +374,7 @@ static enum pyr_err clear_begin(struct deleted_clear *clear, struct pyr_error *r
 {
     char inner[PATH_BYTES_MAX];
 
-    TRY(remove_entry(clear->io, clear->path, DELETED_STATE_FILE_NAME, reterr));
+    TRY(state_file_remove(clear->io, clear->path, DELETED_STATE_FILE_NAME, reterr));
     TRY(io_dir_sync(clear->io, clear->path, reterr));
     segment_path_join(inner, clear->path, SEGMENT_QUARANTINE_NAME);
     int error = remove_files(clear->io, inner);

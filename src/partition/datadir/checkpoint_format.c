@@ -16,6 +16,7 @@ enum {
     ROW_FLAG_INLINE = 8,
     ROW_FLAG_ASSIGNMENT = 16, /* The upper bits of the flags hold the assignment epoch. */
     ROW_FLAG_MARKERS = 32,
+    ROW_FLAG_CONFIG = 64,
     ROW_ASSIGNMENT_SHIFT = 8,
     ROW_MARKERS_BYTES = 16,
     ROW_RETAINING_BYTES = 16,
@@ -43,7 +44,8 @@ size_t checkpoint_entry_bytes(const struct log_state *state)
     return ROW_FIXED_BYTES + (size_t)ROW_EPOCH_BYTES * state->epoch_count + name_bytes +
            state->tail.count + ROW_END_BYTES + (state->retaining_to > 0 ? ROW_RETAINING_BYTES : 0) +
            (has_marker_spans(state) ? ROW_MARKERS_BYTES : 0) +
-           (state->is_inline ? ROW_INLINE_BYTES : 0) + state->peer_acks.count + state->cached_bytes;
+           (state->is_inline ? ROW_INLINE_BYTES : 0) + state->peer_acks.count +
+           state->config_batch.count + state->cached_bytes;
 }
 
 void checkpoint_header_encode(uint8_t *data, uint32_t count)
@@ -65,6 +67,7 @@ static uint32_t row_flags(const struct log_state *state)
            (state->has_relaxed_acks ? ROW_FLAG_RELAXED : 0) |
            (state->retaining_to > 0 ? ROW_FLAG_RETAINING : 0) |
            (has_marker_spans(state) ? ROW_FLAG_MARKERS : 0) |
+           (state->config_batch.count > 0 ? ROW_FLAG_CONFIG : 0) |
            (state->is_inline ? ROW_FLAG_INLINE : 0);
 }
 
@@ -135,7 +138,11 @@ size_t checkpoint_entry_encode(uint8_t *data, const struct log_state *state)
     if (state->peer_acks.count > 0) {
         memcpy(cursor, state->peer_acks.data, state->peer_acks.count);
     }
-    ASSERT(cursor + state->peer_acks.count + state->cached_bytes == data + bytes);
+    cursor += state->peer_acks.count;
+    if (state->config_batch.count > 0) {
+        memcpy(cursor, state->config_batch.data, state->config_batch.count);
+    }
+    ASSERT(cursor + state->config_batch.count + state->cached_bytes == data + bytes);
     return bytes;
 }
 
@@ -203,7 +210,12 @@ static bool row_end_get(struct bytes end, struct log_state *state)
     }
     size_t peer_acks_bytes = get_le32(end.data + 16);
     size_t left = end.count - bytes;
-    if (peer_acks_bytes > left || get_le32(end.data + 4) != left - peer_acks_bytes) {
+    size_t cached_bytes = get_le32(end.data + 4);
+    if (peer_acks_bytes > left || cached_bytes > left - peer_acks_bytes) {
+        return false;
+    }
+    size_t config_bytes = left - peer_acks_bytes - cached_bytes;
+    if ((config_bytes > 0) != ((get_le32(end.data) & ROW_FLAG_CONFIG) != 0)) {
         return false;
     }
     state->is_replicated = (get_le32(end.data) & ROW_FLAG_REPLICATED) != 0;
@@ -214,7 +226,8 @@ static bool row_end_get(struct bytes end, struct log_state *state)
     state->record_start.value = (int64_t)get_le64(end.data + 32);
     state->internal_count = (int64_t)get_le64(end.data + 40);
     state->peer_acks = (struct bytes){end.data + bytes, peer_acks_bytes};
-    state->cached = (struct bytes){state->peer_acks.data + peer_acks_bytes, left - peer_acks_bytes};
+    state->config_batch = (struct bytes){state->peer_acks.data + peer_acks_bytes, config_bytes};
+    state->cached = (struct bytes){state->config_batch.data + config_bytes, cached_bytes};
     return state->purged_marker_span >= 0 && state->purged_to >= state->purged_marker_span &&
            state->retaining_marker_span >= 0 &&
            state->retaining_to >= state->retaining_marker_span && state->retaining_since_ms >= 0 &&

@@ -33,7 +33,9 @@
  *    .  16  only with flag 4: an offset, and the time when the tombstones below it were compacted
  *    .  16  only with flag 32: purged_marker_span and retaining_marker_span (struct log_state)
  *    .  12  only with flag 8, for an inline log: its assignment epoch and its commit offset
- *    .      the positions that peers have acknowledged, then the cached batches
+ *    .      the positions that peers have acknowledged
+ *    .      only with flag 64: the newest configuration batch before the recovery point
+ *    .      the cached batches
  *
  * The tail is the partial block before the recovery point. A later append rewrites that block and a
  * power failure may tear it after the WAL has dropped its entries, so the checkpoint holds a copy.
@@ -97,6 +99,9 @@ struct log_state {
     /* The log positions that peers have acknowledged, encoded by partition/replica/peer_acks.c.
      * Borrowed. */
     struct bytes peer_acks;
+    /* The newest membership configuration batch before `offset_end`, if there is one; see
+     * partition/shard/flushed_config.h. Borrowed. */
+    struct bytes config_batch;
     /* Where the log ended before damage cut off its last batches; see
      * partition/log/lost_tail.c. */
     struct quorum_position previous_log_end;

@@ -11,9 +11,11 @@
 #include "partition/log/internal.h"
 #include "partition/recovery/recovery.h"
 #include "partition/replica/internal.h"
+#include "partition/shard/flushed_config.h"
 #include "segment/install.h"
 #include "segment/repair.h"
 #include "segment/salvage.h"
+#include "segment/state_file.h"
 
 /* Add one log's recovery counts to @report. Omit truncated bytes, which WAL replay restores. */
 static void report_add(struct shard_report *report, const struct segment_report *found)
@@ -265,6 +267,7 @@ static enum pyr_err install_recover(struct log_load *load, bool *ret_is_found)
         /* The install has replaced the whole log, so its earlier WAL entries are obsolete. */
         state->entry_number = MAX(manifest.entry_number, state->entry_number);
         state->cached = (struct bytes){0};
+        state->config_batch = (struct bytes){0};
         state->offset_end = end->offset;
         state->digest = end->digest;
         state->internal_count = end->internal_count;
@@ -327,6 +330,29 @@ static bool metadata_repair(const struct log_load *load)
     return segment_log_repair_metadata(io, dir, &metadata);
 }
 
+/* Restore a damaged copy of a replica's snapshot, and return whether there was one. */
+static bool snapshot_repair(const struct log_load *load)
+{
+    char dir[PATH_BYTES_MAX];
+
+    dir_path(load->shard->dir, load->state.name, dir);
+    return load->state.is_replicated && !load->state.is_inline &&
+           state_file_repair(load->shard->io, dir, SNAPSHOT_FILE_NAME);
+}
+
+/* Take over the configuration batch of the checkpoint entry, unless the log no longer has it. */
+static enum pyr_err load_flushed_config(struct partition *partition, struct log_load *load)
+{
+    struct batch_iter iter = {.rest = load->state.config_batch};
+
+    if (batch_iter_try_next(&iter) && batch_offset_end(&iter.header) <= partition->offset_end &&
+        !flushed_config_add(partition, iter.data)) {
+        return err_set(&load->error, PYR_ERR_NO_MEMORY, "out of memory opening log '%s'",
+                       partition->name);
+    }
+    return PYR_OK;
+}
+
 static void partition_set_ends(struct partition *partition)
 {
     int64_t offset_end = segment_log_end(partition->segments).offset;
@@ -344,6 +370,7 @@ static void partition_free(struct partition *partition)
     struct io *io = partition->shard->io;
     segment_log_close(partition->segments);
     lost_tail_free(partition);
+    flushed_config_clear(partition);
     io_free(io, partition->peer_acks);
     io_free(io, partition->flush.tail);
     io_free(io, partition);
@@ -366,6 +393,7 @@ static enum pyr_err load_partition(struct log_load *load)
                        state->name);
     }
     partition->is_metadata_repaired = is_repaired;
+    partition->has_restored_file = snapshot_repair(load);
     partition->has_install_file = has_install_file;
     partition->is_compaction_paused = has_install_file;
     enum pyr_err err = partition_tail_restore(partition, state, &load->error);
@@ -388,11 +416,14 @@ static enum pyr_err load_partition(struct log_load *load)
         err = partition_open_without_tail(partition, state, load->found.offset_intact, &load->found,
                                           &load->error);
     }
+    if (err == PYR_OK) {
+        partition_set_ends(partition);
+        err = load_flushed_config(partition, load);
+    }
     if (err != PYR_OK) {
         partition_free(partition);
         return err;
     }
-    partition_set_ends(partition);
     partition->assignment_epoch =
         state->is_inline ? state->assignment_epoch : load->found.assignment_epoch;
     partition->quarantined = load->found.quarantine_total;

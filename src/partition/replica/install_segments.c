@@ -29,6 +29,7 @@
 #include "partition/log/internal.h"
 #include "partition/replica/internal.h"
 #include "segment/install.h"
+#include "segment/state_file.h"
 
 enum { INSTALL_REQUESTS_PER_PEER = 3, INSTALL_POLLS_PER_TIMEOUT = 8 };
 
@@ -87,7 +88,7 @@ static enum pyr_err run_state(struct replica_install *install)
     }
     if (install->state == INSTALL_COMMITTING) {
         if (!install->is_repair) { /* CMP-4 */
-            TRY(segment_file_replace(install->io, install->dir, SNAPSHOT_FILE_NAME, input, NULL));
+            TRY(state_file_write(install->io, install->dir, SNAPSHOT_FILE_NAME, input, NULL));
         }
         return segment_install_commit(&install->files);
     }

@@ -19,6 +19,7 @@
 
 #include "partition/log/internal.h"
 #include "partition/replica/internal.h"
+#include "partition/shard/flushed_config.h"
 #include "quorum/sizes.h"
 
 /* -- Allocation -- */
@@ -187,6 +188,16 @@ struct consensus_event config_event(struct replica *replica)
  * saved where the log used to end. It checks for that this many times per election timeout. */
 enum { POLLS_PER_TIMEOUT = 8 };
 
+bool config_find_skipped(const struct replica *replica, struct config_history_row *ret_row)
+{
+    const struct config_history_row *newest = config_history_newest(&replica->membership);
+    struct batch_iter iter = {.rest = flushed_config_synced(replica->partition)};
+
+    return batch_iter_next(&iter) &&
+           (!newest || newest->offset_end < batch_offset_end(&iter.header)) &&
+           config_history_read_batch(iter.data, &iter.header, ret_row);
+}
+
 enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
 {
     struct config_history *membership = &replica->membership;
@@ -218,6 +229,14 @@ enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
                        replica->partition->name, err_text(replica->state_failure));
     }
     ASSERT(is_awaited || membership->offset_end == replica->partition->offset_end); /* MBS-1 */
+    struct config_history_row skipped;
+    if (!is_awaited && config_find_skipped(replica, &skipped) && /* MBS-3 */
+        config_history_start(membership, &skipped, membership->offset_end, membership->committed) !=
+            PYR_OK) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY,
+                       "log '%s': cannot open its replica: out of memory",
+                       replica->partition->name);
+    }
     membership->is_known = true;
     replica->configured = membership->changes;
     /* Allocate enough per-peer state for past configurations too: truncating the log may make one

@@ -766,8 +766,9 @@ static void take_flush_signals(struct replica *replica)
         partition->has_unreadable_tail = false;
         partition_report_damage(partition, MAX(partition->offset_synced - 1, 0));
     }
-    if (partition->has_rewritten_block) {
+    if (partition->has_rewritten_block || partition->has_restored_file) {
         partition->has_rewritten_block = false;
+        partition->has_restored_file = false;
         partition->shard->repairs++;
         replica->counts.repairs++;
         if (replica->options.changed) {

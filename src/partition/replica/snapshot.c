@@ -17,24 +17,22 @@
  * snapshot is the only record of the removed batches and cannot be ignored. The replica then waits
  * for replication to extend the log to the snapshot's offset, which is known to be committed.
  */
-#include <errno.h>
-
-#include "io/by_path.h"
 #include "partition/log/internal.h"
 #include "partition/log/reader.h"
 #include "partition/replica/internal.h"
-#include "segment/writer.h"
+#include "segment/state_file.h"
 
 struct snapshot_write {
     struct io_job job;
     struct replica *replica;
     struct io *io;
     char dir[PATH_BYTES_MAX];
-    uint8_t *data;
+    uint8_t *data; /* NULL if the job only checks the two copies of the saved snapshot. */
     size_t count;
     int64_t offset; /* The snapshot covers the log up to this offset. */
     enum pyr_err err;
     bool is_done;
+    bool has_repaired; /* The check has restored a damaged copy. */
 };
 
 struct state_build {
@@ -64,18 +62,13 @@ static enum pyr_err snapshot_read(struct io_task *task, struct pyr_error *reterr
     struct state_build *build = task->job.ctx;
     const struct partition *partition = build->replica->partition;
     char dir[PATH_BYTES_MAX];
-    char path[PATH_BYTES_MAX];
 
     dir_path(partition->shard->dir, partition->name, dir);
-    segment_path_join(path, dir, SNAPSHOT_FILE_NAME);
-    int errnum =
-        io_path_load(partition->shard->io, path, (int64_t)SNAPSHOT_BYTES_MAX, &build->snapshot);
+    enum pyr_err err = state_file_read(partition->shard->io, dir, SNAPSHOT_FILE_NAME,
+                                       (int64_t)SNAPSHOT_BYTES_MAX, &build->snapshot, reterr);
     /* An unreadable snapshot counts as a missing one, which can mark the log as corrupt. A lack of
      * memory or descriptors says nothing about the file, so the build fails and is repeated. */
-    if (err_is_shortage(err_from_errno(errnum))) {
-        return err_set_errno(reterr, errnum, "read '%s'", path);
-    }
-    return PYR_OK;
+    return err_is_shortage(err) ? err : PYR_OK;
 }
 
 /* Start waiting for the log to catch up to the snapshot in @data, using the snapshot's
@@ -378,6 +371,7 @@ enum pyr_err replica_snapshot_write(struct replica *replica,
     const struct file_write_options options = {.loop = shard->loop,
                                                .dir = dir,
                                                .name = SNAPSHOT_FILE_NAME,
+                                               .is_mirrored = true,
                                                .done = on_snapshot_written,
                                                .ctx = replica};
     return file_write_poll(&replica->write, &options, snapshot, reterr);
@@ -389,7 +383,11 @@ static void save_run(struct io_job *job)
     ASSERT(!save->is_done);
 
     struct bytes data = {save->data, save->count};
-    save->err = segment_file_replace(save->io, save->dir, SNAPSHOT_FILE_NAME, data, NULL);
+    if (save->data) {
+        save->err = state_file_write(save->io, save->dir, SNAPSHOT_FILE_NAME, data, NULL);
+    } else {
+        save->has_repaired = state_file_repair(save->io, save->dir, SNAPSHOT_FILE_NAME);
+    }
 }
 
 static void save_done(struct io_job *job)
@@ -398,6 +396,7 @@ static void save_done(struct io_job *job)
     ASSERT(!save->is_done);
 
     save->is_done = true;
+    save->replica->partition->has_restored_file |= save->has_repaired;
     replica_schedule(save->replica);
 }
 
@@ -406,6 +405,34 @@ static void save_free(struct io *io, struct snapshot_write *save)
     if (save) {
         io_free(io, save->data);
         io_free(io, save);
+    }
+}
+
+static void save_submit(struct replica *replica, struct snapshot_write *save)
+{
+    struct partition *partition = replica->partition;
+
+    save->replica = replica;
+    save->io = partition->shard->io;
+    save->job = (struct io_job){.run = save_run, .done = save_done, .ctx = save};
+    dir_path(partition->shard->dir, partition->name, save->dir);
+    replica->saving = save;
+    io_job_start(partition->shard->loop, &save->job);
+}
+
+/* Check the saved snapshot for the scrub. The job takes the place of a save, so that the two never
+ * run together. Nothing else writes the snapshot while the state is known. */
+static void start_snapshot_check(struct replica *replica)
+{
+    struct partition *partition = replica->partition;
+    if (replica->saving || !replica->state.is_known || partition->is_deleting) {
+        return;
+    }
+    partition->wants_snapshot_check = false;
+    struct snapshot_write *save =
+        io_alloc(partition->shard->io, sizeof *save, _Alignof(struct snapshot_write));
+    if (save) {
+        save_submit(replica, save);
     }
 }
 
@@ -428,15 +455,10 @@ static void save_start(struct replica *replica)
         io_free(io, save);
         return;
     }
-    save->replica = replica;
     save->offset = replica->state.conditions.committed;
-    save->io = io;
     save->data = data;
-    save->job = (struct io_job){.run = save_run, .done = save_done, .ctx = save};
-    dir_path(partition->shard->dir, partition->name, save->dir);
-    replica->saving = save;
     replica->counts.snapshots_saved++;
-    io_job_start(partition->shard->loop, &save->job);
+    save_submit(replica, save);
 }
 
 /* Return whether a snapshot can be saved and at least @bytes were appended since the last one. */
@@ -493,6 +515,9 @@ void replica_state_step(struct replica *replica)
     }
     if (save_is_due(replica, save_bytes(replica))) {
         save_start(replica);
+    }
+    if (replica->partition->wants_snapshot_check) {
+        start_snapshot_check(replica);
     }
 }
 

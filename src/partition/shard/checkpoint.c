@@ -14,6 +14,7 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "base/time_units.h"
+#include "partition/shard/flushed_config.h"
 #include "partition/shard/internal.h"
 
 void shard_checkpoint_on_wal_full(struct shard *shard, enum pyr_err err)
@@ -331,6 +332,7 @@ void checkpoint_entry_fill(const struct partition *partition, struct log_state *
         .has_relaxed_acks = partition->checkpoint.relaxed_ack.is_wanted ||
                             partition->checkpoint.relaxed_ack.was_wanted,
         .peer_acks = {partition->peer_acks, partition->peer_acks_bytes},
+        .config_batch = flushed_config_synced(partition), /* MBS-3 */
         .previous_log_end = entry_previous_end(partition, &end),
         .cached_bytes = copy_cached_batches(partition, NULL)};
     memcpy(state->name, partition->name, sizeof state->name);

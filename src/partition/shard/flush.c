@@ -19,6 +19,7 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "base/time_units.h"
+#include "partition/shard/flushed_config.h"
 #include "partition/shard/internal.h"
 #include "partition/state/clock_record.h"
 #include "record/batch.h"
@@ -377,8 +378,14 @@ static bool plan_write(struct partition *partition, struct work *work)
 {
     int64_t clock_ms = parts_clock(partition, &work->parts);
     struct pyr_error error;
-    enum pyr_err err = segment_append_plan(partition->segments, &work->as.append, work->parts.spans,
-                                           work->parts.count, clock_ms, &error);
+    enum pyr_err err = PYR_OK;
+    for (size_t index = 0; index < work->parts.count && err == PYR_OK; index++) {
+        err = flushed_config_add(partition, work->parts.spans[index]) ? PYR_OK : PYR_ERR_NO_MEMORY;
+    }
+    if (err == PYR_OK) {
+        err = segment_append_plan(partition->segments, &work->as.append, work->parts.spans,
+                                  work->parts.count, clock_ms, &error);
+    }
     if (err != PYR_OK) {
         parts_release(&work->parts);
         on_plan_error(partition->shard, err, &error);
@@ -562,6 +569,7 @@ void flush_on_reset(struct partition *partition, int64_t offset, int64_t clock_m
 
     dirty_unlink(partition);
     count_ready_bytes(partition);
+    flushed_config_clear(partition);
     partition->offset_written = offset;
     partition->offset_synced = offset;
     partition->flush = (struct partition_flush){.clock_written_ms = clock_ms,

@@ -17,6 +17,7 @@
 #include "quorum/log_position.h"
 #include "record/batch.h"
 
+struct flushed_config;
 struct shard;
 struct partition_state;
 struct replica;
@@ -246,6 +247,8 @@ struct partition {
     int64_t offset_synced;
     struct partition_flush flush;
 
+    struct flushed_config *flushed_configs; /* Owner: shard/flushed_config.c. Newest first. */
+
     /* Owner: shard/segment_memory.c. */
     struct segment_memory segment_memory;
 
@@ -291,6 +294,9 @@ struct partition {
     bool is_compaction_paused; /* A running compaction must end, and none may start. */
     bool has_install_file;     /* The file install.state exists. */
 
+    /* Owner: replica/snapshot.c. Signal: the scrub has reached this log. */
+    bool wants_snapshot_check;
+
     /* Owner: replica/peer_acks.c. What the peers have acknowledged, encoded for the WAL. */
     uint8_t *peer_acks;
     uint32_t peer_acks_bytes;
@@ -299,6 +305,7 @@ struct partition {
     int64_t damage_segment;
     int64_t damage_offset;
     bool has_rewritten_block; /* Signal: a job has rewritten an unreadable block (SEG-19). */
+    bool has_restored_file;   /* Signal: a damaged file was restored from its second copy. */
     bool has_unreadable_tail; /* Signal: a sync could not read the last block of its data. */
 
     struct partition_checkpoint checkpoint; /* Owner: shard/checkpoint.c. */

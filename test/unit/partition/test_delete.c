@@ -366,13 +366,15 @@ TEST(partition_delete, fails_startup_if_a_long_name_is_unreadable)
     struct shard *shard = long_begin(&life, disk, 1, name);
     long_delete(&life, shard, name, 0);
     shard_case_end(&life);
-    const struct sim_fault refusal = {.kind = SIM_READ, .name = DELETED_STATE_FILE_NAME};
+    const struct sim_fault refusal = {.kind = SIM_READ,
+                                      .name = DELETED_STATE_FILE_NAME,
+                                      .times = 2};
     long_init(&life, disk, 1);
     sim_fault_add(life.sim, &refusal);
 
     CHECK_INT(shard_case_open(&life), PYR_ERR_IO);
 
-    CHECK_INT(sim_fault_count(life.sim), 1);
+    CHECK_INT(sim_fault_count(life.sim), 2); /* One for each copy. */
     CHECK(strstr(life.error.message, DELETED_STATE_FILE_NAME));
     shard_case_end(&life);
     CHECK_INT(life.allocations_live, 0);

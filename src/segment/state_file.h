@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The *.state files in a log's directory. Nothing can rebuild them, so each is kept twice
+ * (io/mirror.h). Each ends with the CRC32C of all its preceding bytes.
+ *
+ * All calls block.
+ */
+#pragma once
+
+#include "io/io.h"
+
+/** Durably replace both copies of the file @name in @dir with @data. */
+MUST_CHECK enum pyr_err state_file_write(struct io *io,
+                                         const char *dir,
+                                         const char *name,
+                                         struct bytes data,
+                                         struct pyr_error *reterr);
+
+/** Read an intact copy of the file @name in @dir, which the caller must free with io_free(). Errors
+ * are those of io_mirror_read(). */
+MUST_CHECK enum pyr_err state_file_read(struct io *io,
+                                        const char *dir,
+                                        const char *name,
+                                        int64_t bytes_max,
+                                        struct bytes_mut *ret_data,
+                                        struct pyr_error *reterr);
+
+/** Make both copies of the file @name in @dir equal, if one is intact. Return whether that has
+ * repaired damage, as opposed to an interrupted write. No write may be running. */
+bool state_file_repair(struct io *io, const char *dir, const char *name);
+
+/** Remove the copies of the file @name in @dir that exist, without syncing the directory. */
+MUST_CHECK enum pyr_err state_file_remove(struct io *io,
+                                          const char *dir,
+                                          const char *name,
+                                          struct pyr_error *reterr);
