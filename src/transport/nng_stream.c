@@ -16,6 +16,7 @@
  *   Nagle's algorithm is on                   disabled on each listener and dialer
  *   a timeout can hit the next operation      no timeouts; close the stream instead
  *   operations on a closed stream hang        stream_close shuts down the descriptor instead
+ *   descriptors are closed late               free_socket discards their input
  *   a dial can end before it has connected    dialer_dialed waits for the connection
  *   loopback addresses may not resolve        url_for_nng rewrites the URL
  *   freeing objects can block on nng threads  nng callbacks free only streams, which is safe
@@ -24,12 +25,14 @@
  * See src/platform/posix/posix_tcpconn.c and src/core/aio.c in nng 1.5.2, 1.10 and 1.12.
  */
 #include <arpa/inet.h>
+#include <limits.h>
 #include <netdb.h>
 #include <nng/nng.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/eventfd.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "base/assert.h"
@@ -221,6 +224,14 @@ static int write_now(struct stream *stream,
 
 static void free_socket(const struct stream_socket *socket)
 {
+    int fd = socket->fd >= 0 ? socket->fd : find_descriptor(socket->nng);
+
+    /* A flood of connections can outrun the thread on which nng closes descriptors. Meanwhile they
+     * must hold no input. MSG_TRUNC discards it, but the C library's recv() wants a buffer. */
+    if (fd >= 0) {
+        (void)shutdown(fd, SHUT_RDWR);
+        (void)syscall(SYS_recvfrom, fd, NULL, INT_MAX, MSG_TRUNC | MSG_DONTWAIT, NULL, NULL);
+    }
     nng_stream_close(socket->nng);
     nng_stream_free(socket->nng);
 }
@@ -297,7 +308,7 @@ static struct stream_socket socket_of(nng_aio *aio)
     }
     struct nng_stream *nng = nng_aio_get_output(aio, 0);
     ASSERT(nng);
-    return (struct stream_socket){.ops = &nng_stream_ops, .nng = nng};
+    return (struct stream_socket){.ops = &nng_stream_ops, .nng = nng, .fd = -1};
 }
 
 static void listener_accepted(void *arg)
@@ -386,7 +397,8 @@ static void dialer_dialed(void *arg)
     }
     struct stream_socket socket = {.ops = NULL};
     if (error == 0) {
-        socket = (struct stream_socket){.ops = &nng_stream_ops, .nng = dialer->connecting};
+        socket =
+            (struct stream_socket){.ops = &nng_stream_ops, .nng = dialer->connecting, .fd = -1};
         dialer->connecting = NULL;
     }
     dialer->on_dialed(dialer->ctx, error, socket);

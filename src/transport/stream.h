@@ -36,7 +36,7 @@ struct tls_stream;
 struct stream_socket {
     const struct stream_ops *ops; /* The backend's functions; NULL if there is no socket. */
     struct nng_stream *nng;       /* For the nng backend. */
-    int fd;                       /* With nng, this is known only once a stream has the socket. */
+    int fd;                       /* With nng, this is -1 until a stream has the socket. */
 };
 
 /* Completion of a read or write. @error is 0 or a code for stream_error_text. */
