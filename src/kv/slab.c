@@ -2,6 +2,7 @@
 #include "kv/slab.h"
 
 #include "base/assert.h"
+#include "io/budget.h"
 #include "kv/kv_limits.h"
 
 enum {
@@ -157,7 +158,11 @@ static size_t chunk_bytes(const struct kv_pool *pool)
     if (own < IO_LARGE_PAGE_BYTES) {
         return KV_UNIT_BYTES;
     }
-    uint64_t share = align_up(own / CHUNK_DIVISOR, IO_LARGE_PAGE_BYTES);
+    /* A follower has no limit that would make it take less than its leader. On a small node, a
+     * huge page would then exceed what the table's owner has left. */
+    bool is_small_node = budget_margin_bytes(pool->io) < IO_LARGE_PAGE_BYTES;
+    uint64_t share =
+        align_up(own / CHUNK_DIVISOR, is_small_node ? KV_UNIT_BYTES : IO_LARGE_PAGE_BYTES);
     return share < CHUNK_BYTES_MAX ? (size_t)share : CHUNK_BYTES_MAX;
 }
 
