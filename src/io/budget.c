@@ -14,7 +14,7 @@
 
 /* State may take five eighths of the limit, less this much for the node's fixed structures. */
 #define STATE_PARTS           5
-#define STATE_DEDUCTION_BYTES ((uint64_t)(24 * MIB))
+#define STATE_DEDUCTION_BYTES ((uint64_t)(22 * MIB))
 
 /* A core's allocations reach the total in steps of at most this size. */
 #define STEP_BYTES_MAX (256 * KIB)

@@ -323,7 +323,7 @@ TEST(offsets_commit, rejects_growth_when_full)
     while (commit_many(&fixture, first, 100, metadata) == PYR_OK) {
         first += 100;
     }
-    CHECK(first > 3000 && first < 4000);
+    CHECK(first > 3500 && first < 4500);
     while (commit_many(&fixture, first, 1, less) == PYR_OK) {
         first++;
     }

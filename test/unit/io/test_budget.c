@@ -12,7 +12,7 @@ enum { ALICE = 11, BOB = 12, CAROL = ALICE + 1024 /* In the same bucket as ALICE
 
 #define LIMIT       (128 * MIB)
 #define USABLE      (112 * MIB)
-#define STATE_BYTES (56 * MIB)
+#define STATE_BYTES (58 * MIB)
 #define STEP        (64 * KIB)
 
 static struct sim_disk *disk;

@@ -176,13 +176,13 @@ TEST(group_config, a_full_account_can_only_change_and_unset)
     CHECK_INT(metadata_image_group_config(cluster->meta, bytes_of_text("old")).owner.account,
               ACCOUNT);
     CHECK_TEXT(budget_account_name(io, ACCOUNT).text, "ann");
-    budget_charge(io, ACCOUNT, MEMORY_GROUPS, 15 * MIB);
+    budget_charge(io, ACCOUNT, MEMORY_GROUPS, 17 * MIB);
     CHECK_INT(set(cluster, "new", LOCK, "1000"), PYR_ERR_TOO_LARGE);
     CHECK_INT(set(cluster, "old", RESET, "earliest"), PYR_ERR_TOO_LARGE);
     CHECK_INT(set(cluster, "old", LOCK, "2000"), PYR_OK);
     CHECK(budget_read(io).uses[MEMORY_SETTINGS] > 0);
     CHECK_INT(set(cluster, "old", LOCK, NULL), PYR_OK);
-    budget_charge(io, ACCOUNT, MEMORY_GROUPS, -15 * (int64_t)MIB);
+    budget_charge(io, ACCOUNT, MEMORY_GROUPS, -17 * (int64_t)MIB);
     CHECK_INT(budget_read_accounts(io, &(struct budget_account){0}, 1), 0);
     CHECK_INT(set(cluster, "new", LOCK, "1000"), PYR_OK);
     fixture_destroy(cluster);

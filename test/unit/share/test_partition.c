@@ -207,9 +207,9 @@ TEST(share_partition, gaps_and_huge_batches_take_bounded_space)
         types[index] = (int8_t)(index % 2 ? SHARE_ACCEPT : SHARE_RELEASE);
     }
     budget_configure(fixture->share.io, (struct budget_options){64 * MIB, .is_exact = true});
-    budget_charge(fixture->share.io, ALICE, MEMORY_GROUPS, 14 * MIB);
+    budget_charge(fixture->share.io, ALICE, MEMORY_GROUPS, 16 * MIB);
     CHECK_INT(ack_each(fixture, ALICE, all), PYR_ERR_NO_MEMORY);
-    budget_charge(fixture->share.io, ALICE, MEMORY_GROUPS, -14 * (int64_t)MIB);
+    budget_charge(fixture->share.io, ALICE, MEMORY_GROUPS, -16 * (int64_t)MIB);
     CHECK_INT(ack_each(fixture, ALICE, all), PYR_OK);
     reload(fixture, INT64_MAX);
     CHECK_INT(fixture->share.run_count, SHARE_WINDOW_MAX);

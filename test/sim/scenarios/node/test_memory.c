@@ -41,25 +41,25 @@ static enum pyr_err create_topic(struct cluster_sim *cluster, const char *name, 
     return ask_topic_change(cluster, NODES, &message);
 }
 
-/* Checks BGT-3. The small node has 6 MiB for state, which is about 120 partitions. */
+/* Checks BGT-3. The small node has 8 MiB for state, which is about 170 partitions. */
 TEST(memory, limits_the_partitions_to_what_the_smallest_node_holds)
 {
     struct cluster_sim *cluster = start_unequal_cluster();
 
-    CHECK_INT(create_topic(cluster, "huge", 160), PYR_ERR_TOO_LARGE);
-    CHECK_INT(create_topic(cluster, "first", 80), PYR_OK);
-    CHECK_INT(create_topic(cluster, "second", 80), PYR_ERR_TOO_LARGE);
+    CHECK_INT(create_topic(cluster, "huge", 220), PYR_ERR_TOO_LARGE);
+    CHECK_INT(create_topic(cluster, "first", 110), PYR_OK);
+    CHECK_INT(create_topic(cluster, "second", 110), PYR_ERR_TOO_LARGE);
 
     /* The node will have to catch up, so its limit stays while it is down. */
     cluster_sim_run(cluster, 5 * NS_PER_S);
     cluster_sim_crash(cluster, SMALL);
     cluster_sim_run(cluster, 20 * NS_PER_S);
-    CHECK_INT(create_topic(cluster, "second", 80), PYR_ERR_TOO_LARGE);
+    CHECK_INT(create_topic(cluster, "second", 110), PYR_ERR_TOO_LARGE);
     cluster_sim_start(cluster, SMALL);
 
     CHECK_INT(ask_delete_or_restore(cluster, NODES, WIRE_TOPIC_DELETE, "first", 101), PYR_OK);
     cluster_sim_run(cluster, 10 * NS_PER_S);
-    CHECK_INT(create_topic(cluster, "second", 80), PYR_OK);
+    CHECK_INT(create_topic(cluster, "second", 110), PYR_OK);
     CHECK_INT(ask_delete_or_restore(cluster, NODES, WIRE_TOPIC_RESTORE, "first", 102),
               PYR_ERR_TOO_LARGE);
     cluster_sim_destroy(cluster);
