@@ -296,10 +296,13 @@ static bool may_start_at(struct fuzz *fuzz, const struct log_id *log, int64_t st
            tier_workload_accept_start(fuzz, log, start);
 }
 
-/* A follower refers to the leader if it has not yet learned that its manifest was replaced. */
+/* A follower refers to the leader if it has not yet learned that its manifest was replaced. A read that
+ * does not wait times out while a repair replaces the segments. */
 static bool is_temporary(const struct fuzz *fuzz, int32_t number, enum pyr_err err)
 {
-    return (err == PYR_ERR_CORRUPT && fuzz->disks.is_damaged[number]) ||
+    bool awaits_repair = err == PYR_ERR_CORRUPT || err == PYR_ERR_TIMEOUT;
+
+    return (awaits_repair && fuzz->disks.is_damaged[number]) ||
            (err == PYR_ERR_NOT_LEADER && fuzz->tier);
 }
 
