@@ -96,7 +96,7 @@ class Scenario:
             assert self.step_count == 0 or consumer.committed(("orders", 0)) == {("orders", 0): self.step_count}
             self.step_count += 1
             consumer.commit({("orders", 0): self.step_count})
-        print(f"node {number} runs {program}", flush=True)
+        print(f"# node {number} runs {program}", flush=True)
 
     def check_level_stays(self, levels):
         """Check FLV-1. A new controller refuses to raise the level, and an old one knows only the old @levels."""
