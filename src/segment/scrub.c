@@ -49,7 +49,7 @@ void segment_scrub_start(struct segment_scrub *scrub, const struct segment_log *
 
     ASSERT(offset >= 0);
     scrub->offset = offset;
-    scrub->offset_target = segment_log_synced(log).offset;
+    scrub->offset_target = segment_log_end(log).offset;
     scrub->rewind_bytes = 0;
     scrub->cursor = (struct segment_cursor){0};
     /* Invalidate the read buffer: it is tagged with a segment number, which another log may also

@@ -3,8 +3,8 @@
  * Background scrubbing: finds corruption in an open log before a reader does.
  *
  * Each step verifies part of one segment through the normal read path, using direct I/O. On
- * reaching the end of a sealed segment, the scrubber also checks its index files. Only synced data
- * is covered, and segments being compacted or deleted are skipped. The caller sets the pace. The
+ * reaching the end of a sealed segment, the scrubber also checks its index files. Segments that
+ * are being compacted or deleted are skipped. The caller sets the pace. The
  * scrubber reports corruption but modifies nothing.
  */
 #pragma once
@@ -16,7 +16,7 @@
 /* Scrubber state, for one log at a time. */
 struct segment_scrub {
     int64_t offset;        /* Next offset to check. */
-    int64_t offset_target; /* End of the synced data when the scrub started. */
+    int64_t offset_target; /* End of the written data when the scrub started. */
     /* Set this after segment_scrub_start() to begin that many bytes earlier in the same segment. */
     uint32_t rewind_bytes;
     struct segment_cursor cursor;

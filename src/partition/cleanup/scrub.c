@@ -2,7 +2,7 @@
 /*
  * The scrub: periodically reads all logs of a shard to detect silent corruption.
  *
- * A pass reads synced data in small background jobs, spaced out to match the configured byte rate.
+ * A pass reads the segments in small background jobs, spaced out to match the configured byte rate.
  * It yields while flushes or checkpoints need the disk or the job slots, and while the disk is
  * full.
  *
@@ -80,7 +80,7 @@ static struct partition *next_log_by_id(struct shard *shard,
         int order = id ? memcmp(at->id.value, id->value, LOG_ID_BYTES) : 1;
         bool is_after = order > 0 || (is_inclusive && order == 0);
         bool is_first = !first || memcmp(at->id.value, first->id.value, LOG_ID_BYTES) < 0;
-        if (is_after && is_first && segment_log_synced(at->segments).offset > 0) {
+        if (is_after && is_first && segment_log_end(at->segments).offset > 0) {
             first = at;
         }
     }
