@@ -47,6 +47,13 @@ const char *segment_batch_peek(const uint8_t *header,
     return NULL;
 }
 
+enum pyr_err segment_batch_verify(struct bytes data, struct pyr_error *reterr)
+{
+    struct batch_header header;
+
+    return batch_read_verified(data, &header, reterr) == PYR_OK ? PYR_OK : PYR_ERR_CORRUPT;
+}
+
 int64_t segment_clock_after(struct bytes data, int64_t clock_ms)
 {
     struct batch_header header;

@@ -33,6 +33,10 @@ const char *segment_batch_peek(const uint8_t *header,
                                int64_t bytes_left,
                                struct segment_batch *ret_batch);
 
+/** Check the contents of the batch at the start of @data. Returns PYR_ERR_CORRUPT if a reader must
+ * not get it. */
+MUST_CHECK enum pyr_err segment_batch_verify(struct bytes data, struct pyr_error *reterr);
+
 /**
  * Check that the batch at @header validly follows the previous batch. @entry holds the offset,
  * epoch and running hash at the end of that previous batch, and is advanced past the new one.

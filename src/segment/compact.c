@@ -77,6 +77,10 @@ struct segment_compact {
     struct digest_entry *history;
     uint32_t history_count;
     size_t history_capacity;
+    bool drops_gaps; /* The options had `drop`, of which this is a copy. */
+    struct segment_drop drop;
+    struct segment_loss dropped;
+    struct segment_gap_file gap_file;
     struct segment_compact_report report;
     enum pyr_err err;
     struct pyr_error error;
@@ -292,6 +296,57 @@ static enum pyr_err start_output(struct segment_compact *compact)
                                   &compact->error);
 }
 
+static enum pyr_err filter_batch(struct segment_compact *compact,
+                                 struct bytes batch,
+                                 struct bytes *ret_kept)
+{
+    if (!compact->drops_gaps) {
+        return segment_rewrite_batch(&compact->rewrite, batch, ret_kept);
+    }
+    compact->rewrite.work_bytes += batch.count;
+    *ret_kept = batch;
+    return PYR_OK;
+}
+
+/* Put an empty batch in the place of the gap at which a read of @view has failed. */
+static enum pyr_err drop_gap(struct segment_compact *compact, struct segment_view *view)
+{
+    const struct segment_loss *accepted = &compact->drop.accepted;
+    struct group *group = &compact->group;
+    struct pyr_error *error = &compact->error;
+    struct segment_gap gap;
+
+    TRY(segment_gap_find(view, group->offset, &gap, error));
+    segment_loss_add(&compact->dropped, &gap, compact->drop.start);
+    if (compact->dropped.record_count > accepted->record_count ||
+        compact->dropped.abort_count > accepted->abort_count) { /* LOS-1 */
+        return err_set(error, PYR_ERR_CORRUPT,
+                       "more records of '%s' are damaged than were accepted", compact->dir);
+    }
+    TRY(segment_gap_save(view, &gap, &compact->gap_file, error));
+    int64_t count = gap.record_end.value - gap.record_offset.value;
+    if (count > 0) {
+        TRY(segment_writer_pad(&group->writer, gap.offset, gap.offset - gap.record_offset.value,
+                               error));
+        TRY(segment_writer_add_empty(&group->writer, gap.offset, count, error));
+    }
+    compact->rewrite.work_bytes += gap.position_end - gap.position;
+    group->offset = gap.offset_end;
+    return PYR_OK;
+}
+
+/* Do what must be durable before a segment loses its gaps. */
+static enum pyr_err prepare_to_drop_gaps(struct segment_compact *compact)
+{
+    char path[PATH_BYTES_MAX];
+
+    /* A table's snapshot may refer to the lost records for its values. */
+    segment_path_join(path, compact->dir, SEGMENT_TABLE_FILE_NAME);
+    int errnum = compact->dropped.record_count > 0 ? io_remove(compact->io, path) : 0;
+    TRY(err_check_errno(&compact->error, errnum == ENOENT ? 0 : errnum, "remove '%s'", path));
+    return segment_gap_sync(&compact->group.views[0], &compact->gap_file, &compact->error);
+}
+
 static enum pyr_err write_output_run(struct segment_compact *compact, struct segment_run *run)
 {
     struct group *group = &compact->group;
@@ -305,7 +360,7 @@ static enum pyr_err write_output_run(struct segment_compact *compact, struct seg
             run->internal_count += batch_internal_count(one.data);
             continue;
         }
-        enum pyr_err err = segment_rewrite_batch(&compact->rewrite, one, &kept);
+        enum pyr_err err = filter_batch(compact, one, &kept);
         if (err != PYR_OK) {
             return err_set(&compact->error, err, "out of memory compacting '%s'", compact->dir);
         }
@@ -364,7 +419,8 @@ static enum pyr_err finish_output(struct segment_compact *compact)
     const struct segment_info *last = &group->views[group->count - 1].info;
     int64_t offset_base = group->info.identity.offset_base;
     group->is_done = true;
-    group->is_unchanged = group->count == 1 && dropped_count(compact) == group->dropped_before;
+    group->is_unchanged = group->count == 1 && dropped_count(compact) == group->dropped_before &&
+                          !compact->drops_gaps;
     if (group->is_unchanged) {
         segment_writer_close(&group->writer);
         keep_to_shrink(compact, offset_base, SEGMENT_SUFFIX_CLEANED);
@@ -398,15 +454,22 @@ static enum pyr_err write_inputs(struct segment_compact *compact, struct group *
             continue;
         }
         struct segment_run run = {0};
-        TRY(read_input_run(compact, view, group->offset, &group->cursor, &run));
-        enum pyr_err err = write_output_run(compact, &run);
-        segment_handle_release(run.handle);
+        enum pyr_err err = read_input_run(compact, view, group->offset, &group->cursor, &run);
+        if (err == PYR_OK) {
+            err = write_output_run(compact, &run);
+            segment_handle_release(run.handle);
+        } else if (err == PYR_ERR_CORRUPT && compact->drops_gaps) {
+            err = drop_gap(compact, view);
+        }
         TRY(err);
     }
-    if (group->input == group->count) {
-        TRY(finish_output(compact));
+    if (group->input < group->count) {
+        return PYR_OK;
     }
-    return PYR_OK;
+    if (compact->drops_gaps) {
+        TRY(prepare_to_drop_gaps(compact));
+    }
+    return finish_output(compact);
 }
 
 static enum pyr_err write_group(struct segment_compact *compact)
@@ -432,7 +495,7 @@ void segment_compact_run(struct segment_compact *compact, uint64_t bytes)
     /* Allocate the key-to-offset map in the background job, because zeroing it would stall the
      * log's thread. */
     struct segment_rewrite *rewrite = &compact->rewrite;
-    if (!rewrite->map.rows &&
+    if (!rewrite->map.rows && !compact->drops_gaps &&
         offset_map_init(&rewrite->map, compact->io, compact->options.map_bytes,
                         compact->options.seed) != PYR_OK) {
         compact->err =
@@ -708,6 +771,45 @@ struct segment_dirty segment_compact_dirty(const struct segment_log *log,
     return dirty;
 }
 
+/* Prepare @compact to rewrite every eligible segment. Return false if there is none. */
+static bool plan_compaction(struct segment_compact *compact)
+{
+    const struct segment_compact_options *options = &compact->options;
+    const struct segment_log *log = compact->log;
+
+    compact->rewrite.purge_horizon = options->purge_horizon;
+    compact->rewrite.keyless_end = options->keyless_end;
+    compact->mapped_end = log->count ? log->rows[0]->info.identity.offset_base : 0;
+    compact->group_next = compact->mapped_end;
+    compact->mapped_end = MAX(compact->mapped_end, options->offset_clean);
+    compact->report.offset_end = compact->mapped_end;
+    int64_t marker_horizon = MAX(options->purge_horizon, options->marker_horizon);
+    /* Earlier compactions have settled every transaction that ends below offset_clean. */
+    compact->rewrite.marker_horizon = MIN(marker_horizon, options->offset_clean);
+    compact->rewrite.aborts = (struct abort_search){.io = log->io,
+                                                    .offset = compact->mapped_end,
+                                                    .offset_end = segment_log_end(log).offset,
+                                                    .range_end = options->offset_limit,
+                                                    .count_max = SEGMENT_COMPACT_ABORTS_MAX};
+    return log->count > 0 && eligible_segment(compact, options->is_forced ? compact->group_next
+                                                                          : compact->mapped_end);
+}
+
+/* Prepare @compact to rewrite only the segment of @drop. Return false if that is not eligible. */
+static bool plan_drop(struct segment_compact *compact, const struct segment_drop *drop)
+{
+    const struct segment *segment = eligible_segment(compact, drop->offset);
+    if (!segment || segment->info.identity.offset_base > drop->offset) {
+        return false;
+    }
+    compact->drops_gaps = true;
+    compact->drop = *drop;
+    compact->group_next = segment->info.identity.offset_base;
+    compact->mapped_end = segment->info.end.offset;
+    compact->phase = PHASE_FREE; /* No keys are needed, so continue by claiming the segment. */
+    return true;
+}
+
 enum pyr_err segment_compact_create(struct segment_log *log,
                                     const struct segment_compact_options *options,
                                     struct segment_compact **ret_compact,
@@ -731,23 +833,7 @@ enum pyr_err segment_compact_create(struct segment_log *log,
     compact->options = *options;
     compact->report.offset_damaged = -1;
     compact->rewrite.io = log->io;
-    compact->rewrite.purge_horizon = options->purge_horizon;
-    compact->rewrite.keyless_end = options->keyless_end;
-    compact->mapped_end = log->count ? log->rows[0]->info.identity.offset_base : 0;
-    compact->group_next = compact->mapped_end;
-    compact->mapped_end = MAX(compact->mapped_end, options->offset_clean);
-    compact->report.offset_end = compact->mapped_end;
-    int64_t marker_horizon = MAX(options->purge_horizon, options->marker_horizon);
-    /* Earlier compactions have settled every transaction that ends below offset_clean. */
-    compact->rewrite.marker_horizon = MIN(marker_horizon, options->offset_clean);
-    compact->rewrite.aborts = (struct abort_search){.io = log->io,
-                                                    .offset = compact->mapped_end,
-                                                    .offset_end = segment_log_end(log).offset,
-                                                    .range_end = options->offset_limit,
-                                                    .count_max = SEGMENT_COMPACT_ABORTS_MAX};
-    bool has_work =
-        log->count > 0 &&
-        eligible_segment(compact, options->is_forced ? compact->group_next : compact->mapped_end);
+    bool has_work = options->drop ? plan_drop(compact, options->drop) : plan_compaction(compact);
     if (!has_work) {
         io_free(log->io, compact);
         *ret_compact = NULL;
@@ -789,6 +875,7 @@ void segment_compact_destroy(struct segment_compact *compact)
         io_close(compact->io, compact->shrinking[--compact->shrinking_count]);
     }
     segment_destroy(compact->io, compact->group.output);
+    io_close(compact->io, compact->gap_file.file);
     abort_search_deinit(&compact->rewrite.aborts, log);
     segment_rewrite_deinit(&compact->rewrite);
     io_free(compact->io, compact->buffer.data);

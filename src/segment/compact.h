@@ -18,10 +18,14 @@
  *
  * Every segment stores running hashes of its batches. A compacted segment gets new hashes, and also
  * keeps those from before compaction, which replicas use to compare their logs.
+ *
+ * The same steps remove the damage from a log that has no other copy (gap.h). They then rewrite one
+ * segment, keep all of its intact batches, and put an empty batch in the place of each gap. The
+ * damaged bytes are saved in the log's quarantine directory.
  */
 #pragma once
 
-#include "segment/log.h"
+#include "segment/gap.h"
 
 struct abort_search;
 struct segment_compact;
@@ -40,6 +44,8 @@ struct segment_compact_options {
     uint64_t seed;          /* Random seed for the map's hash. */
     /* If true, compact the already compacted segments again, even if no segment is dirty. */
     bool is_forced;
+    /* If set, drop the gaps of one segment instead. Only `offset_limit` then applies. */
+    const struct segment_drop *drop;
 };
 
 /* How much of a log awaits compaction. The active segment counts as neither clean nor dirty. */

@@ -27,6 +27,7 @@ struct segment_log {
     int64_t bytes_max; /* Maximum segment size. */
     int64_t age_max_ms;
     bool use_mmap;
+    bool is_only_copy;
     const struct segment_guard *guard;
 
     struct segment **rows; /* Segments in offset order (SEG-7). */

@@ -341,6 +341,16 @@ int64_t segment_log_close_at(struct segment_log *log, int64_t offset)
     return log->rows[index]->info.end.offset;
 }
 
+void segment_log_set_only_copy(struct segment_log *log, bool is_only_copy)
+{
+    log->is_only_copy = is_only_copy;
+}
+
+bool segment_log_is_only_copy(const struct segment_log *log)
+{
+    return log->is_only_copy;
+}
+
 void segment_log_roll_soon(struct segment_log *log)
 {
     log->bypass.is_closing = true;
@@ -484,6 +494,7 @@ void segment_log_take_view(struct segment_log *log,
         .guard = log->guard,
         .use_mmap = log->use_mmap,
         .is_active = segment->state == SEGMENT_STATE_OPEN,
+        .is_only_copy = log->is_only_copy,
     };
     if (!ret_view->handle && segment->pinned) {
         segment_handle_acquire(segment->pinned);

@@ -87,6 +87,11 @@ struct recovery_point {
     /* If a sealed segment's .log file is short or missing, extend it to its expected size, so that
      * it can be repaired from another replica. */
     bool may_repair;
+    /* No replica could supply a segment again, so keep one that is damaged. That needs the size of
+     * the .log file at offset_end, and the base offset of that segment. */
+    bool is_only_copy;
+    uint32_t position;
+    int64_t segment_base;
     /* Quarantine segments past the recovery point instead of deleting them. */
     bool quarantines_tail;
     /* Leave the bytes past the recovery point in the file, because WAL replay may need them
@@ -112,6 +117,7 @@ struct segment_report {
     uint32_t assignment_epoch; /* Assignment epoch from partition.metadata. */
     /* Set even if recovery fails: the offset below which it found no damage. */
     int64_t offset_intact;
+    int64_t offset_damaged; /* Where recovery has kept damaged batches of an only copy, or -1. */
 };
 
 /* The end of a log, as saved in a checkpoint to serve as the recovery point. */
@@ -171,6 +177,12 @@ void segment_log_configure(struct segment_log *log,
                            int64_t segment_bytes_max,
                            int64_t segment_age_max_ms,
                            bool use_mmap);
+
+/** Set whether no replica could repair @log. Reads then serve what is intact around damage. */
+void segment_log_set_only_copy(struct segment_log *log, bool is_only_copy);
+
+/** Return what segment_log_set_only_copy() has set, or else what @log was opened with. */
+bool segment_log_is_only_copy(const struct segment_log *log);
 
 /** Return whether the log's directory can be renamed: no job is running and no reader has yet to
  * open a segment file by name. */
@@ -429,7 +441,8 @@ struct segment_view {
     struct direct_reader *direct_reader; /* If set, reads use direct I/O through this reader. */
     bool use_mmap;
     bool was_open;
-    bool is_active; /* The segment accepted appends when the view was taken. */
+    bool is_active;    /* The segment accepted appends when the view was taken. */
+    bool is_only_copy; /* A read that meets damage returns what is intact (gap.h). */
     /* If set, a read never waits for the disk. It fails, and notes the missing range here. */
     struct io_miss *miss;
 };

@@ -20,6 +20,7 @@
 #include "segment/digest_index.h"
 #include "segment/direct_reader.h"
 #include "segment/drop_behind.h"
+#include "segment/gap.h"
 
 enum { WINDOW_BYTES = 4096 };
 
@@ -346,16 +347,16 @@ static enum pyr_err fetch(struct reader *reader, struct bytes *ret_data)
 
 static enum pyr_err verify_batch(struct reader *reader, struct bytes data)
 {
-    struct batch_header header;
     struct segment_batch batch;
     struct pyr_error why;
-    if (batch_read_verified(data, &header, &why) != PYR_OK) {
+    if (segment_batch_verify(data, &why) != PYR_OK) {
         return report_corruption(reader, why.message); /* SEG-9 */
     }
     TRY(step_over(reader, data.data, &batch));
     ASSERT(batch.bytes <= data.count);
     reader->run->batches++;
-    reader->run->has_transactions |= batch_is_transactional(&header);
+    reader->run->has_transactions |=
+        (data.data[BATCH_ATTRIBUTES_POSITION + 1] & BATCH_ATTRIBUTE_TRANSACTIONAL) != 0;
     reader->run->records += batch.record_count;
     return PYR_OK;
 }
@@ -516,6 +517,9 @@ enum pyr_err segment_view_read(struct segment_view *view,
     reader.data_window = (struct window){.buffer = want->buffer};
     reader.header_window = (struct window){.buffer = {reader.memory, sizeof reader.memory}};
     enum pyr_err err = read_run(&reader);
+    if ((err == PYR_ERR_CORRUPT || err == PYR_ERR_IO) && view->is_only_copy && !view->miss) {
+        return segment_gap_read(view, want, ret_run, reterr);
+    }
     if (err == PYR_ERR_TOO_LARGE) {
         *ret_run = (struct segment_run){.bytes_needed = run.bytes_needed};
     } else if (err == PYR_ERR_CORRUPT || err == PYR_ERR_IO) {

@@ -10,7 +10,8 @@
  *   SEG-9  A read returns batches only if each has a valid CRC and the log's running hash matches.
  *          The segment's checksummed offset index (the .digest file) stores that hash at intervals.
  *          The reader takes the stored hash before the batches, extends it over them, and must
- *          arrive at the stored hash after them.
+ *          arrive at the stored hash after them. The only exception is the neighbors of a damaged
+ *          header in a log that has no other copy (gap.h).
  *
  * A view or cursor must be used by one thread at a time.
  */

@@ -297,6 +297,9 @@ static enum pyr_err scan_next(struct walk *walk,
     if (!why && batch_read_verified(data, &header, &why_error) != PYR_OK) {
         why = why_error.message;
     }
+    if (!why && rebuild->known_end && ret_batch->epoch > rebuild->known_end->epoch) {
+        why = "the batch's epoch is higher than the log's";
+    }
     struct digest_entry point = rebuild->info.end;
     struct segment_batch batch;
     if (!why) {
@@ -466,6 +469,40 @@ static enum pyr_err restore(struct segment_rebuild *rebuild,
     return PYR_OK;
 }
 
+/* Extend the metadata that restore() has built over the last interval, whose batches are damaged. */
+static enum pyr_err pass_damaged_interval(struct walk *walk, bool is_new, struct pyr_error *reterr)
+{
+    struct segment_rebuild *rebuild = walk->rebuild;
+    const struct digest_entry *known = rebuild->known_end;
+    struct segment_info *info = &rebuild->info;
+    struct digest_entry last;
+    int32_t epoch = info->start.epoch;
+
+    /* restore() has left out the last entry. If there is none, the interval is the whole segment. */
+    if (!is_new &&
+        digest_entry_read(rebuild->io, walk->digest, &info->identity, info->entry_count, &last) ==
+            0 &&
+        last.position == info->end.position) {
+        epoch = last.batch_epoch;
+        (void)segment_info_count_entry(info, &last);
+    }
+    if (is_new || epoch != known->epoch || info->end.position >= known->position ||
+        known->position - info->end.position > BATCH_BYTES_MAX + SEGMENT_INDEX_INTERVAL_BYTES) {
+        return err_set(reterr, PYR_ERR_CORRUPT, "'%s/%020" PRId64 ".digest' is damaged too",
+                       rebuild->dir, info->identity.offset_base);
+    }
+    rebuild->offset_damaged = info->end.offset;
+    info->is_stride_due =
+        known->offset / SEGMENT_STRIDE_OFFSETS > info->end.offset / SEGMENT_STRIDE_OFFSETS;
+    info->end.offset = known->offset;
+    info->end.position = known->position;
+    info->end.digest = info->history_digest = known->digest;
+    info->end.epoch = known->epoch;
+    info->end.internal_count = known->internal_count;
+    info->end.abort_count++; /* The interval may have an abort marker, which no search may miss. */
+    return PYR_OK;
+}
+
 /* Seal and sync the segment if rebuild->is_sealed is set. Otherwise flush it, and cut its .digest
  * index file off after the last entry written. */
 static enum pyr_err finish(struct segment_rebuild *rebuild,
@@ -500,7 +537,9 @@ static enum pyr_err scan_and_index(struct segment_rebuild *rebuild,
                                         SEGMENT_KIND_DIGEST},
             IO_OPEN_READ | IO_OPEN_WRITE, &walk->writer.files[SEGMENT_KIND_DIGEST], reterr));
     }
-    TRY(scan_batches(walk, reterr));
+    if (!rebuild->passes_damage) {
+        TRY(scan_batches(walk, reterr));
+    }
     return finish(rebuild, &walk->writer, reterr);
 }
 
@@ -524,6 +563,9 @@ static enum pyr_err scan_segment(struct walk *walk, bool *ret_is_new, struct pyr
         return scan_batches(walk, reterr);
     }
     TRY(restore(rebuild, walk->digest, ret_is_new, reterr));
+    if (rebuild->passes_damage) {
+        TRY(pass_damaged_interval(walk, *ret_is_new, reterr));
+    }
     enum pyr_err err = scan_and_index(rebuild, walk, *ret_is_new, reterr);
     segment_writer_close(&walk->writer);
     return err;

@@ -27,9 +27,14 @@ struct segment_rebuild {
     /* The segment is closed to appends: also write the last entry of its sparse index (.digest),
      * trim the files and sync them. */
     bool is_sealed;
+    /* If set, the batches are known to end here. A batch with a higher epoch is then damaged. */
+    const struct digest_entry *known_end;
+    /* Do not scan: trust the index up to its last entry, and continue at `known_end`. */
+    bool passes_damage;
     bool is_dry_run;  /* Check only; write nothing. */
     uint64_t batches; /* Out: batches scanned. */
     uint64_t records;
+    int64_t offset_damaged; /* Out, with `passes_damage`: where the last interval starts. */
     uint64_t bytes_scanned;
     /* Out: bytes after the last valid batch; 0 if they are only preallocated space. */
     uint64_t bytes_trailing;

@@ -273,7 +273,10 @@ static enum pyr_err recover_sealed(struct recovery *recovery,
     enum segment_status status = SEGMENT_STATUS_BAD;
     struct segment_info info;
     TRY(segment_probe(log->io, log->dir, &identity, &status, &info, recovery->reterr));
-    bool has_end = status == SEGMENT_STATUS_UNSEALED && info.end.offset == offset_next;
+    /* A replica with peers drops a compacted segment that is too short, and copies it again. */
+    bool may_extend = status == SEGMENT_STATUS_UNSEALED ||
+                      (status == SEGMENT_STATUS_BAD && recovery->recovery_point->is_only_copy);
+    bool has_end = may_extend && info.end.offset == offset_next;
     if (has_end && recovery->recovery_point->may_repair) {
         TRY(extend_short_log(recovery, &identity, &info));
         TRY(segment_probe(log->io, log->dir, &identity, &status, &info, recovery->reterr));
@@ -376,6 +379,34 @@ static enum pyr_err rebuild_tail(struct recovery *recovery, struct segment_rebui
     return err;
 }
 
+/* Like rebuild_tail(), but keep the last segment of an only copy even if its end is damaged. The
+ * recovery point says where that end is. */
+static enum pyr_err rebuild_only_tail(struct recovery *recovery, struct segment_rebuild *rebuild)
+{
+    const struct recovery_point *point = recovery->recovery_point;
+    const struct digest_entry end = {.offset = point->offset_end,
+                                     .position = point->position,
+                                     .digest = point->digest,
+                                     .epoch = point->epoch,
+                                     .internal_count = point->internal_count};
+    struct segment_rebuild fresh = *rebuild;
+    struct pyr_error ignored; /* Keep the first error, which is more useful. */
+
+    rebuild->known_end = &end;
+    enum pyr_err err = rebuild_tail(recovery, rebuild);
+    if (err == PYR_ERR_CORRUPT || err == PYR_ERR_INVALID) {
+        *rebuild = fresh;
+        rebuild->known_end = &end;
+        rebuild->passes_damage = true;
+        if (segment_rebuild(rebuild, &ignored) == PYR_OK) {
+            recovery->report->offset_damaged = rebuild->offset_damaged;
+            err = PYR_OK;
+        }
+    }
+    rebuild->known_end = NULL;
+    return err;
+}
+
 static enum pyr_err recover_tail(struct recovery *recovery, int64_t offset_base)
 {
     struct segment_log *log = recovery->log;
@@ -405,7 +436,12 @@ static enum pyr_err recover_tail(struct recovery *recovery, int64_t offset_base)
         .offset_end = MAX(recovery_point->offset_end, offset_base),
         .clock_ms = recovery_point->clock_ms,
     };
-    TRY(rebuild_tail(recovery, &rebuild));
+    if (recovery_point->is_only_copy && recovery_point->has_end_digest &&
+        recovery_point->segment_base == offset_base && recovery_point->position > 0) {
+        TRY(rebuild_only_tail(recovery, &rebuild));
+    } else {
+        TRY(rebuild_tail(recovery, &rebuild));
+    }
     TRY(segment_tail_last_sequence(log->io, log->dir, &identity, &log->tail_sequence,
                                    recovery->reterr));
     ASSERT(rebuild.info.end.offset == recovery_point->offset_end); /* SEG-10 */
@@ -813,6 +849,7 @@ static struct segment_log *make_log(const struct segment_log_options *options,
     log->bytes_max = bytes_max <= 0 ? SEGMENT_BYTES_MAX : MIN(bytes_max, SEGMENT_BYTES_MAX);
     log->age_max_ms = options->segment_age_max_ms;
     log->use_mmap = options->use_mmap;
+    log->is_only_copy = recovery_point->is_only_copy;
     log->guard = options->guard;
     log->offset_start = recovery_point->offset_start;
     log->bypass.is_unknown = recovery_point->keeps_tail;
@@ -836,7 +873,7 @@ enum pyr_err segment_log_open(const struct segment_log_options *options,
                               struct segment_log **ret_log,
                               struct pyr_error *reterr)
 {
-    struct segment_report report = {0};
+    struct segment_report report = {.offset_damaged = -1};
     if (!recovery_point->has_no_dir) {
         TRY(check_dir(options, recovery_point, &report.assignment_epoch, reterr));
     }

@@ -374,6 +374,26 @@ enum pyr_err segment_writer_add(struct segment_writer *writer,
     return buffer_batch(writer, (struct bytes){.data = data.data, .count = batch.bytes}, reterr);
 }
 
+/* Add a batch at @offset that has no records, and otherwise the fields of @header. */
+static enum pyr_err add_header_only(struct segment_writer *writer,
+                                    const struct batch_header *header,
+                                    int64_t offset,
+                                    struct pyr_error *reterr)
+{
+    const struct digest_entry *end = &writer->info->end;
+    uint8_t data[BATCH_HEADER_BYTES];
+    struct batch_identity identity = BATCH_IDENTITY_NONE;
+    struct builder builder;
+    struct segment_batch batch;
+    const char *why = NULL;
+
+    identity.base_offset = offset;
+    identity.epoch = MAX(end->epoch, 0);
+    builder_init_from(&builder, (struct bytes_mut){data, sizeof data}, header);
+    const struct bytes sealed = {data, builder_seal(&builder, &identity).count};
+    return segment_writer_add(writer, sealed, end->clock_ms, &batch, &why, reterr);
+}
+
 enum pyr_err segment_writer_pad(struct segment_writer *writer,
                                 int64_t offset,
                                 int64_t internal_count,
@@ -391,19 +411,22 @@ enum pyr_err segment_writer_pad(struct segment_writer *writer,
                        "its on-disk offsets %" PRId64 " and %" PRId64,
                        count, end.offset, offset);
     }
-    uint8_t data[BATCH_HEADER_BYTES];
     const struct batch_header header = {.attributes = BATCH_ATTRIBUTE_CONTROL,
                                         .base_timestamp = count};
-    struct batch_identity identity = BATCH_IDENTITY_NONE;
-    struct builder builder;
-    struct segment_batch batch;
-    const char *why = NULL;
+    return add_header_only(writer, &header, offset - 1, reterr);
+}
 
-    identity.base_offset = offset - 1;
-    identity.epoch = MAX(end.epoch, 0);
-    builder_init_from(&builder, (struct bytes_mut){data, sizeof data}, &header);
-    const struct bytes placeholder = {data, builder_seal(&builder, &identity).count};
-    return segment_writer_add(writer, placeholder, end.clock_ms, &batch, &why, reterr);
+enum pyr_err segment_writer_add_empty(struct segment_writer *writer,
+                                      int64_t offset,
+                                      int64_t count,
+                                      struct pyr_error *reterr)
+{
+    ASSERT(count > 0 && count - 1 <= INT32_MAX);
+
+    const struct batch_header header = {.last_offset_delta = (int32_t)(count - 1),
+                                        .base_timestamp = -1,
+                                        .max_timestamp = -1};
+    return add_header_only(writer, &header, offset, reterr);
 }
 
 enum pyr_err segment_writer_flush(struct segment_writer *writer, struct pyr_error *reterr)

@@ -46,6 +46,9 @@ enum pyr_err log_case_open(struct log_case *subject)
         .digest = subject->recovery_point.digest,
         .epoch = subject->recovery_point.epoch,
         .may_repair = subject->may_repair,
+        .is_only_copy = subject->is_only_copy,
+        .position = subject->recovery_point.bytes,
+        .segment_base = subject->recovery_point.segment,
     };
     CHECK(!subject->log);
     return segment_log_open(&subject->options, &claim, &subject->report, &subject->log,

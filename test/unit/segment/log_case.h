@@ -23,6 +23,7 @@ struct log_case {
     struct segment_end recovery_point; /* Recovery point: the result of the last sync. */
     int64_t start;                     /* Log start offset for the next open. */
     bool may_repair;
+    bool is_only_copy;
     int32_t epoch;
     int64_t clock_ms;
     int64_t timestamp_ms;       /* Timestamp of the next batch. */

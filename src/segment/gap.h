@@ -1,0 +1,86 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Reads around the damage in a log that has no other copy. A gap is a run of damaged batches.
+ *
+ * An ordinary read fails if anything is damaged between the two index entries that enclose it,
+ * because it verifies the running hash of that whole interval (SEG-9). The functions here examine
+ * one interval at a time, and tell its intact batches from its gap:
+ *
+ *   - If the headers reproduce the running hash, the gap is the batches whose CRC does not match.
+ *   - Otherwise a header is damaged. The batches before it are found from the start of the interval,
+ *     and those after it from the end. Each must have its CRC, the interval's epoch, and the offset
+ *     at which its neighbor ends. Compaction leaves holes in the offsets, so in a compacted segment
+ *     the gap is then the whole interval.
+ *
+ * The index has the offsets at both ends of the interval, so the offsets of a gap are exact, even
+ * if none of its bytes can be read. Nothing here changes a segment: the damage may be transient,
+ * and only an operator can give up records. Compaction then removes the gaps (compact.h).
+ *
+ * All functions block, and may run on any thread.
+ */
+#pragma once
+
+#include "segment/read.h"
+
+struct segment_gap {
+    int64_t offset;
+    int64_t offset_end;
+    struct record_offset record_offset;
+    struct record_offset record_end; /* Equals `record_offset` if only internal entries are lost. */
+    uint32_t position;
+    uint32_t position_end;
+    uint32_t abort_count; /* Lost markers of aborted transactions. This may be too high. */
+};
+
+/* What the gaps of one segment hold. */
+struct segment_loss {
+    int64_t record_count;
+    struct record_offset first; /* The first lost record. */
+    struct record_offset end;   /* After the last one. Not all records in between are lost. */
+    uint32_t abort_count;
+};
+
+/* The permission to drop the gaps of a segment. */
+struct segment_drop {
+    int64_t offset;             /* Any raw offset in the segment. */
+    struct record_offset start; /* As for segment_loss_add(). */
+    struct segment_loss accepted;
+};
+
+/** Read like segment_view_read(), but end before a gap. Returns PYR_ERR_CORRUPT if the wanted record
+ * is in a gap. A read by record offset passes a gap that holds no records. */
+MUST_CHECK enum pyr_err segment_gap_read(struct segment_view *view,
+                                         const struct segment_read *want,
+                                         struct segment_run *ret_run,
+                                         struct pyr_error *reterr);
+
+/** Find the gap at the raw @offset, where a read has failed. A long run of damage consists of one
+ * gap for each index interval. Returns PYR_ERR_BUSY if the batch is intact after all, and
+ * PYR_ERR_CORRUPT if the index is damaged too. */
+MUST_CHECK enum pyr_err segment_gap_find(struct segment_view *view,
+                                         int64_t offset,
+                                         struct segment_gap *ret_gap,
+                                         struct pyr_error *reterr);
+
+/* A file in a log's quarantine directory, which keeps the bytes of a segment's gaps one after the
+ * other. Its name has the record offset of the first. Zero the struct before use. */
+struct segment_gap_file {
+    struct io_file *file; /* NULL until a gap has bytes to keep. The caller must close it. */
+    int64_t bytes;
+};
+
+/** Add @gap to @saved. Unreadable blocks become zeros, and a gap that has only zeros is left out. */
+MUST_CHECK enum pyr_err segment_gap_save(struct segment_view *view,
+                                         const struct segment_gap *gap,
+                                         struct segment_gap_file *saved,
+                                         struct pyr_error *reterr);
+
+/** Make @saved durable. @view is of the same segment. */
+MUST_CHECK enum pyr_err segment_gap_sync(const struct segment_view *view,
+                                         const struct segment_gap_file *saved,
+                                         struct pyr_error *reterr);
+
+/** Add to @loss the part of @gap that is not below @start, the log's first record. */
+void segment_loss_add(struct segment_loss *loss,
+                      const struct segment_gap *gap,
+                      struct record_offset start);

@@ -1,0 +1,257 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests that damage in a log without another copy costs only the damaged batches. Covers
+ * segment/gap.c, and what recovery and compaction do with gaps.
+ */
+#include "lib/case.h"
+#include "log_case.h"
+#include "segment/compact.h"
+#include "sim/io/io.h"
+
+enum { BATCHES = 60, BATCH_RECORDS = 3, RECORDS = BATCHES * BATCH_RECORDS, SEGMENT_BYTES = 10000 };
+
+/* A log of three segments, each with several index intervals. */
+struct fixture {
+    struct sim_disk *disk;
+    struct sim *sim;
+    struct log_case log;
+};
+
+static void setup(struct fixture *fixture)
+{
+    fixture->disk = sim_disk_create();
+    fixture->sim = sim_create(&(struct sim_options){.disk = fixture->disk, .seed = 5});
+    log_case_init(&fixture->log, sim_io(fixture->sim), "/log", SEGMENT_BYTES);
+    fixture->log.is_only_copy = fixture->log.may_repair = true;
+    fixture->log.value_bytes = 100;
+    fixture->log.epoch = 2;
+    CHECK_INT(log_case_open(&fixture->log), PYR_OK);
+    CHECK_INT(log_case_append(&fixture->log, BATCHES), PYR_OK);
+    CHECK_INT(log_case_sync(&fixture->log), PYR_OK);
+    CHECK_INT(segment_log_segments(fixture->log.log), 3);
+}
+
+static void teardown(struct fixture *fixture)
+{
+    log_case_close(&fixture->log);
+    sim_destroy(fixture->sim);
+    sim_disk_destroy(fixture->disk);
+}
+
+static void reopen(struct fixture *fixture)
+{
+    log_case_close(&fixture->log);
+    if (log_case_open(&fixture->log) != PYR_OK) {
+        fail_msg("cannot open the log: %s", fixture->log.error.message);
+    }
+}
+
+static const char *path_of(struct fixture *fixture, int64_t offset_base)
+{
+    return log_case_path(&fixture->log, offset_base, SEGMENT_KIND_LOG);
+}
+
+/* Read from *@offset, verify the records, and add their number to *@count. Or add a gap to @loss. */
+static void read_step(struct log_case *log,
+                      int64_t *offset,
+                      int64_t *count,
+                      struct segment_loss *loss)
+{
+    static uint8_t memory[SEGMENT_BYTES];
+    const struct segment_read want = {.offset = *offset,
+                                      .offset_end = INT64_MAX,
+                                      .bytes_max = 3000,
+                                      .buffer = {memory, sizeof memory}};
+    struct segment_view view;
+    struct segment_run run;
+    struct segment_gap gap;
+
+    CHECK_INT(segment_log_view(log->log, *offset, &view, NULL), PYR_OK);
+    enum pyr_err err = segment_view_read(&view, &want, &run, &log->error);
+    if (err == PYR_OK) {
+        for (size_t used = 0, bytes = 0; used < run.data.count; used += bytes) {
+            const struct bytes rest = {run.data.data + used, run.data.count - used};
+            *count += log_case_check(rest, *offset, INT64_MAX, &bytes);
+        }
+        CHECK(run.offset_next > *offset);
+        *offset = run.offset_next;
+    } else {
+        CHECK_INT(err, PYR_ERR_CORRUPT);
+        CHECK_INT(segment_gap_find(&view, *offset, &gap, NULL), PYR_OK);
+        CHECK_INT(gap.offset, *offset);
+        segment_loss_add(loss, &gap, (struct record_offset){0});
+        *offset = gap.offset_end;
+    }
+    segment_log_view_release(log->log, &view);
+}
+
+/* Read the whole log, check that each record is either intact or in a gap, and return the gaps. */
+static struct segment_loss survey(struct fixture *fixture)
+{
+    struct segment_loss loss = {0};
+    int64_t end = log_case_end(&fixture->log);
+    int64_t count = 0;
+
+    for (int64_t offset = 0; offset < end;) {
+        read_step(&fixture->log, &offset, &count, &loss);
+    }
+    CHECK_INT(count + loss.record_count, end);
+    return loss;
+}
+
+/* Rewrite the segment of @accepted without its gaps, and return how that ends. */
+static enum segment_compact_step drop(struct fixture *fixture, struct segment_loss accepted)
+{
+    const struct segment_drop permit = {.offset = accepted.first.value, .accepted = accepted};
+    const struct segment_compact_options options = {.offset_limit =
+                                                        fixture->log.recovery_point.segment,
+                                                    .drop = &permit};
+    struct segment_compact *compaction = NULL;
+
+    CHECK_INT(segment_compact_create(fixture->log.log, &options, &compaction, NULL), PYR_OK);
+    assert_non_null(compaction);
+    enum segment_compact_step step = segment_compact_next(compaction);
+    while (step == SEGMENT_COMPACT_RUN) {
+        segment_compact_run(compaction, 1000);
+        step = segment_compact_next(compaction);
+    }
+    segment_compact_destroy(compaction);
+    return step;
+}
+
+/* -- Reading -- */
+
+TEST(segment_gap, a_flipped_bit_costs_exactly_one_batch)
+{
+    struct fixture fixture;
+    setup(&fixture);
+    const char *path = path_of(&fixture, 0);
+
+    /* Every byte of the first batches, and then a sample. */
+    for (uint32_t at = 0; sim_disk_flip(fixture.disk, path, at, at % 8); at += at < 1000 ? 1 : 13) {
+        const struct segment_loss loss = survey(&fixture);
+        if (loss.record_count != BATCH_RECORDS) {
+            fail_msg("byte %d costs %d records", (int)at, (int)loss.record_count);
+        }
+        CHECK(sim_disk_flip(fixture.disk, path, at, at % 8));
+    }
+
+    CHECK_INT(survey(&fixture).record_count, 0);
+    teardown(&fixture);
+}
+
+/* A block of 4 KiB overlaps ten batches. */
+TEST(segment_gap, a_bad_sector_or_a_zeroed_block_costs_only_its_batches)
+{
+    static const uint8_t zeros[BLOCK_BYTES];
+    struct fixture bad;
+    struct fixture zeroed;
+    setup(&bad);
+    setup(&zeroed);
+
+    CHECK(sim_disk_break_sector(bad.disk, path_of(&bad, 0), BLOCK_BYTES));
+    CHECK(sim_disk_poke(zeroed.disk, path_of(&zeroed, 0), BLOCK_BYTES,
+                        (struct bytes){zeros, sizeof zeros}));
+
+    const struct segment_loss loss = survey(&bad);
+    CHECK_INT(loss.record_count, 10 * BATCH_RECORDS);
+    CHECK_INT(loss.end.value - loss.first.value, loss.record_count);
+    CHECK_INT(survey(&zeroed).record_count, loss.record_count);
+    teardown(&bad);
+    teardown(&zeroed);
+}
+
+/* Well-formed batches with valid checksums, but from another place in the log. */
+TEST(segment_gap, a_misdirected_write_is_never_served)
+{
+    struct fixture fixture;
+    size_t count = 0;
+    setup(&fixture);
+    uint8_t *data = log_case_load(fixture.log.io, path_of(&fixture, 0), &count);
+
+    CHECK(sim_disk_poke(fixture.disk, path_of(&fixture, fixture.log.recovery_point.segment), 0,
+                        (struct bytes){data, BLOCK_BYTES}));
+
+    CHECK_INT(survey(&fixture).first.value, fixture.log.recovery_point.segment);
+    free(data);
+    teardown(&fixture);
+}
+
+/* -- Opening -- */
+
+TEST(segment_gap, a_log_opens_with_any_byte_of_its_last_segment_changed)
+{
+    for (uint32_t at = 0, end = 1; at < end; at += 37) {
+        struct fixture fixture;
+        setup(&fixture);
+        end = fixture.log.recovery_point.bytes;
+        CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, fixture.log.recovery_point.segment), at,
+                            at % 8));
+
+        reopen(&fixture);
+        CHECK_INT(log_case_append(&fixture.log, 10), PYR_OK);
+
+        CHECK_INT(log_case_end(&fixture.log), RECORDS + (10 * BATCH_RECORDS));
+        int64_t lost = survey(&fixture).record_count;
+        bool has_copy = at / BLOCK_BYTES == end / BLOCK_BYTES; /* See segment/tail.h. */
+        CHECK(lost == BATCH_RECORDS || (lost == 0 && has_copy));
+        teardown(&fixture);
+    }
+}
+
+TEST(segment_gap, a_truncated_segment_keeps_its_offsets)
+{
+    for (int turn = 0; turn < 4; turn++) {
+        struct fixture fixture;
+        setup(&fixture);
+        int64_t base = turn % 2 == 0 ? 0 : fixture.log.recovery_point.segment;
+        int64_t bytes = turn < 2 ? 1000 : 0;
+        CHECK(sim_disk_truncate(fixture.disk, path_of(&fixture, base), bytes));
+
+        reopen(&fixture);
+
+        CHECK_INT(log_case_end(&fixture.log), RECORDS);
+        CHECK_INT(survey(&fixture).first.value, base + (bytes > 0 ? 2 * BATCH_RECORDS : 0));
+        teardown(&fixture);
+    }
+}
+
+/* -- Dropping -- */
+
+TEST(segment_gap, dropping_keeps_the_other_records_and_the_damaged_bytes)
+{
+    struct fixture fixture;
+    size_t count = 0;
+    setup(&fixture);
+    CHECK(sim_disk_poke(fixture.disk, path_of(&fixture, 0), 600, bytes_of_text("mold")));
+    CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, 0), 9000, 1));
+    const struct segment_loss loss = survey(&fixture);
+    CHECK_INT(loss.record_count, 2 * BATCH_RECORDS);
+
+    CHECK_INT(drop(&fixture, loss), SEGMENT_COMPACT_DONE);
+    reopen(&fixture);
+
+    CHECK_INT(log_case_end(&fixture.log), RECORDS);
+    CHECK_INT(log_case_read(&fixture.log, 0, 1), RECORDS - loss.record_count);
+    uint8_t *saved =
+        log_case_load(fixture.log.io, "/log/quarantine/00000000000000000003.damaged", &count);
+    assert_non_null(saved);
+    CHECK(memmem(saved, count, "mold", 4));
+    free(saved);
+    teardown(&fixture);
+}
+
+/* LOS-1 */
+TEST(segment_gap, dropping_fails_if_the_damage_has_grown)
+{
+    struct fixture fixture;
+    setup(&fixture);
+    CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, 0), 600, 1));
+    const struct segment_loss accepted = survey(&fixture);
+    CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, 0), 9000, 1));
+
+    CHECK_INT(drop(&fixture, accepted), SEGMENT_COMPACT_FAILED);
+
+    CHECK_INT(survey(&fixture).record_count, 2 * BATCH_RECORDS);
+    teardown(&fixture);
+}
