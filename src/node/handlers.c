@@ -4,6 +4,7 @@
 #include "node/controller/metadata_manager.h"
 #include "node/data/fetch.h"
 #include "node/data/produce.h"
+#include "node/replica/damage.h"
 #include "node/replica/leadership.h"
 #include "node/service/settings.h"
 #include "node/service/slow_queries.h"
@@ -21,6 +22,7 @@ static const struct op_handler node_handlers[] = {
     {OP_PRODUCE, .start_on = produce_start, .cancel = produce_cancel},
     {OP_RAISE_TOKEN, .start_on = produce_start, .cancel = produce_cancel},
     {OP_DELETE_RECORDS, .start_on = produce_start, .cancel = produce_cancel},
+    {OP_ACCEPT_LOSS, .start_on = accept_loss_start},
     {OP_FETCH, .start_on = fetch_start, .cancel = fetch_cancel},
     {OP_FIND_OFFSET, .start_on = list_offsets_start},
     {OP_PRODUCER_ID, .start = producer_id_start},

@@ -82,6 +82,7 @@ enum problem_cause {
     CAUSE_REMOTE_READ = 2,   /* Tiered records cannot be read from the object store. */
     CAUSE_WRONG_STORE = 3,   /* The object store does not hold the data of this cluster. */
     CAUSE_FOREIGN_STORE = 4, /* Another cluster owns the object store. */
+    CAUSE_LOSS = 5, /* Records are damaged and have no other copy. Their loss can be accepted. */
 };
 
 /* The activity of a replica that repairs corrupt data, for which a diagnosis has advice too. */

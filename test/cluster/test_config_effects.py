@@ -584,14 +584,19 @@ def accepts_clock_jump(cluster):
 def repairs_unread_data(cluster):
     directory = begin(cluster, 10, 5).data / "t-0"
     harness.wait_for("segments", lambda: len(list(directory.glob("*.log"))) >= 4)
-    cluster.stop(1)  # The scrubber checks only checkpointed data; see the known defects in docs/roadmap.md.
-    cluster.launch(1)
-    cluster.wait_ready(1)
-    harness.wait_for("it has read its log", lambda: cluster.type("cluster", "check").returncode == 0)
     path = min(directory.glob("*.log"))
     with open(path, "r+b") as file:
         os.pwrite(file.fileno(), b"damage", 2 * KIB)
     return lambda: b"damage" not in path.read_bytes()
+
+
+@key("storage.accept_loss", True, beside={**SEGMENTS, "storage.scrub.interval_ms": 100})
+def drops_damaged_records(cluster):
+    node = begin(cluster, 10, 5)
+    harness.wait_for("segments", lambda: len(list(node.data.glob("t-0/*.log"))) >= 4)
+    with open(min(node.data.glob("t-0/*.log")), "r+b") as file:
+        os.pwrite(file.fileno(), b"damage", 2 * KIB)
+    return lambda: "records_lost" in node.log.read_text()
 
 
 # -- Replication --

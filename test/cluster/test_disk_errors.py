@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests what users see when a disk is full or fails, and that a rolling restart does not affect them."""
 import json
+import re
 import shutil
 import subprocess
 import threading
@@ -10,9 +11,9 @@ import urllib.request
 import failing_disk
 import harness
 import preload
+import rdkafka
 
 SMALL = {"storage.wal.file_bytes": 1 << 20, "storage.wal.files_max": 2}
-DAMAGE = "One damaged sector costs at most its own records"
 
 
 class DiskErrors(unittest.TestCase):
@@ -159,32 +160,27 @@ class DiskErrors(unittest.TestCase):
                     file.write(b"?")
         return cluster
 
-    def test_restart_with_corrupt_sole_replica(self):
-        """disk errors: the only replica still takes writes after a restart with one corrupt record"""
+    def test_corrupt_sole_replica(self):
+        """disk errors: one corrupt record of the only replica costs only itself, and the advice of `why` gets past it"""
         cluster = self.corrupt_sole_replica()
         cluster.stop()
         cluster.start()
+        later = "y" * 40000 + "\n" + "z" * 40000 + "\nnew\n"
 
-        def takes_a_write():
-            self.assertNotIn("replica_failed", cluster.nodes[1].log.read_text())
-            return cluster.type("produce", "--timeout=1s", "sole", lines="new\n").returncode == 0
+        self.assertEqual(cluster.type("produce", "sole", lines="new\n").stderr, "")
+        self.assertEqual(cluster.type("consume", "--from=1", "sole").stdout, later)
+        self.assertIn("from offset 0 are damaged", cluster.type("consume", "sole").stderr)
+        with self.assertRaisesRegex(rdkafka.KafkaError, "Invalid message"):
+            rdkafka.kcat(cluster.kafka_bootstrap, "-C", "-e", "-t", "sole")
+        advice = harness.wait_for("a finding", lambda: re.search(r"the record at offset 0.*`pyralog (topic accept-loss \S+)`",
+                                                                 " ".join(cluster.type("why").stdout.split())))
+        self.assertIn("dropping the damaged record at offset 0", cluster.type(*advice[1].split()).stdout)
 
-        with harness.known_defect(DAMAGE, symptom="cannot read its replica configuration"):
-            harness.wait_for("a write", takes_a_write)
-
-    def test_corrupt_sole_replica(self):
-        """disk errors: corruption of the only replica is logged as an error, and a trim gets past it"""
-        cluster = self.corrupt_sole_replica()
-        node = cluster.nodes[1]
-
-        def finds_damage():  # On a busy machine, the command may time out before it has read anything.
-            cluster.type("consume", "--timeout=1s", "sole")
-            return "log_damaged" in node.log.read_text()
-
-        harness.wait_for("the log line", finds_damage)
-        self.assertRegex(node.log.read_text(), r"error.*log_damaged.*topic trim")
-        self.assertEqual(cluster.type("topic", "trim", "--before=2", "sole").stderr, "")
-        self.assertEqual(cluster.type("consume", "sole").stdout, "z" * 40000 + "\n")
+        self.assertEqual(cluster.type("consume", "sole").stdout, later)
+        self.assertEqual(rdkafka.kcat(cluster.kafka_bootstrap, "-C", "-e", "-t", "sole"), later)
+        self.assertEqual(cluster.type("why").returncode, 0)
+        saved, = cluster.nodes[1].data.glob("sole-0/quarantine/*")
+        self.assertIn(b"xx?xx", saved.read_bytes())
 
     def start_with_failing_disk(self, settings):
         """Start three nodes, and return the cluster, node 1 and its disk."""
@@ -211,13 +207,9 @@ class DiskErrors(unittest.TestCase):
         harness.wait_for("the flush", lambda: segment.read_bytes().count(b"x" * 999) == 1000)
         disk.break_sector(segment, 10000)
 
-        def reads_all():
-            done = cluster.type("consume", "--timeout=5s", "orders")
-            self.assertNotIn("Input/output error", done.stderr)
-            return done.stdout == lines * 10
+        done = cluster.type("consume", "orders")
 
-        with harness.known_defect(DAMAGE, symptom="Input/output error"):
-            harness.wait_for("a complete read", reads_all)
+        self.assertEqual((done.stderr, done.stdout == lines * 10), ("", True))
         harness.wait_for("the repair", lambda: not disk.has_bad_sector())
 
     def test_bad_sector_in_old_records(self):

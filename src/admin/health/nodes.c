@@ -440,11 +440,16 @@ static void report_activity(const struct diagnosis *diagnosis,
                             const struct view_problem *problem)
 {
     bool is_first = problem_matters(diagnosis, node, problem);
+    if (is_first && problem->status.cause == CAUSE_LOSS && problem->partition) {
+        REPORT(diagnosis, RULE_RECORDS_DAMAGED, node->row->node, problem->partition->name,
+               problem->status.error);
+        return;
+    }
     uint32_t other_count = 0;
     for (uint32_t index = 0; is_first && index < node->problem_count; index++) {
         const struct view_problem *other = &node->problems[index];
         if (strcmp(other->status.activity, problem->status.activity) == 0 &&
-            problem_matters(diagnosis, node, other)) {
+            other->status.cause != CAUSE_LOSS && problem_matters(diagnosis, node, other)) {
             is_first = other >= problem;
             other_count += other->partition != problem->partition;
         }

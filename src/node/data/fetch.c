@@ -115,9 +115,14 @@ static void fetch_fail(struct hosted_partition *hosted,
         fetch->divergence = hosted_epoch_end(hosted, fetch->last_epoch);
     }
     op_set_message(&fetch->op, error->message);
-    /* The replica was deleted on this node, but the partition may still exist on others. */
-    bool is_gone = error->code == PYR_ERR_NOT_FOUND;
-    fetch_complete(hosted, fetch, is_gone ? STATUS_NOT_LEADER : status_of(error->code));
+
+    enum status status = status_of(error->code);
+    if (error->code == PYR_ERR_NOT_FOUND) {
+        status = STATUS_NOT_LEADER; /* The partition may still exist on other nodes. */
+    } else if (error->code == PYR_ERR_CORRUPT && hosted->replica && replica_loss(hosted->replica)) {
+        status = STATUS_RECORDS_DAMAGED; /* Kafka's clients retry a storage error in silence. */
+    }
+    fetch_complete(hosted, fetch, status);
 }
 
 /* -- Consistency levels -- */
@@ -616,7 +621,9 @@ static enum fetch_progress fetch_try(struct hosted_partition *hosted, struct fet
     if (err == PYR_ERR_BUSY && !is_late) {
         return FETCH_RETRIES;
     }
-    if (err == PYR_ERR_BUSY) {
+    if (err == PYR_ERR_BUSY && fetch->check.is_allowed) {
+        (void)err_recode(&error, PYR_ERR_TIMEOUT);
+    } else if (err == PYR_ERR_BUSY) {
         (void)err_set(&error, PYR_ERR_TIMEOUT,
                       "timed out waiting for a quorum to confirm the read");
     }

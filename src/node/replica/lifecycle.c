@@ -9,6 +9,7 @@
 #include "node/internal.h"
 #include "node/peer/heartbeat.h"
 #include "node/peer/leaders.h"
+#include "node/replica/damage.h"
 #include "node/replica/reassignment.h"
 #include "node/replica/rpc.h"
 #include "node/shard/feature_level.h"
@@ -28,46 +29,6 @@ static void report_elections(struct hosted_partition *hosted)
         leader_changes_add(hosted);
     }
     hosted->logged.role = role;
-}
-
-static void report_repairs(struct hosted_partition *hosted)
-{
-    const struct replica_counts *counts = replica_counts(hosted->replica);
-    const char *name = hosted->name;
-    ASSERT(counts->repairs >= hosted->logged.repairs);
-
-    if (counts->repairs > hosted->logged.repairs || counts->installs > hosted->logged.installs) {
-        health_on_job(hosted->broker, &hosted->id, ACTIVITY_REPAIR, NULL);
-    }
-    if (counts->repairs > hosted->logged.repairs) {
-        if (hosted->broker->counters) {
-            hosted->broker->counters->repairs += counts->repairs - hosted->logged.repairs;
-        }
-        hosted->logged.repairs = counts->repairs;
-        broker_log_warning(hosted->broker, "log_repaired",
-                           "log '%s': corrupt data on this disk was repaired from an intact copy; "
-                           "replace the disk if this happens again",
-                           name);
-    }
-    if (counts->installs > hosted->logged.installs) {
-        hosted->logged.installs = counts->installs;
-        broker_log(hosted->broker, "segments_installed",
-                   "log '%s': copied whole segments from other replicas, because the records that "
-                   "this replica lacked have been compacted, or could not be repaired in place",
-                   name);
-    }
-    if (counts->repairs_failed > hosted->logged.failed_repairs) {
-        hosted->logged.failed_repairs = counts->repairs_failed;
-        health_on_job(hosted->broker, &hosted->id, ACTIVITY_REPAIR,
-                      "the log has corrupt or unreadable data on this disk; no reachable replica "
-                      "has an intact copy, or the disk did not store it");
-        broker_log_error(
-            hosted->broker, "log_damaged",
-            "log '%s': cannot repair corrupt data on this disk: no reachable replica has "
-            "an intact copy, or the disk did not store the repaired data; retrying. "
-            "If this is the only replica, restore a backup or use pyralog topic trim",
-            name);
-    }
 }
 
 /* Log when a replica starts or finishes recovering unsynced writes. */
@@ -107,7 +68,7 @@ static void on_replica_changed(void *ctx)
             hosted->broker->node->identity->is_metadata_stale = true; /* NOD-6 */
         }
     }
-    report_repairs(hosted);
+    damage_report(hosted);
     report_recovery(hosted);
     report_elections(hosted);
     heartbeats_update(hosted);

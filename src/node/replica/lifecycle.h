@@ -14,6 +14,7 @@ struct logged_events {
     bool is_recovering; /* It is recovering writes that it may have lost in a crash. */
     uint64_t repairs;
     uint64_t failed_repairs;
+    uint64_t losses;
     uint64_t installs; /* How often it has replaced its segments with copies from other replicas. */
 };
 

@@ -119,6 +119,18 @@ void health_on_job(void *ctx, const struct log_id *log, const char *job, const c
     }
 }
 
+void health_on_damage(struct broker_shard *broker,
+                      const struct log_id *log,
+                      enum problem_cause cause,
+                      const char *error)
+{
+    health_record_failure(broker, log, ACTIVITY_REPAIR, FAILURE_JOB, cause, error);
+    struct failure_series *series = series_find(&broker->health, log, ACTIVITY_REPAIR);
+    if (series && cause == CAUSE_LOSS) {
+        series->first_ns = MIN(series->first_ns, broker->now_ns - HEALTH_PROBLEM_NS);
+    }
+}
+
 void health_on_failure(struct broker_shard *broker,
                        const char *activity,
                        enum problem_cause cause,

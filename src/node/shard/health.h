@@ -72,6 +72,12 @@ void health_record_success(struct broker_shard *broker,
                            const struct log_id *log,
                            const char *activity);
 
+/** Record that the damage in @log could not be repaired. A loss counts as a problem at once. */
+void health_on_damage(struct broker_shard *broker,
+                      const struct log_id *log,
+                      enum problem_cause cause,
+                      const char *error);
+
 /** Record that the task for @activity has been failing since @since_ns, last with @error. The
  * series ends at the first check that does not repeat this call. */
 void health_on_task(struct broker_shard *broker,

@@ -219,10 +219,41 @@ const char *shard_compaction_error(const struct shard *shard)
     return shard->cleaner.error.message;
 }
 
+static void compaction_adopt(struct partition *partition, struct segment_compact *compact)
+{
+    struct shard_cleaner *cleaner = &partition->shard->cleaner;
+
+    partition->compaction.job = compact;
+    partition->compaction.is_drop = partition->cleaned.drop != NULL;
+    partition->compaction.charged_bytes = 0;
+    partition->compaction.start_ns = io_now_mono_ns(partition->shard->io);
+    cleaner->logs[cleaner->running++] = partition;
+}
+
+/* Start to rewrite the segment whose damage has been accepted (partition/replica/loss.c). */
+static void drop_start(struct partition *partition)
+{
+    const struct segment_compact_options options = {.offset_limit =
+                                                        partition->checkpoint.durable.segment,
+                                                    .drop = partition->cleaned.drop};
+    struct segment_compact *compact = NULL;
+
+    if (segment_compact_create(partition->segments, &options, &compact, NULL) == PYR_OK &&
+        compact) {
+        compaction_adopt(partition, compact);
+    } else {
+        partition->shard->needs_check = true;
+    }
+}
+
 static void compaction_start(struct partition *partition)
 {
     ASSERT(!partition->compaction.job);
 
+    if (partition->cleaned.drop) {
+        drop_start(partition);
+        return;
+    }
     int64_t limit = compaction_limit(partition);
     if (partition->is_replicated) {
         limit = replica_compaction_limit(partition->replica, limit);
@@ -249,12 +280,9 @@ static void compaction_start(struct partition *partition)
     struct segment_compact *compact = NULL;
     enum pyr_err err = segment_compact_create(partition->segments, &options, &compact, NULL);
     cleaned_on_start(partition, limit, err, compact != NULL);
-    partition->compaction.job = compact;
-    partition->compaction.charged_bytes = 0;
-    partition->compaction.start_ns = io_now_mono_ns(partition->shard->io);
     if (compact) {
         partition_search_cached_aborts(partition, segment_compact_aborts(compact));
-        partition->shard->cleaner.logs[partition->shard->cleaner.running++] = partition;
+        compaction_adopt(partition, compact);
     }
     partition->shard->needs_check |= err != PYR_OK;
 }
@@ -292,7 +320,11 @@ static void compaction_end(struct partition *partition, bool is_done)
     struct segment_compact_report report = segment_compact_report(partition->compaction.job);
     struct pyr_error error;
     enum pyr_err err = segment_compact_error(partition->compaction.job, &error);
-    if (err != PYR_OK) {
+    if (partition->compaction.is_drop) {
+        if (is_done || err != PYR_OK) {
+            replica_on_drop(partition->replica, is_done ? NULL : &error);
+        }
+    } else if (err != PYR_OK) {
         partition->shard->counters.compaction_errors++;
         cleaner->error = error;
         cleaned_on_end(partition, &report, err);
@@ -446,6 +478,11 @@ static void compactions_check(struct shard *shard)
     for (struct partition *at = shard->partitions; at; at = at->next) {
         uint64_t due_ns = at->compaction.due_ns;
         at->compaction.due_ns = 0;
+        if (at->cleaned.drop && !at->compaction.job) {
+            at->compaction.due_ns = 1; /* Readers wait for it, so it goes first. */
+            cleaner->has_waiting = true;
+            continue;
+        }
         if (!at->options.is_compacted || at->is_deleting) {
             continue;
         }
@@ -482,7 +519,8 @@ static void compactions_start(struct shard *shard)
     while (shard->cleaner.has_waiting && shard->cleaner.running < compactions_max(shard)) {
         struct partition *oldest = NULL;
         for (struct partition *at = shard->partitions; at; at = at->next) {
-            bool is_due = at->compaction.due_ns > 0 && !at->is_deleting && at->options.is_compacted;
+            bool is_due = at->compaction.due_ns > 0 && !at->is_deleting &&
+                          (at->options.is_compacted || at->cleaned.drop);
             bool is_older = !oldest || at->compaction.due_ns < oldest->compaction.due_ns;
             oldest = is_due && is_older ? at : oldest;
         }

@@ -17,6 +17,7 @@ enum {
     ROW_FLAG_ASSIGNMENT = 16, /* The upper bits of the flags hold the assignment epoch. */
     ROW_FLAG_MARKERS = 32,
     ROW_FLAG_CONFIG = 64,
+    ROW_FLAG_ONLY_COPY = 128,
     ROW_ASSIGNMENT_SHIFT = 8,
     ROW_MARKERS_BYTES = 16,
     ROW_RETAINING_BYTES = 16,
@@ -68,6 +69,7 @@ static uint32_t row_flags(const struct log_state *state)
            (state->retaining_to > 0 ? ROW_FLAG_RETAINING : 0) |
            (has_marker_spans(state) ? ROW_FLAG_MARKERS : 0) |
            (state->config_batch.count > 0 ? ROW_FLAG_CONFIG : 0) |
+           (state->is_only_copy ? ROW_FLAG_ONLY_COPY : 0) |
            (state->is_inline ? ROW_FLAG_INLINE : 0);
 }
 
@@ -219,6 +221,7 @@ static bool row_end_get(struct bytes end, struct log_state *state)
         return false;
     }
     state->is_replicated = (get_le32(end.data) & ROW_FLAG_REPLICATED) != 0;
+    state->is_only_copy = (get_le32(end.data) & ROW_FLAG_ONLY_COPY) != 0;
     state->has_relaxed_acks = (get_le32(end.data) & ROW_FLAG_RELAXED) != 0;
     state->purged_to = (int64_t)get_le64(end.data + 8);
     state->previous_log_end = (struct quorum_position){(int32_t)get_le32(end.data + 20),

@@ -22,7 +22,7 @@
  *    .   2  name size, then the name
  *    .   2  tail size, then the tail (see below)
  *    .   4  flags: 1 replicated, 2 may acknowledge before fsync (partition/replica/relaxed_ack.c),
- *           16 the upper 24 bits are a copy of the assignment epoch
+ *           16 the upper 24 bits are a copy of the assignment epoch, 64 no other replica
  *    .   4  size of the cached batches (see below)
  *    .   8  offset below which tombstones or transaction markers may have been purged
  *    .   4  size of the log positions that peers have acknowledged (partition/replica/peer_acks.c)
@@ -90,6 +90,7 @@ struct log_state {
      * data. */
     bool has_relaxed_acks;
     bool is_replicated;
+    bool is_only_copy;        /* The log is replicated, but has no other replica. */
     bool is_inline;           /* The log has no directory; see partition/shard/inline_log.h. */
     int64_t inline_committed; /* The commit offset of an inline log. */
     /* Distinguishes successive replicas of a log on one node. A log with a directory keeps it in

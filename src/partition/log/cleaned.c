@@ -52,6 +52,12 @@ void cleaned_on_end(struct partition *partition,
     }
 }
 
+void cleaned_request_drop(struct partition *partition, const struct segment_drop *drop)
+{
+    partition->cleaned.drop = drop;
+    partition->shard->needs_check = true;
+}
+
 void cleaned_on_repair(struct partition *partition)
 {
     partition->cleaned.failed_ms = 0;

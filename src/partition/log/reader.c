@@ -126,7 +126,14 @@ static bool attempt_inline(struct log_read *read)
 
 static void read_job_run(struct io_job *job)
 {
-    attempt(job->ctx, false);
+    struct log_read *read = job->ctx;
+
+    attempt(read, false);
+    bool is_damaged = read->err == PYR_ERR_CORRUPT || read->err == PYR_ERR_IO;
+    if (is_damaged && read->view.is_only_copy && !read->miss.file && can_miss(read)) {
+        read->may_block = true; /* Only a blocking read gets around damage. */
+        attempt(read, false);
+    }
 }
 
 static void read_job_done(struct io_job *job)

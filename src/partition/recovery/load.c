@@ -111,6 +111,9 @@ static enum pyr_err partition_segments_open(struct partition *partition,
         .is_reset = is_restarted,
         .has_end_digest = state->offset_end > 0 && !partition->lost_tail,
         .may_repair = state->is_replicated,
+        .is_only_copy = state->is_only_copy,
+        .position = state->segment_position,
+        .segment_base = state->segment_base,
         .has_no_dir = partition->is_inline,
         .keeps_tail = shard->is_recovering && !MUTANT(bypass_cut_at_startup),
         .quarantines_tail = partition->lost_tail != NULL,
@@ -426,6 +429,7 @@ static enum pyr_err load_partition(struct log_load *load)
     }
     partition->assignment_epoch =
         state->is_inline ? state->assignment_epoch : load->found.assignment_epoch;
+    partition->damage_offset = load->found.offset_damaged;
     partition->quarantined = load->found.quarantine_total;
     load->partition = partition;
     return PYR_OK;

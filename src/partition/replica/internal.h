@@ -169,6 +169,7 @@ struct replica {
     /* When to tell the peers again that the log is damaged; 0 until a scan confirms the damage. */
     uint64_t damage_notice_ns;
     struct replica_repair *repair;
+    struct replica_loss *loss; /* Damage that no replica can repair, or NULL; see loss.c. */
     /* Local log reads for peers that asked for batches to repair their logs, and for
      * observers; one per peer. */
     struct peer_read *repair_sources;
@@ -584,6 +585,9 @@ void repair_on_install(struct replica *replica, int64_t offset_end);
 /** Count a repair that has failed, and tell the replica's owner. */
 void repair_record_failure(struct replica *replica);
 
+/** End the repair, because the damaged segment has been rewritten without its gaps. */
+void repair_on_rewrite(struct replica *replica);
+
 /** Handle a peer's response with the batches for a damaged range. */
 void repair_on_response(struct replica *replica, const struct peer_msg *msg);
 
@@ -606,6 +610,23 @@ uint64_t repair_due_ns(const struct replica *replica);
 
 /** Free all repair state. */
 void repair_free(struct replica *replica);
+
+/* -- loss.c -- */
+
+/** Take over the damage at @offset, which a scan has confirmed and no peer can repair. */
+void loss_on_damage(struct replica *replica, int64_t offset);
+
+/** Return whether a loss is being measured or dropped. No repair may run meanwhile. */
+bool loss_is_busy(const struct replica *replica);
+
+/** Continue to measure or to drop the loss of @replica, if it has one. */
+void loss_step(struct replica *replica);
+
+/** Return when loss_step() must run next, or UINT64_MAX. */
+uint64_t loss_due_ns(const struct replica *replica);
+
+/** Forget the loss of @replica, if it has one. Its job must have ended. */
+void loss_free(struct replica *replica);
 
 /* -- snapshot.c -- */
 

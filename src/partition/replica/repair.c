@@ -28,6 +28,8 @@
  * per election timeout. The node keeps the leadership away from such a replica
  * (node/replica/leadership.h).
  *
+ * A replica without peers leaves the damage to loss.c, and only checks whether it is still there.
+ *
  * A replica repairs one range at a time, and serves one request per peer. If no peer supplies the
  * range, it retries later. If all peers have deleted the range, the replica waits until its own log
  * start offset passes the range. But if it needs the range to learn who the voters are, it cannot
@@ -306,6 +308,7 @@ static void repair_finish(struct replica *replica)
     replica->damage = -1;
     replica->damage_notice_ns = 0;
     repair_release_buffers(replica);
+    loss_free(replica);
 }
 
 /* Scan for damage from @offset onward. */
@@ -346,6 +349,7 @@ static void repair_record_success(struct replica *replica)
     cleaned_on_repair(partition);
     partition->shard->repairs++;
     partition->damage_segment = -1;
+    partition->damage_offset = -1;
     if (replica->options.changed) {
         replica->options.changed(replica->options.ctx);
     }
@@ -362,6 +366,26 @@ void repair_on_install(struct replica *replica, int64_t offset_end)
     }
 }
 
+void repair_on_rewrite(struct replica *replica)
+{
+    ASSERT(!replica->repair);
+
+    replica->damage = -1;
+    replica->damage_notice_ns = 0;
+    repair_record_success(replica);
+}
+
+/* Leave the confirmed damage to loss.c, because there is no peer to ask. */
+static void repair_leave_damage(struct replica *replica)
+{
+    int64_t offset = replica->repair->offset;
+
+    replica->damage = offset;
+    repair_release_buffers(replica);
+    replica->repair_ns = replica_now_ns(replica) + REPAIR_RETRY_NS;
+    loss_on_damage(replica, offset);
+}
+
 static enum segment_repair_end repair_end_of(const struct replica *replica,
                                              const struct segment_view *view)
 {
@@ -369,7 +393,7 @@ static enum segment_repair_end repair_end_of(const struct replica *replica,
     bool is_open = view->segment->state == SEGMENT_STATE_OPEN || partition->works[WORK_APPEND];
 
     if (!is_open ||
-        view->info.identity.offset_base != segment_log_synced(partition->segments).segment) {
+        view->info.identity.offset_base != segment_log_end(partition->segments).segment) {
         return SEGMENT_REPAIR_END_FINAL;
     }
     return is_repair_quiescent(replica) ? SEGMENT_REPAIR_END_PAUSED : SEGMENT_REPAIR_END_GROWS;
@@ -415,9 +439,11 @@ static void repair_on_seek_done(struct replica *replica)
         /* The bad sector may be in the block that the next append would have to read. */
         (void)segment_log_close_at(segments, repair->offset);
     }
-    /* A sole replica has no source for what it cannot read. */
-    repair->must_replace =
-        repair->view.info.is_cleaned && (err != PYR_ERR_IO || replica->consensus.peer_count > 1);
+    if (segment_log_is_only_copy(segments) && !replica->is_config_unknown) {
+        repair_leave_damage(replica);
+        return;
+    }
+    repair->must_replace = repair->view.info.is_cleaned;
     repair->end = repair_end_of(replica, &repair->view);
     repair_start_job(repair, REPAIR_FINDING);
 }
@@ -777,6 +803,12 @@ static void take_flush_signals(struct replica *replica)
     }
 }
 
+static bool is_repair_wanted(const struct replica *replica)
+{
+    return !replica->repair && replica->damage >= 0 && !install_is_copying(replica) &&
+           !loss_is_busy(replica);
+}
+
 void repair_step(struct replica *replica)
 {
     struct replica_repair *repair = replica->repair;
@@ -788,8 +820,8 @@ void repair_step(struct replica *replica)
     if (replica->damage_notice_ns > 0 && replica_now_ns(replica) >= replica->damage_notice_ns) {
         send_damage_notices(replica);
     }
-    if (!repair && replica->damage >= 0 && !install_is_copying(replica) &&
-        replica_now_ns(replica) >= replica->repair_ns) {
+    loss_step(replica);
+    if (is_repair_wanted(replica) && replica_now_ns(replica) >= replica->repair_ns) {
         repair_start(replica);
     } else if (repair && repair->state == REPAIR_ASKING) {
         if (replica_now_ns(replica) >= repair->asked_ns + replica->consensus.timeout_ns) {
@@ -809,8 +841,7 @@ uint64_t repair_due_ns(const struct replica *replica)
     const struct replica_repair *repair = replica->repair;
     ASSERT(!repair || replica->damage >= 0);
 
-    bool is_waiting = !repair && replica->damage >= 0 && !install_is_copying(replica);
-    uint64_t due_ns = is_waiting ? replica->repair_ns : UINT64_MAX;
+    uint64_t due_ns = is_repair_wanted(replica) ? replica->repair_ns : loss_due_ns(replica);
     if (repair && repair->state == REPAIR_ASKING) {
         due_ns = repair->asked_ns + replica->consensus.timeout_ns;
     }
@@ -831,6 +862,7 @@ void repair_free(struct replica *replica)
     if (replica->repair) {
         repair_release_buffers(replica);
     }
+    loss_free(replica);
     while (replica->repair_sources) {
         struct peer_read *read = replica->repair_sources;
         replica->repair_sources = read->next;

@@ -234,7 +234,7 @@ enum pyr_err replica_open_start(struct partition *partition,
     replica->timer =
         (struct io_timer){.fire = timer_fire, .ctx = replica, .deadline_ns = IO_TIME_NEVER};
     replica->start_retry_ns = UINT64_MAX;
-    replica->damage = -1;
+    replica->damage = partition->damage_offset;
     core_init(replica, rows);
     config_history_init(&replica->membership, io);
     partition_state_init(&replica->state, io);
@@ -625,6 +625,9 @@ void replica_step(struct replica *replica)
         process_events(replica);
     }
     if (replica->failure.code == PYR_OK && !replica->is_stopping) {
+        segment_log_set_only_copy(replica->partition->segments,
+                                  replica->consensus.peer_count == 1 &&
+                                      replica->consensus.peer != QUORUM_NO_MEMBER);
         replica_state_step(replica);
         replica_start_step(replica);
         repair_step(replica);

@@ -134,7 +134,9 @@ struct replica_counts {
     uint64_t deferrals; /* Consensus steps whose actions had to wait for cache or WAL space. */
     uint64_t segment_reads;
     uint64_t segment_read_errors;
-    uint64_t repairs;           /* Damaged ranges repaired. */
+    uint64_t repairs; /* Damaged ranges repaired. */
+    uint64_t losses;  /* How often damaged records were dropped. These count as repairs too. */
+    struct segment_loss last_loss;
     uint64_t configs_recovered; /* Configurations recovered from a peer's snapshot. */
     uint64_t repairs_failed;    /* Repair attempts that failed. */
     /* Times that the derived state was rebuilt, including at open. */
@@ -613,6 +615,21 @@ void partition_report_damage(struct partition *partition, int64_t offset);
 
 /** Like partition_report_damage(), for the scrub. @offset is -1 if all of @segment is suspect. */
 void partition_report_scrub_damage(struct partition *partition, int64_t segment, int64_t offset);
+
+/** Return the damaged records of which no copy exists, or NULL if none are known. Only one segment
+ * is examined at a time. */
+const struct segment_loss *replica_loss(const struct replica *replica);
+
+/** Check that the loss of @replica can be accepted. Errors: PYR_ERR_NOT_FOUND if no damage is known,
+ * PYR_ERR_BUSY while it is being examined, PYR_ERR_UNSUPPORTED, and PYR_ERR_FAILED. */
+MUST_CHECK enum pyr_err replica_check_loss(const struct replica *replica, struct pyr_error *reterr);
+
+/** Start to drop the records of replica_loss(), unless that has begun. Errors as above. */
+MUST_CHECK enum pyr_err replica_accept_loss(struct replica *replica, struct pyr_error *reterr);
+
+/** Report that compaction has dropped the accepted loss of @replica, which may be NULL, or has
+ * failed with @error. */
+void replica_on_drop(struct replica *replica, const struct pyr_error *error);
 
 struct log_read;
 

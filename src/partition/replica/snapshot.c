@@ -45,6 +45,7 @@ struct state_build {
     struct log_reader reader;
     struct segment_view view;
     struct segment_read want;
+    struct segment_gap gap; /* What the last read has met instead of batches, or zeros. */
 };
 
 /* -- The snapshot -- */
@@ -149,7 +150,13 @@ static enum pyr_err apply_batches(struct partition_state *state, struct bytes ru
 static enum pyr_err segment_read(struct io_task *task, struct pyr_error *reterr)
 {
     struct state_build *build = task->job.ctx;
-    return log_reader_read(&build->reader, &build->view, build->want, reterr);
+
+    build->gap = (struct segment_gap){0};
+    enum pyr_err err = log_reader_read(&build->reader, &build->view, build->want, reterr);
+    if (err == PYR_ERR_CORRUPT && build->view.is_only_copy) {
+        return segment_gap_find(&build->view, build->want.offset, &build->gap, reterr);
+    }
+    return err;
 }
 
 static void on_snapshot_read(struct io_task *task)
@@ -207,6 +214,17 @@ static enum pyr_err apply_log(struct replica *replica, int64_t offset)
     return PYR_OK;
 }
 
+/* Continue after @gap, which no replica can repair. Clients that only write must not wait for an
+ * operator to accept the loss (loss.c). */
+static enum pyr_err skip_gap(struct replica *replica, const struct segment_gap *gap)
+{
+    if (replica->damage < 0) {
+        replica->damage = gap->offset;
+    }
+    partition_state_skip(&replica->state, gap->offset_end, gap->offset_end - gap->record_end.value);
+    return apply_log(replica, gap->offset_end);
+}
+
 /* Continue the build with the snapshot or the batches that have been read. */
 static enum pyr_err build_continue(struct replica *replica)
 {
@@ -220,7 +238,6 @@ static enum pyr_err build_continue(struct replica *replica)
         TRY(snapshot_load(replica, snapshot));
         return apply_log(replica, replica->state.conditions.offset_end);
     }
-    /* A sole replica cannot repair a bad sector, and can only try again. */
     if (err == PYR_ERR_CORRUPT || (err == PYR_ERR_IO && replica->config.rules.voter_count > 1)) {
         replica->damage =
             replica->damage < 0 ? build->want.offset : replica->damage; /* See repair.c. */
@@ -230,6 +247,9 @@ static enum pyr_err build_continue(struct replica *replica)
     build->state = (struct partition_state){0};
     partition_state_commit(&replica->state, replica->partition->offset_committed);
     TRY(err);
+    if (build->gap.offset_end > 0) {
+        return skip_gap(replica, &build->gap);
+    }
     TRY(apply_batches(&replica->state, run->data));
     return apply_log(replica, run->offset_next);
 }

@@ -325,6 +325,7 @@ void checkpoint_entry_fill(const struct partition *partition, struct log_state *
         .retaining_marker_span =
             partition->compaction.retaining_to - partition->compaction.tombstones_retaining_to,
         .is_replicated = partition->is_replicated,
+        .is_only_copy = segment_log_is_only_copy(partition->segments),
         .is_inline = partition->is_inline,
         .assignment_epoch = partition->assignment_epoch,
         .has_assignment_epoch = partition->is_replicated,

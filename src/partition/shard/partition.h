@@ -16,6 +16,7 @@
 #include "partition/shard/jobs.h"
 #include "quorum/log_position.h"
 #include "record/batch.h"
+#include "segment/gap.h"
 
 struct flushed_config;
 struct shard;
@@ -178,6 +179,8 @@ struct partition_cleaned {
     int64_t keyless_done;  /* The last compaction dropped keyless records below this offset. */
     int64_t failed_ms;     /* When a compaction last failed, by the log's clock, or 0. */
     bool is_index_damaged; /* That compaction found a damaged .digest file. */
+    /* The damage that the next compaction must drop, or NULL. The replica owns it. */
+    const struct segment_drop *drop;
 
     /* The same for tombstones alone. They are lower only in a log that has had markers. */
     int64_t tombstones_purged_to;
@@ -186,6 +189,7 @@ struct partition_cleaned {
 
 struct partition_compaction {
     struct segment_compact *job; /* The compaction in progress, or NULL. */
+    bool is_drop;                /* It drops damage; see `drop` in struct partition_cleaned. */
     uint64_t due_ns;             /* When the log began to wait for a compaction, or 0. */
     uint64_t start_ns;           /* When the last compaction started. */
     uint64_t rest_ns;            /* A lack of space starts no compaction before this time. */

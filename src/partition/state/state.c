@@ -240,6 +240,21 @@ void partition_state_append(struct partition_state *state,
     state->bytes_since_snapshot += header->bytes;
 }
 
+void partition_state_skip(struct partition_state *state, int64_t offset_end, int64_t internal_count)
+{
+    struct conditions *conditions = &state->conditions;
+    ASSERT(state->is_known);
+    ASSERT(offset_end > conditions->offset_end && offset_end <= conditions->committed);
+
+    conditions_append(conditions, &(struct condition_batch){.token = CONDITION_NONE,
+                                                            .start = CONDITION_NONE,
+                                                            .offset_end = offset_end});
+    conditions->internal_count = internal_count;
+    if (state->membership) {
+        state->membership->offset_end = MAX(state->membership->offset_end, offset_end);
+    }
+}
+
 void partition_state_truncate(struct partition_state *state, int64_t offset)
 {
     ASSERT(offset >= 0);

@@ -102,6 +102,13 @@ void partition_state_append(struct partition_state *state,
                             struct bytes batch,
                             const struct batch_header *header);
 
+/** Continue at the committed @offset_end, because the batches before it are lost. The log has
+ * @internal_count internal entries below that offset. The state keeps what those batches would have
+ * changed: a producer may get a sequence gap, and a transaction stays open until its next marker. */
+void partition_state_skip(struct partition_state *state,
+                          int64_t offset_end,
+                          int64_t internal_count);
+
 /** Undo the changes that the batches at or past @offset made to @state. If they cannot be undone,
  * @state is marked as unknown until it is rebuilt from the log. */
 void partition_state_truncate(struct partition_state *state, int64_t offset);

@@ -82,6 +82,7 @@ static int16_t fetch_error(const struct kafka_call *call, const struct fetch_op 
     case KAFKA_OFFSET_OUT_OF_RANGE:
         /* A follower may only be lagging, so it must not make a client reset its position. */
         return read->level == READ_LOCAL ? KAFKA_NOT_LEADER_OR_FOLLOWER : KAFKA_OFFSET_OUT_OF_RANGE;
+    case KAFKA_CORRUPT_MESSAGE:
     case KAFKA_FENCED_LEADER_EPOCH:
     case KAFKA_UNKNOWN_LEADER_EPOCH:
     case KAFKA_TOPIC_AUTHORIZATION_FAILED:

@@ -206,8 +206,8 @@ static void on_share_read(struct kafka_call *call, struct op *op, void *ctx)
         list_acquired(call, read, row);
     } else if (op->status != STATUS_TIMEOUT && op->status != STATUS_CANCELED) {
         /* Clients pass most codes on to the application, so replace them with a retriable one. */
-        bool is_kept =
-            code == KAFKA_TOPIC_AUTHORIZATION_FAILED || code == KAFKA_KAFKA_STORAGE_ERROR;
+        bool is_kept = code == KAFKA_CORRUPT_MESSAGE || code == KAFKA_TOPIC_AUTHORIZATION_FAILED ||
+                       code == KAFKA_KAFKA_STORAGE_ERROR;
         row->error_code = (int16_t)(is_kept ? code : KAFKA_NOT_LEADER_OR_FOLLOWER);
         row->error_message = kafka_message_of(op);
         hint_leader(call, part, op, row->error_code);

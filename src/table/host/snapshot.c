@@ -204,6 +204,7 @@ static bool is_snapshot_due(const struct table_host *table)
 
     return !table->snapshot && table->state == TABLE_RUNNING && !status.is_inline &&
            !table->memory.is_unadmitted && is_consistent &&
+           !replica_is_damaged(table->hosted->replica) &&
            table->unsaved_bytes >= MAX(table->snapshot_bytes, interval_bytes);
 }
 

@@ -608,6 +608,17 @@ static void update_readable_from(struct table_host *table)
     }
 }
 
+/* Build the table again after its log has dropped damaged records, which may hold its values. */
+static void forget_lost_records(struct table_host *table)
+{
+    uint64_t losses = replica_counts(table->hosted->replica)->losses;
+
+    if (table->losses != losses && !table->applier.is_reading) {
+        table->losses = losses;
+        engine_destroy(table);
+    }
+}
+
 enum pyr_err table_advance(struct hosted_partition *hosted, struct pyr_error *reterr)
 {
     struct table_host *table = table_of(hosted);
@@ -620,6 +631,7 @@ enum pyr_err table_advance(struct hosted_partition *hosted, struct pyr_error *re
         return err_set(reterr, PYR_ERR_NOT_LEADER, "the replica is closed");
     }
     update_readable_from(table);
+    forget_lost_records(table);
     if (table->turn != broker->turns) {
         table->turn = broker->turns;
         table->is_shrinking = false;

@@ -174,6 +174,7 @@ static const struct expected_key expected_keys[] = {
      INT64_C(1) << 40, "1023", "1025GiB"},
     {"storage.scrub.interval_ms", AT(node.scrub_interval_ms), "\"168h\"", "0ms", "31536000000ms",
      INT64_C(31536000000), "-1", "31536000001"},
+    {"storage.accept_loss", AT(node.accept_loss), FLAG("false", "true", 1)},
     {"storage.remote.url", AT(node.remote_url), "\"\"", "", "s3://a", 6, NULL, NULL},
     {"storage.remote.endpoint", AT(node.remote_endpoint), "\"\"", "", "http://a", 8, NULL, NULL},
     {"storage.remote.region", AT(node.remote_region), "\"\"", "", "auto", 4, NULL, NULL},

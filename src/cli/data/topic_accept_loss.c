@@ -1,0 +1,112 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * `pyralog topic accept-loss`: gives up the damaged records of which no copy exists.
+ *
+ * A node rewrites one segment at a time in the background. The command repeats its request until
+ * the partition has no known damage, and prints each loss that the node accepts on the way.
+ */
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "cli/commands.h"
+#include "cli/data/consume.h"
+
+enum { ACCEPT_LOSS_POLL_MS = 200 };
+
+static void print_loss(const struct cli_session *session,
+                       uint32_t number,
+                       const struct wire_accept_loss_response *loss)
+{
+    const char *topic = client_topic_name(session->topic);
+
+    if (session->is_json) {
+        struct json json = json_start(stdout);
+        json_put_format(&json, "log", "%s-%" PRIu32, topic, number);
+        json_put_int(&json, "records", loss->record_count);
+        json_put_int(&json, "first", loss->first);
+        json_put_int(&json, "end", loss->end);
+        json_finish(&json);
+    } else if (loss->record_count == 1) {
+        (void)printf("%s-%" PRIu32 ": dropping the damaged record at offset %" PRId64 "\n", topic,
+                     number, loss->first);
+    } else {
+        (void)printf("%s-%" PRIu32 ": dropping %s from offset %" PRId64 " to %" PRId64 "\n", topic,
+                     number, plural((uint64_t)loss->record_count, "damaged record").text,
+                     loss->first, loss->end - 1);
+    }
+    (void)fflush(stdout);
+}
+
+/* Accept the losses of partition @number, and add the lost records to *@record_count. */
+static enum pyr_err accept_partition(struct cli_session *session,
+                                     uint32_t number,
+                                     int64_t *record_count,
+                                     struct pyr_error *reterr)
+{
+    struct client *client = session->client;
+    const struct client_route route = {.partition =
+                                           client_topic_partition(client, session->topic, number)};
+    int64_t printed_end = -1;
+
+    while (!interrupt_is_requested(&session->interrupt)) {
+        struct wire_message message = {.kind = WIRE_ACCEPT_LOSS};
+        struct client_call call;
+        enum pyr_err err = client_run(client, &route, &message, &call, reterr);
+        const struct wire_accept_loss_response loss = call.response.as.accept_loss_response;
+        client_call_release(client, &call);
+        if (err != PYR_OK || !loss.is_damaged) {
+            return err;
+        }
+        if (loss.record_count > 0 && loss.end != printed_end) {
+            printed_end = loss.end;
+            *record_count += loss.record_count;
+            print_loss(session, number, &loss);
+        }
+        interrupt_wait(&session->interrupt, -1, ACCEPT_LOSS_POLL_MS);
+    }
+    return err_set(reterr, PYR_ERR_CLOSED,
+                   "interrupted; the node still drops the records that were listed");
+}
+
+static enum pyr_err accept_loss_run(struct cli_session *session, struct pyr_error *reterr)
+{
+    const char *name = session->args.operands[0];
+    struct positions starts = {0};
+    int64_t record_count = 0;
+
+    TRY(cli_catch_interrupt(session, NULL, reterr));
+    TRY(cli_connect(session, reterr));
+    enum pyr_err err = positions_resolve(session, name, "TOPIC", "start", &starts, reterr);
+    free(starts.offsets);
+    TRY(err);
+
+    for (uint32_t index = 0; index < starts.count; index++) {
+        TRY(accept_partition(session, starts.first + index, &record_count, reterr));
+    }
+    if (!session->is_json && record_count == 0) {
+        (void)printf("No record of %s is known to be damaged.\n", name);
+    } else if (!session->is_json) {
+        (void)printf("Done. Consumers now skip these offsets.\n");
+    }
+    return PYR_OK;
+}
+
+static const struct args_option accept_loss_table[] = {
+    CONNECT_ROWS("print a JSON object for each loss"),
+};
+
+const struct args_command topic_accept_loss_command = {
+    .words = "pyralog topic accept-loss",
+    .summary = "give up damaged records that have no other copy",
+    .usage = LINES("pyralog topic accept-loss TOPIC[-PARTITION]"),
+    .about = LINES(
+        "Permanently drops the damaged records that pyralog why reports, so that consumers get",
+        "past them. All other records keep their offsets, and the damaged bytes are moved to the",
+        "partition's quarantine directory. In a table or a compacted topic, a key whose latest",
+        "record is dropped gets its previous value again. The node needs free disk space for a",
+        "copy of the damaged segment. See also the setting storage.accept_loss."),
+    COMMON_OPTIONS(accept_loss_table),
+    .operand = "TOPIC",
+    .examples = LINES("pyralog topic accept-loss orders-0"),
+    .run = accept_loss_run,
+};

@@ -1,0 +1,167 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/replica/damage.h"
+
+#include <inttypes.h>
+
+#include "node/internal.h"
+#include "node/replica/lifecycle.h"
+#include "node/service/settings.h"
+#include "node/shard/event_log.h"
+#include "node/shard/health.h"
+
+/* A phrase such as "3 records between offsets 10 and 99". */
+struct loss_text {
+    char text[96];
+};
+
+static struct loss_text describe_loss(const struct segment_loss *loss)
+{
+    struct loss_text phrase = {""};
+    struct strbuf text = strbuf_of(phrase.text, sizeof phrase.text);
+    int64_t last = loss->end.value - 1;
+
+    if (loss->record_count == 1) {
+        strbuf_format(&text, "the record at offset %" PRId64, last);
+    } else if (loss->record_count == loss->end.value - loss->first.value) {
+        strbuf_format(&text, "the records at offsets %" PRId64 " to %" PRId64, loss->first.value,
+                      last);
+    } else {
+        strbuf_format(&text, "%" PRId64 " records between offsets %" PRId64 " and %" PRId64,
+                      loss->record_count, loss->first.value, last);
+    }
+    return phrase;
+}
+
+/* -- Accepting -- */
+
+/* Check that the loss of @hosted can be accepted, with the errors of replica_check_loss(). */
+static enum pyr_err check_loss(const struct hosted_partition *hosted, struct pyr_error *reterr)
+{
+    const char *dash = strrchr(hosted->name, '-');
+    const struct bytes topic = {(const uint8_t *)hosted->name, (size_t)(dash - hosted->name)};
+
+    TRY(replica_check_loss(hosted->replica, reterr));
+    /* Without one of its records, such a log could bring back a permission that was removed. */
+    if (cluster_topic_follows_cluster(topic) && replica_loss(hosted->replica)->record_count > 0) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "log '%s' holds the cluster's own state, so none of its records may be "
+                       "dropped; restore a backup into a new cluster",
+                       hosted->name);
+    }
+    return PYR_OK;
+}
+
+void accept_loss_start(struct hosted_partition *hosted, struct op *op)
+{
+    struct wire_accept_loss_response *response =
+        &((struct message_op *)op)->result.accept_loss_response;
+    struct pyr_error error;
+
+    enum pyr_err err = check_loss(hosted, &error);
+    if (err == PYR_OK) {
+        err = replica_accept_loss(hosted->replica, &error);
+    }
+    if (err == PYR_OK) {
+        const struct segment_loss *loss = replica_loss(hosted->replica);
+        response->record_count = loss->record_count;
+        response->first = loss->first.value;
+        response->end = loss->end.value;
+    } else if (err != PYR_ERR_BUSY && err != PYR_ERR_NOT_FOUND) {
+        op_fail(hosted->broker, op, &error, hosted_leader(hosted));
+        return;
+    }
+    response->is_damaged = err != PYR_ERR_NOT_FOUND;
+    op_complete(hosted->broker, op, STATUS_OK);
+}
+
+/* -- Reporting -- */
+
+static void record_problem(struct hosted_partition *hosted,
+                           enum problem_cause cause,
+                           const char *text)
+{
+    health_on_damage(hosted->broker, &hosted->id, cause, text);
+    broker_log_error(hosted->broker, "log_damaged", "log '%s': %s%s", hosted->name, text,
+                     cause == CAUSE_LOSS ? "; see 'pyralog topic accept-loss --help'" : "");
+}
+
+static void report_unrepaired(struct hosted_partition *hosted)
+{
+    const struct segment_loss *loss = replica_loss(hosted->replica);
+    struct pyr_error problem;
+    struct pyr_error obstacle;
+
+    enum pyr_err err = check_loss(hosted, &obstacle);
+    if (!loss && err == PYR_ERR_FAILED) {
+        record_problem(hosted, CAUSE_UNKNOWN, obstacle.message);
+        return;
+    }
+    if (!loss) {
+        record_problem(
+            hosted, CAUSE_UNKNOWN,
+            "cannot repair corrupt or unreadable data on this disk: no reachable replica "
+            "has an intact copy, or the disk did not store it; retrying");
+        return;
+    }
+    (void)err_set(&problem, PYR_ERR_CORRUPT, "cannot read %s, and there is no other copy",
+                  describe_loss(loss).text);
+    if (err == PYR_ERR_UNSUPPORTED) {
+        err_wrap(&obstacle, "%s", problem.message);
+        record_problem(hosted, CAUSE_UNKNOWN, obstacle.message);
+        return;
+    }
+    record_problem(hosted, CAUSE_LOSS, problem.message);
+    if (err == PYR_OK && service_setting(hosted->broker, CLUSTER_CONFIG_ACCEPT_LOSS)) {
+        (void)!replica_accept_loss(hosted->replica, NULL); /* The next report tries again. */
+    }
+}
+
+static void report_repair(struct hosted_partition *hosted, const struct replica_counts *counts)
+{
+    struct broker_shard *broker = hosted->broker;
+
+    if (broker->counters) {
+        broker->counters->repairs += counts->repairs - hosted->logged.repairs;
+    }
+    if (counts->losses == hosted->logged.losses) {
+        broker_log_warning(broker, "log_repaired",
+                           "log '%s': corrupt data on this disk was repaired from an intact copy; "
+                           "replace the disk if this happens again",
+                           hosted->name);
+        return;
+    }
+    if (broker->counters) {
+        broker->counters->lost_records += (uint64_t)counts->last_loss.record_count;
+    }
+    broker_log_error(broker, "records_lost",
+                     "log '%s': dropped %s, because the loss was accepted; any damaged bytes that "
+                     "could be read are in the log's quarantine directory",
+                     hosted->name, describe_loss(&counts->last_loss).text);
+}
+
+void damage_report(struct hosted_partition *hosted)
+{
+    const struct replica_counts *counts = replica_counts(hosted->replica);
+    struct logged_events *logged = &hosted->logged;
+    ASSERT(counts->repairs >= logged->repairs);
+
+    if (counts->repairs > logged->repairs || counts->installs > logged->installs) {
+        health_on_job(hosted->broker, &hosted->id, ACTIVITY_REPAIR, NULL);
+    }
+    if (counts->repairs > logged->repairs) {
+        report_repair(hosted, counts);
+        logged->repairs = counts->repairs;
+        logged->losses = counts->losses;
+    }
+    if (counts->installs > logged->installs) {
+        logged->installs = counts->installs;
+        broker_log(hosted->broker, "segments_installed",
+                   "log '%s': copied whole segments from other replicas, because the records that "
+                   "this replica lacked have been compacted, or could not be repaired in place",
+                   hosted->name);
+    }
+    if (counts->repairs_failed > logged->failed_repairs) {
+        logged->failed_repairs = counts->repairs_failed;
+        report_unrepaired(hosted);
+    }
+}

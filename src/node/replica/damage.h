@@ -1,0 +1,14 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Reports the damage that a replica has found in its log, and what has become of it. Records of
+ * which no copy exists are dropped only on OP_ACCEPT_LOSS, or if storage.accept_loss is set.
+ */
+#pragma once
+
+#include "node/shard/hosted_partition.h"
+
+/** Log the repairs and losses of @hosted since the last call, and update the node's health. */
+void damage_report(struct hosted_partition *hosted);
+
+/** Run OP_ACCEPT_LOSS. */
+void accept_loss_start(struct hosted_partition *hosted, struct op *op);
