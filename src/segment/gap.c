@@ -59,8 +59,8 @@ static int read_each_block(struct io *io,
     return errnum;
 }
 
-/* Allocate *@ret_data, and fill it with the .log from @position to @position_end. What is missing or
- * unreadable becomes zeros. */
+/* Allocate *@ret_data, and fill it with the .log from @position to @position_end. What is missing
+ * or unreadable becomes zeros. */
 static enum pyr_err load_range(const struct segment_view *view,
                                uint32_t position,
                                uint32_t position_end,

@@ -7,10 +7,10 @@
  * one interval at a time, and tell its intact batches from its gap:
  *
  *   - If the headers reproduce the running hash, the gap is the batches whose CRC does not match.
- *   - Otherwise a header is damaged. The batches before it are found from the start of the interval,
- *     and those after it from the end. Each must have its CRC, the interval's epoch, and the offset
- *     at which its neighbor ends. Compaction leaves holes in the offsets, so in a compacted segment
- *     the gap is then the whole interval.
+ *   - Otherwise a header is damaged. The batches before it are found from the start of the
+ *     interval, and those after it from the end. Each must have its CRC, the interval's epoch, and
+ *     the offset at which its neighbor ends. Compaction leaves holes in the offsets, so in a
+ *     compacted segment the gap is then the whole interval.
  *
  * The index has the offsets at both ends of the interval, so the offsets of a gap are exact, even
  * if none of its bytes can be read. Nothing here changes a segment: the damage may be transient,
@@ -47,8 +47,8 @@ struct segment_drop {
     struct segment_loss accepted;
 };
 
-/** Read like segment_view_read(), but end before a gap. Returns PYR_ERR_CORRUPT if the wanted record
- * is in a gap. A read by record offset passes a gap that holds no records. */
+/** Read like segment_view_read(), but end before a gap. Returns PYR_ERR_CORRUPT if the wanted
+ * record is in a gap. A read by record offset passes a gap that holds no records. */
 MUST_CHECK enum pyr_err segment_gap_read(struct segment_view *view,
                                          const struct segment_read *want,
                                          struct segment_run *ret_run,
@@ -69,7 +69,8 @@ struct segment_gap_file {
     int64_t bytes;
 };
 
-/** Add @gap to @saved. Unreadable blocks become zeros, and a gap that has only zeros is left out. */
+/** Add @gap to @saved. Unreadable blocks become zeros, and a gap that has only zeros is left
+ * out. */
 MUST_CHECK enum pyr_err segment_gap_save(struct segment_view *view,
                                          const struct segment_gap *gap,
                                          struct segment_gap_file *saved,

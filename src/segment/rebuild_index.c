@@ -469,7 +469,7 @@ static enum pyr_err restore(struct segment_rebuild *rebuild,
     return PYR_OK;
 }
 
-/* Extend the metadata that restore() has built over the last interval, whose batches are damaged. */
+/* Extend the metadata from restore() over the last interval, whose batches are damaged. */
 static enum pyr_err pass_damaged_interval(struct walk *walk, bool is_new, struct pyr_error *reterr)
 {
     struct segment_rebuild *rebuild = walk->rebuild;
@@ -478,7 +478,8 @@ static enum pyr_err pass_damaged_interval(struct walk *walk, bool is_new, struct
     struct digest_entry last;
     int32_t epoch = info->start.epoch;
 
-    /* restore() has left out the last entry. If there is none, the interval is the whole segment. */
+    /* restore() has left out the last entry. If there is none, the interval is the whole
+     * segment. */
     if (!is_new &&
         digest_entry_read(rebuild->io, walk->digest, &info->identity, info->entry_count, &last) ==
             0 &&

@@ -116,14 +116,15 @@ static void report_unrepaired(struct hosted_partition *hosted)
     }
 }
 
-static void report_repair(struct hosted_partition *hosted, const struct replica_counts *counts)
+static void report_repair(struct hosted_partition *hosted, const struct logged_events *logged)
 {
+    const struct replica_counts *counts = replica_counts(hosted->replica);
     struct broker_shard *broker = hosted->broker;
 
     if (broker->counters) {
-        broker->counters->repairs += counts->repairs - hosted->logged.repairs;
+        broker->counters->repairs += counts->repairs - logged->repairs;
     }
-    if (counts->losses == hosted->logged.losses) {
+    if (counts->losses == logged->losses) {
         broker_log_warning(broker, "log_repaired",
                            "log '%s': corrupt data on this disk was repaired from an intact copy; "
                            "replace the disk if this happens again",
@@ -139,17 +140,16 @@ static void report_repair(struct hosted_partition *hosted, const struct replica_
                      hosted->name, describe_loss(&counts->last_loss).text);
 }
 
-void damage_report(struct hosted_partition *hosted)
+void damage_report(struct hosted_partition *hosted, struct logged_events *logged)
 {
     const struct replica_counts *counts = replica_counts(hosted->replica);
-    struct logged_events *logged = &hosted->logged;
     ASSERT(counts->repairs >= logged->repairs);
 
     if (counts->repairs > logged->repairs || counts->installs > logged->installs) {
         health_on_job(hosted->broker, &hosted->id, ACTIVITY_REPAIR, NULL);
     }
     if (counts->repairs > logged->repairs) {
-        report_repair(hosted, counts);
+        report_repair(hosted, logged);
         logged->repairs = counts->repairs;
         logged->losses = counts->losses;
     }

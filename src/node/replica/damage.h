@@ -5,10 +5,11 @@
  */
 #pragma once
 
+#include "node/replica/lifecycle.h"
 #include "node/shard/hosted_partition.h"
 
-/** Log the repairs and losses of @hosted since the last call, and update the node's health. */
-void damage_report(struct hosted_partition *hosted);
+/** Log the repairs and losses of @hosted that are not in @logged, and update the node's health. */
+void damage_report(struct hosted_partition *hosted, struct logged_events *logged);
 
 /** Run OP_ACCEPT_LOSS. */
 void accept_loss_start(struct hosted_partition *hosted, struct op *op);

@@ -68,7 +68,7 @@ static void on_replica_changed(void *ctx)
             hosted->broker->node->identity->is_metadata_stale = true; /* NOD-6 */
         }
     }
-    damage_report(hosted);
+    damage_report(hosted, &hosted->logged);
     report_recovery(hosted);
     report_elections(hosted);
     heartbeats_update(hosted);

@@ -304,8 +304,8 @@ bool replica_epochs_reserve(struct replica *replica, uint32_t count);
 /* -- reconfigure.c -- */
 
 /** Return whether the synced segments hold a newer configuration than the batches applied so far,
- * even if they are damaged, and if so store the newest one in @ret_row (MBS-3). config_open() adopts
- * it if the state was built without its batch. */
+ * even if they are damaged, and if so store the newest one in @ret_row (MBS-3). config_open()
+ * adopts it if the state was built without its batch. */
 bool config_find_skipped(const struct replica *replica, struct config_history_row *ret_row);
 
 /** Start using the configuration that was read from the log at startup. If corruption made it

@@ -620,8 +620,8 @@ void partition_report_scrub_damage(struct partition *partition, int64_t segment,
  * is examined at a time. */
 const struct segment_loss *replica_loss(const struct replica *replica);
 
-/** Check that the loss of @replica can be accepted. Errors: PYR_ERR_NOT_FOUND if no damage is known,
- * PYR_ERR_BUSY while it is being examined, PYR_ERR_UNSUPPORTED, and PYR_ERR_FAILED. */
+/** Check that the loss of @replica can be accepted. Errors: PYR_ERR_NOT_FOUND if no damage is
+ * known, PYR_ERR_BUSY while it is being examined, PYR_ERR_UNSUPPORTED, and PYR_ERR_FAILED. */
 MUST_CHECK enum pyr_err replica_check_loss(const struct replica *replica, struct pyr_error *reterr);
 
 /** Start to drop the records of replica_loss(), unless that has begun. Errors as above. */

@@ -104,7 +104,8 @@ void partition_state_append(struct partition_state *state,
 
 /** Continue at the committed @offset_end, because the batches before it are lost. The log has
  * @internal_count internal entries below that offset. The state keeps what those batches would have
- * changed: a producer may get a sequence gap, and a transaction stays open until its next marker. */
+ * changed: a producer may get a sequence gap, and a transaction stays open until its next
+ * marker. */
 void partition_state_skip(struct partition_state *state,
                           int64_t offset_end,
                           int64_t internal_count);

@@ -296,8 +296,8 @@ static bool may_start_at(struct fuzz *fuzz, const struct log_id *log, int64_t st
            tier_workload_accept_start(fuzz, log, start);
 }
 
-/* A follower refers to the leader if it has not yet learned that its manifest was replaced. A read that
- * does not wait times out while a repair replaces the segments. */
+/* A follower refers to the leader if it has not yet learned that its manifest was replaced. A read
+ * that does not wait times out while a repair replaces the segments. */
 static bool is_temporary(const struct fuzz *fuzz, int32_t number, enum pyr_err err)
 {
     bool awaits_repair = err == PYR_ERR_CORRUPT || err == PYR_ERR_TIMEOUT;

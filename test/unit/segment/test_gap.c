@@ -51,7 +51,8 @@ static const char *path_of(struct fixture *fixture, int64_t offset_base)
     return log_case_path(&fixture->log, offset_base, SEGMENT_KIND_LOG);
 }
 
-/* Read from *@offset, verify the records, and add their number to *@count. Or add a gap to @loss. */
+/* Read from *@offset, verify the records, and add their number to *@count. Or add a gap to
+ * @loss. */
 static void read_step(struct log_case *log,
                       int64_t *offset,
                       int64_t *count,
