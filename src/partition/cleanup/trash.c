@@ -273,6 +273,35 @@ static enum pyr_err name_complete(struct shard *shard,
     return err_is_shortage(err) || err == PYR_ERR_IO ? err : PYR_OK;
 }
 
+/* Remove the file or empty directory @name in @path, if it exists. */
+static enum pyr_err remove_entry(struct io *io,
+                                 const char *path,
+                                 const char *name,
+                                 struct pyr_error *reterr)
+{
+    char file[PATH_BYTES_MAX];
+    segment_path_join(file, path, name);
+    int error = io_remove(io, file);
+    return err_check_errno(reterr, error == ENOENT ? 0 : error, "cannot remove '%s'", path);
+}
+
+/* Rewrite partition.metadata in @path, if the deleted.state there is that of the replica @id. */
+static void deleted_repair_metadata(struct io *io, const char *path, const struct log_id *id)
+{
+    struct bytes_mut body = {NULL, 0};
+    struct log_state state = {0};
+
+    if (deleted_state_read(io, path, id, &body, &state, NULL) == PYR_OK &&
+        state.has_assignment_epoch) {
+        const struct segment_metadata metadata = {*id, *id, state.assignment_epoch};
+        if (segment_log_identify(io, path, &(struct segment_metadata){0}, NULL) == PYR_ERR_IO) {
+            (void)!remove_entry(io, path, SEGMENT_METADATA_FILE_NAME, NULL);
+        }
+        (void)segment_log_repair_metadata(io, path, &metadata);
+    }
+    io_free(io, body.data);
+}
+
 /* Register the directory @entry as belonging to the deleted log @name. The directory must be empty,
  * or its metadata file must contain the log id @id. If neither holds, move the directory to
  * quarantine/ instead. */
@@ -288,6 +317,10 @@ static enum pyr_err deleted_register(struct shard *shard,
     struct io_entries entries;
     dir_path(shard->dir, entry, path);
     enum pyr_err err = segment_log_identify(shard->io, path, &metadata, reterr);
+    if (!err_is_shortage(err) && (err != PYR_OK || !log_id_equal(&metadata.log, id))) {
+        deleted_repair_metadata(shard->io, path, id);
+        err = segment_log_identify(shard->io, path, &metadata, reterr);
+    }
     bool is_match = err == PYR_OK && log_id_equal(&metadata.log, id);
     if (err == PYR_ERR_NOT_FOUND) {
         TRY(io_dir_list(shard->io, path, &entries, reterr));
@@ -355,18 +388,6 @@ static int remove_files(struct io *io, const char *path)
     }
     io_entries_free(io, &entries);
     return error;
-}
-
-/* Remove the file or empty directory @name in @path, if it exists. */
-static enum pyr_err remove_entry(struct io *io,
-                                 const char *path,
-                                 const char *name,
-                                 struct pyr_error *reterr)
-{
-    char file[PATH_BYTES_MAX];
-    segment_path_join(file, path, name);
-    int error = io_remove(io, file);
-    return err_check_errno(reterr, error == ENOENT ? 0 : error, "cannot remove '%s'", path);
 }
 
 /* Make the log impossible to restore, remove its quarantine, and list its other files. */
