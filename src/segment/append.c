@@ -13,6 +13,7 @@
  */
 #include "base/assert.h"
 #include "segment/internal.h"
+#include "segment/mirror.h"
 #include "segment/writer.h"
 
 /* -- Plan -- */
@@ -63,7 +64,7 @@ enum pyr_err segment_append_plan(struct segment_log *log,
     ASSERT(parts || part_count == 0);
 
     TRY(segment_log_check(log, reterr));
-    if (log->is_appending || log->is_installing) {
+    if (log->is_appending || log->is_installing || log->mirror.is_running) {
         return err_set(reterr, PYR_ERR_BUSY, "a write to '%s' is in progress", log->dir);
     }
     enum pyr_err err = segment_log_reserve(log, 1);
@@ -85,6 +86,7 @@ enum pyr_err segment_append_plan(struct segment_log *log,
         .age_max_ms = log->age_max_ms,
         .allocate_bytes_max = log->files->allocate_bytes_max,
         .has_prepared = log->has_prepared,
+        .is_mirrored = log->mirror.is_on,
         .data = {.follows_buffered = log->was_buffered},
     };
     if (segment_bypass_plan(log, job) != PYR_OK) {
@@ -297,6 +299,8 @@ static enum pyr_err start(struct segment_append *job)
     job->offset_end = job->info.end.offset;
     if (job->new_segment) {
         TRY(create_segment_files(job));
+    } else if (job->is_mirrored) {
+        job->needs_mirror_check = segment_mirror_keep_writable(job->io, job->dir, &job->info);
     }
     if (!job->handle) {
         TRY(segment_handle_open(job->io, &options, &job->handle, &job->error));
@@ -304,6 +308,9 @@ static enum pyr_err start(struct segment_append *job)
     const struct bytes tail = segment_tail_of(job->tails, &job->info, SEGMENT_KIND_LOG);
     TRY(index_with_tails(job));
     int64_t position = job->info.end.position - (int64_t)job->bytes_taken;
+    if (job->is_mirrored) {
+        TRY(segment_mirror_append(job, position));
+    }
     job->offset_end = job->info.end.offset;
     job->direct = open_direct(job);
     job->data = (struct data_writer){
@@ -405,6 +412,9 @@ enum pyr_err segment_append_apply(struct segment_log *log,
     ASSERT(log->is_appending);
     log->is_appending = false;
     log->has_prepared = job->has_prepared;
+    if (job->needs_mirror_check) {
+        segment_mirror_request_check(log, job->info.identity.offset_base, INT64_MAX);
+    }
     if (job->err == PYR_OK) {
         apply_result(log, job);
     } else {

@@ -37,7 +37,7 @@ static bool fits(const struct segment_log *log, const struct bypass_run *run)
 struct io_file *segment_bypass_open(struct segment_log *log, const struct bypass_run *run)
 {
     struct segment_bypass *bypass = &log->bypass;
-    if (log->has_failed || !fits(log, run)) {
+    if (log->has_failed || log->mirror.is_on || !fits(log, run)) {
         return NULL;
     }
     bypass->is_wanted = true;

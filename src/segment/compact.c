@@ -21,6 +21,7 @@
 #include "segment/compact_filter.h"
 #include "segment/digest_index.h"
 #include "segment/internal.h"
+#include "segment/mirror.h"
 #include "segment/read.h"
 #include "segment/remove.h"
 #include "segment/writer.h"
@@ -430,6 +431,9 @@ static enum pyr_err finish_output(struct segment_compact *compact)
     enum pyr_err err = seal_output(group, last, &compact->error);
     segment_writer_close(&group->writer);
     TRY(err);
+    if (compact->log->mirror.is_on) {
+        TRY(segment_mirror_stage(compact->io, compact->dir, &group->info, &compact->error));
+    }
     struct io_entries entries = {0};
     TRY(io_dir_list(compact->io, compact->dir, &entries, &compact->error));
     for (uint32_t index = 0; index < group->count; index++) {
@@ -819,7 +823,7 @@ enum pyr_err segment_compact_create(struct segment_log *log,
     ASSERT(options->offset_limit >= 0);
 
     TRY(segment_log_check(log, reterr));
-    if (log->is_compacting || log->is_installing) {
+    if (log->is_compacting || log->is_installing || log->mirror.is_running) {
         return err_set(reterr, PYR_ERR_BUSY, "another operation on '%s' is in progress", log->dir);
     }
     struct segment_compact *compact =

@@ -43,6 +43,8 @@ static const char *const suffix_text[SEGMENT_SUFFIX_COUNT] = {
     [SEGMENT_SUFFIX_NONE] = "",
     [SEGMENT_SUFFIX_CLEANED] = ".cleaned",
     [SEGMENT_SUFFIX_SWAP] = ".swap",
+    [SEGMENT_SUFFIX_COPY] = IO_MIRROR_SUFFIX,
+    [SEGMENT_SUFFIX_COPY_NEW] = (IO_MIRROR_SUFFIX SEGMENT_NEW_SUFFIX),
     [SEGMENT_SUFFIX_DELETED] = ".deleted",
 };
 

@@ -99,9 +99,11 @@ enum segment_kind {
 /* File name suffixes that mark an operation in progress. */
 enum segment_suffix {
     SEGMENT_SUFFIX_NONE,
-    SEGMENT_SUFFIX_CLEANED, /* Incomplete compaction output; recovery deletes it. */
-    SEGMENT_SUFFIX_SWAP,    /* Complete compaction output; recovery finishes the swap. */
-    SEGMENT_SUFFIX_DELETED, /* Awaiting deletion after the grace period. */
+    SEGMENT_SUFFIX_CLEANED,  /* Incomplete compaction output; recovery deletes it. */
+    SEGMENT_SUFFIX_SWAP,     /* Complete compaction output; recovery finishes the swap. */
+    SEGMENT_SUFFIX_DELETED,  /* Awaiting deletion after the grace period. */
+    SEGMENT_SUFFIX_COPY,     /* The second copy in a mirrored log (mirror.h); not temporary. */
+    SEGMENT_SUFFIX_COPY_NEW, /* A copy before its rename. */
     SEGMENT_SUFFIX_COUNT,
 };
 

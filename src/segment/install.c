@@ -9,6 +9,7 @@
 #include "record/batch.h"
 #include "record/builder.h"
 #include "segment/internal.h"
+#include "segment/mirror.h"
 #include "segment/remove.h"
 #include "segment/state_file.h"
 
@@ -443,6 +444,8 @@ void segment_install_apply(struct segment_install *install,
     log->epoch_count = replaces_all ? manifest->epoch_count : log->epoch_count;
     log->epochs_dirty = true;
     log->cleaned_end = end;
+    log->mirror.has_new_copies = true;
+    segment_mirror_request_check(log, 0, INT64_MAX);
     /* Forget any old segments that were awaiting deletion since the log was last emptied:
      * segment_install_finish deletes their files too. */
     log->pre_reset_count = 0;

@@ -19,6 +19,17 @@ struct segment_bypass {
     bool is_closing;           /* Roll as soon as the segment is no longer pinned. */
 };
 
+/* The second copies of the segments; see segment/mirror.h. */
+struct segment_mirror {
+    bool is_on;      /* Jobs write both copies. Changes only while no job is running. */
+    bool is_decided; /* segment_mirror_set() has been called. */
+    bool is_wanted;
+    bool has_new_copies;  /* Until the requested check ends, a bad second copy is not damage. */
+    bool is_running;      /* A job is in progress, so no other job may start. */
+    int64_t check_offset; /* The segments from here up to `check_end` await a check. */
+    int64_t check_end;
+};
+
 struct segment_log {
     struct io *io;
     struct file_cache *files;
@@ -45,6 +56,7 @@ struct segment_log {
     uint32_t tail_sequence;
 
     struct segment_bypass bypass;
+    struct segment_mirror mirror;
 
     struct segment_epoch *epochs;
     size_t epoch_count;

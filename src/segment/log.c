@@ -282,7 +282,7 @@ bool segment_log_is_idle(const struct segment_log *log)
         unopened += log->rows[index]->views_unopened;
     }
     return unopened == 0 && !log->is_appending && !log->is_syncing && !log->is_preparing &&
-           !log->is_installing && !log->is_removing;
+           !log->is_installing && !log->is_removing && !log->mirror.is_running;
 }
 
 void segment_log_detach(struct segment_log *log)
@@ -615,7 +615,7 @@ bool segment_view_is_stale(const struct segment_view *view)
  * @segment, when that reference is released. */
 static bool should_cache_handle(const struct segment *segment, const struct segment_view *view)
 {
-    if (!view->handle) {
+    if (!view->handle || view->serial != segment->serial) {
         return false;
     }
     if (!view->was_open && !segment->handle && !segment->is_claimed) {

@@ -305,6 +305,8 @@ struct segment_append {
     bool expects_bypass;      /* Batches may bypass the WAL while the job runs. */
     struct write_skip *skips; /* Blocks that bypassed the WAL. */
     size_t skip_count;
+    bool is_mirrored;
+    bool needs_mirror_check; /* One of the segment's two copies seems damaged. */
     bool is_started;
     struct io_file *direct; /* The .log, opened for direct I/O, or NULL. */
     struct data_writer data;
@@ -388,6 +390,8 @@ struct segment_sync {
     bool is_started;
     uint32_t fsync_count; /* Files of the active segment whose fsync has started. */
     bool syncs_dir;
+    bool is_mirrored;
+    bool needs_mirror_check; /* One of a segment's two copies seems damaged. */
     /* Each sync backs up the log's last, partly filled disk block in case of a torn write,
      * alternating between two locations. This counter selects the location. */
     uint32_t tail_sequence;

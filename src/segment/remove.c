@@ -4,7 +4,7 @@
  *
  *   1  write and sync the four *.cleaned files        recovery discards them
  *   2  rename .log.cleaned to .log.swap, sync dir     from here, recovery finishes the swap
- *   3  rename the three index files into place
+ *   3  rename the three index files, and the copies of a mirrored log, into place
  *   4  delete the other input segments
  *   5  rename .log.swap to .log, sync dir
  */
@@ -41,6 +41,20 @@ static enum pyr_err too_long(const char *dir, struct pyr_error *reterr)
     return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", dir);
 }
 
+enum pyr_err segment_copies_remove(struct io *io,
+                                   const char *dir,
+                                   int64_t offset_base,
+                                   enum segment_suffix suffix,
+                                   struct pyr_error *reterr)
+{
+    char path[PATH_BYTES_MAX];
+
+    segment_path(path, dir, offset_base, SEGMENT_KIND_DIGEST, suffix);
+    TRY(remove_path(io, path, reterr));
+    segment_path(path, dir, offset_base, SEGMENT_KIND_LOG, suffix);
+    return remove_path(io, path, reterr);
+}
+
 enum pyr_err segment_files_remove(struct io *io,
                                   const char *dir,
                                   int64_t offset_base,
@@ -52,7 +66,9 @@ enum pyr_err segment_files_remove(struct io *io,
         segment_path(path, dir, offset_base, kind, suffix);
         TRY(remove_path(io, path, reterr));
     }
-    return PYR_OK;
+    bool is_output = suffix == SEGMENT_SUFFIX_CLEANED;
+    return segment_copies_remove(io, dir, offset_base,
+                                 is_output ? SEGMENT_SUFFIX_COPY_NEW : SEGMENT_SUFFIX_COPY, reterr);
 }
 
 /* Change one file's suffix. A missing file is ignored. */
@@ -87,6 +103,9 @@ enum pyr_err segment_files_rename(struct io *io,
 
     for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT; kind++) {
         TRY(rename_kind(io, dir, offset_base, kind, suffixes, reterr));
+    }
+    if (to == SEGMENT_SUFFIX_DELETED) {
+        TRY(segment_copies_remove(io, dir, offset_base, SEGMENT_SUFFIX_COPY, reterr));
     }
     return PYR_OK;
 }
@@ -150,7 +169,8 @@ static enum pyr_err remove_inputs(struct io *io,
         enum segment_suffix suffix;
         char path[PATH_BYTES_MAX];
         if (!segment_name_parse(entries->rows[index].name, &base, &kind, &suffix) ||
-            suffix != SEGMENT_SUFFIX_NONE || base <= offset_base || base >= offset_end) {
+            (suffix != SEGMENT_SUFFIX_NONE && suffix != SEGMENT_SUFFIX_COPY) ||
+            base <= offset_base || base >= offset_end) {
             continue;
         }
         segment_path(path, dir, base, kind, suffix);
@@ -169,12 +189,16 @@ static enum pyr_err finish_swap(struct io *io,
 {
     const enum segment_suffix sides[2] = {SEGMENT_SUFFIX_CLEANED, SEGMENT_SUFFIX_NONE};
 
+    const enum segment_suffix copies[2] = {SEGMENT_SUFFIX_COPY_NEW, SEGMENT_SUFFIX_COPY};
+
     const enum segment_suffix last[2] = {SEGMENT_SUFFIX_SWAP, SEGMENT_SUFFIX_NONE};
 
     ASSERT(offset_end >= offset_base);
     for (enum segment_kind kind = 1; kind < SEGMENT_KIND_COUNT; kind++) {
         TRY(rename_kind(io, dir, offset_base, kind, sides, reterr));
     }
+    TRY(rename_kind(io, dir, offset_base, SEGMENT_KIND_LOG, copies, reterr));
+    TRY(rename_kind(io, dir, offset_base, SEGMENT_KIND_DIGEST, copies, reterr));
     TRY(remove_inputs(io, dir, entries, offset_base, offset_end, reterr));
     TRY(sync_dir(io, dir, reterr));
     TRY(rename_kind(io, dir, offset_base, SEGMENT_KIND_LOG, last, reterr));
@@ -224,11 +248,11 @@ static enum pyr_err swap_end(struct io *io,
 
 /* -- Cleanup after a crash -- */
 
-static enum pyr_err finish_swaps(struct io *io,
-                                 const char *dir,
-                                 const struct log_id *log,
-                                 const struct io_entries *entries,
-                                 struct pyr_error *reterr)
+enum pyr_err segment_finish_swaps(struct io *io,
+                                  const char *dir,
+                                  const struct log_id *log,
+                                  const struct io_entries *entries,
+                                  struct pyr_error *reterr)
 {
     for (size_t index = 0; index < entries->count; index++) {
         struct segment_identity identity = {
@@ -322,8 +346,8 @@ static enum action choose_action(const struct io_entries *entries, size_t place)
     if (!segment_name_parse(entry->name, &base, &kind, &suffix)) {
         return ACTION_QUARANTINE;
     }
-    bool is_kept = suffix == SEGMENT_SUFFIX_NONE &&
-                   (kind == SEGMENT_KIND_LOG || has_log_file(entries, place, base));
+    bool is_kept = (suffix == SEGMENT_SUFFIX_NONE || suffix == SEGMENT_SUFFIX_COPY) &&
+                   has_log_file(entries, place, base);
     return is_kept ? ACTION_KEEP : ACTION_REMOVE;
 }
 
@@ -393,7 +417,7 @@ enum pyr_err segment_dir_cleanup(const struct segment_log *log,
 
     struct io_entries entries = {0};
     TRY(io_dir_list(io, dir, &entries, reterr));
-    enum pyr_err err = finish_swaps(io, dir, &log->log, &entries, reterr);
+    enum pyr_err err = segment_finish_swaps(io, dir, &log->log, &entries, reterr);
     if (err == PYR_OK && recovery_point->may_repair) {
         err = recreate_missing_logs(io, dir, recovery_point, &entries, reterr);
     }

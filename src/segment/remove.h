@@ -10,14 +10,22 @@
 
 #include "segment/log.h"
 
-/** Delete the four files of a segment that have @suffix, ignoring missing ones. */
+/** Delete the second copies (mirror.h) of a segment that have @suffix, ignoring missing ones. */
+MUST_CHECK enum pyr_err segment_copies_remove(struct io *io,
+                                              const char *dir,
+                                              int64_t offset_base,
+                                              enum segment_suffix suffix,
+                                              struct pyr_error *reterr);
+
+/** Delete the four files of a segment that have @suffix and their copies, ignoring missing ones. */
 MUST_CHECK enum pyr_err segment_files_remove(struct io *io,
                                              const char *dir,
                                              int64_t offset_base,
                                              enum segment_suffix suffix,
                                              struct pyr_error *reterr);
 
-/** Change the suffix of the four files of a segment, the .log first, ignoring missing ones. */
+/** Change the suffix of the four files of a segment, the .log first, ignoring missing ones. A
+ * segment that becomes *.deleted loses its second copies. */
 MUST_CHECK enum pyr_err segment_files_rename(struct io *io,
                                              const char *dir,
                                              int64_t offset_base,
@@ -40,6 +48,13 @@ MUST_CHECK enum pyr_err segment_swap(struct io *io,
                                      int64_t offset_base,
                                      int64_t offset_end,
                                      struct pyr_error *reterr);
+
+/** Finish the swaps that a crash has interrupted in @dir, whose listing is @entries. */
+MUST_CHECK enum pyr_err segment_finish_swaps(struct io *io,
+                                             const char *dir,
+                                             const struct log_id *log,
+                                             const struct io_entries *entries,
+                                             struct pyr_error *reterr);
 
 /* Base offsets of the segments in a directory, ascending. */
 struct segment_bases {

@@ -15,6 +15,7 @@
 #include "base/mutant.h"
 #include "io/by_path.h"
 #include "segment/internal.h"
+#include "segment/mirror.h"
 #include "segment/tail.h"
 #include "segment/writer.h"
 
@@ -69,13 +70,14 @@ enum pyr_err segment_sync_plan(struct segment_log *log,
                                struct pyr_error *reterr)
 {
     TRY(segment_log_check(log, reterr));
-    if (log->is_syncing || log->is_installing) {
+    if (log->is_syncing || log->is_installing || log->mirror.is_running) {
         return err_set(reterr, PYR_ERR_BUSY, "'%s' is being synced", log->dir);
     }
     *job = (struct segment_sync){
         .io = log->io,
         .dir = log->dir,
         .syncs_dir = log->dir_dirty,
+        .is_mirrored = log->mirror.is_on,
         .tail_sequence = ++log->tail_sequence,
         .end = segment_log_end(log),
     };
@@ -125,6 +127,11 @@ static enum pyr_err start_one(struct segment_sync *job, uint32_t index)
         .offset_base = job->infos[index].identity.offset_base,
         .is_writable = true,
     };
+    if (job->is_mirrored) {
+        job->needs_mirror_check |=
+            segment_mirror_keep_writable(job->io, job->dir, &job->infos[index]);
+        TRY(segment_mirror_sync(job, &job->infos[index]));
+    }
     if (!job->handles[index]) {
         TRY(segment_handle_open(job->io, &options, &job->handles[index], &job->error));
     }
@@ -222,6 +229,9 @@ enum pyr_err segment_sync_apply(struct segment_log *log,
     ASSERT(!log->is_installing);
     ASSERT(log->is_syncing);
     log->is_syncing = false;
+    if (job->needs_mirror_check) {
+        segment_mirror_request_check(log, job->infos[0].identity.offset_base, INT64_MAX);
+    }
     if (job->err == PYR_OK) {
         mark_sealed(log, job);
         ASSERT(job->end.offset >= log->synced.offset);

@@ -19,6 +19,7 @@
 #include "base/assert.h"
 #include "partition/cleanup/internal.h"
 #include "partition/replica/replica.h"
+#include "segment/mirror.h"
 
 static void scrub_schedule(struct shard *shard, uint64_t due_ns)
 {
@@ -104,7 +105,8 @@ static void save_position(struct shard *shard)
         shard, (struct scrub_position){shard->scrub.partition->id, shard->scrub.inner.offset});
 }
 
-/* Start scrubbing the current log at @offset. Its replica checks the snapshot meanwhile. */
+/* Start scrubbing the current log at @offset. Its replica meanwhile checks the files that it keeps
+ * twice. */
 static void scrub_enter_log(struct shard *shard, int64_t offset)
 {
     struct partition *partition = shard->scrub.partition;
@@ -112,6 +114,7 @@ static void scrub_enter_log(struct shard *shard, int64_t offset)
     segment_scrub_start(&shard->scrub.inner, partition->segments, offset);
     save_position(shard);
     partition->wants_snapshot_check = true;
+    segment_mirror_request_check(partition->segments, offset, INT64_MAX);
     shard_wake_replica(partition);
 }
 

@@ -13,6 +13,7 @@
 #include "partition/replica/internal.h"
 #include "partition/shard/flushed_config.h"
 #include "segment/install.h"
+#include "segment/mirror.h"
 #include "segment/repair.h"
 #include "segment/salvage.h"
 #include "segment/state_file.h"
@@ -343,6 +344,33 @@ static bool snapshot_repair(const struct log_load *load)
            state_file_repair(load->shard->io, dir, SNAPSHOT_FILE_NAME);
 }
 
+/* Restore the damaged segments of a mirrored log. Set *@ret_has_copies if the log was mirrored. */
+static enum pyr_err mirror_recover(struct partition *partition,
+                                   struct log_load *load,
+                                   bool *ret_has_copies)
+{
+    const struct log_state *state = &load->state;
+    char dir[PATH_BYTES_MAX];
+    struct mirror_startup startup = {.io = load->shard->io,
+                                     .dir = dir,
+                                     .log = state->id,
+                                     .offset_start = state->offset_start,
+                                     .end = {.segment = state->segment_base,
+                                             .bytes = state->segment_position,
+                                             .digest = state->digest},
+                                     .tail = state->tail};
+
+    if (state->is_inline || !mirror_covers_log(state->name)) {
+        return PYR_OK;
+    }
+    dir_path(load->shard->dir, state->name, dir);
+    enum pyr_err err = segment_mirror_restore(&startup, &load->error);
+    TRY(err == PYR_ERR_NOT_FOUND ? PYR_OK : err); /* segment_log_open() reports a lost directory. */
+    partition->has_restored_file |= startup.has_repaired;
+    *ret_has_copies = startup.has_copies;
+    return PYR_OK;
+}
+
 /* Take over the configuration batch of the checkpoint entry, unless the log no longer has it. */
 static enum pyr_err load_flushed_config(struct partition *partition, struct log_load *load)
 {
@@ -399,7 +427,11 @@ static enum pyr_err load_partition(struct log_load *load)
     partition->has_restored_file = snapshot_repair(load);
     partition->has_install_file = has_install_file;
     partition->is_compaction_paused = has_install_file;
-    enum pyr_err err = partition_tail_restore(partition, state, &load->error);
+    bool has_copies = false;
+    enum pyr_err err = mirror_recover(partition, load, &has_copies);
+    if (err == PYR_OK) {
+        err = partition_tail_restore(partition, state, &load->error);
+    }
     if (err == PYR_OK) {
         err = partition_segments_open(partition, state, &load->found, &load->error);
     }
@@ -426,6 +458,10 @@ static enum pyr_err load_partition(struct log_load *load)
     if (err != PYR_OK) {
         partition_free(partition);
         return err;
+    }
+    /* A flush may come before the replica opens and decides whether the log is mirrored. */
+    if (has_copies || (partition->offset_end == 0 && mirror_covers_log(state->name))) {
+        segment_mirror_resume(partition->segments);
     }
     partition->assignment_epoch =
         state->is_inline ? state->assignment_epoch : load->found.assignment_epoch;

@@ -11,6 +11,7 @@
 #include "base/list.h"
 #include "base/mutant.h"
 #include "io/io.h"
+#include "partition/replica/mirror.h"
 #include "partition/replica/replica.h"
 #include "partition/shard/internal.h"
 #include "partition/shard/throttle.h"
@@ -168,6 +169,7 @@ struct replica {
     uint64_t repair_ns; /* When to start fetching the damaged batches from a peer; see repair.c. */
     /* When to tell the peers again that the log is damaged; 0 until a scan confirms the damage. */
     uint64_t damage_notice_ns;
+    struct replica_mirror mirror; /* Owner: mirror.c. */
     struct replica_repair *repair;
     struct replica_loss *loss; /* Damage that no replica can repair, or NULL; see loss.c. */
     /* Local log reads for peers that asked for batches to repair their logs, and for
@@ -577,6 +579,12 @@ void install_stop(struct replica *replica);
 void repair_send_request(struct replica *replica,
                          const struct replica_id *to,
                          struct consensus_repair range);
+
+/** Forget any damage that was reported in the segment @info, which a check has found intact.
+ * @was_repaired says that the check has restored one of its files. */
+void repair_on_intact_segment(struct replica *replica,
+                              const struct segment_info *info,
+                              bool was_repaired);
 
 /** Record that the segments below @offset_end were replaced with freshly written ones, so
  * corruption in that range no longer needs repair. */

@@ -386,6 +386,28 @@ static void repair_leave_damage(struct replica *replica)
     loss_on_damage(replica, offset);
 }
 
+void repair_on_intact_segment(struct replica *replica,
+                              const struct segment_info *info,
+                              bool was_repaired)
+{
+    struct partition *partition = replica->partition;
+    ASSERT(!replica->repair);
+
+    if (replica->damage >= info->identity.offset_base && replica->damage < info->end.offset) {
+        replica->damage = -1;
+        replica->damage_notice_ns = 0;
+        loss_free(replica);
+    }
+    if (partition->damage_segment == info->identity.offset_base) {
+        partition->damage_segment = -1;
+        partition->damage_offset = -1;
+    }
+    if (was_repaired) {
+        replica->state_retry_ns = 0;
+        cleaned_on_repair(partition);
+    }
+}
+
 static enum segment_repair_end repair_end_of(const struct replica *replica,
                                              const struct segment_view *view)
 {
@@ -544,6 +566,10 @@ static void repair_start(struct replica *replica)
 {
     struct partition *partition = replica->partition;
     struct io *io = partition->shard->io;
+    if (mirror_delays_repair(replica)) {
+        replica->repair_ns = replica_now_ns(replica) + replica->consensus.timeout_ns;
+        return;
+    }
     struct replica_repair *repair = io_alloc(io, sizeof *repair, _Alignof(struct replica_repair));
 
     replica->repair_ns = replica_now_ns(replica) + REPAIR_RETRY_NS;

@@ -102,6 +102,8 @@ static uint64_t deadline_of(const struct replica *replica, bool is_asleep)
     state_ns = MIN(state_ns, replica->start_retry_ns);
     uint64_t repair_ns = repair_due_ns(replica);
     state_ns = MIN(state_ns, repair_ns);
+    uint64_t mirror_ns = mirror_due_ns(replica);
+    state_ns = MIN(state_ns, mirror_ns);
     return MIN(core_ns, state_ns);
 }
 
@@ -630,8 +632,10 @@ void replica_step(struct replica *replica)
                                       replica->consensus.peer != QUORUM_NO_MEMBER);
         replica_state_step(replica);
         replica_start_step(replica);
+        mirror_step(replica);
         repair_step(replica);
-        if (replica->damage >= 0 || replica->repair_sources) {
+        if (replica->damage >= 0 || replica->repair_sources ||
+            mirror_due_ns(replica) != UINT64_MAX) {
             timer_set(replica);
         }
     }

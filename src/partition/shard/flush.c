@@ -23,6 +23,7 @@
 #include "partition/shard/internal.h"
 #include "partition/state/clock_record.h"
 #include "record/batch.h"
+#include "segment/mirror.h"
 #include "segment/remove.h"
 
 void flush_request(struct shard *shard)
@@ -551,6 +552,9 @@ void flush_apply(struct work *work)
     work_release(work);
     if (work->apply) {
         work->apply(partition->shard, work);
+    }
+    if (segment_mirror_is_due(partition->segments)) {
+        shard_wake_replica(partition);
     }
     segment_memory_update(partition);
 }

@@ -22,6 +22,10 @@ static void work_tail_read(struct work *work)
     if (sync->err != PYR_OK || work->tail_bytes == 0) {
         return;
     }
+    if (sync->is_mirrored && sync->count > 0) { /* A damaged file must not fail the sync. */
+        memcpy(work->tail, sync->tail, work->tail_bytes);
+        return;
+    }
     segment_log_path(path, sync->dir, sync->end.segment);
     size_t count = 0;
     struct bytes_mut span = {work->tail, work->tail_bytes};

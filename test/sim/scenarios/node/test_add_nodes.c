@@ -381,6 +381,13 @@ static void check_values(const struct growing *growing, const struct log_id *log
     CHECK_TEXT(values, all);
 }
 
+/* Return whether the first node keeps its metadata log twice. */
+static bool mirrors_metadata(const struct growing *growing)
+{
+    return disk_find(cluster_sim_disk(growing->cluster, 0),
+                     "/data/__meta-0/00000000000000000000.log.copy", &(uint32_t){0}) == 0;
+}
+
 TEST(add_nodes, single_node_grows_and_can_then_be_lost)
 {
     static struct readers readers;
@@ -393,8 +400,10 @@ TEST(add_nodes, single_node_grows_and_can_then_be_lost)
     }
     int64_t offset = readers_offset(&readers, 0);
     CHECK(offset >= 0);
+    CHECK(mirrors_metadata(&growing));
 
     single_grow(&growing, &log);
+    CHECK(!mirrors_metadata(&growing));
     cluster_sim_crash(growing.cluster, 0);
     cluster_sim_run(growing.cluster, 5 * NS_PER_S);
 
@@ -613,9 +622,11 @@ TEST(membership, cluster_with_groups_shrinks_to_one_node)
     }
     int64_t offset = readers_offset(&readers, 0);
     alter_topic0(&growing, 1, 0);
+    CHECK(!mirrors_metadata(&growing));
     decommission(&growing, 2);
     decommission(&growing, 1);
     cluster_sim_run(growing.cluster, 30 * NS_PER_S);
+    CHECK(mirrors_metadata(&growing));
     for (int32_t number = 0; number < 3; number++) {
         cluster_sim_crash(growing.cluster, number);
     }

@@ -1,0 +1,116 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "partition/replica/mirror.h"
+
+#include "base/time_units.h"
+#include "partition/replica/internal.h"
+#include "segment/mirror.h"
+
+#define MIRROR_PAUSE_NS (20 * NS_PER_MS) /* Lets the log's other jobs run between two checks. */
+#define MIRROR_RETRY_NS (10 * NS_PER_S)
+
+struct mirror_check {
+    struct io_job job;
+    struct replica *replica;
+    struct segment_mirror_job files;
+};
+
+bool mirror_covers_log(const char *name)
+{
+    static const char *const topics[] = {"__meta", "__offsets", "__schemas", "__transaction_state"};
+
+    const char *dash = name[0] == '_' ? strrchr(name, '-') : NULL;
+    for (size_t index = 0; dash && index < COUNT_OF(topics); index++) {
+        const struct bytes topic = {(const uint8_t *)name, (size_t)(dash - name)};
+        if (bytes_equal(topic, bytes_of_text(topics[index]))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void mirror_check_run(struct io_job *job)
+{
+    struct mirror_check *check = job->ctx;
+    segment_mirror_run(&check->files);
+}
+
+static void mirror_check_done(struct io_job *job)
+{
+    struct mirror_check *check = job->ctx;
+    struct replica *replica = check->replica;
+    struct partition *partition = replica->partition;
+    struct replica_mirror *mirror = &replica->mirror;
+    const struct segment_mirror_job *files = &check->files;
+    struct pyr_error error;
+
+    bool has_failed = segment_mirror_apply(partition->segments, &check->files, &error) != PYR_OK;
+    mirror->next_ns = replica_now_ns(replica) + (has_failed ? MIRROR_RETRY_NS : MIRROR_PAUSE_NS);
+    shard_report_job(partition->shard, partition, "checking the second copy",
+                     has_failed ? error.message : NULL);
+    partition->has_restored_file |= files->has_repaired;
+    if (files->is_intact) {
+        repair_on_intact_segment(replica, &files->info, files->has_repaired);
+    }
+    mirror->has_checked_damage &= replica->damage >= 0;
+    /* No removal could start during the job. */
+    partition->has_removal = true;
+    partition->shard->retention.has_removals = true;
+    mirror->check = NULL;
+    io_free(partition->shard->io, check);
+    replica->reads--;
+    replica_schedule(replica);
+}
+
+void mirror_step(struct replica *replica)
+{
+    struct partition *partition = replica->partition;
+    struct replica_mirror *mirror = &replica->mirror;
+    if (!mirror_covers_log(partition->name)) {
+        return;
+    }
+    segment_mirror_set(partition->segments, replica->consensus.set.member_count == 1);
+    if (replica_now_ns(replica) < mirror_due_ns(replica)) {
+        return;
+    }
+    mirror->next_ns = replica_now_ns(replica) + MIRROR_PAUSE_NS;
+    if (replica->repair || loss_is_busy(replica) || replica->install || partition->is_deleting) {
+        return;
+    }
+    struct mirror_check *check =
+        io_alloc(partition->shard->io, sizeof *check, _Alignof(struct mirror_check));
+    if (!check || !segment_mirror_plan(partition->segments, &check->files)) {
+        io_free(partition->shard->io, check);
+        return;
+    }
+    check->replica = replica;
+    check->job = (struct io_job){.run = mirror_check_run, .done = mirror_check_done, .ctx = check};
+    mirror->check = check;
+    replica->reads++;
+    io_job_start(partition->shard->loop, &check->job);
+}
+
+uint64_t mirror_due_ns(const struct replica *replica)
+{
+    bool is_due = !replica->mirror.check && segment_mirror_is_due(replica->partition->segments);
+
+    return is_due ? replica->mirror.next_ns : UINT64_MAX;
+}
+
+bool mirror_delays_repair(struct replica *replica)
+{
+    struct segment_log *segments = replica->partition->segments;
+    struct replica_mirror *mirror = &replica->mirror;
+
+    if (mirror->check) {
+        return true;
+    }
+    if (!segment_mirror_is_wanted(segments) || replica->is_config_unknown) {
+        return false;
+    }
+    if (!mirror->has_checked_damage) {
+        mirror->has_checked_damage = true;
+        segment_mirror_request_check(segments, replica->damage, replica->damage + 1);
+    }
+    mirror->has_checked_damage = segment_mirror_is_due(segments);
+    return mirror->has_checked_damage;
+}

@@ -1,0 +1,425 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "segment/mirror.h"
+
+#include <errno.h>
+#include <inttypes.h>
+
+#include "base/assert.h"
+#include "io/by_path.h"
+#include "io/full_io.h"
+#include "segment/internal.h"
+#include "segment/mirror_file.h"
+#include "segment/rebuild_index.h"
+#include "segment/remove.h"
+
+/* Open the copy of the .log at @offset_base for writing, and create it if necessary. */
+static int mirror_open_copy(struct io *io,
+                            const char *dir,
+                            int64_t offset_base,
+                            struct io_file **ret_file)
+{
+    char path[PATH_BYTES_MAX];
+
+    segment_path(path, dir, offset_base, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_COPY);
+    return io_open(io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, ret_file);
+}
+
+/* -- Startup -- */
+
+/* A crash can tear the last block of both copies. Write the checkpoint's into the second one. */
+static void mirror_restore_tail(const struct mirror_startup *startup)
+{
+    struct io_file *file = NULL;
+
+    if (mirror_open_copy(startup->io, startup->dir, startup->end.segment, &file) == 0) {
+        (void)!io_write_whole(startup->io, file, startup->tail,
+                              startup->end.bytes - (int64_t)startup->tail.count, false);
+    }
+    io_close(startup->io, file);
+}
+
+/* Restore the .digest from its copy, if that describes the batches in the .log (SEG-20). */
+static enum pyr_err mirror_restore_digest(struct mirror_startup *startup,
+                                          struct segment_info *info,
+                                          struct pyr_error *reterr)
+{
+    const struct mirror_file log = {startup->io, startup->dir, info, SEGMENT_KIND_LOG};
+    const struct mirror_file digest = {startup->io, startup->dir, info, SEGMENT_KIND_DIGEST};
+
+    TRY(mirror_file_describe(&digest, SEGMENT_SUFFIX_COPY, false, info, reterr));
+    TRY(mirror_file_verify(&log, SEGMENT_SUFFIX_NONE, reterr));
+    TRY(mirror_file_replace(&digest, SEGMENT_SUFFIX_COPY, SEGMENT_SUFFIX_NONE, reterr));
+    startup->has_repaired = true;
+    return PYR_OK;
+}
+
+/* Returns PYR_ERR_CORRUPT if the segment at @offset_base has damage that no copy can repair. */
+static enum pyr_err mirror_restore_segment(struct mirror_startup *startup,
+                                           int64_t offset_base,
+                                           struct pyr_error *reterr)
+{
+    struct segment_info info = {.identity = {startup->log, offset_base}, .entry_count = 1};
+    const struct mirror_file log = {startup->io, startup->dir, &info, SEGMENT_KIND_LOG};
+    const struct mirror_file digest = {startup->io, startup->dir, &info, SEGMENT_KIND_DIGEST};
+    bool is_last = offset_base == startup->end.segment;
+
+    enum pyr_err err = mirror_file_describe(&digest, SEGMENT_SUFFIX_NONE, is_last, &info, reterr);
+    if (err == PYR_ERR_CORRUPT) {
+        return mirror_restore_digest(startup, &info, reterr);
+    }
+    TRY(err);
+    bool is_active = is_last && !info.is_cleaned;
+    if (is_active) {
+        info.end.position = startup->end.bytes;
+        info.end.digest = startup->end.digest;
+    }
+    /* A crash may have interrupted the creation or the deletion of such a segment. */
+    if (is_active ? info.end.position == 0 : info.end.offset <= startup->offset_start) {
+        return PYR_OK;
+    }
+    err = mirror_file_verify(&log, SEGMENT_SUFFIX_NONE, reterr);
+    if (err != PYR_ERR_CORRUPT) {
+        return err;
+    }
+    if (is_active && mirror_file_verify(&log, SEGMENT_SUFFIX_COPY, NULL) == PYR_ERR_CORRUPT) {
+        mirror_restore_tail(startup);
+    }
+    TRY(mirror_file_replace(&log, SEGMENT_SUFFIX_COPY, SEGMENT_SUFFIX_NONE, reterr));
+    startup->has_repaired = true;
+    return PYR_OK;
+}
+
+enum pyr_err segment_mirror_restore(struct mirror_startup *startup, struct pyr_error *reterr)
+{
+    struct io_entries entries = {0};
+
+    TRY(io_dir_list(startup->io, startup->dir, &entries, reterr));
+    enum pyr_err err =
+        segment_finish_swaps(startup->io, startup->dir, &startup->log, &entries, reterr);
+    io_entries_free(startup->io, &entries);
+    if (err != PYR_OK && err != PYR_ERR_CORRUPT) {
+        return err;
+    }
+    TRY(io_dir_list(startup->io, startup->dir, &entries, reterr));
+    err = PYR_OK;
+    for (size_t index = 0; index < entries.count && err == PYR_OK; index++) {
+        int64_t base =
+            segment_name_base(entries.rows[index].name, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_COPY);
+        startup->has_copies |= base >= 0;
+        if (base >= 0 && base <= startup->end.segment) {
+            err = mirror_restore_segment(startup, base, reterr);
+            err = err == PYR_ERR_CORRUPT ? PYR_OK : err;
+        }
+    }
+    io_entries_free(startup->io, &entries);
+    TRY(err);
+    return startup->has_repaired ? io_dir_sync(startup->io, startup->dir, reterr) : PYR_OK;
+}
+
+/* -- State -- */
+
+void segment_mirror_resume(struct segment_log *log)
+{
+    log->mirror.is_on = true;
+}
+
+void segment_mirror_set(struct segment_log *log, bool is_wanted)
+{
+    struct segment_mirror *mirror = &log->mirror;
+    bool is_new = is_wanted && !mirror->is_wanted;
+
+    mirror->is_decided = true;
+    mirror->is_wanted = is_wanted;
+    mirror->has_new_copies |= !is_wanted;
+    if (is_new) {
+        segment_mirror_request_check(log, 0, INT64_MAX);
+    }
+}
+
+bool segment_mirror_is_wanted(const struct segment_log *log)
+{
+    return log->mirror.is_wanted;
+}
+
+void segment_mirror_request_check(struct segment_log *log, int64_t offset, int64_t offset_end)
+{
+    struct segment_mirror *mirror = &log->mirror;
+
+    if (mirror->is_wanted) {
+        bool is_pending = mirror->check_offset < mirror->check_end;
+        mirror->check_offset = is_pending ? MIN(offset, mirror->check_offset) : offset;
+        mirror->check_end = is_pending ? MAX(offset_end, mirror->check_end) : offset_end;
+    }
+}
+
+bool segment_mirror_is_due(const struct segment_log *log)
+{
+    const struct segment_mirror *mirror = &log->mirror;
+
+    if (mirror->is_wanted) {
+        return mirror->is_running || mirror->check_offset < mirror->check_end;
+    }
+    return mirror->is_decided && mirror->is_on;
+}
+
+/* -- The job -- */
+
+bool segment_mirror_plan(struct segment_log *log, struct segment_mirror_job *job)
+{
+    struct segment_mirror *mirror = &log->mirror;
+    bool is_busy = log->is_appending || log->is_syncing || log->is_removing || log->is_compacting ||
+                   log->is_installing || mirror->is_running;
+    if (is_busy || log->has_failed || !segment_mirror_is_due(log)) {
+        return false;
+    }
+    mirror->is_on = true;
+    *job = (struct segment_mirror_job){.io = log->io,
+                                       .dir = log->dir,
+                                       .removes_copies = !mirror->is_wanted,
+                                       .is_copy_new = mirror->has_new_copies};
+    if (!job->removes_copies) {
+        size_t index = segment_log_index_of(log, mirror->check_offset);
+        if (index == log->count) {
+            mirror->check_end = 0;
+            mirror->has_new_copies = false;
+            return false;
+        }
+        const struct segment *segment = log->rows[index];
+        job->info = segment->info;
+        job->is_sealed =
+            segment->state != SEGMENT_STATE_OPEN && segment->state != SEGMENT_STATE_FULL;
+        mirror->check_offset = segment->info.end.offset;
+    }
+    mirror->is_running = true;
+    return true;
+}
+
+/* Verify both copies of the file @kind, and restore one that is damaged. Clears job->is_intact if
+ * both are. */
+static enum pyr_err mirror_check_pair(struct segment_mirror_job *job, enum segment_kind kind)
+{
+    const struct mirror_file file = {job->io, job->dir, &job->info, kind};
+
+    enum pyr_err first = mirror_file_verify(&file, SEGMENT_SUFFIX_NONE, &job->error);
+    TRY(first == PYR_ERR_CORRUPT ? PYR_OK : first);
+    enum pyr_err second = mirror_file_verify(&file, SEGMENT_SUFFIX_COPY, &job->error);
+    TRY(second == PYR_ERR_CORRUPT ? PYR_OK : second);
+    if (first == second) {
+        job->is_intact = first == PYR_OK;
+        return PYR_OK;
+    }
+    if (first == PYR_OK) {
+        TRY(mirror_file_replace(&file, SEGMENT_SUFFIX_NONE, SEGMENT_SUFFIX_COPY, &job->error));
+        job->has_repaired |= !job->is_copy_new;
+    } else {
+        job->has_replaced_files = true;
+        TRY(mirror_file_replace(&file, SEGMENT_SUFFIX_COPY, SEGMENT_SUFFIX_NONE, &job->error));
+        job->has_repaired = true;
+    }
+    enum pyr_err err = io_dir_commit(job->io, job->dir, &job->error);
+    job->has_failed_sync = err != PYR_OK;
+    return err;
+}
+
+/* Remove the index files up to @kind_last, because their bad sectors could fail a rebuild. */
+static void mirror_remove_indexes(struct segment_mirror_job *job, enum segment_kind kind_last)
+{
+    for (enum segment_kind kind = SEGMENT_KIND_INDEX; kind <= kind_last; kind++) {
+        char path[PATH_BYTES_MAX];
+        segment_path(path, job->dir, job->info.identity.offset_base, kind, SEGMENT_SUFFIX_NONE);
+        (void)!io_remove(job->io, path);
+    }
+}
+
+/* Verify the .digest of an uncompacted segment, and rebuild it from the .log if it is damaged. */
+static enum pyr_err mirror_check_digest(struct segment_mirror_job *job)
+{
+    const struct segment_info *info = &job->info;
+    const struct mirror_file digest = {job->io, job->dir, info, SEGMENT_KIND_DIGEST};
+
+    enum pyr_err err = mirror_file_verify(&digest, SEGMENT_SUFFIX_NONE, &job->error);
+    if (err != PYR_ERR_CORRUPT) {
+        return err;
+    }
+    struct segment_rebuild rebuild = {
+        .io = job->io,
+        .dir = job->dir,
+        .info = segment_info_after(&info->identity.log, &info->start, info->start.clock_ms),
+        .offset_trusted = info->end.offset,
+        .offset_end = info->end.offset,
+        .is_sealed = job->is_sealed,
+    };
+    job->has_replaced_files = true;
+    mirror_remove_indexes(job, SEGMENT_KIND_DIGEST);
+    TRY(segment_rebuild(&rebuild, &job->error));
+    job->has_repaired = true;
+    return mirror_file_verify(&digest, SEGMENT_SUFFIX_NONE, &job->error);
+}
+
+/* Rebuild a sealed segment's .index and .timeindex if they are damaged, as the next start would. */
+static enum pyr_err mirror_check_indexes(struct segment_mirror_job *job)
+{
+    uint32_t wrong = 0;
+
+    enum pyr_err err =
+        segment_rebuild_index(job->io, job->dir, &job->info, true, &wrong, &job->error);
+    if (wrong == 0 && err != PYR_ERR_IO) {
+        return err;
+    }
+    mirror_remove_indexes(job, SEGMENT_KIND_TIMEINDEX);
+    TRY(segment_rebuild_index(job->io, job->dir, &job->info, false, &wrong, &job->error));
+    job->has_repaired = true;
+    return PYR_OK;
+}
+
+static enum pyr_err mirror_check_segment(struct segment_mirror_job *job)
+{
+    TRY(mirror_check_pair(job, SEGMENT_KIND_LOG));
+    if (job->is_intact && job->info.is_cleaned) {
+        TRY(mirror_check_pair(job, SEGMENT_KIND_DIGEST));
+    } else if (job->is_intact) {
+        TRY(mirror_check_digest(job));
+    }
+    return job->is_intact && job->is_sealed ? mirror_check_indexes(job) : PYR_OK;
+}
+
+static enum pyr_err mirror_remove_all(struct segment_mirror_job *job)
+{
+    struct io_entries entries = {0};
+    enum pyr_err err = PYR_OK;
+
+    TRY(io_dir_list(job->io, job->dir, &entries, &job->error));
+    for (size_t index = 0; index < entries.count && err == PYR_OK; index++) {
+        int64_t base =
+            segment_name_base(entries.rows[index].name, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE);
+        if (base >= 0) {
+            err = segment_copies_remove(job->io, job->dir, base, SEGMENT_SUFFIX_COPY, &job->error);
+        }
+    }
+    io_entries_free(job->io, &entries);
+    return err;
+}
+
+void segment_mirror_run(struct segment_mirror_job *job)
+{
+    job->is_intact = !job->removes_copies;
+    job->err = job->removes_copies ? mirror_remove_all(job) : mirror_check_segment(job);
+    job->is_intact &= job->err == PYR_OK;
+}
+
+enum pyr_err segment_mirror_apply(struct segment_log *log,
+                                  struct segment_mirror_job *job,
+                                  struct pyr_error *reterr)
+{
+    int64_t base = job->info.identity.offset_base;
+    ASSERT(log->mirror.is_running);
+
+    log->mirror.is_running = false;
+    log->has_failed |= job->has_failed_sync; /* SEG-6 */
+    if (job->has_replaced_files) {
+        struct segment *segment = log->rows[segment_log_index_of(log, base)];
+        ASSERT(segment->info.identity.offset_base == base);
+        file_cache_evict(log->files, segment);
+        segment->serial = ++log->serial_last; /* No reader may cache a handle of the old files. */
+        segment->info.bytes_allocated = segment->info.end.position;
+        log->dir_dirty = true;
+    }
+    if (job->err != PYR_OK) {
+        segment_mirror_request_check(log, base, base + 1);
+        segment_copy_error(reterr, &job->error);
+    } else if (job->removes_copies) {
+        log->mirror.is_on = false;
+    }
+    return job->err;
+}
+
+/* -- The other jobs -- */
+
+/* A fault of the copy alone must not fail the log (SEG-6), because a check can replace the copy. */
+static bool mirror_may_retry(int errnum)
+{
+    enum pyr_err err = err_from_errno(errnum);
+
+    return err == PYR_ERR_DISK_FULL || err_is_shortage(err);
+}
+
+enum pyr_err segment_mirror_append(struct segment_append *job, int64_t position)
+{
+    int64_t base = job->info.identity.offset_base;
+    struct io_file *file = NULL;
+    int64_t bytes = 0;
+
+    int errnum = mirror_open_copy(job->io, job->dir, base, &file);
+    if (errnum == 0) {
+        errnum = io_bytes(job->io, file, &bytes);
+    }
+    job->needs_mirror_check |= errnum == 0 && bytes < position;
+    for (const struct bytes *part = job->parts; errnum == 0 && position < job->info.end.position;
+         part++) {
+        const struct bytes taken = {part->data,
+                                    MIN(part->count, (size_t)(job->info.end.position - position))};
+        errnum = io_write_whole(job->io, file, taken, position, false);
+        position += (int64_t)taken.count;
+    }
+    io_close(job->io, file);
+    if (mirror_may_retry(errnum)) {
+        return err_set_errno(&job->error, errnum, "write '%s/%020" PRId64 ".log.copy'", job->dir,
+                             base);
+    }
+    job->needs_mirror_check |= errnum != 0;
+    return PYR_OK;
+}
+
+enum pyr_err segment_mirror_sync(struct segment_sync *job, const struct segment_info *info)
+{
+    int64_t base = info->identity.offset_base;
+    struct io_file *file = NULL;
+    int64_t bytes = 0;
+
+    int errnum = mirror_open_copy(job->io, job->dir, base, &file);
+    if (mirror_may_retry(errnum)) {
+        return err_set_errno(&job->error, errnum, "open '%s/%020" PRId64 ".log.copy'", job->dir,
+                             base);
+    }
+    bool is_synced = errnum == 0 && io_bytes(job->io, file, &bytes) == 0 &&
+                     bytes >= info->end.position && io_sync(job->io, file) == 0;
+    io_close(job->io, file);
+    if (!is_synced) { /* After a failed fsync, reads may still return the data that was dropped. */
+        (void)!segment_copies_remove(job->io, job->dir, base, SEGMENT_SUFFIX_COPY, NULL);
+        job->needs_mirror_check = true;
+    }
+    return PYR_OK;
+}
+
+bool segment_mirror_keep_writable(struct io *io, const char *dir, const struct segment_info *info)
+{
+    static const enum segment_kind kinds[] = {SEGMENT_KIND_LOG, SEGMENT_KIND_DIGEST};
+
+    bool lacks_data = false;
+
+    for (size_t index = 0; index < COUNT_OF(kinds); index++) {
+        const struct segment_file_name name = {dir, info->identity.offset_base, kinds[index]};
+        struct io_file *file = NULL;
+        int64_t bytes = 0;
+        if (segment_file_open(io, &name, IO_OPEN_WRITE | IO_OPEN_CREATE, &file, NULL) == PYR_OK &&
+            io_bytes(io, file, &bytes) == 0) {
+            lacks_data |= name.kind == SEGMENT_KIND_LOG
+                              ? bytes < info->end.position
+                              : digest_entry_slots(bytes) < info->entry_count;
+        }
+        io_close(io, file);
+    }
+    return lacks_data;
+}
+
+enum pyr_err segment_mirror_stage(struct io *io,
+                                  const char *dir,
+                                  const struct segment_info *info,
+                                  struct pyr_error *reterr)
+{
+    const struct mirror_file log = {io, dir, info, SEGMENT_KIND_LOG};
+    const struct mirror_file digest = {io, dir, info, SEGMENT_KIND_DIGEST};
+
+    TRY(mirror_file_stage(&log, SEGMENT_SUFFIX_CLEANED, reterr));
+    return mirror_file_stage(&digest, SEGMENT_SUFFIX_CLEANED, reterr);
+}

@@ -1,0 +1,108 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A mirrored log keeps a second copy of its segments in its own directory: <base>.log.copy, and for
+ * a compacted segment also <base>.digest.copy. All other segment files can be rebuilt.
+ *
+ * An append writes its batches from memory to both files, and a sync covers both. A compaction
+ * copies its output before the swap, which then renames both. Batches never bypass the WAL.
+ *
+ * Reads use only the first copy. It is verified, and restored if necessary, before the log is
+ * opened. While the log is open, a check verifies both copies of one segment at a time, and
+ * restores the damaged one. The same check creates the copies when mirroring is turned on.
+ *
+ * Invariants:
+ *   SEG-20  A segment file is replaced with a copy only after that copy has been verified, in its
+ *           new place, against the segment's metadata in memory or, at startup, against the other
+ *           one of the segment's .log and .digest. So damage never spreads, and a copy from before
+ *           a compaction never brings records back.
+ */
+#pragma once
+
+#include "segment/log.h"
+
+/* -- Startup -- */
+
+/* What the checkpoint says about a log that is about to be opened. */
+struct mirror_startup {
+    struct io *io;
+    const char *dir;
+    struct log_id log;
+    int64_t offset_start;
+    struct segment_end end; /* The recovery point. Only `segment`, `bytes` and `digest` are used. */
+    struct bytes tail;      /* The used part of the block in which `end` lies. */
+    bool has_copies;        /* Result: the log was mirrored. */
+    bool has_repaired;      /* Result: a damaged file was restored. */
+};
+
+/** Restore the damaged files of a closed log that have an intact copy. Other damage is left to
+ * segment_log_open(). Fails if memory, descriptors or disk space are short. Blocks. */
+MUST_CHECK enum pyr_err segment_mirror_restore(struct mirror_startup *startup,
+                                               struct pyr_error *reterr);
+
+/** Mirror the writes to @log, which was just opened, until segment_mirror_set() decides. */
+void segment_mirror_resume(struct segment_log *log);
+
+/* -- State (owner's thread only) -- */
+
+/** Set whether @log should be mirrored. Jobs then create or remove the copies. */
+void segment_mirror_set(struct segment_log *log, bool is_wanted);
+
+/** Return whether @log should be mirrored. */
+bool segment_mirror_is_wanted(const struct segment_log *log);
+
+/** Request a check of the segments that overlap [@offset, @offset_end), if @log is mirrored. */
+void segment_mirror_request_check(struct segment_log *log, int64_t offset, int64_t offset_end);
+
+/** Return whether a job is running or segment_mirror_plan() has work to do. */
+bool segment_mirror_is_due(const struct segment_log *log);
+
+/* -- The job -- */
+
+/* A job that checks one segment, or removes all copies. Callers may read only its results. */
+struct segment_mirror_job {
+    struct io *io;
+    const char *dir; /* Owned by the log. */
+    bool removes_copies;
+    struct segment_info info;
+    bool is_sealed;
+    bool is_copy_new;        /* A missing or outdated copy is expected, and is not damage. */
+    bool has_replaced_files; /* Open handles may refer to files that are gone. */
+    bool has_failed_sync;
+    enum pyr_err err;
+    struct pyr_error error;
+    bool has_repaired; /* Result: a damaged file was restored. */
+    bool is_intact;    /* Result: all files of the segment `info` are intact now. */
+};
+
+/** Prepare @job. Returns false if there is no work, or if another job of @log is running. Until
+ * segment_mirror_apply(), no other job starts, but reads continue. */
+bool segment_mirror_plan(struct segment_log *log, struct segment_mirror_job *job);
+
+/** Run @job. Blocks; any thread. */
+void segment_mirror_run(struct segment_mirror_job *job);
+
+/** Apply the result of @job. After an error, the next job repeats the work. A segment without an
+ * intact copy is not an error. */
+MUST_CHECK enum pyr_err segment_mirror_apply(struct segment_log *log,
+                                             struct segment_mirror_job *job,
+                                             struct pyr_error *reterr);
+
+/* -- For the other jobs of a mirrored log. All block. -- */
+
+/** Write the batches that @job has selected to the copy, at @position. Fails
+ * only with an error that can be retried, and otherwise sets job->needs_mirror_check. */
+MUST_CHECK enum pyr_err segment_mirror_append(struct segment_append *job, int64_t position);
+
+/** Sync the copy of the segment @info. Errors are as for segment_mirror_append(). */
+MUST_CHECK enum pyr_err segment_mirror_sync(struct segment_sync *job,
+                                            const struct segment_info *info);
+
+/** Recreate a deleted .log or .digest of the segment @info, so that writes can go on until a check
+ * restores it. Return whether one of the two lacks data. */
+bool segment_mirror_keep_writable(struct io *io, const char *dir, const struct segment_info *info);
+
+/** Copy the synced *.cleaned files of the segment @info, for segment_swap(). */
+MUST_CHECK enum pyr_err segment_mirror_stage(struct io *io,
+                                             const char *dir,
+                                             const struct segment_info *info,
+                                             struct pyr_error *reterr);

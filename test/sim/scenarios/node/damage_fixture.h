@@ -1,0 +1,59 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A simulated cluster that has used every feature which leaves files in a data directory, and a
+ * check of everything that its clients were promised.
+ *
+ * Functions that return a text return NULL on success, and otherwise say what went wrong.
+ */
+#pragma once
+
+#include "sim/cluster/client.h"
+#include "sim/cluster/group_clients.h"
+#include "sim/cluster/txn_client.h"
+
+/* Return the text of @call if it has failed. */
+#define TRY_TEXT(call)              \
+    do {                            \
+        const char *failure = call; \
+        if (failure) {              \
+            return failure;         \
+        }                           \
+    } while (0)
+
+struct damage_fixture {
+    struct cluster_sim *cluster;
+    int32_t nodes;
+    struct txn_client client;
+    struct readers readers;
+    uint32_t exit_count;   /* Times that a node has stopped itself. */
+    uint32_t repair_count; /* Repairs that the nodes have logged. */
+
+    /* What clients must find. */
+    uint32_t round;        /* Rounds of writes so far. It is also the group's committed offset. */
+    int64_t producer;      /* The producer id of the transactional id. */
+    uint32_t record_count; /* Committed records in SIM_TXN_LEFT, from `offset_start` on. */
+    int64_t offset_start;
+};
+
+/** Form a cluster of @nodes, and run the workload until logs are compacted and trimmed. Free it
+ * with damage_fixture_stop(). */
+void damage_fixture_start(struct damage_fixture *fixture, int32_t nodes);
+
+/** Free the cluster. */
+void damage_fixture_stop(struct damage_fixture *fixture);
+
+/** Write to every log: replace an ACL, commit an offset, and commit and abort a transaction. */
+const char *damage_fixture_write(struct damage_fixture *fixture);
+
+/** Check the topics, ACLs, offsets, schemas and transactions. With @may_lack_records, a reader of a
+ * user's topic may get an error, but never a wrong result. */
+const char *damage_fixture_check(struct damage_fixture *fixture, bool may_lack_records);
+
+/** Restore the topic that the workload has deleted, and check its records. */
+const char *damage_fixture_restore_topic(struct damage_fixture *fixture);
+
+/** Complete a checkpoint on every running node. */
+void damage_fixture_checkpoint(struct damage_fixture *fixture);
+
+/** Shut node @number down cleanly. */
+void damage_fixture_shut_down(struct damage_fixture *fixture, int32_t number);

@@ -1,0 +1,126 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests the second copy of a single node's own logs where it meets compaction. Single kinds of
+ * damage are in test_damage_matrix.c.
+ */
+#include <stdlib.h>
+
+#include "base/time_units.h"
+#include "lib/case.h"
+#include "sim/scenarios/node/damage_fixture.h"
+
+#define FIRST_SEGMENT "00000000000000000000"
+#define META_SEGMENT  "/data/__meta-0/" FIRST_SEGMENT
+
+static struct damage_fixture fixture;
+
+static void write_rounds(int count)
+{
+    for (int round = 0; round < count; round++) {
+        CHECK(!damage_fixture_write(&fixture));
+    }
+}
+
+/* Return the contents of @path, which stay valid until the next call but one. */
+static struct bytes read_file(const struct sim_disk *disk, const char *path)
+{
+    static uint8_t memory[2][64 * KIB];
+    static size_t turn;
+    uint8_t *data = memory[turn++ % 2];
+    uint32_t number = 0;
+
+    if (disk_find(disk, path, &number) != 0) {
+        return (struct bytes){data, 0};
+    }
+    return (struct bytes){data,
+                          disk_read(disk, number, 0, (struct bytes_mut){data, sizeof memory[0]})};
+}
+
+static void put_back(const struct sim_disk *old, const char *path)
+{
+    struct sim_disk *disk = cluster_sim_disk(fixture.cluster, 0);
+
+    CHECK(!bytes_equal(read_file(old, path), read_file(disk, path)));
+    CHECK(sim_disk_truncate(disk, path, 0));
+    CHECK(sim_disk_poke(disk, path, 0, read_file(old, path)));
+}
+
+/* SEG-20: the copies are intact, but from before a compaction that has dropped a removed ACL. */
+TEST(mirror, never_restores_an_outdated_copy)
+{
+    static const char *const paths[] = {META_SEGMENT ".log", META_SEGMENT ".digest"};
+    damage_fixture_start(&fixture, 1);
+    struct sim_disk *old = sim_disk_copy(cluster_sim_disk(fixture.cluster, 0));
+    write_rounds(60);
+    cluster_sim_run(fixture.cluster, 10 * NS_PER_S);
+    damage_fixture_shut_down(&fixture, 0);
+    put_back(old, META_SEGMENT ".log.copy");
+    put_back(old, META_SEGMENT ".digest.copy");
+    struct sim_disk *stale = sim_disk_copy(cluster_sim_disk(fixture.cluster, 0));
+
+    for (size_t index = 0; index < COUNT_OF(paths); index++) {
+        cluster_sim_disk_restore(fixture.cluster, 0, stale);
+        CHECK(sim_disk_flip(cluster_sim_disk(fixture.cluster, 0), paths[index], 70, 0));
+        if (cluster_sim_try_start(fixture.cluster, 0, NULL) == PYR_OK) {
+            cluster_sim_run(fixture.cluster, 5 * NS_PER_S);
+        }
+        CHECK(!bytes_equal(read_file(old, paths[index]),
+                           read_file(cluster_sim_disk(fixture.cluster, 0), paths[index])));
+        if (cluster_sim_is_up(fixture.cluster, 0)) {
+            cluster_sim_crash(fixture.cluster, 0);
+        }
+    }
+
+    /* Without further damage, the outdated copies are replaced. */
+    cluster_sim_disk_restore(fixture.cluster, 0, stale);
+    cluster_sim_start(fixture.cluster, 0);
+    cluster_sim_run(fixture.cluster, 2 * NS_PER_S);
+    const struct sim_disk *disk = cluster_sim_disk(fixture.cluster, 0);
+    CHECK(bytes_equal(read_file(disk, META_SEGMENT ".log"),
+                      read_file(disk, META_SEGMENT ".log.copy")));
+    CHECK(!damage_fixture_check(&fixture, false));
+    sim_disk_destroy(stale);
+    sim_disk_destroy(old);
+    damage_fixture_stop(&fixture);
+}
+
+/* Both copies must be current at every point of a flush, a checkpoint and a compaction. */
+TEST(mirror, survives_a_crash_at_every_point_and_a_lost_file)
+{
+    static const char *const paths[] = {META_SEGMENT ".log", META_SEGMENT ".digest",
+                                        "/data/__schemas-0/" FIRST_SEGMENT ".log",
+                                        "/data/__schemas-0/" FIRST_SEGMENT ".digest"};
+    damage_fixture_start(&fixture, 1);
+    write_rounds(10);
+    struct sim_disk *disk = cluster_sim_disk(fixture.cluster, 0);
+    sim_record_start(disk);
+    cluster_sim_run(fixture.cluster, 5 * NS_PER_S);
+    sim_record_stop(disk);
+    size_t count = sim_record_count(disk);
+    struct sim_disk **images = calloc(count, sizeof(struct sim_disk *));
+    CHECK(images);
+    size_t image_count = 0;
+    for (size_t event = 0; event < count; event++) {
+        const char *text = sim_record_text(disk, event);
+        if (strstr(text, "__meta") || strstr(text, "__schemas")) {
+            images[image_count++] =
+                sim_record_image(disk, event, SIM_CRASH_RANDOM, case_seed(event), &(uint64_t){0});
+        }
+    }
+    CHECK(image_count > 0);
+
+    for (size_t index = 0; index < image_count; index++) {
+        if (index % case_step() == 0) {
+            cluster_sim_crash(fixture.cluster, 0);
+            cluster_sim_disk_restore(fixture.cluster, 0, images[index]);
+            const char *path = paths[index / case_step() % COUNT_OF(paths)];
+            (void)disk_remove(cluster_sim_disk(fixture.cluster, 0), path);
+            cluster_sim_start(fixture.cluster, 0);
+            const char *failure = damage_fixture_check(&fixture, false);
+            CHECK_TEXT(failure ? failure : "", "");
+        }
+        sim_disk_destroy(images[index]);
+    }
+    free(images);
+    damage_fixture_stop(&fixture);
+}
