@@ -9,13 +9,16 @@
  * A producer normally expires after PRODUCER_EXPIRY_MS. If its account is close to its share of the
  * budget, it expires after PRODUCER_RETRY_MS. The largest account reaches its share first. If that
  * does not free enough, the leader refuses the account's new producers (PRD-10). The charge for a
- * replica includes one producer, so a log's only producer is never refused.
+ * replica includes a few producers, which are never refused: even a full account must be able to
+ * delete the keys of its tables.
  */
 #include "base/time_units.h"
 #include "io/budget.h"
 #include "partition/log/internal.h"
 #include "partition/replica/internal.h"
 #include "record/control.h"
+
+enum { PRODUCERS_INCLUDED = 16 };
 
 /* -- Admission -- */
 
@@ -43,9 +46,9 @@ enum pyr_err replica_set_producer_account(struct replica *replica,
 static bool admit_new_producer(struct replica *replica, uint64_t account, int32_t sequence)
 {
     uint64_t now_ns = replica_now_ns(replica);
-    bool is_first = replica->state.producers.table.producer_count == 0;
+    bool is_included = replica->state.producers.table.producer_count < PRODUCERS_INCLUDED;
 
-    if (!is_first &&
+    if (!is_included &&
         !budget_admits(replica->state.io, account, MEMORY_PRODUCERS, PRODUCER_BYTES_MAX)) {
         replica->refused_account = account;
         replica->refused_until_ns = now_ns + PRODUCER_PIPELINE_NS;

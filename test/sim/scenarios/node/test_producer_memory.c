@@ -263,7 +263,7 @@ TEST(producer_memory, keeps_its_account_over_a_restart)
     cluster_sim_destroy(world.cluster);
 }
 
-TEST(producer_memory, never_refuses_the_only_producer_of_a_partition)
+TEST(producer_memory, never_refuses_the_first_producers_of_a_partition)
 {
     begin(WIRE_VERSION);
     cluster_sim_fill_state(world.cluster, world.leader, -8 * MIB);
@@ -271,6 +271,9 @@ TEST(producer_memory, never_refuses_the_only_producer_of_a_partition)
     for (int32_t sequence = 0; sequence < 2 * PRODUCER_BATCHES_REMEMBERED; sequence++) {
         CHECK_INT(produce(ANN, FIRST_OF_ANN, sequence), STATUS_OK);
     }
-    CHECK(produce(ANN, FIRST_OF_ANN + 1, 0) != STATUS_OK);
+    for (int64_t id = FIRST_OF_ANN + 1; id < FIRST_OF_ANN + 16; id++) {
+        CHECK_INT(produce(ANN, id, 0), STATUS_OK);
+    }
+    CHECK(produce(ANN, FIRST_OF_ANN + 16, 0) != STATUS_OK);
     cluster_sim_destroy(world.cluster);
 }
