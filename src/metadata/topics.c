@@ -216,16 +216,22 @@ static uint64_t missing_coordinator_bytes(const struct metadata_image *meta)
     return count * (PARTITION_MEMORY_BYTES + REPLICA_MEMORY_BYTES);
 }
 
-/* Return how many more partitions @account may have, such that it can still use all of them. */
-static uint64_t count_fitting_partitions(const struct metadata_image *meta, uint64_t account)
+/* Return how many more partitions @account may have, such that it can still use all of them. A
+ * negative number says how many it has too many. */
+static int64_t count_fitting_partitions(const struct metadata_image *meta, uint64_t account)
 {
     const uint64_t partition_bytes = PARTITION_MEMORY_BYTES + REPLICA_MEMORY_BYTES;
     struct io *io = metadata_image_io(meta);
     uint64_t replica_count = budget_held(io, account, MEMORY_PARTITIONS) / partition_bytes;
     uint64_t reserved = (replica_count * REPLICA_CLIENTS_BYTES) + missing_coordinator_bytes(meta);
     uint64_t available = budget_available(io, account, MEMORY_PARTITIONS);
+    uint64_t bytes = partition_bytes + REPLICA_CLIENTS_BYTES;
 
-    return (available - MIN(reserved, available)) / (partition_bytes + REPLICA_CLIENTS_BYTES);
+    if (available >= reserved) {
+        return (int64_t)((available - reserved) / bytes);
+    }
+    uint64_t missing = reserved - available + budget_excess(io, account, MEMORY_PARTITIONS);
+    return -(int64_t)((missing + bytes - 1) / bytes);
 }
 
 /* Check that the owner of @topic may have @count more partitions on every node, whichever user asks
@@ -236,17 +242,18 @@ static enum pyr_err check_topic_memory(const struct controller_ctx *ctx,
                                        struct pyr_error *reterr)
 {
     uint64_t account = topic_account(topic);
-    uint64_t fitting = count_fitting_partitions(ctx->meta, account);
+    int64_t fitting = count_fitting_partitions(ctx->meta, account);
 
-    if ((uint64_t)count <= fitting || cluster_topic_is_internal(bytes_of_text(topic->name))) {
+    if (count <= MAX(fitting, 0) || cluster_topic_is_internal(bytes_of_text(topic->name))) {
         return PYR_OK;
     }
     return err_set(reterr, PYR_ERR_TOO_LARGE,
-                   "its owner (%s) has memory for %" PRIu64 " more partitions, not for %" PRId32
-                   "; retry if a topic was just deleted, delete what the owner no longer needs "
-                   "(see 'pyralog user state'), or raise "
-                   "limits.memory, which is %" PRIu64 " MiB on the smallest node",
-                   describe_owner(ctx, topic).text, fitting, count, ctx->budget_bytes / MIB);
+                   "its owner (%s) has memory for %" PRId64 " more partitions, not for %" PRId32
+                   "; delete %" PRId64 " of its partitions or as much other state (see 'pyralog "
+                   "user state') and retry, or raise limits.memory, which is %" PRIu64
+                   " MiB on the smallest node",
+                   describe_owner(ctx, topic).text, MAX(fitting, 0), count, count - fitting,
+                   ctx->budget_bytes / MIB);
 }
 
 /* Return how many more topics or partitions the owner of @topic may have. It has @owned, and the

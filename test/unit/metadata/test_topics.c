@@ -527,6 +527,7 @@ TEST(topic_owner, leaves_space_for_other_owners_and_for_internal_topics)
     CHECK_INT(cluster_topic_alter(&ctx, &growth, &result, &error), PYR_ERR_TOO_LARGE);
     CHECK(strstr(error.message, "its owner (user 'alice') has memory for 0 more"));
     CHECK_TEXT(budget_account_name(fixture->io, ALICE).text, "alice");
+    CHECK(strstr(error.message, "; delete 1 of its partitions"));
 
     struct cluster_create_request creation = {.name = "more", .owner = {ALICE, {"alice"}}};
     CHECK_INT(create_owned(fixture, creation), PYR_ERR_TOO_LARGE);
