@@ -654,6 +654,13 @@ enum pyr_err table_advance(struct hosted_partition *hosted, struct pyr_error *re
     if (table->failure.code != PYR_OK) {
         return err_set(reterr, table->failure.code, "%s", table->failure.message);
     }
+    const struct segment_loss *loss = replica_loss(hosted->replica);
+    if (loss && table->state == TABLE_RUNNING && table->applied.version < loss->end.value) {
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "table '%s' cannot be loaded, because its records from offset %" PRId64
+                       " are damaged; run 'pyralog why'",
+                       hosted->name, loss->first.value);
+    }
     return PYR_OK;
 }
 

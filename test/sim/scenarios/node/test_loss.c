@@ -371,6 +371,7 @@ static int64_t version_of(struct fixture *fixture, uint8_t key)
     const struct wire_table_entries found = ask(fixture, request).as.table_entries;
 
     if (found.error != PYR_OK) {
+        CHECK_INT(found.error, PYR_ERR_CORRUPT);
         return -1;
     }
     CHECK(bytes_equal(found.rows[0].value, value_at(found.rows[0].version)));
@@ -388,8 +389,7 @@ TEST(loss, a_table_has_an_older_value_only_after_the_loss_is_accepted)
     uint8_t key = (uint8_t)(lost % KEYS);
     CHECK(lost >= KEYS);
     run_s(&fixture, 20);
-    int64_t version = version_of(&fixture, key);
-    CHECK(version == -1 || version == lost);
+    CHECK_INT(version_of(&fixture, key), -1);
 
     CHECK_INT(accept_loss(&fixture), 1);
     run_s(&fixture, 5);
