@@ -172,6 +172,9 @@ class DiskErrors(unittest.TestCase):
         self.assertIn("from offset 0 are damaged", cluster.type("consume", "sole").stderr)
         with self.assertRaisesRegex(rdkafka.KafkaError, "Invalid message"):
             rdkafka.kcat(cluster.kafka_bootstrap, "-C", "-e", "-t", "sole")
+        backup = cluster.directory / "backup"
+        self.assertNotEqual(cluster.type("backup", "create", backup).returncode, 0)
+        self.assertEqual(cluster.type("backup", "restore", "--topic=orders", "--as=copy", backup).returncode, 0)
         advice = harness.wait_for("a finding", lambda: re.search(r"the record at offset 0.*`pyralog (topic accept-loss \S+)`",
                                                                  " ".join(cluster.type("why").stdout.split())))
         self.assertIn("dropping the damaged record at offset 0", cluster.type(*advice[1].split()).stdout)

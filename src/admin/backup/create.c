@@ -432,6 +432,10 @@ static void topic_end(struct creation *creation, const struct topic_copy *topic)
                 ? "replacing its copy"
                 : "keeping its old copy; use a new directory, or --replace to discard that copy");
         backup_warn(backup, &notice, !may_replace);
+    } else if (err == PYR_ERR_CORRUPT) {
+        (void)err_set(&notice, err, "%s; keeping any old copy of topic '%s'", topic->error.message,
+                      topic->name);
+        backup_warn(backup, &notice, true);
     }
     if (err == PYR_ERR_CONDITION && may_replace) {
         ASSERT(creation->queued_count < 2 * creation->search.cluster->topic_count);
@@ -455,7 +459,7 @@ static void copy_next(struct creation *creation)
         (error.code != PYR_OK || topic_copy_partition(creation, topic, number, &error) != PYR_OK)) {
         topic->error = error;
         if (creation->error.code == PYR_OK && error.code != PYR_ERR_CONDITION &&
-            error.code != PYR_ERR_NOT_FOUND) {
+            error.code != PYR_ERR_NOT_FOUND && error.code != PYR_ERR_CORRUPT) {
             creation->error = error;
         }
     }
