@@ -199,8 +199,9 @@ static void print_empty_state(const struct cli_session *session,
     const char *name = options->is_account ? "" : session->args.operands[0];
     bool resembles_address = name[0] == '[' || strspn(name, "0123456789.") == strlen(name);
 
-    (void)printf("%s owns no topics, groups, group settings, transactional ids or schemas\n",
-                 account_describe(account, name).text);
+    (void)printf("%s owns no topics, groups, group settings, transactional ids or schemas%s\n",
+                 account_describe(account, name).text,
+                 state->has_hidden_owners ? " that you may see" : "");
     (void)fflush(stdout);
     if (resembles_address && !options->is_address && !options->is_account) {
         (void)fputs("note: for the clients at that address that do not log in, add --address\n",
