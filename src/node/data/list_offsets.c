@@ -111,8 +111,11 @@ static bool reject_unless_leader(struct broker_shard *broker,
         return true;
     }
     const struct replica_status status = replica_status(hosted->replica);
-    /* A new leader's high watermark may be below records that its predecessor committed. */
-    if (!ignores_end(find) && status.committed <= status.epoch_start) {
+    /* A new leader's high watermark may be below records, or a deletion of records, that its
+     * predecessor committed. */
+    if (status.committed <= status.epoch_start &&
+        (!ignores_end(find) ||
+         (find->query != OFFSET_EPOCH_END && replica_has_pending_trim(hosted->replica)))) {
         find->op.leader = hosted_leader(hosted);
         op_complete(broker, &find->op, STATUS_OFFSET_NOT_AVAILABLE);
         return true;

@@ -28,6 +28,9 @@ struct record_bounds hosted_bounds(const struct hosted_partition *hosted)
     struct record_bounds bounds = partition_record_bounds(hosted->partition);
     const struct tier_mark *mark = replica_tier_mark(hosted->replica);
 
+    /* The replica deletes records only after a snapshot, but the previous leader may already have
+     * acknowledged their deletion. */
+    bounds.start = replica_local_start(hosted->replica);
     if (hosted_start_state(hosted) != LOG_START_KNOWN) {
         bounds.start.value = 0;
     } else if (mark && (mark->start > bounds.start.value ||

@@ -69,6 +69,14 @@ static int64_t proposed_start(const struct replica *replica)
                replica->state.conditions.record_start.value);
 }
 
+bool replica_has_pending_trim(const struct replica *replica)
+{
+    const struct partition_state *state = &replica->state;
+
+    return proposed_start(replica) > replica_local_start(replica).value ||
+           partition_state_newest_mark(state)->start > state->tier.committed.start;
+}
+
 enum pyr_err replica_tier_start_phase(struct replica *replica, uint32_t phase)
 {
     struct replica_proposal proposal;

@@ -31,6 +31,9 @@ MUST_CHECK enum pyr_err replica_tier_note_eviction(struct replica *replica,
 /** Return the committed start of the local log, even if it has not taken effect here yet. */
 struct record_offset replica_local_start(const struct replica *replica);
 
+/** Return whether the log of @replica has a deletion of records that is not yet committed. */
+bool replica_has_pending_trim(const struct replica *replica);
+
 /** Propose a mark that starts @phase with nothing uploaded. Fails like replica_tier_propose(). */
 MUST_CHECK enum pyr_err replica_tier_start_phase(struct replica *replica, uint32_t phase);
 

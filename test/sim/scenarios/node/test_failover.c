@@ -10,6 +10,7 @@
 #include "base/time_units.h"
 #include "config/config_limits.h"
 #include "lib/case.h"
+#include "node/internal.h"
 #include "sim/cluster/client.h"
 
 enum { NODES = 3, TOPICS = 12 };
@@ -181,4 +182,62 @@ TEST(failover, logs_the_transfers_of_a_restart)
     CHECK(strstr(fixture.lines, ") transferred the leadership"));
     CHECK(strstr(fixture.lines, "returns to the preferred leader"));
     cluster_sim_destroy(fixture.cluster);
+}
+
+static void ignore_completion(struct op *op)
+{
+    (void)op;
+}
+
+/* Return the log start offset according to node @number, or -1 if it does not lead or answer. */
+static int64_t ask_leader_for_start(struct fixture *fixture, int32_t number)
+{
+    struct find_offset_op find = {
+        .op = {.kind = OP_FIND_OFFSET, .log = fixture->log, .done = ignore_completion},
+        .query = OFFSET_START,
+        .needs_leader = true};
+    struct session session;
+
+    session_init(&session, cluster_sim_broker(fixture->cluster, number, 0), "test");
+    cluster_sim_wake(fixture->cluster, number);
+    service_submit(&session, &find.op);
+    cluster_sim_wake(fixture->cluster, number);
+    cluster_sim_run(fixture->cluster, 2 * NS_PER_MS);
+    CHECK(list_is_empty(&session.ops));
+    int64_t offset = find.op.status == STATUS_OK ? find.offset.value : -1;
+    service_release(&find.op);
+    return offset;
+}
+
+TEST(failover, keeps_an_acknowledged_log_start)
+{
+    for (uint64_t seed = 1; seed <= 3; seed++) {
+        struct fixture fixture;
+        struct wire_message response;
+        start(&fixture, case_seed(seed));
+        struct cluster_sim *cluster = fixture.cluster;
+        const int32_t followers[] = {(fixture.leader + 1) % NODES, (fixture.leader + 2) % NODES};
+        struct wire_message trim = {
+            .kind = WIRE_LOG_TRIM,
+            .as.log_trim = {.log = fixture.log, .offset = 2, .timeout_ms = 5000}};
+        for (int32_t count = 0; count < 3; count++) {
+            CHECK_INT(ask_produce(cluster, fixture.leader, &fixture.log, "x").error, PYR_OK);
+        }
+        /* The followers then take long to commit a new epoch, and to save a snapshot. */
+        cluster_sim_slow_disk(cluster, followers[0], 100 * NS_PER_MS);
+        cluster_sim_slow_disk(cluster, followers[1], 100 * NS_PER_MS);
+
+        CHECK(cluster_sim_request(cluster, fixture.leader, &trim, 5 * NS_PER_S, &response));
+        CHECK_INT(response.as.log_response.error, PYR_OK);
+        cluster_sim_crash(cluster, fixture.leader);
+
+        int32_t answer_count = 0;
+        for (int32_t step = 0; step < 5000 && answer_count < 50; step++) {
+            int64_t offset = ask_leader_for_start(&fixture, followers[step % 2]);
+            CHECK(offset == -1 || offset == 2);
+            answer_count += offset == 2;
+        }
+        CHECK_INT(answer_count, 50);
+        cluster_sim_destroy(cluster);
+    }
 }
