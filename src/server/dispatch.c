@@ -54,21 +54,29 @@ static enum pyr_err check_member(struct network *network,
                                          : "is not listed in node.cluster_nodes");
 }
 
-/* Count a new connection from @sender. Fail if a process with a different data directory is already
- * connected under the same node id. */
+/* Count a new connection from @sender. Fail if another process is already connected under the same
+ * node id. */
 static enum pyr_err claim_node_id(struct network *network,
                                   const struct frame_sender *sender,
                                   struct pyr_error *reterr)
 {
     struct network_peer *peer = peer_of(network, sender->node);
     (void)pthread_mutex_lock(&network->lock);
-    bool is_taken = peer->connection_count > 0 &&
-                    memcmp(&peer->storage, &sender->storage, sizeof peer->storage) != 0;
+    bool is_same_storage = storage_id_equal(&peer->storage, &sender->storage);
+    bool is_taken =
+        peer->connection_count > 0 && (!is_same_storage || peer->boot_id != sender->boot_id);
     if (!is_taken) {
         peer->connection_count++;
         peer->storage = sender->storage;
+        peer->boot_id = sender->boot_id;
     }
     (void)pthread_mutex_unlock(&network->lock);
+    if (is_taken && is_same_storage) {
+        return err_set(reterr, PYR_ERR_EXISTS,
+                       "node id %d is in use by another process with the same data directory or a "
+                       "copy of it: stop one of them, unless the node has only just restarted",
+                       sender->node.value);
+    }
     if (is_taken) {
         return err_set(reterr, PYR_ERR_EXISTS,
                        "node id %d is in use by a running node with a different data directory: "
@@ -216,14 +224,15 @@ static enum pyr_err on_handshake(void *ctx,
         release_node_id(network, hello.sender.node);
         return err;
     }
+    network->was_reached = true;
     *ret_node = hello.sender.node;
     return PYR_OK;
 }
 
 /* Called when peer @node rejects the handshake because another process uses this node's id. This
- * process exits if the rejections last longer than SERVER_DUPLICATE_ID_MS and it has not joined the
- * cluster yet. If it has joined, it keeps running: the other process is then more likely the
- * misconfigured one. */
+ * process exits if the rejections last longer than SERVER_DUPLICATE_ID_MS. But a member of the
+ * cluster that its peers connect to keeps running, because the other process is then at the wrong
+ * address. */
 static void on_id_in_use(struct network *network, struct node_id node, const char *reason)
 {
     struct network_peer *peer = peer_of(network, node);
@@ -235,7 +244,8 @@ static void on_id_in_use(struct network *network, struct node_id node, const cha
     peer->rejected_last_ns = now_ns;
     bool is_lasting = now_ns - peer->rejected_first_ns > SERVER_DUPLICATE_ID_MS * NS_PER_MS;
     (void)pthread_mutex_unlock(&network->lock);
-    if (is_lasting && network->node->identity->state != IDENTITY_FORMED) {
+    bool is_rightful = network->node->identity->state == IDENTITY_FORMED && network->was_reached;
+    if (is_lasting && !is_rightful) {
         LOG(network->logger, LOGGER_ERROR, "duplicate_node_id", LOGGER_NUMBER("peer", node.value),
             LOGGER_STRING("reason", reason), LOGGER_STRING("action", "this process exits"));
         network->failed(network->failed_ctx);

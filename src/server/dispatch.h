@@ -8,10 +8,10 @@
  * With TLS, the sender of the handshake and of every later frame must be the node that the
  * certificate names.
  *
- * A process that has the id of a connected peer but a different data directory is rejected too.
- * That process keeps retrying, because it may be replacing a dead node whose connection has not
- * timed out yet. If it is still rejected after that timeout and has never joined the cluster, it
- * exits.
+ * A second process with the id of a connected peer is rejected too, even if it runs on a copy of
+ * that peer's data directory. It keeps retrying, because it may be the successor of a dead process
+ * whose connections have not timed out yet. If it is still rejected after that timeout, it exits,
+ * unless it has joined the cluster and is the process that the other nodes connect to.
  *
  * Shard n uses lane n + 1 of the transport. It opens one connection to a peer when it first has a
  * replication message for it. If the peer has another number of shards, the shard that reads this
@@ -42,8 +42,9 @@ enum peer_state {
 struct network_peer {
     _Atomic enum peer_state state; /* May be read without the lock. */
     uint32_t connection_count;     /* Established connections from that node. */
-    /* ID of the data directory used by the peer process that opened the current connections. */
+    /* The data directory and the boot id of the process that opened those connections. */
     struct storage_id storage;
+    uint64_t boot_id;
     /* First and last time in the latest series of handshakes that this peer rejected because
      * another process uses the local node's id. */
     uint64_t rejected_first_ns;
@@ -72,6 +73,7 @@ struct network {
     pthread_mutex_t lock;                   /* Guards `peers` and the adding of peers. */
     struct network_peer peers[EPOCH_NODES]; /* By node id. */
     struct network_shard shards[DIR_SHARDS_MAX];
+    _Atomic bool was_reached; /* Another node has connected to this process. */
 };
 
 /** Create the transport without listening yet. The fields of @network before `lock` must be set.

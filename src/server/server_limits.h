@@ -18,7 +18,7 @@
 #define WORKER_MSGS_MAX       16384
 #define WORKER_SHARD_MSGS_MAX 4096
 
-/* How long a node with an empty directory retries if a peer says that its node id is in use.
+/* How long a node retries if a peer says that its node id is in use.
  * Exceeds TRANSPORT_IDLE_MS_DEFAULT, so the peer can notice that the id's old holder is dead. */
 #define SERVER_DUPLICATE_ID_MS 8000
 

@@ -523,6 +523,32 @@ class Startup(Case):
         cluster.kill(2)  # Every quorum now needs node 3.
         self.assertEqual(cluster.type("produce", "orders", lines="b\n").returncode, 0)
 
+    def test_copy_of_live_node(self):
+        """network: a process on a copy of a live node's directory is refused and exits, and clients keep the node's address"""
+        cluster = self.start(3, {})
+        self.check_round_trip(cluster, "orders", "a\n")
+        (cluster.directory / "copy").mkdir()
+        copy = harness.Node(3, cluster.directory / "copy")
+        for port in (copy.peer, copy.client, copy.http, copy.kafka):
+            self.addCleanup(port.holder.close)
+        cluster.stop(3)
+        shutil.copytree(cluster.nodes[3].data, copy.data)
+        cluster.launch(3)
+        harness.wait_for("node 3 is back", lambda: cluster.type("cluster", "check").returncode == 0)
+        copy.configure({1: cluster.nodes[1].peer, 2: cluster.nodes[2].peer, 3: copy.peer}, SMALL)
+        self.addCleanup(copy.kill)
+
+        copy.launch()
+
+        def has_exited():
+            self.assertNotIn(str(copy.client), cluster.type("cluster", "status").stdout)
+            return not copy.is_running()
+        harness.wait_for("the copy exits", has_exited)
+        self.assertEqual(copy.process.returncode, 1)
+        self.assertRegex(copy.log.read_text(), "duplicate_node_id.*node id 3 is in use .* a copy of it")
+        cluster.kill(2)  # Every quorum now needs node 3.
+        self.assertEqual(cluster.type("produce", "orders", lines="b\n").returncode, 0)
+
     def check_isolated(self, setup):
         """Run a three-node `pyralog dev` and a client in a network namespace that the shell command @setup prepares."""
         words = ["unshare", "--user", "--map-root-user", "--net", "--pid", "--fork", "--kill-child", "sh", "-ec"]
