@@ -83,6 +83,10 @@ enum problem_cause {
     CAUSE_WRONG_STORE = 3,   /* The object store does not hold the data of this cluster. */
     CAUSE_FOREIGN_STORE = 4, /* Another cluster owns the object store. */
     CAUSE_LOSS = 5, /* Records are damaged and have no other copy. Their loss can be accepted. */
+    CAUSE_DISK_FULL = 6,
+    CAUSE_ROLLED_BACK = 7,       /* The replica's disk has lost writes that it had acknowledged. */
+    CAUSE_LEADER_LACKS_DATA = 8, /* The replica has committed records that its leader lacks. */
+    CAUSE_BATCHES_REJECTED = 9,  /* A leader's batches are damaged, or do not fit the local log. */
 };
 
 /* The activity of a replica that repairs corrupt data, for which a diagnosis has advice too. */

@@ -25,7 +25,7 @@ SETTLE_SECONDS_MAX = 120
 OLDER_SECONDS = 3  # Restoring a more recent backup would lose almost nothing.
 BLOCK_BYTES = 4096
 CORRUPT_STATUS = 3
-ADVICE = re.compile(r"--without=(\d+)")
+ADVICE = re.compile(r"acknowledging unsynced writes[^}]*--without=(\d+)")
 WIPE_MESSAGE = "start this node with an empty directory"
 
 
@@ -107,7 +107,7 @@ class Disks:
     def force_reconfigure(self, topic):
         """Run the forced election that `why` suggests for @topic. Return the excluded node, or None."""
         advice = ADVICE.search(pyralog(self.cluster, "why", "--json", topic)[1]) if self.has_lost else None
-        said = advice and pyralog(self.cluster, "cluster", "elect", advice[0], "--accept-loss", topic)[1]
+        said = advice and pyralog(self.cluster, "cluster", "elect", f"--without={advice[1]}", "--accept-loss", topic)[1]
         return advice[1] if said and "continues without" in said else None
 
     def damage(self, rng, number, log, kinds=None):

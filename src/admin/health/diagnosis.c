@@ -87,6 +87,7 @@ static void check_snapshots(const struct diagnosis *diagnosis)
         diagnose_uploads(diagnosis, false);
     }
     diagnose_partitions(diagnosis);
+    diagnose_requests(diagnosis);
 }
 
 /* Check the snapshots, and poll again until the findings cannot be transient. */

@@ -8,9 +8,10 @@
  * repeated for a few seconds while all findings are of a kind that may pass.
  *
  * Partitions with the same problem share one finding. Causes are listed before consequences: first
- * nodes, disks and network links (nodes.c), then partitions (partitions.c) and their consumers
- * (consumers.c). A deep diagnosis also takes two readings of each node's HTTP pages, and ends with
- * the advice that follows from them (readings.c). rules.def has the texts of all findings.
+ * nodes, disks and network links (nodes.c), then partitions (partitions.c), then the errors that
+ * clients get and no other finding explains (nodes.c), and consumers (consumers.c). A deep
+ * diagnosis also takes two readings of each node's HTTP pages, and ends with the advice that
+ * follows from them (readings.c). rules.def has the texts of all findings.
  *
  * Threads: no shared state. Memory: heap.
  */
@@ -147,6 +148,19 @@ void diagnose_nodes(const struct diagnosis *diagnosis);
 
 /** Find the problems of the selected partitions. */
 void diagnose_partitions(const struct diagnosis *diagnosis);
+
+/** Return whether @node reports a problem with @cause. */
+bool node_reports_cause(const struct view_node *node, enum problem_cause cause);
+
+/** Return whether @partition lacks a leader, or the replicas that appends need. */
+bool partition_lacks_quorum(const struct view *view, const struct snapshot_partition *partition);
+
+/** Return whether most voters of @partition have stopped because a leader lacked their records. */
+bool partition_majority_has_diverged(const struct snapshot_partition *partition);
+
+/** Report the errors that clients get, unless a finding so far explains them. This also covers the
+ * causes that have no rule. */
+void diagnose_requests(const struct diagnosis *diagnosis);
 
 /** Report the oldest transactions that hold back the selected partitions. */
 void diagnose_transactions(struct client *client, const struct diagnosis *diagnosis);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The part of cluster diagnosis that reports problems with nodes: unresponsive nodes, disk and
- * network problems, clock skew and replication lag.
+ * network problems, clock skew, replication lag, and the requests and work that keep failing.
  */
 #include <string.h>
 
@@ -274,7 +274,8 @@ static void add_lag(const struct diagnosis *diagnosis,
     const struct snapshot_partition *then = view_find_partition(diagnosis->before, partition->name);
     int64_t lag = view_lag(partition, replica);
     bool is_being_added = replica->status.is_joining && partition->row->leaving_count > 0;
-    if (lag <= 0 || is_being_added || replica_is_in_sync(diagnosis, replica)) {
+    if (lag <= 0 || is_being_added || replica->status.role == REPORTED_STOPPED ||
+        replica_is_in_sync(diagnosis, replica)) {
         return;
     }
     total_lag->records += (uint64_t)lag;
@@ -312,7 +313,7 @@ static void report_lag(const struct diagnosis *diagnosis, const struct view_node
            format_span(left_ms).text);
 }
 
-/* -- Missing and unconfirmed replicas -- */
+/* -- Replicas that do not serve -- */
 
 /* Return whether the node that should host @replica responded to both status queries, the earlier
  * and the current one, without listing that replica. Replicas that are being reassigned do not
@@ -323,6 +324,24 @@ static bool is_missing(const struct diagnosis *diagnosis, const struct view_repl
     const struct view_replica *before = then ? view_replica(then, replica->node) : NULL;
     return !replica->has_response && !replica->partition->row->is_moving && before &&
            before->is_up && !before->has_response;
+}
+
+/* Return whether @replica has committed records that the majority of its partition lacks. */
+static bool has_lost_records(const struct diagnosis *diagnosis, const struct view_replica *replica)
+{
+    const struct snapshot_partition *then = partition_before(diagnosis, replica->partition);
+    const struct view_replica *before = then ? view_replica(then, replica->node) : NULL;
+    const struct view_replica *leader = view_find_leader(replica->partition);
+    bool has_stopped = replica->status.cause == CAUSE_LEADER_LACKS_DATA;
+
+    if (partition_majority_has_diverged(replica->partition)) { /* The odd one has been elected. */
+        return !has_stopped && replica->status.is_written && !replica->status.is_learner;
+    }
+    /* The replica notices nothing if the others have used its last epoch again. */
+    bool is_past_leader =
+        before && leader && leader->status.epoch >= before->status.epoch &&
+        MIN(before->status.committed, replica->status.committed) > leader->status.end;
+    return has_stopped || is_past_leader;
 }
 
 /* The replicas on one node that have the same problem. */
@@ -352,7 +371,34 @@ static void report_affected(const struct diagnosis *diagnosis,
     if (affected.count > 1) {
         phrase_add(&names, " and of %s", plural(affected.count - 1, "other partition").text);
     }
-    REPORT(diagnosis, rule, node->row->node, names.text);
+    REPORT(diagnosis, rule, node->row->node, names.text,
+           view_replica(affected.first, node->row->node)->status.error);
+}
+
+/* Report that @node, or its peers, have lost acknowledged writes. Return whether they have. */
+static bool report_lost_writes(const struct diagnosis *diagnosis, const struct view_node *node)
+{
+    const struct view *view = diagnosis->now;
+    struct affected rolled_back = {0};
+    struct affected ahead = {0};
+
+    for (uint32_t index = 0; index <= view->partition_count; index++) {
+        const struct snapshot_partition *partition = &view->partitions[index];
+        const struct view_replica *replica = view_replica(partition, node->row->node);
+        bool is_selected = index >= diagnosis->first && index < diagnosis->first + diagnosis->count;
+        /* Every partition depends on the node's metadata. */
+        if (!replica || (!is_selected && partition != view->meta)) {
+            continue;
+        }
+        if (replica->status.cause == CAUSE_ROLLED_BACK) {
+            affected_add(&rolled_back, partition);
+        } else if (has_lost_records(diagnosis, replica)) {
+            affected_add(&ahead, partition);
+        }
+    }
+    report_affected(diagnosis, rolled_back, RULE_DISK_ROLLED_BACK, node);
+    report_affected(diagnosis, ahead, RULE_RECORDS_LOST, node);
+    return rolled_back.count > 0 || ahead.count > 0;
 }
 
 static void report_replica_problems(const struct diagnosis *diagnosis, const struct view_node *node)
@@ -391,10 +437,27 @@ static enum rule_id rule_of_problem(const struct reported_problem *problem)
     if (problem->cause == CAUSE_REMOTE_READ) {
         return problem->is_request ? RULE_REMOTE_REQUESTS_FAILING : RULE_REMOTE_WORK_FAILING;
     }
+    if (problem->cause == CAUSE_BATCHES_REJECTED) {
+        return RULE_REPLICATION_FAILING;
+    }
     if (strcmp(problem->activity, ACTIVITY_REPAIR) == 0) {
         return RULE_REPAIR_FAILING;
     }
     return problem->is_request ? RULE_REQUESTS_FAILING : RULE_WORK_FAILING;
+}
+
+/* Return whether a more specific finding tells why the requests of @problem fail. */
+static bool is_explained(const struct view *view, const struct view_problem *problem)
+{
+    const struct snapshot_partition *partition = problem->partition;
+    bool has_full_disk = false;
+
+    for (uint32_t index = 0; index < partition->all_replica_count; index++) {
+        const struct view_node *node = view_find_node(view, partition->replicas[index].node);
+        has_full_disk |= node && node->counters.storage.full_ns > 0;
+    }
+    return partition_lacks_quorum(view, partition) ||
+           (has_full_disk && problem->status.cause == CAUSE_DISK_FULL);
 }
 
 static bool problem_matters(const struct diagnosis *diagnosis,
@@ -408,8 +471,8 @@ static bool problem_matters(const struct diagnosis *diagnosis,
         return warning_of(problem) || diagnosis->count > diagnosis->now->partition_count ||
                (leader && leader->status.is_tiered && problem->status.cause == CAUSE_REMOTE_READ);
     }
-    if (problem->status.is_request && partition->leader.value == 0) {
-        return false; /* The finding no_leader says more. */
+    if (problem->status.is_request && is_explained(diagnosis->now, problem)) {
+        return false;
     }
     return node->status.omits_problems ||
            (partition >= first && partition < first + diagnosis->count);
@@ -463,6 +526,52 @@ static void report_activity(const struct diagnosis *diagnosis,
     }
 }
 
+/* Report the problems of @node with requests if @of_requests, or else all others. */
+static void report_problems(const struct diagnosis *diagnosis,
+                            const struct view_node *node,
+                            bool of_requests)
+{
+    for (uint32_t number = 0; number < node->problem_count; number++) {
+        if (node->problems[number].status.is_request == of_requests) {
+            report_activity(diagnosis, node, &node->problems[number]);
+        }
+    }
+}
+
+/* Report the partitions that @node leads without taking writes, even if no client is trying. */
+static void report_refusing_leaders(const struct diagnosis *diagnosis, const struct view_node *node)
+{
+    struct affected refusing = {0};
+
+    for (uint32_t index = 0; index < diagnosis->count; index++) {
+        const struct snapshot_partition *partition =
+            &diagnosis->now->partitions[diagnosis->first + index];
+        const struct view_replica *leader = view_find_leader(partition);
+        if (leader && leader->status.is_refusing && node_id_equal(leader->node, node->row->node) &&
+            partition_before(diagnosis, partition)) {
+            affected_add(&refusing, partition);
+        }
+    }
+    report_affected(diagnosis, refusing, RULE_NOT_SERVING, node);
+}
+
+void diagnose_requests(const struct diagnosis *diagnosis)
+{
+    const struct view *view = diagnosis->now;
+
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
+        if (node_matters(diagnosis, view->nodes[index].row->node)) {
+            report_problems(diagnosis, &view->nodes[index], true);
+        }
+    }
+    if (diagnosis->findings->problem_count > 0) {
+        return;
+    }
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
+        report_refusing_leaders(diagnosis, &view->nodes[index]);
+    }
+}
+
 /* -- Removals -- */
 
 /* Report the first partition that cannot leave @node, because too few other nodes remain. */
@@ -507,17 +616,19 @@ void diagnose_nodes(const struct diagnosis *diagnosis)
                    format_count(node->shards_unresponsive).text,
                    format_count(node->status.shards).text);
         }
+        if (report_lost_writes(diagnosis, node)) {
+            continue; /* The node must start over, so its other problems do not matter. */
+        }
         report_replica_problems(diagnosis, node);
         bool has_unreachable_peer = report_unreachable_peers(diagnosis, node);
         report_disk(diagnosis, node);
         report_full_cache(diagnosis, node);
         report_clock_skew(diagnosis, node);
         report_slow_links(diagnosis, node);
-        for (uint32_t number = 0; number < node->problem_count; number++) {
-            report_activity(diagnosis, node, &node->problems[number]);
-        }
-        /* Report replication lag only if no network or disk problem already explains it. */
-        if (!has_unreachable_peer && node->counters.storage.full_ns == 0 &&
+        report_problems(diagnosis, node, false);
+        /* Report replication lag only if no other problem already explains it. */
+        if (!has_unreachable_peer && !node_reports_cause(node, CAUSE_BATCHES_REJECTED) &&
+            node->counters.storage.full_ns == 0 &&
             node->counters.storage.waiting_ns < VIEW_HANG_NS) {
             report_lag(diagnosis, node);
         }

@@ -204,6 +204,21 @@ static enum trouble trouble_of(const struct view *view, const struct snapshot_pa
                                                                        : TROUBLE_NONE;
 }
 
+bool partition_lacks_quorum(const struct view *view, const struct snapshot_partition *partition)
+{
+    return trouble_of(view, partition) != TROUBLE_NONE;
+}
+
+static bool has_stopped_voter(const struct snapshot_partition *partition)
+{
+    bool has_stopped = false;
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        const struct view_replica *replica = view_voter(partition, index);
+        has_stopped |= replica->has_response && replica->status.role == REPORTED_STOPPED;
+    }
+    return has_stopped;
+}
+
 /* Return a node that a recovering replica of @partition is waiting for, preferring an unavailable
  * one; 0 if there is none. */
 static int32_t awaited_node(const struct view *view, const struct snapshot_partition *partition)
@@ -231,6 +246,7 @@ static bool has_same_problem(const struct view *view,
     return (one == view->meta) == (other == view->meta) &&
            trouble_of(view, one) == trouble_of(view, other) &&
            unavailable_nodes(view, one) == unavailable_nodes(view, other) &&
+           has_stopped_voter(one) == has_stopped_voter(other) &&
            awaited_node(view, one) == awaited_node(view, other) &&
            partition_election_quorum(one) == partition_election_quorum(other) &&
            one->row->replica_count == other->row->replica_count &&
@@ -344,10 +360,25 @@ static struct phrase name_lost_replicas(const struct snapshot_partition *partiti
     return phrase;
 }
 
-static bool reports_lack_of_files(const struct view_node *node)
+/* Return the nodes whose replica of @partition is unavailable, as an argument: "2,3". */
+static struct phrase list_unavailable(const struct view *view,
+                                      const struct snapshot_partition *partition)
+{
+    struct phrase phrase = {""};
+
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
+        if (hosts_replica(view, partition, &view->nodes[index], false)) {
+            phrase_add(&phrase, "%s%" PRId32, phrase.text[0] ? "," : "",
+                       view->nodes[index].row->node.value);
+        }
+    }
+    return phrase;
+}
+
+bool node_reports_cause(const struct view_node *node, enum problem_cause cause)
 {
     for (uint32_t number = 0; number < node->problem_count; number++) {
-        if (node->problems[number].status.cause == CAUSE_NO_FILES) {
+        if (node->problems[number].status.cause == cause) {
             return true;
         }
     }
@@ -362,7 +393,7 @@ static int32_t find_node_without_files(const struct view *view,
         const struct view_replica *replica = view_voter(partition, index);
         const struct view_node *node =
             replica->has_response ? NULL : view_find_node(view, replica->node);
-        if (node && reports_lack_of_files(node)) {
+        if (node && node_reports_cause(node, CAUSE_NO_FILES)) {
             return replica->node.value;
         }
     }
@@ -386,6 +417,21 @@ static struct phrase describe_leaderless(const struct view *view, const struct g
     return phrase;
 }
 
+/* Return the rule for @partition, which has too few replicas for an election. */
+static enum rule_id rule_of_election(const struct view *view,
+                                     const struct snapshot_partition *partition)
+{
+    if (has_stopped_voter(partition)) {
+        return RULE_ELECTION_LACKS_REPLICAS;
+    }
+    if (name_lost_replicas(partition).text[0] == '\0') {
+        return RULE_ELECTION_LACKS_NODES;
+    }
+    /* A forced election needs a replica that survives. */
+    return available_count(view, partition) > 0 ? RULE_ELECTION_LACKS_DISKS
+                                                : RULE_ELECTION_LACKS_COPY;
+}
+
 static void report_leaderless(const struct diagnosis *diagnosis, const struct group *group)
 {
     const struct view *view = diagnosis->now;
@@ -404,11 +450,10 @@ static void report_leaderless(const struct diagnosis *diagnosis, const struct gr
     if (serving < needed && limited.value > 0) {
         REPORT(diagnosis, RULE_ELECTION_LACKS_FILES, limited, what.text);
     } else if (serving < needed) {
-        REPORT(diagnosis, lost.text[0] ? RULE_ELECTION_LACKS_DISKS : RULE_ELECTION_LACKS_NODES,
-               no_node, what.text, format_count(needed).text,
-               plural(partition->row->replica_count, "replica").text,
+        REPORT(diagnosis, rule_of_election(view, partition), no_node, what.text,
+               format_count(needed).text, plural(partition->row->replica_count, "replica").text,
                name_available(view, partition).text, name_needed(view, partition, needed).text,
-               lost.text);
+               lost.text, list_unavailable(view, partition).text);
     } else if (awaited.value > 0) {
         REPORT(diagnosis, RULE_ELECTION_AWAITS_NODE, awaited, what.text, lost.text);
     } else {
@@ -427,9 +472,10 @@ static void report_under_quorum(const struct diagnosis *diagnosis, const struct 
                             ? "min.insync.replicas requires"
                             : "The write quorum is";
 
-    REPORT(diagnosis, RULE_NO_APPENDS, no_node, name_group(group).text,
-           group->count == 1 ? "rejects" : "reject", limit, plural(needed, "replica").text,
-           name_available(view, partition).text, name_needed(view, partition, needed).text);
+    REPORT(diagnosis, has_stopped_voter(partition) ? RULE_APPENDS_LACK_REPLICAS : RULE_NO_APPENDS,
+           no_node, name_group(group).text, group->count == 1 ? "rejects" : "reject", limit,
+           plural(needed, "replica").text, name_available(view, partition).text,
+           name_needed(view, partition, needed).text);
 }
 
 /* Report the partition at @index, and all others with the same problem, as one finding. */
@@ -456,14 +502,28 @@ static void report_group(const struct diagnosis *diagnosis, uint32_t index)
     }
 }
 
+bool partition_majority_has_diverged(const struct snapshot_partition *partition)
+{
+    uint32_t count = 0;
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        count += view_voter(partition, index)->status.cause == CAUSE_LEADER_LACKS_DATA;
+    }
+    return 2 * count > partition->row->replica_count;
+}
+
+/* Report the failed replicas of @partition, except those that a finding about their node covers. */
 static void report_failed_replicas(const struct diagnosis *diagnosis,
                                    const struct snapshot_partition *partition)
 {
+    bool has_diverged = partition_majority_has_diverged(partition);
+    bool is_replaceable = partition->leader.value > 0 && !has_diverged;
+
     for (uint32_t index = 0; index < partition->all_replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
-        if (replica->has_response && replica->status.role == REPORTED_STOPPED) {
-            REPORT(diagnosis, RULE_REPLICA_FAILED, replica->node, partition->name,
-                   replica->status.error);
+        if (replica->has_response && replica->status.role == REPORTED_STOPPED &&
+            (replica->status.cause == CAUSE_UNKNOWN || has_diverged)) {
+            REPORT(diagnosis, is_replaceable ? RULE_REPLICA_FAILED : RULE_NEEDED_REPLICA_FAILED,
+                   replica->node, partition->name, replica->status.error);
         }
     }
 }

@@ -21,12 +21,35 @@
 
 /* -- Partitions -- */
 
-static const char *role_of(const struct replica_status *status)
+static const char *role_name(const struct reported_replica *replica)
 {
-    const char *name =
-        status->role == CONSENSUS_STOPPED ? "failed" : reported_role_names[status->role];
-    bool is_learner = status->role == CONSENSUS_FOLLOWER && !status->is_voter;
-    return is_learner ? "learner" : name;
+    if (replica->role == REPORTED_STOPPED) {
+        return "failed";
+    }
+    bool is_learner = replica->role == REPORTED_FOLLOWER && replica->is_learner;
+    return is_learner ? "learner" : reported_role_names[replica->role];
+}
+
+/* Note in @replica whether @hosted has failed, or leads without serving, and why. */
+static void collect_error(const struct hosted_partition *hosted, struct reported_replica *replica)
+{
+    struct pyr_error error;
+
+    if (replica_health(hosted->replica, &error) != PYR_OK) {
+        /* The consensus core stops for two reasons. After any other failure, it keeps its role. */
+        if (replica->role == REPORTED_STOPPED) {
+            replica->cause =
+                error.code == PYR_ERR_CORRUPT ? CAUSE_ROLLED_BACK : CAUSE_LEADER_LACKS_DATA;
+        }
+        replica->role = REPORTED_STOPPED;
+        replica->is_leader = false;
+    } else if (replica->is_leader && (replica_check_serving(hosted->replica, &error) != PYR_OK ||
+                                      hosted_check_attached(hosted, &error) != PYR_OK)) {
+        replica->is_refusing = true;
+    } else {
+        return;
+    }
+    string_copy(bytes_of_text(error.message), replica->error, sizeof replica->error);
 }
 
 /* Return whether @hosted is a learner that will become a voter. */
@@ -49,7 +72,6 @@ struct reported_replica hosted_collect_replica(const struct hosted_partition *ho
     const struct open_transactions open = replica_open_transactions(hosted->replica);
     struct reported_replica replica = {
         .role = (enum reported_role)status.role,
-        .role_name = role_of(&status),
         .is_leader = status.role == CONSENSUS_LEADER,
         .may_lack_data = status.role == CONSENSUS_STOPPED || elections.may_lack_data,
         .epoch = MAX(status.epoch, 0),
@@ -70,10 +92,8 @@ struct reported_replica hosted_collect_replica(const struct hosted_partition *ho
     if (awaited != 0) {
         replica.awaited = status.voters->members[__builtin_ctz(awaited)].node;
     }
-    struct pyr_error error;
-    if (replica_health(hosted->replica, &error) != PYR_OK) {
-        string_copy(bytes_of_text(error.message), replica.error, sizeof replica.error);
-    }
+    collect_error(hosted, &replica);
+    replica.role_name = role_name(&replica);
     partition_collect_log(hosted->partition, &replica);
     replica.start = hosted_bounds(hosted).start.value;
     features_describe(hosted, &replica);
@@ -162,9 +182,10 @@ struct reported_peer broker_collect_link(const struct broker_shard *broker, cons
                                   .round_trip_ns = peer->round_trip_ns};
 }
 
-/* A node is ready once the cluster has formed, unless it is cut off from most nodes and knows no
- * partition with a leader. Nothing else may make it unready: a cause such as an election or full
- * disks would take all nodes out of service at once, although they still serve reads. */
+/* A node is ready while it has metadata to give to clients, unless it is cut off from most nodes
+ * and knows no partition with a leader. Nothing else may make it unready: a cause such as an
+ * election or full disks would take all nodes out of service at once, although they still serve
+ * reads. */
 static void collect_cluster(struct broker_shard *broker, struct stats_counters *counters)
 {
     struct stats_cluster *cluster = &counters->cluster;
@@ -197,6 +218,9 @@ static void collect_cluster(struct broker_shard *broker, struct stats_counters *
                        "the cluster is starting: its metadata lists %" PRIu32 " of %" PRIu32
                        " nodes so far",
                        view->node_count, cluster->nodes);
+    } else if (!view_is_ready(view)) {
+        string_copy(bytes_of_text(view->not_ready), cluster->unready_reason,
+                    sizeof cluster->unready_reason);
     }
 }
 

@@ -570,6 +570,25 @@ struct controller_state manager_controller_state(struct broker_shard *broker)
     return state;
 }
 
+/* Return why this node has no complete metadata. */
+static struct pyr_error explain_missing_metadata(struct broker_shard *broker)
+{
+    const struct hosted_partition *log = broker->manager->log;
+    const char *failure = health_last_error(broker, "metadata_unreadable");
+    struct pyr_error error;
+
+    if (log && replica_health(log->replica, &error) != PYR_OK) {
+        err_wrap(&error, "the node has no usable metadata");
+    } else if (failure) {
+        (void)err_set(&error, PYR_ERR_BUSY, "the node cannot load the metadata: %s", failure);
+    } else {
+        (void)err_set(&error, PYR_ERR_BUSY,
+                      "the node has not loaded the cluster metadata yet; check that a majority of "
+                      "the nodes is up");
+    }
+    return error;
+}
+
 static void read_view_status(struct broker_shard *broker, struct view_status *ret_status)
 {
     const struct metadata_manager *manager = broker->manager;
@@ -577,15 +596,14 @@ static void read_view_status(struct broker_shard *broker, struct view_status *re
     struct pyr_error error;
     const char *reason = NULL;
 
-    if (node->identity->is_metadata_stale) { /* NOD-6 */
-        reason = "this node's disk has lost metadata; ask another node";
-    } else if (bootstrap_is_pending(&manager->bootstrap)) {
+    if (bootstrap_is_pending(&manager->bootstrap)) {
         error = bootstrap_pending_error(broker);
         reason = error.message;
-    } else if (metadata_image_end(manager->meta) < manager->known_end ||
+    } else if (node->identity->is_metadata_stale || /* NOD-6 */
+               metadata_image_end(manager->meta) < manager->known_end ||
                metadata_image_counts(manager->meta).nodes == 0) {
-        reason = "the node has not loaded the cluster metadata yet; check that a majority of the "
-                 "nodes is up";
+        error = explain_missing_metadata(broker);
+        reason = error.message;
     }
     memset(ret_status, 0, sizeof *ret_status);
     if (reason) {

@@ -138,6 +138,8 @@ static enum pyr_err msg_deliver(struct hosted_partition *hosted, const struct pe
     if (err == PYR_ERR_CORRUPT || err == PYR_ERR_INVALID) {
         broker_log_warning(hosted->broker, "peer_message_rejected", "node %d, log '%s': %s",
                            msg->envelope.from.node.value, hosted->name, error.message);
+        health_record_failure(hosted->broker, &hosted->id, "replication", FAILURE_EVENT,
+                              CAUSE_BATCHES_REJECTED, error.message);
     }
     return err;
 }

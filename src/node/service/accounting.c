@@ -89,11 +89,20 @@ static bool is_remote_miss(const struct op *op)
            fetch->offset_next.value == fetch->offset.value;
 }
 
+static enum problem_cause cause_of(enum status status)
+{
+    if (status == STATUS_REMOTE_UNAVAILABLE || status == STATUS_REMOTE_LOST) {
+        return CAUSE_REMOTE_READ;
+    }
+    return status == STATUS_DISK_FULL ? CAUSE_DISK_FULL : CAUSE_UNKNOWN;
+}
+
 void health_on_op(struct broker_shard *broker, const struct op *op)
 {
     bool is_stall = false;
     bool is_refusal = op->status == STATUS_TABLE_FULL || op->status == STATUS_GROUP_NO_SPACE ||
-                      op->status == STATUS_TXN_FULL || op->status == STATUS_NOT_ENOUGH_REPLICAS;
+                      op->status == STATUS_TXN_FULL || op->status == STATUS_TOO_MANY_PRODUCERS ||
+                      op->status == STATUS_NOT_ENOUGH_REPLICAS;
 
     switch ((int)status_error(op->status)) {
     case PYR_OK:
@@ -115,17 +124,18 @@ void health_on_op(struct broker_shard *broker, const struct op *op)
     case PYR_ERR_DISK_FULL:
     case PYR_ERR_FAILED:
     case PYR_ERR_NO_MEMORY:
-        is_refusal = op->status != STATUS_CORRUPT_BATCH;
+        /* Damaged records are a problem of their own, which ends when their loss is accepted. */
+        is_refusal = op->status != STATUS_CORRUPT_BATCH && op->status != STATUS_RECORDS_DAMAGED;
         break;
     default: /* The other codes say what is wrong with the request. */
         break;
     }
-    if (is_refusal || (is_stall && !is_delay_expected(broker, op))) {
-        bool is_remote =
-            op->status == STATUS_REMOTE_UNAVAILABLE || op->status == STATUS_REMOTE_LOST;
-        health_record_failure(broker, log_of(broker, op), op_rules_of(op)->name,
-                              is_refusal ? FAILURE_REFUSAL : FAILURE_STALL,
-                              is_remote ? CAUSE_REMOTE_READ : CAUSE_UNKNOWN, op->message);
+    if (is_refusal) {
+        health_record_refusal(broker, log_of(broker, op), op_rules_of(op)->name,
+                              cause_of(op->status), op->message);
+    } else if (is_stall && !is_delay_expected(broker, op)) {
+        health_record_failure(broker, log_of(broker, op), op_rules_of(op)->name, FAILURE_STALL,
+                              cause_of(op->status), op->message);
     }
 }
 

@@ -155,10 +155,11 @@ static enum pyr_err check_available(const struct hosted_partition *hosted,
     }
     if (status.voters->member_count == 1 &&
         hosted->broker->node->identity->is_metadata_stale) { /* NOD-6 */
-        return err_set(reterr, PYR_ERR_NOT_LEADER,
-                       "log '%s': this disk has lost cluster metadata, so this node cannot tell "
-                       "whether it still owns the log; see 'pyralog why'",
-                       hosted->name);
+        return err_set(
+            reterr, PYR_ERR_NOT_LEADER,
+            "log '%s': this node's replica of the metadata log has stopped, so it cannot "
+            "tell whether it still owns the log; see 'pyralog why'",
+            hosted->name);
     }
     if (hosted_is_unconfirmed(hosted) && op->kind != OP_FIND_OFFSET) { /* NOD-7 */
         return err_set(reterr, PYR_ERR_NOT_LEADER,

@@ -9,16 +9,20 @@
 #include "node/internal.h"
 #include "stats/metrics.h"
 
-#define QUIET_NS     (8 * NS_PER_S)    /* A series ends after this long without a failure. */
-#define RECOVERED_NS (2 * NS_PER_S)    /* The same, if there is also a sign of recovery. */
-#define JOB_RETRY_NS (3600 * NS_PER_S) /* How long to remember the first failure of a job. */
+#define QUIET_NS         (8 * NS_PER_S)    /* A series ends after this long without a failure. */
+#define RECOVERED_NS     (2 * NS_PER_S)    /* The same, if there is also a sign of recovery. */
+#define REFUSAL_PAUSE_NS (90 * NS_PER_S)   /* How long to remember a refused request. */
+#define JOB_RETRY_NS     (3600 * NS_PER_S) /* How long to remember the first failure of a job. */
 
 const struct log_id health_no_log = {{0}};
 
 /* -- Series of failures -- */
 
-static bool is_problem(const struct failure_series *series)
+static bool is_problem(const struct broker_shard *broker, const struct failure_series *series)
 {
+    if (series->awaits_retry && broker->now_ns >= series->expiry_ns) {
+        return false;
+    }
     return series->kind != FAILURE_WARNING &&
            series->last_ns - series->first_ns >= HEALTH_PROBLEM_NS;
 }
@@ -60,11 +64,30 @@ void health_record_failure(struct broker_shard *broker,
         *series = (struct failure_series){*log, activity, .first_ns = broker->now_ns};
     }
     series->kind = kind;
+    series->awaits_retry = false;
     series->cause = cause;
     series->last_ns = broker->now_ns;
     series->expiry_ns =
         broker->now_ns + (kind == FAILURE_JOB && retry_ns > QUIET_NS ? retry_ns : QUIET_NS);
     string_copy(bytes_of_text(error), series->error, sizeof series->error);
+}
+
+void health_record_refusal(struct broker_shard *broker,
+                           const struct log_id *log,
+                           const char *activity,
+                           enum problem_cause cause,
+                           const char *error)
+{
+    struct failure_series *series = series_find(&broker->health, log, activity);
+    uint64_t pause_ns = series && series->awaits_retry ? broker->now_ns - series->last_ns : 0;
+
+    health_record_failure(broker, log, activity, FAILURE_REFUSAL, cause, error);
+    series = series_find(&broker->health, log, activity);
+    if (series) {
+        series->awaits_retry = true;
+        series->pause_ns = MAX(pause_ns, series->pause_ns);
+        series->expiry_ns = broker->now_ns + MAX(series->pause_ns * 3 / 2, QUIET_NS);
+    }
 }
 
 void health_record_success(struct broker_shard *broker,
@@ -73,9 +96,15 @@ void health_record_success(struct broker_shard *broker,
 {
     struct failure_series *series = series_find(&broker->health, log, activity);
 
-    if (series &&
-        (series->kind != FAILURE_REFUSAL || broker->now_ns >= series->last_ns + RECOVERED_NS)) {
+    if (!series) {
+        return;
+    }
+    if (series->kind != FAILURE_REFUSAL || broker->now_ns >= series->last_ns + RECOVERED_NS) {
         *series = broker->health.series[--broker->health.count];
+    } else { /* This may have been the refused client, which then has no reason to come back. */
+        series->awaits_retry = false;
+        series->pause_ns = 0;
+        series->expiry_ns = series->last_ns + QUIET_NS;
     }
 }
 
@@ -94,8 +123,11 @@ static bool has_ended(struct broker_shard *broker, const struct failure_series *
         hosted->leader_ns >= series->last_ns) {
         return quiet_ns >= RECOVERED_NS; /* The clients have moved on to a new leader. */
     }
-    if (broker->health.count > HEALTH_SERIES_MAX / 2 && !is_problem(series)) {
+    if (broker->health.count > HEALTH_SERIES_MAX / 2 && !is_problem(broker, series)) {
         return quiet_ns >= QUIET_NS; /* Jobs that have failed once must not fill the table. */
+    }
+    if (series->awaits_retry) {
+        return quiet_ns >= REFUSAL_PAUSE_NS;
     }
     return broker->now_ns >= series->expiry_ns;
 }
@@ -261,13 +293,20 @@ void health_warn_of_task(struct broker_shard *broker, const char *kind, const ch
     list_warning(broker, kind, text, broker->now_ns + RECOVERED_NS);
 }
 
+const char *health_last_error(struct broker_shard *broker, const char *activity)
+{
+    const struct failure_series *series = series_find(&broker->health, &health_no_log, activity);
+
+    return series ? series->error : NULL;
+}
+
 uint32_t health_problem_count(const struct broker_shard *broker, bool of_requests)
 {
     uint32_t count = 0;
 
     for (uint32_t index = 0; index < broker->health.count; index++) {
         const struct failure_series *series = &broker->health.series[index];
-        count += is_problem(series) && is_of_requests(series) == of_requests;
+        count += is_problem(broker, series) && is_of_requests(series) == of_requests;
     }
     return count;
 }
@@ -278,7 +317,8 @@ void health_put_json(struct broker_shard *broker, struct json *json)
     for (uint32_t index = 0; index < broker->health.count; index++) {
         const struct failure_series *series = &broker->health.series[index];
         const struct hosted_partition *hosted = hosted_find(broker, &series->log);
-        if ((!is_problem(series) && series->kind != FAILURE_WARNING) || has_ended(broker, series)) {
+        if ((!is_problem(broker, series) && series->kind != FAILURE_WARNING) ||
+            has_ended(broker, series)) {
             continue;
         }
         struct reported_problem problem = {.is_request = is_of_requests(series),

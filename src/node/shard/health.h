@@ -5,6 +5,8 @@
  * The shard tracks a series of failures for each pair of partition and activity, such as "produce"
  * or "compaction". A series that has lasted three seconds is a problem, which the node's status
  * lists with the text of its last error. A series ends with a success, or when the failures stop.
+ * A client may be refused only once a minute, so a series of refusals outlasts such pauses. It is a
+ * problem for somewhat longer than its longest pause.
  *
  * Failures come from four places: operations that fail or stall through the server's fault, tasks,
  * the results of background jobs, and code that reports only its failures, usually by calling
@@ -47,6 +49,10 @@ struct failure_series {
     uint64_t first_ns;
     uint64_t last_ns;
     uint64_t expiry_ns;
+    /* The longest time between two refusals, if the series ends only with a success or after a long
+     * pause (`awaits_retry`). */
+    uint64_t pause_ns;
+    bool awaits_retry;
     char error[PYR_ERROR_MESSAGE_MAX];
 };
 
@@ -64,6 +70,13 @@ void health_record_failure(struct broker_shard *broker,
                            const struct log_id *log,
                            const char *activity,
                            enum failure_kind kind,
+                           enum problem_cause cause,
+                           const char *error);
+
+/** Like health_record_failure, for a refused request whose success would be recorded too. */
+void health_record_refusal(struct broker_shard *broker,
+                           const struct log_id *log,
+                           const char *activity,
                            enum problem_cause cause,
                            const char *error);
 
@@ -124,6 +137,9 @@ bool health_begin_check(struct broker_shard *broker);
 
 /** Forget the failures that have stopped, and check the node's open files and metadata. */
 void health_end_check(struct broker_shard *broker);
+
+/** Return the last error of the failing @activity, which concerns no partition, or NULL. */
+const char *health_last_error(struct broker_shard *broker, const char *activity);
 
 /** Return the number of problems with requests if @of_requests, or else with background work. */
 uint32_t health_problem_count(const struct broker_shard *broker, bool of_requests);

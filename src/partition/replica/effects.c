@@ -180,8 +180,7 @@ static enum pyr_err effect_run(struct replica *replica,
     case CONSENSUS_EFFECT_STOP:
         err = err_set(reterr, PYR_ERR_FAILED,
                       "log '%s' is committed up to %" PRId64 ", and the leader of epoch %" PRId32
-                      " wants it truncated to %" PRId64
-                      ": either this replica or that leader has lost committed data",
+                      " wants it truncated to %" PRId64 ": that leader lacks committed records",
                       partition->name, partition->offset_committed, effect->epoch, effect->offset);
         break;
     case CONSENSUS_EFFECT_ROLLBACK_DETECTED:

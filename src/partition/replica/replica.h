@@ -187,6 +187,10 @@ bool replica_is_idle(const struct replica *replica);
 /** Return PYR_OK, or the error that made @replica fail. */
 enum pyr_err replica_health(const struct replica *replica, struct pyr_error *reterr);
 
+/** Return PYR_OK if @replica is a leader that takes writes, or else the error that they get. */
+MUST_CHECK enum pyr_err replica_check_serving(const struct replica *replica,
+                                              struct pyr_error *reterr);
+
 /**
  * Handle the untrusted peer message @msg.
  *

@@ -23,7 +23,7 @@
 #include "partition/replica/transactions.h"
 #include "record/control.h"
 
-static enum pyr_err check_can_validate(const struct replica *replica, struct pyr_error *reterr)
+enum pyr_err replica_check_serving(const struct replica *replica, struct pyr_error *reterr)
 {
     const struct consensus *consensus = &replica->consensus;
 
@@ -211,7 +211,7 @@ enum pyr_err replica_append_if(struct replica *replica,
     struct condition_response result = {.action = CONDITION_RESPONSE};
     struct replica_proposal proposal;
     TRY(propose_reserved(replica, reterr));
-    TRY(check_can_validate(replica, reterr));
+    TRY(replica_check_serving(replica, reterr));
     TRY_WRAP(check_header(data, request->is_restored, &header, reterr), reterr, "log '%s'",
              replica->partition->name);
     header.base_offset = replica->partition->offset_end;
@@ -259,7 +259,7 @@ static enum pyr_err append_marker(struct replica *replica,
     struct partition_state *state = &replica->state;
     struct replica_proposal proposal;
 
-    TRY(check_can_validate(replica, reterr));
+    TRY(replica_check_serving(replica, reterr));
     TRY(reserve_undos(replica, reterr));
     struct condition_response result = {.producer =
                                             producers_check_marker(&state->producers, &marker)};
@@ -288,7 +288,7 @@ enum pyr_err replica_append_marker(struct replica *replica,
     struct bytes_mut space;
     uint64_t payer = account;
 
-    TRY(check_can_validate(replica, reterr));
+    TRY(replica_check_serving(replica, reterr));
     if (!replica_admit_marker(replica, marker->producer_id, &payer)) {
         const struct condition_response full = {.producer.result = PRODUCER_FULL};
         *ret_response = response_of(replica, &full);
@@ -309,7 +309,7 @@ enum pyr_err replica_check_producer(struct replica *replica,
     const struct replica_request request = {.token = CONDITION_NONE,
                                             .expected_end = CONDITION_NONE};
     struct condition_response result = {.action = CONDITION_APPEND};
-    TRY(check_can_validate(replica, reterr));
+    TRY(replica_check_serving(replica, reterr));
     TRY(validate_batch(replica, batch, &request, &result, reterr));
     *ret_response = result.action == CONDITION_RESPONSE
                         ? response_of(replica, &result)
@@ -322,7 +322,7 @@ enum pyr_err replica_raise_token(struct replica *replica,
                                  struct replica_response *ret_response,
                                  struct pyr_error *reterr)
 {
-    TRY(check_can_validate(replica, reterr));
+    TRY(replica_check_serving(replica, reterr));
     if (token < 0) {
         return err_set(reterr, PYR_ERR_INVALID, "log '%s': the fencing token must be >= 0",
                        replica->partition->name);

@@ -10,6 +10,7 @@
 #include "base/time_units.h"
 #include "config/config_limits.h"
 #include "lib/case.h"
+#include "monitor/host/status.h"
 #include "node/internal.h"
 #include "sim/cluster/client.h"
 
@@ -240,4 +241,29 @@ TEST(failover, keeps_an_acknowledged_log_start)
         CHECK_INT(answer_count, 50);
         cluster_sim_destroy(cluster);
     }
+}
+
+TEST(failover, a_leader_reports_the_error_that_writes_get)
+{
+    struct fixture fixture;
+    start(&fixture, 1);
+    struct cluster_sim *cluster = fixture.cluster;
+    const int32_t followers[] = {(fixture.leader + 1) % NODES, (fixture.leader + 2) % NODES};
+    struct reported_replica replica = {.is_leader = false};
+    const struct hosted_partition *hosted = NULL;
+    cluster_sim_slow_disk(cluster, followers[0], 100 * NS_PER_MS);
+    cluster_sim_slow_disk(cluster, followers[1], 100 * NS_PER_MS);
+    cluster_sim_crash(cluster, fixture.leader);
+
+    for (int32_t step = 0; step < 10000 && !replica.is_leader; step++) {
+        cluster_sim_run(cluster, NS_PER_MS);
+        hosted = hosted_find(cluster_sim_broker(cluster, followers[step % 2], 0), &fixture.log);
+        replica = hosted_collect_replica(hosted);
+    }
+
+    CHECK(replica.is_refusing && strstr(replica.error, "has not committed its first batch"));
+    cluster_sim_run(cluster, 2 * NS_PER_S);
+    replica = hosted_collect_replica(hosted);
+    CHECK(replica.is_leader && !replica.is_refusing && replica.error[0] == '\0');
+    cluster_sim_destroy(cluster);
 }

@@ -675,6 +675,37 @@ TEST(health, reports_a_stalled_write_until_it_completes)
     cluster_sim_destroy(world.cluster);
 }
 
+/* Run a produce, and return its status. If @is_refused, the node has no space for it. */
+static enum status produce_unless_refused(struct world *world, bool is_refused)
+{
+    static uint8_t memory[BATCH_SPACE];
+    struct produce_op produce = produce_of(batch_of(memory, 10, 1));
+
+    cluster_sim_fill_disk(world->cluster, world->leader, is_refused ? 1 : UINT64_MAX);
+    run_ms(world, 2000);
+    enum status status = perform(world, &produce.op, OP_PRODUCE);
+    service_release(&produce.op);
+    return status;
+}
+
+TEST(health, reports_a_client_that_is_refused_once_a_minute)
+{
+    struct world world;
+    world_begin(&world, (struct cluster_sim_options){0});
+
+    CHECK_INT(produce_unless_refused(&world, true), STATUS_DISK_FULL);
+    run_ms(&world, 58000);
+    CHECK_INT(health_problem_count(world.owner, true), 0);
+    CHECK_INT(produce_unless_refused(&world, true), STATUS_DISK_FULL);
+    run_ms(&world, 58000);
+    CHECK_INT(health_problem_count(world.owner, true), 1);
+    CHECK(reports_problem(&world, "is full"));
+
+    CHECK_INT(produce_unless_refused(&world, false), STATUS_OK);
+    CHECK_INT(health_problem_count(world.owner, true), 0);
+    cluster_sim_destroy(world.cluster);
+}
+
 TEST(health, ignores_long_polls_and_the_mistakes_of_clients)
 {
     static uint8_t memory[BATCH_SPACE];
