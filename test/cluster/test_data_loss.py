@@ -74,21 +74,13 @@ class Loss(unittest.TestCase):
 
         harness.wait_for(f"why says {texts}", is_said, SECONDS_MAX)
 
-    def elect_until_healthy(self, nodes):
-        """Repeat the forced election until the cluster is healthy. New topics appear only once the metadata log has
-        a leader."""
-        def is_healthy():
-            self.cluster.type("cluster", "elect", f"--without={nodes}", "--accept-loss")
-            return self.cluster.type("cluster", "check").returncode == 0
-
-        harness.wait_for("all replicas are in sync", is_healthy, SECONDS_MAX)
-
     def test_new_disk(self):
         """loss: `why` reports replicas that wait for a replaced disk, although its node is up"""
         self.create_relaxed_topic()
         self.empty(3)
         self.wait_why("acknowledging unsynced writes", "Node 3 is up but has lost its replica", "cluster elect --without=3")
-        self.elect_until_healthy("3")
+        self.cluster.health.expect("no_leader", "produce", "--timeout=1s", "orders", lines="b\n")
+        self.cluster.health.follow_advice()
 
     def test_two_disks(self):
         """loss: after two of three disks are lost, a forced election rebuilds the cluster from the third"""
@@ -98,7 +90,7 @@ class Loss(unittest.TestCase):
         harness.wait_for("node 3 has the first entry of the empty topic", lambda: any(
             row["topic"] == "unused" and row["bytes"] > 0 for row in self.cluster.nodes[3].status()["partitions"]), SECONDS_MAX)
         self.empty(1, 2)  # The client contacts these empty nodes first.
-        self.wait_why("only node 3 is available", "Node 1 is up but has lost its replica", "cluster elect")
+        self.wait_why("only node 3 is available", "Node 1 is up but has lost its replica", "cluster elect --without=1,2")
         harness.wait_for("why says the same of a topic without records", lambda: any(
             "unused-0" in str(finding) and "has lost its replica" in str(finding)
             for finding in json.loads(self.cluster.type("why", "--json", "unused").stdout or "{}").get("findings", [])), SECONDS_MAX)
@@ -109,7 +101,8 @@ class Loss(unittest.TestCase):
         said = self.succeed("cluster", "elect", "--without=1,2", "--accept-loss")
 
         self.assertIn("__meta-0: node 3 continues", said)
-        self.elect_until_healthy("1,2")
+        self.cluster.health.follow_advice()
+        self.wait_healthy()
         self.cluster.kill(3)
         self.succeed("topic", "create", "more")
         self.succeed("produce", "orders", lines="b\n")

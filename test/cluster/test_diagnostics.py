@@ -149,9 +149,8 @@ class Diagnostics(unittest.TestCase):
         self.assertRegex(process.stderr, r"^pyralog: consume: orders-0 has no leader: are enough of its nodes up\?.*\n$")
 
         self.cluster.resume(2)
-        self.cluster.launch(1)
+        self.cluster.health.follow_advice()
         self.cluster.wait_ready(1, 2, 3)
-        self.wait_well()
 
     def test_clock_is_off(self):
         """diagnostics: a clock that is a year ahead is reported and causes no data loss"""

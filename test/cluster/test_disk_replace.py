@@ -2,6 +2,7 @@
 """Tests recovery from lost, rolled-back and corrupted disks, and adding a node to a cluster."""
 import contextlib
 import json
+import re
 import shutil
 import subprocess
 import time
@@ -28,14 +29,13 @@ class Disk(unittest.TestCase):
         self.cluster.start()
         self.server = "--server=" + ",".join(str(node.client) for node in self.cluster.nodes.values())
 
-    def run_one(self, *words, **streams):
-        return subprocess.run([harness.program(), *words, self.server], capture_output=True, text=True,
-                              timeout=SECONDS_MAX, **streams)
+    def run_one(self, *words, lines=""):
+        return self.cluster.type(*words, lines=lines)
 
     def produce(self, first, width=1):
         """Produce RECORDS consecutive numbers starting at @first, and wait for the acknowledgements."""
         lines = "".join(f"{number:0{width}}\n" for number in range(first, first + RECORDS))
-        done = self.run_one("produce", "orders", input=lines)
+        done = self.run_one("produce", "orders", lines=lines)
         self.assertEqual(done.returncode, 0, done.stderr)
 
     def check_rounds(self, count, *options):
@@ -69,7 +69,7 @@ class Disk(unittest.TestCase):
         self.assertEqual(values, list(range(4 * RECORDS)), self.cluster.log_tail())
 
     def test_old_backup(self):
-        """disk: a node restored from an old backup stays out of replication and reports why"""
+        """disk: a node restored from an old backup stays out of replication, is not ready, and rejoins as `why` says"""
         self.assertEqual(self.run_one("topic", "create", "orders").returncode, 0)
         self.produce(0)
         harness.wait_for("node 3 has a copy to grow old", self.is_healthy, SECONDS_MAX)
@@ -79,14 +79,16 @@ class Disk(unittest.TestCase):
         shutil.copytree(data, older)
         self.cluster.launch(3)
         self.produce(RECORDS)
+        self.assertEqual(self.run_one("topic", "create", "later").returncode, 0)
         harness.wait_for("node 3 is in sync", self.is_healthy, SECONDS_MAX)
 
         self.lose_disk(3)
         shutil.copytree(older, data)
         self.cluster.launch(3)
 
-        harness.wait_for("node 3 says that its disk has forgotten something",
-                         lambda: "disk has lost" in self.run_one("why", "--json").stdout, SECONDS_MAX)
+        harness.wait_for("why blames the disk of node 3, and nothing else", lambda: self.blamed() == [("disk_rolled_back", 3)])
+        harness.wait_for("node 3 is not ready", lambda: "no usable metadata" in self.cluster.nodes[3].status()["unready"])
+        self.assertFalse(self.cluster.nodes[3].is_ready())
         self.produce(2 * RECORDS)  # The other nodes continue, and node 3 redirects clients to them.
         with self.cluster.connect(3) as client:
             asked = {"log": clients.find_partition(self.cluster, "orders", 0)["log"], "acks": clients.ACKS_ALL, "token": -1, "expected_end": -1}
@@ -94,6 +96,60 @@ class Disk(unittest.TestCase):
         # A node with stale metadata may never open the replica. Either error makes a client try another node.
         self.assertEqual(wire.TABLES.errors[fields["error"]], "PYR_ERR_NOT_LEADER")
         harness.wait_for("its status says so", lambda: any(row["is_recovering"] for row in self.cluster.nodes[3].status()["partitions"]))
+        self.cluster.health.follow_advice()
+        self.check_rounds(3)
+
+    def blamed(self):
+        """Return the kind of each problem that `why` reports, and the node that it names."""
+        return [(problem["kind"], int(named[1]) if (named := re.search(r"[Nn]ode (\d+)", problem["what"])) else None)
+                for problem in self.cluster.health.problems() or []]
+
+    def roll_back_majority(self):
+        """Write two rounds, and stop all nodes. Nodes 2 and 3 are then restored to a snapshot that has only the first."""
+        self.assertEqual(self.run_one("topic", "create", "orders").returncode, 0)
+        self.produce(0)
+        harness.wait_for("all nodes are in sync", self.is_healthy, SECONDS_MAX)
+        self.cluster.kill(1, 2, 3)
+        for node in self.cluster.nodes.values():
+            node.configure({number: one.peer for number, one in self.cluster.nodes.items()}, {"replication.balance_leaders": False})
+        snapshots = {number: shutil.copytree(node.data, node.directory / "older") for number, node in self.cluster.nodes.items()}
+        self.cluster.start()
+        # Node 1 then knows what the others have acknowledged, and they cannot use the second round's epoch again.
+        harness.wait_for("node 1 leads", lambda: self.run_one("cluster", "transfer", "--to=1", "orders-0").returncode == 0)
+        self.produce(RECORDS)
+        harness.wait_for("all nodes are in sync", self.is_healthy, SECONDS_MAX)
+        self.check_rounds(2)
+        self.cluster.stop()
+        for number in 2, 3:
+            shutil.rmtree(self.cluster.nodes[number].data)
+            snapshots[number].rename(self.cluster.nodes[number].data)
+
+    def test_rolled_back_majority(self):
+        """disk: after two of three disks are rolled back, the advice of `why` keeps all records of the third"""
+        self.roll_back_majority()
+        self.cluster.launch(1, 2)
+        harness.wait_for("node 2 is found out", lambda: ("disk_rolled_back", 2) in self.blamed())
+        self.cluster.launch(3)
+        harness.wait_for("node 3 is found out", lambda: ("disk_rolled_back", 3) in self.blamed())
+
+        problems = self.cluster.health.expect("no_leader", "consume", "--timeout=1s", "orders")
+
+        self.assertNotIn("automatic", str(problems))
+        self.cluster.health.follow_advice()
+        self.check_rounds(2)
+
+    def test_intact_replica_returns(self):
+        """disk: `why` does not blame an intact replica that returns to two rolled-back ones, and has its records saved"""
+        self.roll_back_majority()
+        self.cluster.launch(2, 3)
+        self.cluster.wait_ready(2, 3)
+        self.assertEqual(self.run_one("produce", "orders", lines="-1\n").returncode, 0)
+        self.cluster.launch(1)
+
+        harness.wait_for("why names the records that only node 1 has", lambda: ("records_lost", 1) in self.blamed())
+
+        self.assertEqual([kind for kind, number in self.blamed() if number == 1], ["records_lost"])
+        self.assertIn(str(2 * RECORDS - 1), self.cluster.health.follow_advice())
 
     def holders(self):
         """Return the nodes that host the partition."""
@@ -186,7 +242,7 @@ class Disk(unittest.TestCase):
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
         self.assertIn(str(data / "quarantine" / "store.0"), done.stdout)
         self.cluster.launch(2, 3)
-        self.assertNotEqual(self.run_one("produce", "--timeout=5s", "orders", input="-1\n").returncode, 0)
+        self.assertNotEqual(self.run_one("produce", "--timeout=5s", "orders", lines="-1\n").returncode, 0)
         self.cluster.launch(1)
         harness.wait_for("node 2 is in sync again", self.is_healthy, SECONDS_MAX)
         self.cluster.kill(1)

@@ -35,6 +35,7 @@ import certificates
 import proxy
 import wire
 from control_group import ControlGroup
+from health import Health
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 HOST = "127.0.0.1"
@@ -335,6 +336,7 @@ class Cluster:
         else:
             self.directory = Path(self.closing.enter_context(tempfile.TemporaryDirectory(prefix="pyralog-cluster-")))
         self.nodes, self.disks, self.network = {}, {}, None
+        self.health = Health(self)
         self.checked = {}  # Cache of batch checksums, see segments.py.
         try:
             self.security = Security(self.directory) if is_secure else None
@@ -375,10 +377,20 @@ class Cluster:
     def __enter__(self):
         return self
 
-    def __exit__(self, *_):
-        self.close()
+    def __exit__(self, failure, *_):
+        if failure:
+            self.destroy()
+        else:
+            self.close()
 
     def close(self):
+        """Follow any advice of `pyralog why` that is still open (see health.py), and destroy the cluster."""
+        try:
+            self.health.finish()
+        finally:
+            self.destroy()
+
+    def destroy(self):
         """Kill all processes and remove all temporary files. Raises ClusterError after a blocking call or an OOM kill."""
         for node in self.nodes.values():
             if node.process:
@@ -441,7 +453,10 @@ class Cluster:
 
     def type(self, *words, lines=""):
         """Run a pyralog command with @lines as its input, and return the CompletedProcess."""
-        return subprocess.run(self.command(*words), input=lines, capture_output=True, text=True, timeout=READY_SECONDS_MAX, check=False)
+        start = time.monotonic()
+        done = subprocess.run(self.command(*words), input=lines, capture_output=True, text=True, timeout=READY_SECONDS_MAX, check=False)
+        self.health.on_command(words, lines, done, start)
+        return done
 
     def connect(self, number, timeout_s=READY_SECONDS_MAX):
         """Return a client connected to node @number."""

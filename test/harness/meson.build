@@ -6,3 +6,4 @@ python_runner = files('run.py')
 cluster_test = {'protocol': 'tap', 'priority': 1}
 
 test('proxy', python, args: [python_runner, 'proxy'], suite: ['cluster', 'slow'], kwargs: cluster_test)
+test('health_rules', python, args: [python_runner, 'health_rules'], suite: ['cluster', 'slow'], kwargs: cluster_test)
