@@ -7,6 +7,7 @@ import subprocess
 import threading
 import unittest
 import urllib.request
+from pathlib import Path
 
 import failing_disk
 import harness
@@ -185,6 +186,27 @@ class DiskErrors(unittest.TestCase):
         self.assertEqual(cluster.type("why").returncode, 0)
         saved, = cluster.nodes[1].data.glob("sole-0/quarantine/*")
         self.assertIn(b"xx?xx", saved.read_bytes())
+
+    def test_damaged_metadata_of_one_node(self):
+        """disk errors: a single node restores either copy of its metadata log, and keeps its topics"""
+        cluster = harness.Cluster(1)
+        self.start(cluster)
+        node = cluster.nodes[1]
+        first = node.data / "__meta-0" / "00000000000000000000.log"
+        second = first.with_suffix(".log.copy")
+
+        for path, damage in ((first, lambda path: path.write_bytes(bytes(100))), (second, Path.unlink), (first, Path.unlink)):
+            cluster.stop()
+            repairs = node.log.read_text().count("log_repaired")
+            damage(path)
+            cluster.start()
+            self.assertEqual(cluster.type("consume", "orders").stdout, "first\n")
+            harness.wait_for("the log line", lambda before=repairs: node.log.read_text().count("log_repaired") > before)
+
+        cluster.stop()
+        verified = subprocess.run([harness.program(), "log", "verify", node.data], capture_output=True, text=True, check=True)
+        self.assertNotIn(".copy", verified.stdout)
+        self.assertEqual(list(node.data.rglob("quarantine")), [])
 
     def start_with_failing_disk(self, settings):
         """Start three nodes, and return the cluster, node 1 and its disk."""
