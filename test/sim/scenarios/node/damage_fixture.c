@@ -190,6 +190,9 @@ static const char *transact(struct damage_fixture *fixture, bool is_commit)
     }
     for (size_t index = 0; index < COUNT_OF(logs); index++) {
         request.log = logs[index];
+        if (request.log == SIM_TXN_TABLE && fixture->spares_table) {
+            continue;
+        }
         if (!ask_kafka(fixture, &request)) {
             return "cannot produce in a transaction";
         }
@@ -202,6 +205,9 @@ static const char *transact(struct damage_fixture *fixture, bool is_commit)
 const char *damage_fixture_write(struct damage_fixture *fixture)
 {
     fixture->round++;
+    if (!fixture->spares_table) {
+        fixture->table_round = fixture->round;
+    }
     TRY_TEXT(replace_acl(fixture));
     TRY_TEXT(commit_offset(fixture));
     TRY_TEXT(put_round(fixture, REGISTRY_TOPIC));
@@ -296,7 +302,7 @@ static const char *check_table(struct damage_fixture *fixture, bool may_fail)
     txn_client_take_rows(read, &response.as.table_entries);
     uint32_t newest_count = 0;
     for (uint32_t index = 0; index < read->record_count; index++) {
-        newest_count += read->records[index].number == fixture->round;
+        newest_count += read->records[index].number == fixture->table_round;
     }
     return newest_count == KEYS ? NULL : "the table serves old values";
 }

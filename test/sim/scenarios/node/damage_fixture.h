@@ -27,8 +27,10 @@ struct damage_fixture {
     struct readers readers;
     uint32_t exit_count;   /* Times that a node has stopped itself. */
     uint32_t repair_count; /* Repairs that the nodes have logged. */
+    bool spares_table;     /* Writes leave out the table. */
 
     /* What clients must find. */
+    uint32_t table_round;  /* The last round that has written to the table. */
     uint32_t round;        /* Rounds of writes so far. It is also the group's committed offset. */
     int64_t producer;      /* The producer id of the transactional id. */
     uint32_t record_count; /* Committed records in SIM_TXN_LEFT, from `offset_start` on. */

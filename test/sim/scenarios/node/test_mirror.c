@@ -7,10 +7,12 @@
 
 #include "base/time_units.h"
 #include "lib/case.h"
+#include "segment/mirror.h"
 #include "sim/scenarios/node/damage_fixture.h"
 
-#define FIRST_SEGMENT "00000000000000000000"
-#define META_SEGMENT  "/data/__meta-0/" FIRST_SEGMENT
+#define FIRST_SEGMENT   "00000000000000000000"
+#define META_SEGMENT    "/data/__meta-0/" FIRST_SEGMENT
+#define SCHEMAS_SEGMENT "/data/__schemas-0/" FIRST_SEGMENT
 
 static struct damage_fixture fixture;
 
@@ -45,41 +47,48 @@ static void put_back(const struct sim_disk *old, const char *path)
     CHECK(sim_disk_poke(disk, path, 0, read_file(old, path)));
 }
 
-/* SEG-20: the copies are intact, but from before a compaction that has dropped a removed ACL. */
+/* Return whether a start from @disk would restore the schemas' file @path after damage. */
+static bool is_restored(const struct sim_disk *disk, const char *path)
+{
+    struct sim_disk *damaged = sim_disk_copy(disk);
+    CHECK(sim_disk_flip(damaged, path, 30, 0));
+    struct sim *sim = sim_create(&(struct sim_options){.disk = damaged});
+    struct mirror_startup startup = {.io = sim_io(sim),
+                                     .dir = "/data/__schemas-0",
+                                     .end.segment = 1};
+    struct segment_metadata metadata;
+
+    CHECK_INT(segment_log_identify(startup.io, startup.dir, &metadata, NULL), PYR_OK);
+    startup.log = metadata.log;
+    CHECK_INT(segment_mirror_restore(&startup, NULL), PYR_OK);
+    sim_destroy(sim);
+    sim_disk_destroy(damaged);
+    return startup.has_repaired;
+}
+
+/* SEG-20: the copies are intact, but from before a compaction that has dropped older values. */
 TEST(mirror, never_restores_an_outdated_copy)
 {
-    static const char *const paths[] = {META_SEGMENT ".log", META_SEGMENT ".digest"};
+    static const char *const paths[] = {SCHEMAS_SEGMENT ".log", SCHEMAS_SEGMENT ".digest"};
     damage_fixture_start(&fixture, 1);
     struct sim_disk *old = sim_disk_copy(cluster_sim_disk(fixture.cluster, 0));
-    write_rounds(60);
+    write_rounds(20);
     cluster_sim_run(fixture.cluster, 10 * NS_PER_S);
     damage_fixture_shut_down(&fixture, 0);
-    put_back(old, META_SEGMENT ".log.copy");
-    put_back(old, META_SEGMENT ".digest.copy");
-    struct sim_disk *stale = sim_disk_copy(cluster_sim_disk(fixture.cluster, 0));
-
+    put_back(old, SCHEMAS_SEGMENT ".log.copy");
+    put_back(old, SCHEMAS_SEGMENT ".digest.copy");
     for (size_t index = 0; index < COUNT_OF(paths); index++) {
-        cluster_sim_disk_restore(fixture.cluster, 0, stale);
-        CHECK(sim_disk_flip(cluster_sim_disk(fixture.cluster, 0), paths[index], 70, 0));
-        if (cluster_sim_try_start(fixture.cluster, 0, NULL) == PYR_OK) {
-            cluster_sim_run(fixture.cluster, 5 * NS_PER_S);
-        }
-        CHECK(!bytes_equal(read_file(old, paths[index]),
-                           read_file(cluster_sim_disk(fixture.cluster, 0), paths[index])));
-        if (cluster_sim_is_up(fixture.cluster, 0)) {
-            cluster_sim_crash(fixture.cluster, 0);
-        }
+        CHECK(is_restored(old, paths[index]));
+        CHECK(!is_restored(cluster_sim_disk(fixture.cluster, 0), paths[index]));
     }
 
     /* Without further damage, the outdated copies are replaced. */
-    cluster_sim_disk_restore(fixture.cluster, 0, stale);
     cluster_sim_start(fixture.cluster, 0);
     cluster_sim_run(fixture.cluster, 2 * NS_PER_S);
     const struct sim_disk *disk = cluster_sim_disk(fixture.cluster, 0);
-    CHECK(bytes_equal(read_file(disk, META_SEGMENT ".log"),
-                      read_file(disk, META_SEGMENT ".log.copy")));
+    CHECK(bytes_equal(read_file(disk, SCHEMAS_SEGMENT ".log"),
+                      read_file(disk, SCHEMAS_SEGMENT ".log.copy")));
     CHECK(!damage_fixture_check(&fixture, false));
-    sim_disk_destroy(stale);
     sim_disk_destroy(old);
     damage_fixture_stop(&fixture);
 }
@@ -88,8 +97,7 @@ TEST(mirror, never_restores_an_outdated_copy)
 TEST(mirror, survives_a_crash_at_every_point_and_a_lost_file)
 {
     static const char *const paths[] = {META_SEGMENT ".log", META_SEGMENT ".digest",
-                                        "/data/__schemas-0/" FIRST_SEGMENT ".log",
-                                        "/data/__schemas-0/" FIRST_SEGMENT ".digest"};
+                                        SCHEMAS_SEGMENT ".log", SCHEMAS_SEGMENT ".digest"};
     damage_fixture_start(&fixture, 1);
     write_rounds(10);
     struct sim_disk *disk = cluster_sim_disk(fixture.cluster, 0);

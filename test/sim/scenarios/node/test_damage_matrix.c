@@ -1,0 +1,430 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Damages one file of a node, for every combination of the kind of file, the kind of damage, the
+ * moment and the size of the cluster. Nothing may be lost while a copy exists, and no person may be
+ * needed.
+ *
+ * The files are those that the workload of damage_fixture.c leaves, and a file of an unknown kind
+ * fails the test. Each cell runs in a forked copy of the cluster. PYRALOG_CELLS=PATTERN runs all
+ * cells whose name matches, such as '1 own .log *', and prints each result.
+ *
+ * Covers segment/mirror.c, segment/mirror_file.c, segment/state_file.c and
+ * partition/replica/mirror.c.
+ */
+#include <fnmatch.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "base/time_units.h"
+#include "lib/case.h"
+#include "node/internal.h"
+#include "partition/replica/internal.h"
+#include "sim/scenarios/node/damage_fixture.h"
+
+enum {
+    NAME_BYTES = 96,
+    FILES_MAX = 128, /* Of one kind. */
+    SCRUB_S = 6,     /* Enough for a pass of the scrub. */
+    HEALING_S_MAX = 60,
+    SAMPLE_STEP = 97, /* The default suite runs one in this many cells. */
+};
+
+/* -- The dimensions -- */
+
+enum {
+    KIND_IS_PAIRED = 1,   /* The node restores the file from its other copy, and logs that. */
+    KIND_HAS_RECORDS = 2, /* A single node may have no other copy of some records. */
+    KIND_IS_OPTIONAL = 4, /* The file need not exist in every cell. */
+    /* Before the checkpoint, a cell damages the newest of these files, and otherwise the oldest. */
+    KIND_IS_SERIES = 8,
+};
+
+struct file_kind {
+    const char *name;
+    const char *pattern; /* For the path in the data directory. The first match counts. */
+    unsigned flags;
+};
+
+static const struct file_kind kinds[] = {
+    {"own .log", "__*/*.log", KIND_IS_PAIRED},
+    {"own .log.copy", "__*/*.log.copy", KIND_IS_PAIRED | KIND_IS_OPTIONAL},
+    {"own .digest", "__*/*.digest", 0},
+    {"own .digest.copy", "__*/*.digest.copy", KIND_IS_PAIRED | KIND_IS_OPTIONAL},
+    {"own index", "__*/*.*index", 0},
+    {"deleted.state", "*-deleted/deleted.state*", 0},
+    {"deleted .log", "*-deleted/*.log", KIND_HAS_RECORDS},
+    {"deleted metadata", "*-deleted/partition.metadata", 0},
+    {"deleted other", "*-deleted/*", 0},
+    {"trimmed .log", "topic_left-0/*.log", KIND_HAS_RECORDS | KIND_IS_SERIES},
+    {"trimmed .digest", "topic_left-0/*.digest", KIND_HAS_RECORDS | KIND_IS_SERIES},
+    {"compacted .log", "topic_compacted-0/*.log", KIND_HAS_RECORDS | KIND_IS_SERIES},
+    {"compacted .digest", "topic_compacted-0/*.digest", KIND_HAS_RECORDS | KIND_IS_SERIES},
+    {"table .log", "topic_table-0/*.log", KIND_HAS_RECORDS | KIND_IS_SERIES},
+    {"table .digest", "topic_table-0/*.digest", KIND_HAS_RECORDS | KIND_IS_SERIES},
+    {"topic index", "*/*.*index", 0},
+    {"replica.state", "*/replica.state", KIND_IS_PAIRED},
+    {"replica.state.copy", "*/replica.state.copy", KIND_IS_PAIRED},
+    {"partition.metadata", "*/partition.metadata", 0},
+    {"leader-epoch-checkpoint", "*/leader-epoch-checkpoint", KIND_IS_OPTIONAL},
+    {"next.prepared", "*/next.prepared", KIND_IS_OPTIONAL},
+    {"table snapshot", "*/table", 0},
+    {"wal", "wal/*/*.wal", KIND_IS_SERIES},
+    {"temporary", "*/*.@(deleted|cleaned|swap)", KIND_IS_OPTIONAL},
+    {"reserved", "*.new", KIND_IS_OPTIONAL},
+    {"checkpoint", "wal/*/checkpoint*", 0},
+    {"run", "wal/*/run*", 0},
+    {"notes", "wal/*/notes", KIND_IS_OPTIONAL},
+    {"pyralog.store", "pyralog.store*", 0},
+    {"pyralog.node", "pyralog.node*", 0},
+    {"pyralog.peers", "pyralog.peers*", KIND_IS_OPTIONAL},
+    {"lock", "lock", KIND_IS_OPTIONAL},
+    {"ballast", "ballast", KIND_IS_OPTIONAL},
+};
+
+enum damage { FLIP, BAD_SECTOR, ZEROS, TRUNCATION, DELETION, DAMAGES };
+
+static const char *const damage_names[DAMAGES] = {"flip", "eio", "zeros", "truncate", "delete"};
+
+/* A clean stop always takes a checkpoint. */
+enum moment { RUNNING_BEFORE, CRASHED_BEFORE, RUNNING_AFTER, CRASHED_AFTER, STOPPED, MOMENTS };
+
+static const char *const moment_names[MOMENTS] = {"running-before", "crashed-before",
+                                                  "running-after", "crashed-after", "stopped"};
+
+/* Patterns for the names of the cells that fail today. Each is a known defect, and a run of all
+ * cells fails once such a cell passes. */
+static const char *const expected_failures[] = {
+    /* The node does not start. */
+    "? wal @(eio|truncate|delete) *",
+    "? trimmed .digest @(flip|eio|zeros|truncate) @(*-after|stopped)",
+    "? trimmed .@(log|digest) delete @(crashed-after|stopped)",
+    /* The only replica drops the segment, and then never leads. */
+    "1 compacted .digest * @(crashed-after|stopped)",
+    /* A running replica does not repair a file that is gone. */
+    "3 trimmed .digest delete running-*",
+    "3 own .digest delete running-before",
+    "3 trimmed .log delete running-after",
+    /* The deleted topic is not restored with its records. */
+    "1 deleted other eio running-*",
+    "3 deleted .log delete running-before",
+};
+
+struct cell {
+    const struct file_kind *kind;
+    enum damage damage;
+    enum moment moment;
+    int32_t victim;
+    char name[NAME_BYTES];
+    char path[PATH_BYTES_MAX];
+};
+
+static struct damage_fixture fixture;
+
+/* -- Files -- */
+
+static const struct file_kind *kind_of(const char *path)
+{
+    for (size_t index = 0; index < COUNT_OF(kinds); index++) {
+        if (fnmatch(kinds[index].pattern, path + strlen("/data/"), FNM_EXTMATCH) == 0) {
+            return &kinds[index];
+        }
+    }
+    fail_msg("'%s' is a new kind of file; add it to `kinds`", path);
+    return NULL;
+}
+
+/* Return the size of @path without its trailing zeros, which may be unused. */
+static int64_t used_bytes(struct sim_disk *disk, const char *path)
+{
+    static const uint8_t zeros[BLOCK_BYTES];
+    uint8_t block[BLOCK_BYTES];
+    uint32_t number = 0;
+
+    if (disk_find(disk, path, &number) != 0) {
+        return 0;
+    }
+    for (int64_t position = (int64_t)align_down((uint64_t)disk_bytes(disk, number), BLOCK_BYTES);
+         position >= 0; position -= BLOCK_BYTES) {
+        size_t count = disk_read(disk, number, position, (struct bytes_mut){block, sizeof block});
+        if (memcmp(block, zeros, count) != 0) {
+            while (block[count - 1] == 0) {
+                count--;
+            }
+            return position + (int64_t)count;
+        }
+    }
+    return 0;
+}
+
+static int compare_paths(const void *left, const void *right)
+{
+    return strcmp(left, right);
+}
+
+/* Choose a file of the cell's kind that holds data. Unless they are a series, the cells of a kind
+ * take turns through them. Returns false if there is none. */
+static bool choose_file(struct cell *cell)
+{
+    static char paths[FILES_MAX][sizeof cell->path];
+    struct sim_disk *disk = cluster_sim_disk(fixture.cluster, cell->victim);
+    size_t count = 0;
+
+    for (size_t index = 0; index < sim_disk_file_count(disk); index++) {
+        CHECK(count < FILES_MAX);
+        (void)sim_disk_file(disk, index,
+                            (struct bytes_mut){(uint8_t *)paths[count], sizeof paths[0]});
+        if (kind_of(paths[count]) == cell->kind && used_bytes(disk, paths[count]) > 0) {
+            count++;
+        }
+    }
+    if (count == 0) {
+        return false;
+    }
+    qsort(paths, count, sizeof paths[0], compare_paths);
+    size_t chosen = (cell->moment * (DAMAGES + 1) + cell->damage) % count;
+    if (cell->kind->flags & KIND_IS_SERIES) {
+        chosen = cell->moment < RUNNING_AFTER ? count - 1 : 0;
+    }
+    memcpy(cell->path, paths[chosen], sizeof cell->path);
+    return true;
+}
+
+static void delete_file(struct sim_disk *disk, const char *path)
+{
+    char dir[PATH_BYTES_MAX];
+
+    (void)snprintf(dir, sizeof dir, "%.*s", (int)(strrchr(path, '/') - path), path);
+    if (disk_remove(disk, path) == 0) {
+        CHECK_INT(disk_sync_dir(disk, dir), 0);
+    }
+}
+
+static void apply_damage(const struct cell *cell)
+{
+    static const uint8_t zeros[SECTOR_BYTES];
+    struct sim_disk *disk = cluster_sim_disk(fixture.cluster, cell->victim);
+    int64_t bytes = used_bytes(disk, cell->path);
+    /* The middle of a small .digest is unused, so take its first entry. */
+    int64_t position = strstr(cell->path, ".digest") ? SEGMENT_DIGEST_HEADER_BYTES : bytes / 2;
+
+    if (cell->damage == FLIP) {
+        CHECK(sim_disk_flip(disk, cell->path, position, 3));
+    } else if (cell->damage == BAD_SECTOR) {
+        CHECK(sim_disk_break_sector(disk, cell->path, position));
+    } else if (cell->damage == ZEROS) {
+        position -= position % SECTOR_BYTES;
+        const struct bytes span = {zeros, (size_t)MIN(bytes - position, SECTOR_BYTES)};
+        CHECK(sim_disk_poke(disk, cell->path, position, span));
+    } else if (cell->damage == TRUNCATION) {
+        CHECK(sim_disk_truncate(disk, cell->path, position));
+    } else {
+        delete_file(disk, cell->path);
+    }
+}
+
+/* Delete the other copy of the cell's file, so that the node depends on the restored one. */
+static void delete_other_copy(const struct cell *cell)
+{
+    char path[PATH_BYTES_MAX];
+    const char *suffix = strstr(cell->path, ".copy");
+    int count = suffix ? (int)(suffix - cell->path) : (int)strlen(cell->path);
+
+    (void)snprintf(path, sizeof path, "%.*s%s", count, cell->path, suffix ? "" : ".copy");
+    delete_file(cluster_sim_disk(fixture.cluster, cell->victim), path);
+}
+
+/* -- One cell -- */
+
+static const char *start_victim(const struct cell *cell)
+{
+    static struct pyr_error error;
+
+    return cluster_sim_try_start(fixture.cluster, cell->victim, &error) == PYR_OK ? NULL
+                                                                                  : error.message;
+}
+
+/* Return whether all replicas of the victim work, and with @is_strict also know of no damage. */
+static bool is_healed(const struct cell *cell, bool is_strict)
+{
+    const struct shard *shard =
+        broker_storage_shard(cluster_sim_broker(fixture.cluster, cell->victim, 0));
+
+    for (const struct partition *log = shard->partitions; log; log = log->next) {
+        const struct replica *replica = log->replica;
+        if (!replica || replica->is_config_unknown || replica->failure.code != PYR_OK ||
+            (is_strict && replica->damage >= 0)) {
+            return false;
+        }
+    }
+    return shard->partition_count > 0;
+}
+
+/* Let @seconds pass, and wait for the victim to heal. Like a supervisor, restart it if it exits. */
+static const char *await_healing(const struct cell *cell, int seconds, bool is_strict)
+{
+    for (int second = 1; second <= HEALING_S_MAX; second++) {
+        cluster_sim_run(fixture.cluster, NS_PER_S);
+        if (!cluster_sim_is_up(fixture.cluster, cell->victim)) {
+            const char *failure =
+                fixture.exit_count > 1 ? "the node keeps exiting" : start_victim(cell);
+            if (failure) {
+                return failure;
+            }
+        } else if (second >= seconds && is_healed(cell, is_strict)) {
+            return NULL;
+        }
+    }
+    return "a replica stays damaged or closed";
+}
+
+/* Apply the damage, and return once the victim has had the time to find it. */
+static const char *strike(struct cell *cell, bool may_lose)
+{
+    apply_damage(cell);
+    if (!cluster_sim_is_up(fixture.cluster, cell->victim)) {
+        TRY_TEXT(start_victim(cell));
+    }
+    /* In one of the two moments of a running node, writes meet the damage before the scrub does. */
+    if (cell->moment != RUNNING_BEFORE) {
+        TRY_TEXT(await_healing(cell, cell->moment == RUNNING_AFTER ? SCRUB_S : 1, false));
+    }
+    TRY_TEXT(damage_fixture_write(&fixture));
+    damage_fixture_checkpoint(&fixture);
+    return await_healing(cell, SCRUB_S, !may_lose);
+}
+
+static const char *run_cell(struct cell *cell)
+{
+    bool may_lose = (cell->kind->flags & KIND_HAS_RECORDS) && fixture.nodes == 1;
+    bool is_paired = (cell->kind->flags & KIND_IS_PAIRED) && fixture.nodes == 1;
+
+    if (cell->moment == STOPPED) {
+        damage_fixture_shut_down(&fixture, cell->victim);
+    } else if (cell->moment == CRASHED_BEFORE || cell->moment == CRASHED_AFTER) {
+        cluster_sim_crash(fixture.cluster, cell->victim);
+    }
+    if (!choose_file(cell)) {
+        return (cell->kind->flags & KIND_IS_OPTIONAL) ? NULL : "the workload left no such file";
+    }
+    /* A table with a gap refuses writes until the loss is accepted; test_loss.c covers that. */
+    fixture.spares_table = may_lose && strstr(cell->path, txn_client_topic(SIM_TXN_TABLE));
+    TRY_TEXT(strike(cell, may_lose));
+    TRY_TEXT(damage_fixture_check(&fixture, may_lose));
+    if (is_paired && fixture.exit_count > 0) {
+        return "the node has exited";
+    }
+    /* Before the checkpoint, WAL replay or a compaction may replace the file without reading it. */
+    if (is_paired && fixture.repair_count == 0 && cell->moment >= RUNNING_AFTER) {
+        return "no repair was logged";
+    }
+    cluster_sim_crash(fixture.cluster, cell->victim);
+    if (is_paired) {
+        delete_other_copy(cell);
+    }
+    TRY_TEXT(start_victim(cell));
+    TRY_TEXT(await_healing(cell, 1, !may_lose));
+    TRY_TEXT(damage_fixture_check(&fixture, may_lose));
+    return strstr(cell->path, "-deleted/") && !may_lose ? damage_fixture_restore_topic(&fixture)
+                                                        : NULL;
+}
+
+/* Run @cell in a child process, and return whether it has passed. */
+static bool cell_passes(struct cell *cell, bool is_quiet)
+{
+    int status = 0;
+
+    (void)fflush(stdout);
+    pid_t child = fork();
+    CHECK(child >= 0);
+    if (child == 0) {
+        (void)setenv("CMOCKA_TEST_ABORT", "1", 1); /* A failed check must end this process. */
+        const char *failure = run_cell(cell);
+        if (failure && !is_quiet) {
+            (void)printf("# %s: %s: %s\n", cell->name, cell->path, failure);
+        }
+        (void)fflush(stdout);
+        _exit(failure ? EXIT_FAILURE : EXIT_SUCCESS);
+    }
+    CHECK_INT(waitpid(child, &status, 0), child);
+    return WIFEXITED(status) && WEXITSTATUS(status) == EXIT_SUCCESS;
+}
+
+/* -- The matrix -- */
+
+static bool is_known_to_fail(const struct cell *cell)
+{
+    for (size_t index = 0; index < COUNT_OF(expected_failures); index++) {
+        if (fnmatch(expected_failures[index], cell->name, FNM_EXTMATCH) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Run @cell, and return whether its result is the expected one. */
+static bool is_as_expected(struct cell *cell, bool is_verbose)
+{
+    bool must_fail = is_known_to_fail(cell);
+    bool has_passed = cell_passes(cell, must_fail && !is_verbose);
+    if (has_passed == must_fail || is_verbose) {
+        (void)printf("# %s: %s%s\n", cell->name, has_passed ? "passed" : "failed",
+                     has_passed == must_fail ? ", against `expected_failures`" : "");
+    }
+    return has_passed != must_fail;
+}
+
+/* Run the cells of @moment, or a sample of them. Return how many had an unexpected result. */
+static uint32_t run_moment(enum moment moment)
+{
+    const char *pattern = getenv("PYRALOG_CELLS");
+    size_t count = COUNT_OF(kinds) * DAMAGES;
+    bool is_sample = !pattern && case_step() > 1;
+    uint32_t surprises = 0;
+
+    for (size_t index = 0; index < count; index++) {
+        struct cell cell = {.kind = &kinds[index / DAMAGES],
+                            .damage = (enum damage)(index % DAMAGES),
+                            .moment = moment,
+                            .victim = (int32_t)(index % DAMAGES + moment) % fixture.nodes};
+        (void)snprintf(cell.name, sizeof cell.name, "%d %s %s %s", (int)fixture.nodes,
+                       cell.kind->name, damage_names[cell.damage], moment_names[moment]);
+        /* A failing cell takes long, because its clients keep retrying. */
+        if (is_sample && ((moment * count + index) % SAMPLE_STEP != 0 || is_known_to_fail(&cell))) {
+            continue;
+        }
+        if (!pattern || fnmatch(pattern, cell.name, FNM_EXTMATCH) == 0) {
+            surprises += !is_as_expected(&cell, pattern != NULL);
+        }
+    }
+    return surprises;
+}
+
+static void run_matrix(int32_t nodes)
+{
+    uint32_t surprises = 0;
+
+    damage_fixture_start(&fixture, nodes);
+    CHECK(!damage_fixture_write(&fixture));
+    cluster_sim_run(fixture.cluster, 1500 * NS_PER_MS); /* For the flush. */
+    for (enum moment moment = 0; moment < MOMENTS; moment++) {
+        if (moment == RUNNING_AFTER) {
+            damage_fixture_checkpoint(&fixture);
+        }
+        surprises += run_moment(moment);
+    }
+    damage_fixture_stop(&fixture);
+    CHECK_INT(surprises, 0);
+}
+
+/* SEG-20 */
+TEST(damage_matrix, one_node)
+{
+    run_matrix(1);
+}
+
+TEST(damage_matrix, three_nodes)
+{
+    run_matrix(3);
+}
