@@ -91,7 +91,7 @@ enum pyr_err state_file_remove(struct io *io,
         char path[PATH_BYTES_MAX];
         (void)snprintf(path, sizeof path, "%s/%s%s", dir, name, state_file_suffixes[index]);
         int errnum = io_remove(io, path);
-        TRY(err_check_errno(reterr, errnum == ENOENT ? 0 : errnum, "remove '%s'", path));
+        TRY(err_check_errno(reterr, errnum == ENOENT ? 0 : errnum, "cannot remove '%s'", path));
     }
     return PYR_OK;
 }
