@@ -31,7 +31,7 @@ static const struct {
     {"user", "manage users, passwords, tokens and quotas"},
     {"acl", "manage what users may do"},
     {"config", "change settings, and check configuration files"},
-    {"log", "inspect and repair a data directory offline"},
+    {"log", "inspect a data directory offline"},
 };
 
 /* Other names for commands. */

@@ -10,6 +10,7 @@
  * log's struct partition. Store-wide limits, such as the cache size, are divided among the shards.
  */
 #include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -46,6 +47,10 @@ static void recovery_fill(struct pyr_store *store,
     };
     memcpy(store->recovery.truncate_reason, report->truncate_reason,
            sizeof store->recovery.truncate_reason);
+    if (report->damage[0] != '\0') {
+        (void)snprintf(store->recovery.truncate_reason, sizeof store->recovery.truncate_reason,
+                       "%.159s", report->damage);
+    }
 }
 
 /* Return the options for one shard of a store that has @shards shards. */

@@ -8,6 +8,8 @@
  */
 #include "node/broker_shard.h"
 
+#include <inttypes.h>
+
 #include "base/time_units.h"
 #include "io/budget.h"
 #include "io/memory.h"
@@ -302,6 +304,12 @@ enum pyr_err broker_open(struct io_loop *loop,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening a shard");
     }
     enum pyr_err err = shard_open(loop, &shard, &broker->shard, ret_report, reterr);
+    if (err == PYR_OK && ret_report->damage[0] != '\0') {
+        broker_log_warning(broker, "wal_repaired",
+                           "%s; recovery has continued past the damage, and %" PRIu32
+                           " logs without another replica have lost records. Check the disk",
+                           ret_report->damage, ret_report->logs_with_loss);
+    }
     if (err == PYR_OK && broker->index == 0) {
         err = manager_open(broker, reterr);
     }

@@ -90,6 +90,10 @@ void shard_report_add(struct shard_report *sum, const struct shard_report *repor
     sum->bytes_truncated += report->bytes_truncated;
     sum->indexes_rebuilt += report->indexes_rebuilt;
     sum->quarantined += report->quarantined;
+    sum->logs_with_loss += report->logs_with_loss;
+    if (sum->damage[0] == '\0') {
+        memcpy(sum->damage, report->damage, sizeof sum->damage);
+    }
     sum->was_clean &= report->was_clean;
     if (sum->truncate_reason[0] == '\0') {
         memcpy(sum->truncate_reason, report->truncate_reason, sizeof sum->truncate_reason);
@@ -249,6 +253,7 @@ void shard_close(struct shard *shard)
     shard->is_stopping = true;
     shard_moves_stop(shard);
     if (shard->position_end > 0) {
+        wal_set_final_position(shard->wal, shard->position_end);
         shard_sync_start(shard);
         shard_checkpoint_request(shard);
     }

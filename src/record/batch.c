@@ -299,3 +299,22 @@ int64_t batch_internal_count(const uint8_t *header)
     bool is_placeholder = get_be32(header + BATCH_RECORD_COUNT_POSITION) == 0;
     return is_placeholder ? (uint32_t)get_be64(header + BATCH_BASE_TIMESTAMP_POSITION) : 1;
 }
+
+void batch_build_lost(const struct batch_lost *lost, uint8_t data[BATCH_HEADER_BYTES])
+{
+    ASSERT(lost->offset_count == 1 || (lost->offset_count > 1 && !lost->is_internal));
+
+    /* An internal one has the form of a placeholder; see batch_internal_count(). */
+    const struct batch_header header = {
+        .base_offset = lost->offset,
+        .epoch = lost->epoch,
+        .attributes = lost->is_internal ? BATCH_ATTRIBUTE_CONTROL : 0,
+        .last_offset_delta = lost->offset_count - 1,
+        .base_timestamp = lost->is_internal ? 1 : -1,
+        .max_timestamp = -1,
+        .producer_id = BATCH_PRODUCER_NONE,
+        .producer_epoch = BATCH_PRODUCER_NONE,
+        .base_sequence = BATCH_SEQUENCE_LOST,
+    };
+    batch_seal((struct bytes_mut){data, BATCH_HEADER_BYTES}, &header);
+}

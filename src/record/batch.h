@@ -240,6 +240,27 @@ struct bytes batch_records(struct bytes data, const struct batch_header *header)
  * batch, which hides as many offsets as the whole run did. */
 int64_t batch_internal_count(const uint8_t *header);
 
+/* A lost batch stands for offsets whose batches were destroyed before they reached a segment. It
+ * has no records and no producer, and its base sequence is BATCH_SEQUENCE_LOST. */
+struct batch_lost {
+    int64_t offset;
+    int32_t offset_count;
+    int32_t epoch;
+    bool is_internal; /* It stands for one internal batch, and takes no record offset. */
+};
+
+enum { BATCH_SEQUENCE_LOST = -2 };
+
+/** Encode @lost in @data. */
+void batch_build_lost(const struct batch_lost *lost, uint8_t data[BATCH_HEADER_BYTES]);
+
+/** Return whether @header is that of a lost batch. */
+static inline bool batch_is_lost(const struct batch_header *header)
+{
+    return header->record_count == 0 && header->producer_id == BATCH_PRODUCER_NONE &&
+           header->base_sequence == BATCH_SEQUENCE_LOST;
+}
+
 /** Set the base offset and leader epoch of the batch @data in place. The CRC stays valid. */
 void batch_set_offset_and_epoch(struct bytes_mut data, int64_t base_offset, int32_t epoch);
 

@@ -158,6 +158,7 @@ void consensus_init(struct consensus *consensus, const struct consensus_start *s
         .committed = start->committed,
         .log_start = start->log_start,
         .rollback.previous_log_end = start->previous_log_end,
+        .rollback.has_unknown_loss = start->has_unknown_loss,
         .promised_epoch = start->promised_epoch,
         .promised_epoch_durable = start->promised_epoch,
         .timeout_ns = start->timeout_ns,

@@ -126,6 +126,8 @@ struct consensus_start {
     /* If recovery dropped a damaged tail of the log, this is where the log used to end. Otherwise
      * its `end` field is 0. */
     struct quorum_position previous_log_end;
+    /* The replica may have lost any number of batches and promises; see rollback_check.c. */
+    bool has_unknown_loss;
     /* Run the rollback check before taking part in consensus; see rollback_check.c. */
     bool checks_rollback;
     /* The cluster has other nodes, whether or not they are members of this log. */
@@ -287,6 +289,9 @@ struct consensus_rollback {
     uint64_t started_ns;                     /* When the first queries were sent. */
     uint64_t due_ns;                         /* When the queries are repeated. */
     uint64_t grace_ns;                       /* From the last TIME event. */
+    /* With an unknown loss: the highest state that a peer remembers of this replica. */
+    struct quorum_position highest_reported;
+    bool has_unknown_loss; /* See struct consensus_start. */
     bool has_peer_response;
     bool has_leader_response;
     bool has_stale_config; /* A peer with a newer configuration has responded. */
@@ -491,6 +496,10 @@ uint32_t consensus_unresponsive_voters(const struct consensus *consensus);
 /** Return whether the log may lack records that were acknowledged before fsync and lost in a
  * crash. */
 bool consensus_is_recovering(const struct consensus *consensus);
+
+/** Return whether a replica that started with an unknown loss durably holds all that it could have
+ * had, so that its next start needs no special care. */
+bool consensus_has_made_up_loss(const struct consensus *consensus);
 
 /** Return a bitmask of the voters that must still report their log end before this replica can
  * finish crash recovery. */

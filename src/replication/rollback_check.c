@@ -60,6 +60,13 @@
  * (`previous_log_end`), and uses that in votes and quorum reads until it has caught up again. It
  * reports its actual log end to the leader, which resends the rest.
  *
+ * A replica that has lost WAL entries is not stopped either, but knows neither its previous log end
+ * nor its last promise (`has_unknown_loss`). It waits for all voters. Each epoch that it could have
+ * promised was stored by its candidate first, so it promises the highest epoch among them. Each
+ * record that it could have helped to commit is in another log, so it takes the highest log end as
+ * its previous one. If some of its voters may have been removed, it also accepts a leader that is
+ * still sending after ANY_PEER_WAIT_TIMEOUTS timeouts, and so has a quorum without it.
+ *
  * No protocol can detect the loss of data that none of the responding peers knew about.
  */
 #include "replication/internal.h"
@@ -130,8 +137,9 @@ static uint64_t stalled_ns(const struct consensus *consensus, uint64_t now_ns)
                                                                        : 0;
 }
 
-/* Return whether the check has enough responses or has timed out. */
-static bool can_finish(const struct consensus *consensus, uint64_t now_ns)
+/* Return whether the check has enough responses or has timed out. @is_leader_sending says that a
+ * leader which has responded is sending batches right now. */
+static bool can_finish(const struct consensus *consensus, uint64_t now_ns, bool is_leader_sending)
 {
     uint64_t waited_ns =
         consensus->rollback.started_ns > 0
@@ -148,17 +156,56 @@ static bool can_finish(const struct consensus *consensus, uint64_t now_ns)
                             !MUTANT(sole_voter_leads_at_once);
     bool is_behind = consensus->rollback.has_stale_config && !MUTANT(rollback_check_old_config);
     bool has_all = !(is_behind || waits_for_leader) || consensus->rollback.has_leader_response;
-    return (has_all && quorum_all_responded(&consensus->set, consensus->rollback.responses)) ||
-           (is_late && has_quorum(consensus)) ||
+    if (has_all && quorum_all_responded(&consensus->set, consensus->rollback.responses)) {
+        return true;
+    }
+    if (consensus->rollback.has_unknown_loss && !is_sole && consensus->forced.excluded_count == 0 &&
+        !MUTANT(unknown_loss_asks_quorum)) {
+        bool may_ask_removed = is_behind || consensus->queries_removed_voters;
+        return may_ask_removed && is_very_late && is_leader_sending;
+    }
+    return (is_late && has_quorum(consensus)) ||
            (is_very_late && consensus->rollback.has_peer_response);
 }
 
-static void finish_if_possible(struct consensus *consensus, uint64_t now_ns)
+/* Assume that the replica had everything that its peers have reported (HOL-1). */
+static void bound_unknown_loss(struct consensus *consensus, uint64_t now_ns)
 {
-    if (can_finish(consensus, now_ns)) {
-        consensus->rollback.is_checking = false;
-        ASSERT(consensus->leader == QUORUM_NO_MEMBER);
+    int32_t epoch = MAX(consensus->epoch_seen, consensus->rollback.highest_reported.epoch);
+
+    if (consensus->forced.excluded_count == 0) {
+        consensus->rollback.previous_log_end = consensus->rollback.highest_peer_log;
     }
+    if (epoch > consensus->promised_epoch && epoch_is_valid(epoch) &&
+        !MUTANT(lost_promise_forgotten)) {
+        consensus_promise_epoch(consensus, epoch, now_ns);
+    }
+}
+
+static void finish_if_possible(struct consensus *consensus, uint64_t now_ns, bool is_leader_sending)
+{
+    if (!can_finish(consensus, now_ns, is_leader_sending)) {
+        return;
+    }
+    consensus->rollback.is_checking = false;
+    ASSERT(consensus->leader == QUORUM_NO_MEMBER);
+    if (consensus->rollback.has_unknown_loss) {
+        bound_unknown_loss(consensus, now_ns);
+    }
+}
+
+bool consensus_has_made_up_loss(const struct consensus *consensus)
+{
+    const struct consensus_rollback *rollback = &consensus->rollback;
+    int64_t durable = consensus->durable;
+    const struct quorum_position log = {epochs_before(&consensus->epochs, durable), durable};
+    const struct quorum_position state = {consensus->promised_epoch_durable, durable};
+
+    return !rollback->is_checking &&
+           consensus->promised_epoch_durable == consensus->promised_epoch &&
+           (rollback->previous_log_end.end == 0 ||
+            quorum_position_compare(log, rollback->previous_log_end) >= 0) &&
+           quorum_position_compare(state, rollback->highest_reported) >= 0;
 }
 
 void rollback_check_record_peer_log(struct consensus *consensus,
@@ -262,7 +309,7 @@ void rollback_check_tick(struct consensus *consensus, const struct consensus_eve
     if (stalled_ns(consensus, now_ns) > 0) {
         consensus->rollback.due_ns = now_ns;
     }
-    finish_if_possible(consensus, now_ns);
+    finish_if_possible(consensus, now_ns, false);
     for (int32_t voter = 0; consensus->rollback.is_checking && voter < consensus->set.member_count;
          voter++) {
         if (consensus->rollback.responses[voter] == QUORUM_RESPONSE_NONE &&
@@ -345,6 +392,10 @@ void rollback_check_on_message(struct consensus *consensus,
 
     if (!is_rollback_check) {
         on_other_message(consensus, message, member);
+        if (consensus->rollback.has_unknown_loss && message->kind == CONSENSUS_APPEND) {
+            consensus->rollback.has_stale_config |= message->config_end > consensus->config_end;
+            finish_if_possible(consensus, event->now_ns, consensus->rollback.has_leader_response);
+        }
         return;
     }
     if (message->kind == CONSENSUS_GET_LOG_END) {
@@ -357,7 +408,10 @@ void rollback_check_on_message(struct consensus *consensus,
         return;
     }
     bool is_rolled_back = has_less(consensus, log_end->reported, log_end->reported_batch_epoch);
-    if (is_rolled_back && !MUTANT(rolled_back_votes)) {
+    if (consensus->rollback.has_unknown_loss) {
+        consensus->rollback.highest_reported =
+            quorum_position_max(log_end->reported, consensus->rollback.highest_reported);
+    } else if (is_rolled_back && !MUTANT(rolled_back_votes)) {
         consensus_stop_rolled_back(consensus, member, log_end->reported);
         consensus->rollback.is_checking = false;
         return;
@@ -370,5 +424,5 @@ void rollback_check_on_message(struct consensus *consensus,
     if (member < consensus->set.member_count) {
         consensus->rollback.responses[member] = QUORUM_RESPONSE_GRANTED;
     }
-    finish_if_possible(consensus, event->now_ns);
+    finish_if_possible(consensus, event->now_ns, false);
 }

@@ -51,7 +51,13 @@ enum pyr_err segment_batch_verify(struct bytes data, struct pyr_error *reterr)
 {
     struct batch_header header;
 
-    return batch_read_verified(data, &header, reterr) == PYR_OK ? PYR_OK : PYR_ERR_CORRUPT;
+    if (batch_read_verified(data, &header, reterr) != PYR_OK) {
+        return PYR_ERR_CORRUPT;
+    }
+    if (batch_is_lost(&header)) {
+        return err_set(reterr, PYR_ERR_CORRUPT, "these records were lost to damage in the WAL");
+    }
+    return PYR_OK;
 }
 
 int64_t segment_clock_after(struct bytes data, int64_t clock_ms)

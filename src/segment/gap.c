@@ -278,6 +278,25 @@ static uint32_t count_aborts(const struct interval *interval,
     return count;
 }
 
+/* Return whether the gap of @interval has a lost batch, which may stand for an abort marker that
+ * the index has never counted. */
+static bool has_lost_records(const struct interval *interval)
+{
+    struct digest_entry point = interval->gap_start;
+
+    while (point.position < interval->gap_end.position) {
+        const struct bytes batch = step_batch(interval, &point);
+        struct batch_header header;
+        if (batch.count == 0 || batch_header_read(batch, &header, NULL) != PYR_OK) {
+            return false;
+        }
+        if (batch_is_lost(&header) && !batch_is_control(&header)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static struct segment_gap interval_gap(const struct interval *interval)
 {
     const struct digest_entry *start = &interval->gap_start;
@@ -293,7 +312,7 @@ static struct segment_gap interval_gap(const struct interval *interval)
         .record_end = record_offset_of(end->offset, end->internal_count),
         .position = start->position,
         .position_end = end->position,
-        .abort_count = abort_count - MIN(intact_count, abort_count),
+        .abort_count = abort_count - MIN(intact_count, abort_count) + has_lost_records(interval),
     };
 }
 

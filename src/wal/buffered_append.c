@@ -149,6 +149,7 @@ enum pyr_err wal_buffered_append(struct wal *wal,
     }
     struct wal_flush *flush = wal->open;
     wal_entry_encode(entry, 0, flush->seed, flush->data, flush->used);
+    wal_summary_add(wal->summary, entry, flush->header.sequence);
     flush->used += (uint32_t)bytes;
     TRY(extent_write(wal, flush, reterr));
     wal_buffered_advance(wal);

@@ -30,7 +30,7 @@ void wal_checkpoint_encode(const struct wal_checkpoint *checkpoint,
     put_le64(data + 40, checkpoint->resume.sequence);
     put_le64(data + 48, checkpoint->resume.checksum);
     put_le32(data + 56, checkpoint->resume.used);
-    put_le32(data + 60, 0);
+    put_le32(data + 60, checkpoint->final_run);
 }
 
 bool wal_checkpoint_decode(struct bytes body, struct wal_checkpoint *ret_checkpoint)
@@ -50,6 +50,7 @@ bool wal_checkpoint_decode(struct bytes body, struct wal_checkpoint *ret_checkpo
         .resume.sequence = get_le64(data + 40),
         .resume.checksum = get_le64(data + 48),
         .resume.used = get_le32(data + 56),
+        .final_run = get_le32(data + 60),
         .body = {data + WAL_CHECKPOINT_HEADER_BYTES, body.count - WAL_CHECKPOINT_HEADER_BYTES},
     };
     bool is_file_bytes_valid = checkpoint.file_bytes >= (uint64_t)WAL_FILE_BYTES_MIN &&
@@ -259,6 +260,15 @@ static void work_done(struct io_job *job)
     wal_poll(wal);
 }
 
+enum pyr_err wal_checkpoint_check_bytes(struct bytes body, struct pyr_error *reterr)
+{
+    if (body.count > (size_t)WAL_CHECKPOINT_BYTES_MAX) {
+        return err_set(reterr, PYR_ERR_TOO_LARGE,
+                       "WAL checkpoint of %zu bytes exceeds the size limit", body.count);
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err begin_check(const struct wal *wal, struct bytes body, struct pyr_error *reterr)
 {
     if (wal->state == WAL_STATE_FAILED) {
@@ -271,11 +281,7 @@ static enum pyr_err begin_check(const struct wal *wal, struct bytes body, struct
     if (wal->checkpoint.state != WAL_CHECKPOINT_NONE) {
         return err_set(reterr, PYR_ERR_BUSY, "a WAL checkpoint is in progress; retry later");
     }
-    if (body.count > (size_t)WAL_CHECKPOINT_BYTES_MAX) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE,
-                       "WAL checkpoint of %zu bytes exceeds the size limit", body.count);
-    }
-    return PYR_OK;
+    return wal_checkpoint_check_bytes(body, reterr);
 }
 
 enum pyr_err wal_checkpoint_begin(struct wal *wal,
@@ -285,11 +291,13 @@ enum pyr_err wal_checkpoint_begin(struct wal *wal,
 {
     TRY(begin_check(wal, body, reterr));
     struct wal_checkpoint_work *work = &wal->checkpoint;
+    bool is_final = wal->final_position > 0 && position >= wal->final_position;
     struct wal_checkpoint checkpoint = {
         .number = work->number + 1, /* CHK-2 */
         .file_bytes = wal->identity.file_bytes,
         .durable_upto = wal->durable_position,
         .resume = find_resume_point(wal, position),
+        .final_run = is_final ? (uint32_t)wal->run : 0,
         .body = body,
     };
     ASSERT(checkpoint.resume.position <= position || position >= wal->entries_end ||
@@ -346,6 +354,7 @@ static void files_free(struct wal *wal)
     }
     wal->resume = wal->checkpoint.resume;
     trim_resume_points(wal, wal->resume.position);
+    wal_summary_trim(wal->summary, wal->resume.sequence + 1);
     wal->is_prepare_due = true;
 }
 
@@ -359,6 +368,11 @@ void wal_checkpoint_advance(struct wal *wal)
         work->state = WAL_CHECKPOINT_NONE;
         files_free(wal);
     }
+}
+
+void wal_set_final_position(struct wal *wal, uint64_t position)
+{
+    wal->final_position = position;
 }
 
 bool wal_checkpoint_is_running(const struct wal *wal)

@@ -6,7 +6,7 @@
  *   Body of `checkpoint`:   0 u64 number        32 u64 run of the previous flush
  *                           8 u64 file bytes    40 u64 its sequence number
  *                          16 u64 durable_upto  48 u64 its header checksum
- *                          24 u64 resume at     56 u32 its bytes used   60 u32 zero
+ *                          24 u64 resume at     56 u32 its bytes used   60 u32 final run
  *                          64 the caller's body
  *   Body of `run`:          0 u64 run            8 u64 random number drawn at that start
  *                          16 u64 number of WAL files at that start
@@ -45,6 +45,7 @@ struct wal_checkpoint {
     uint64_t file_bytes;
     uint64_t durable_upto;
     struct wal_link resume;
+    uint32_t final_run; /* Unless 0, this run wrote nothing that the checkpoint lacks. */
     struct bytes body;
 };
 
@@ -77,7 +78,10 @@ void wal_checkpoint_encode(const struct wal_checkpoint *checkpoint,
 /** Decode a checkpoint and return whether it is valid. The result points into @body. */
 bool wal_checkpoint_decode(struct bytes body, struct wal_checkpoint *ret_checkpoint);
 
-/** Write a checkpoint file synchronously, for a new WAL or a repair. */
+/** Return PYR_ERR_TOO_LARGE if a checkpoint cannot hold @body. */
+MUST_CHECK enum pyr_err wal_checkpoint_check_bytes(struct bytes body, struct pyr_error *reterr);
+
+/** Write a checkpoint file synchronously, for a new or renewed WAL. */
 MUST_CHECK enum pyr_err wal_checkpoint_write(struct io *io,
                                              const char *dir,
                                              const struct wal_identity *identity,

@@ -9,11 +9,15 @@
 #include <stdlib.h>
 
 #include "base/assert.h"
+#include "base/endian.h"
 #include "base/mutant.h"
 #include "io/by_path.h"
 #include "io/full_io.h"
 
-enum { SLOT_DIGITS = 8 };
+enum {
+    SLOT_DIGITS = 8,
+    EXAMINED_BYTES = WAL_FILE_DATA_POSITION + BLOCK_BYTES, /* The headers and the next block. */
+};
 
 void wal_files_path(const struct wal_files *files, uint32_t slot, char path[PATH_BYTES_MAX])
 {
@@ -91,6 +95,18 @@ static void identity_adopt(struct wal_files *files, const struct wal_identity *i
     }
 }
 
+/* Return the generation that the header of a file's first flush in @block shows, or 0. */
+static uint64_t generation_of_first_flush(const struct wal_files *files, const uint8_t *block)
+{
+    const struct wal_identity *identity = &files->identity;
+    struct wal_flush_header header;
+    uint64_t position = get_le64(block + 8);
+    bool is_valid = identity->file_bytes > 0 &&
+                    wal_file_position_of(identity, position) == WAL_FILE_DATA_POSITION &&
+                    wal_flush_header_decode(identity, position, block, &header);
+    return is_valid ? wal_generation_of(identity, position) : 0;
+}
+
 /* A WAL file starts with two copies of its header, given in @blocks. Validate them, and store their
  * fields in @file, including the file length that they state. */
 static enum pyr_err validate_headers(struct wal_files *files,
@@ -123,9 +139,9 @@ static enum pyr_err validate_headers(struct wal_files *files,
         bytes_max = MAX(headers[copy].bytes, bytes_max);
     }
     if (file->headers_bad == WAL_FILE_HEADER_COPIES) {
-        file->state = WAL_FILE_DAMAGED;
-        return err_set(reterr, PYR_ERR_CORRUPT,
-                       "'%s': both copies of the WAL file header fail their checksum", path);
+        file->is_damaged = true;
+        file->generation = generation_of_first_flush(files, blocks + WAL_FILE_DATA_POSITION);
+        return PYR_OK;
     }
     ASSERT(file->generation >= 1);
     file->has_stale_header = generation_min != file->generation || bytes_min != bytes_max;
@@ -135,22 +151,41 @@ static enum pyr_err validate_headers(struct wal_files *files,
 
 /* Compare the actual length @bytes of @file with the length in its headers. A crash while extending
  * the file can leave it longer. The actual length is then used, so that replay misses no data. */
-static enum pyr_err length_check(const struct wal_files *files,
-                                 struct wal_file *file,
-                                 uint64_t bytes,
-                                 const char *path,
-                                 struct pyr_error *reterr)
+static void length_check(const struct wal_files *files, struct wal_file *file, uint64_t bytes)
 {
     uint64_t full = files->identity.file_bytes;
-    if (bytes < file->bytes || bytes > full) {
-        file->state = WAL_FILE_DAMAGED;
-        return err_set(reterr, PYR_ERR_CORRUPT, "'%s' has %llu bytes instead of %llu", path,
-                       (unsigned long long)bytes, (unsigned long long)file->bytes);
+    file->is_damaged = file->is_damaged || bytes < file->bytes || bytes > full;
+    if (file->headers_bad == WAL_FILE_HEADER_COPIES) {
+        file->bytes = full; /* The file may have been longer than it is now. */
     }
-    uint64_t usable = bytes == full ? full : align_down(bytes, WAL_GROWTH_UNIT_BYTES);
+    if (bytes < file->bytes) {
+        file->bytes_cut = file->bytes - align_down(bytes, BLOCK_BYTES);
+        return;
+    }
+    uint64_t usable = bytes >= full ? full : align_down(bytes, WAL_GROWTH_UNIT_BYTES);
     file->has_stale_header = file->has_stale_header || usable != file->bytes;
     file->bytes = usable;
-    return PYR_OK;
+}
+
+int wal_files_read_block(const struct wal_files *files,
+                         const struct wal_file *file,
+                         int64_t position,
+                         uint8_t block[BLOCK_BYTES],
+                         bool *ret_is_lost)
+{
+    bool is_cut = file->bytes_cut > 0 && (uint64_t)position >= file->bytes - file->bytes_cut;
+    int error = EIO;
+    if (!is_cut) {
+        error =
+            io_read_exact(files->io, file->file, (struct bytes_mut){block, BLOCK_BYTES}, position);
+    }
+    *ret_is_lost = io_error_is_damage(error);
+    if (!*ret_is_lost) {
+        return error;
+    }
+    memset(block, 0, BLOCK_BYTES);
+    wal_files_mark_damaged(files, file);
+    return 0;
 }
 
 /* Sync the file, so that whatever replay reads is durable, and read its headers. */
@@ -165,16 +200,23 @@ static enum pyr_err file_examine(struct wal_files *files,
     int64_t bytes = 0;
     error = io_bytes(files->io, file->file, &bytes);
     TRY(err_check_errno(reterr, error, "cannot get the length of '%s'", path));
-    if (bytes < WAL_FILE_DATA_POSITION) {
-        file->state = WAL_FILE_DAMAGED;
-        return err_set(reterr, PYR_ERR_CORRUPT, "'%s' is truncated to %lld bytes", path,
-                       (long long)bytes);
+    int64_t readable_count = 0;
+    for (int64_t at = 0; at < EXAMINED_BYTES; at += BLOCK_BYTES) {
+        bool is_lost = false;
+        error = wal_files_read_block(files, file, at, blocks + at, &is_lost);
+        TRY(err_check_errno(reterr, error, "cannot read the headers of '%s'", path));
+        readable_count += is_lost ? 0 : 1;
     }
-    error =
-        io_read_exact(files->io, file->file, (struct bytes_mut){blocks, WAL_FILE_DATA_POSITION}, 0);
-    TRY(err_check_errno(reterr, error, "cannot read the headers of '%s'", path));
+    if (readable_count == 0 && bytes >= EXAMINED_BYTES) { /* The device has failed. */
+        return err_set_errno(reterr, EIO, "cannot read the headers of '%s'", path);
+    }
     TRY(validate_headers(files, file, blocks, path, reterr));
-    return length_check(files, file, (uint64_t)bytes, path, reterr);
+    if (file->generation == 0) {
+        file->state = WAL_FILE_DAMAGED;
+    } else {
+        length_check(files, file, (uint64_t)bytes);
+    }
+    return PYR_OK;
 }
 
 static enum pyr_err file_add(struct wal_files *files,
@@ -195,9 +237,12 @@ static enum pyr_err file_add(struct wal_files *files,
     enum pyr_err err = file_examine(files, file, blocks, path, reterr);
     if (err == PYR_ERR_CORRUPT && files->is_read_only) {
         file->state = WAL_FILE_DAMAGED;
+        file->is_damaged = true;
         return PYR_OK;
     }
-    TRY(err);
+    if (err != PYR_OK || file->state == WAL_FILE_DAMAGED) {
+        return err;
+    }
     files->short_count += file->bytes < files->identity.file_bytes ? 1 : 0;
     bool is_duplicate = false;
     for (uint32_t index = 0; index + 1 < files->count; index++) {
@@ -241,7 +286,7 @@ static enum pyr_err entries_add(struct wal_files *files,
                                 const struct io_entries *entries,
                                 struct pyr_error *reterr)
 {
-    uint8_t *blocks = io_alloc(files->io, WAL_FILE_DATA_POSITION, BLOCK_BYTES);
+    uint8_t *blocks = io_alloc(files->io, EXAMINED_BYTES, BLOCK_BYTES);
     if (!blocks) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading '%s'", files->dir);
     }
@@ -336,6 +381,67 @@ uint32_t wal_files_count(const struct wal_files *files, enum wal_file_state stat
         count += files->rows[index].state == state ? 1 : 0;
     }
     return count;
+}
+
+/* -- Damage -- */
+
+const struct wal_file *wal_files_damaged(const struct wal_files *files)
+{
+    for (uint32_t index = 0; index < files->count; index++) {
+        if (files->rows[index].is_damaged) {
+            return &files->rows[index];
+        }
+    }
+    return NULL;
+}
+
+/* Return the lowest slot that no file has. */
+static uint32_t free_slot(const struct wal_files *files)
+{
+    for (uint32_t slot = 0;; slot++) {
+        bool is_taken = false;
+        for (uint32_t index = 0; index < files->count; index++) {
+            is_taken = is_taken || files->rows[index].slot == slot;
+        }
+        if (!is_taken) {
+            return slot;
+        }
+    }
+}
+
+bool wal_files_may_lack_next(const struct wal_files *files, uint64_t generation)
+{
+    const struct wal_file *next = wal_files_after(files, generation);
+    if (next && next->generation == generation + 1) {
+        return false;
+    }
+    /* A failed preallocation also leaves a gap in the generations, but none in the slots. */
+    bool has_gaps = next && free_slot(files) < files->count;
+    return has_gaps || files->count < files->count_expected ||
+           wal_files_count(files, WAL_FILE_DAMAGED) > 0;
+}
+
+enum pyr_err wal_files_retire(struct wal_files *files, uint64_t number, struct pyr_error *reterr)
+{
+    files->short_count = 0;
+    for (uint32_t index = files->count; index-- > 0;) {
+        struct wal_file *file = &files->rows[index];
+        if (!file->is_damaged) {
+            file->state = WAL_FILE_FREE;
+            files->short_count += file->bytes < files->identity.file_bytes ? 1 : 0;
+            continue;
+        }
+        char from[PATH_BYTES_MAX];
+        char to[PATH_BYTES_MAX];
+        wal_files_path(files, file->slot, from);
+        (void)snprintf(to, sizeof to, "%s/%08u.%llu.damaged", files->dir, file->slot,
+                       (unsigned long long)number);
+        TRY(err_check_errno(reterr, io_rename(files->io, from, to), "rename '%s'", from));
+        io_close(files->io, file->file);
+        *file = files->rows[--files->count];
+    }
+    files->count_expected = files->count;
+    return io_dir_sync(files->io, files->dir, reterr);
 }
 
 /* -- Preparing -- */
@@ -442,10 +548,8 @@ bool wal_prepare_begin(struct wal_files *files, uint64_t new_bytes, struct wal_p
     ASSERT(files->identity.file_bytes > 0);
 
     struct wal_file *chosen = NULL;
-    uint32_t slot_next = 0;
     for (uint32_t index = 0; index < files->count; index++) {
         struct wal_file *file = &files->rows[index];
-        slot_next = file->slot >= slot_next ? file->slot + 1 : slot_next;
         if (file->state == WAL_FILE_FREE && !chosen) {
             chosen = file;
         }
@@ -467,7 +571,7 @@ bool wal_prepare_begin(struct wal_files *files, uint64_t new_bytes, struct wal_p
     prepare->err = PYR_OK;
     prepare->header = (struct wal_file_header){
         .identity = files->identity,
-        .slot = chosen ? chosen->slot : slot_next,
+        .slot = chosen ? chosen->slot : free_slot(files),
         .generation = files->generation_next++, /* WALX-2 */
         .bytes = chosen ? chosen->bytes : new_bytes,
     };

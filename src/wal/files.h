@@ -2,7 +2,8 @@
 /*
  * The table of WAL files, and the creation, growth and recycling of a file.
  *
- * A file is named after its slot, a number assigned at creation. It is never renamed or shortened.
+ * A file is named after its slot, a number assigned at creation. It keeps that name and never
+ * shrinks, unless it is damaged.
  * The generation in its header increases each time the file is reused, and orders the WAL's files.
  * Below, "job" means work on a pool thread, and the "mark" is the WAL entry that ends a checkpoint.
  *
@@ -17,7 +18,7 @@
  *   Growing:    extend the file durably, then rewrite both headers as for recycling.
  *
  * So after any crash a .wal file has at least one good header and at least the length that the
- * header records. Anything else is corruption.
+ * header records. Anything else is damage, and wal_files_retire() takes such a file out of use.
  *
  * If the disk fills up during creation, the .new file is removed and the error is
  * PYR_ERR_DISK_FULL. An I/O error fails the WAL.
@@ -43,7 +44,7 @@ enum wal_file_state {
     WAL_FILE_PREPARING, /* Being recycled by a job. */
     WAL_FILE_READY,     /* Preallocated and ready for use. */
     WAL_FILE_USED,      /* Being written, or holds data that replay needs. */
-    WAL_FILE_DAMAGED,   /* Has bad headers or length. Used only by offline inspection. */
+    WAL_FILE_DAMAGED,   /* Its generation is unknown, so none of it can be read. */
 };
 
 struct wal_file {
@@ -51,6 +52,8 @@ struct wal_file {
     uint32_t slot;
     uint64_t generation; /* 0: not known. */
     uint64_t bytes;      /* Usable length; less than identity.file_bytes until fully grown. */
+    uint64_t bytes_cut;  /* How much of that length a truncated file lacks. */
+    bool is_damaged;     /* The file has a hole, a bad sector or the wrong length. */
     struct io_file *file;
     struct io_file *buffered; /* Descriptor without O_DIRECT; opened on demand. */
     bool is_unsynced;         /* The file has written data that is not yet durable. */
@@ -71,6 +74,7 @@ struct wal_files {
     uint32_t count;
     uint32_t short_count; /* Number of WAL files not yet extended to their full length. */
     uint32_t rows_max;
+    uint32_t count_expected; /* The number of files at the last start, if known. */
     uint64_t generation_next;
 };
 
@@ -86,14 +90,40 @@ struct wal_files_options {
 };
 
 /** Open and sync all WAL files, and read their headers. Call wal_files_close() even after a
- * failure. If a file has a wrong length, or both copies of its header are bad, return
- * PYR_ERR_CORRUPT; in read-only mode, mark the file as damaged instead. Blocks. */
+ * failure. A damaged file is marked as such, and is not an error. Blocks. */
 MUST_CHECK enum pyr_err wal_files_open(struct wal_files *files,
                                        const struct wal_files_options *options,
                                        struct pyr_error *reterr);
 
 /** Close all files. Accepts a zeroed @files. */
 void wal_files_close(struct wal_files *files);
+
+/** Read the block at @position of @file. If it is unreadable or cut off, fill @block with zeros and
+ * set *@ret_is_lost. Return 0 or an errno value. Blocks. */
+MUST_CHECK int wal_files_read_block(const struct wal_files *files,
+                                    const struct wal_file *file,
+                                    int64_t position,
+                                    uint8_t block[BLOCK_BYTES],
+                                    bool *ret_is_lost);
+
+/** Mark @file, which is a row of @files, as damaged. */
+static inline void wal_files_mark_damaged(const struct wal_files *files,
+                                          const struct wal_file *file)
+{
+    files->rows[file - files->rows].is_damaged = true;
+}
+
+/** Return the first damaged file, or NULL. */
+const struct wal_file *wal_files_damaged(const struct wal_files *files);
+
+/** Return whether the file that follows @generation may be one that is missing or unreadable. */
+bool wal_files_may_lack_next(const struct wal_files *files, uint64_t generation);
+
+/** Rename the damaged files to `<slot>.<@number>.damaged`, so that their bytes are kept and their
+ * sectors are not used again. All other files become FREE. Blocks. */
+MUST_CHECK enum pyr_err wal_files_retire(struct wal_files *files,
+                                         uint64_t number,
+                                         struct pyr_error *reterr);
 
 /** Return the file of @generation, or NULL. */
 struct wal_file *wal_files_find(const struct wal_files *files, uint64_t generation);

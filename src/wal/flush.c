@@ -36,6 +36,13 @@ static struct wal_flush *pool_take(struct wal *wal, bool is_large)
     return flush;
 }
 
+static enum pyr_err report_no_buffer(struct wal *wal, struct pyr_error *reterr)
+{
+    wal->counters.waits_gather++;
+    return err_set(reterr, PYR_ERR_BUSY, "all write buffers of the WAL in '%s' are in use; retry",
+                   wal->dir);
+}
+
 /* Make the unused buffer for large entries hold @bytes. */
 static enum pyr_err enlarge_large_buffer(struct wal *wal, uint64_t bytes, struct pyr_error *reterr)
 {
@@ -150,44 +157,6 @@ static enum pyr_err wait_for_growth(struct wal *wal, uint64_t bytes, struct pyr_
     return err_set(reterr, PYR_ERR_BUSY, "the WAL in '%s' is growing; retry", wal->dir);
 }
 
-/* Find space for a WAL write of @bytes, in the active file or the next. */
-static enum pyr_err find_space(struct wal *wal,
-                               uint64_t bytes,
-                               enum wal_class class,
-                               struct pyr_error *reterr)
-{
-    ASSERT(!wal->gathering);
-    ASSERT(bytes <= wal_file_capacity(&wal->identity));
-
-    bool is_roll = bytes > space_left(wal, wal->active, wal->link.position, class);
-    /* If client data would fit once the current WAL file is extended, wait for the extension. A
-     * full disk prevents extending, so then use the next WAL file, which is preallocated. That also
-     * lets a checkpoint recycle the current file. */
-    bool fits_once_grown = is_roll && wal->active->bytes < wal_growth_bytes_max(wal) &&
-                           bytes <= wal_file_left(&wal->identity, wal->link.position);
-    bool can_grow = !wal->growth.is_disk_full && !wal->files.is_low_space;
-    bool is_allowed = class_is_allowed(wal, class, is_roll);
-    if (fits_once_grown && (!is_allowed || (class == WAL_CLASS_DATA && can_grow))) {
-        return wait_for_growth(wal, bytes, reterr);
-    }
-    if (!is_allowed) {
-        wal->counters.waits_spare++;
-        return wal->is_disk_full
-                   ? err_set(reterr, PYR_ERR_DISK_FULL,
-                             "cannot create a WAL file in '%s': the disk is full", wal->dir)
-                   : err_set(reterr, PYR_ERR_BUSY,
-                             "no preallocated WAL file is ready in '%s'; retry", wal->dir);
-    }
-    if (is_roll) {
-        struct wal_file *next = wal_files_after(&wal->files, wal->active->generation);
-        if (bytes > space_left(wal, next, WAL_FILE_DATA_POSITION, class)) {
-            return wait_for_growth(wal, bytes, reterr);
-        }
-        file_roll(wal, next);
-    }
-    return PYR_OK;
-}
-
 /* -- Opening and closing a WAL flush (one group-commit write) -- */
 
 static struct wal_repeat *repeats_of(struct wal *wal, uint32_t list)
@@ -254,18 +223,37 @@ static void flush_place(struct wal *wal, struct wal_flush *flush)
     order_push(wal, flush);
 }
 
+/* Fill the rest of the last block of @flush with a summary and zeros, and set the flush's length.
+ * The flush grows for the summary only if there is space. */
+static void flush_pad(struct wal *wal, struct wal_flush *flush)
+{
+    uint64_t end = flush->used;
+    uint64_t bytes = align_up(end, BLOCK_BYTES);
+    const struct wal_entry summary =
+        wal_summary_entry(wal->summary, flush->header.sequence, bytes - end);
+    uint64_t wanted = align_up(end + wal_entry_bytes(&summary), BLOCK_BYTES);
+    bool may_grow = wanted + flush->bypass_bytes <= flush->capacity &&
+                    wanted <= space_left(wal, flush->file, flush->header.position, WAL_CLASS_DATA);
+    if (wanted == bytes || may_grow) {
+        wal_entry_encode(&summary, 0, flush->seed, flush->data, flush->used);
+        end += wal_entry_bytes(&summary);
+        bytes = wanted;
+    }
+    ASSERT(bytes <= flush->capacity);
+    memset(flush->data + end, 0, (size_t)(bytes - end));
+    flush->header.bytes = (uint32_t)bytes;
+}
+
 void wal_flush_close(struct wal *wal)
 {
     struct wal_flush *flush = wal->gathering;
     ASSERT(flush->state == WAL_FLUSH_STATE_GATHERING);
 
-    flush->header.bytes = (uint32_t)align_up(flush->used, BLOCK_BYTES);
+    flush_pad(wal, flush);
     flush->header.bytes_used = flush->used;
     flush->header.entry_count = flush->entry_count;
     flush->header.durable_upto = wal->durable_position;
-    ASSERT(flush->header.bytes <= flush->capacity);
     ASSERT(flush->header.bytes <= wal_files_left(&wal->files, flush->file, flush->header.position));
-    memset(flush->data + flush->used, 0, flush->header.bytes - flush->used);
     wal_flush_header_encode(&wal->identity, &flush->header, flush->data);
 
     wal->link = wal_link_after(&flush->header, flush->used);
@@ -285,6 +273,64 @@ void wal_flush_close(struct wal *wal)
 }
 
 /* -- Appending -- */
+
+/* If the active file is about to be left with much unused space, write a flush that says so. */
+static enum pyr_err mark_early_roll(struct wal *wal, struct pyr_error *reterr)
+{
+    if (wal_files_left(&wal->files, wal->active, wal->link.position) < WAL_ROLL_MARK_BYTES) {
+        return PYR_OK;
+    }
+    struct wal_flush *flush = pool_take(wal, false);
+    if (!flush) {
+        return report_no_buffer(wal, reterr);
+    }
+    flush_place(wal, flush);
+    flush->header.flags = WAL_FLUSH_EMPTY | WAL_FLUSH_ROLL;
+    flush->needs_durable = true;
+    wal->gathering = flush;
+    wal->counters.flushes_empty++;
+    wal_flush_close(wal);
+    return PYR_OK;
+}
+
+/* Find space for a WAL write of @bytes, in the active file or the next. */
+static enum pyr_err find_space(struct wal *wal,
+                               uint64_t bytes,
+                               enum wal_class class,
+                               struct pyr_error *reterr)
+{
+    ASSERT(!wal->gathering);
+    ASSERT(bytes <= wal_file_capacity(&wal->identity));
+
+    bool is_roll = bytes > space_left(wal, wal->active, wal->link.position, class);
+    /* If client data would fit once the current WAL file is extended, wait for the extension. A
+     * full disk prevents extending, so then use the next WAL file, which is preallocated. That also
+     * lets a checkpoint recycle the current file. */
+    bool fits_once_grown = is_roll && wal->active->bytes < wal_growth_bytes_max(wal) &&
+                           bytes <= wal_file_left(&wal->identity, wal->link.position);
+    bool can_grow = !wal->growth.is_disk_full && !wal->files.is_low_space;
+    bool is_allowed = class_is_allowed(wal, class, is_roll);
+    if (fits_once_grown && (!is_allowed || (class == WAL_CLASS_DATA && can_grow))) {
+        return wait_for_growth(wal, bytes, reterr);
+    }
+    if (!is_allowed) {
+        wal->counters.waits_spare++;
+        return wal->is_disk_full
+                   ? err_set(reterr, PYR_ERR_DISK_FULL,
+                             "cannot create a WAL file in '%s': the disk is full", wal->dir)
+                   : err_set(reterr, PYR_ERR_BUSY,
+                             "no preallocated WAL file is ready in '%s'; retry", wal->dir);
+    }
+    if (is_roll) {
+        struct wal_file *next = wal_files_after(&wal->files, wal->active->generation);
+        if (bytes > space_left(wal, next, WAL_FILE_DATA_POSITION, class)) {
+            return wait_for_growth(wal, bytes, reterr);
+        }
+        TRY(mark_early_roll(wal, reterr));
+        file_roll(wal, next);
+    }
+    return PYR_OK;
+}
 
 /* Return whether an entry of @bytes fits into the WAL write that is collecting entries. The
  * @block_bytes that it refers to take space in the buffer, but not in the WAL file. */
@@ -331,9 +377,7 @@ enum pyr_err wal_flush_begin(struct wal *wal,
     }
     struct wal_flush *flush = pool_take(wal, is_large);
     if (!flush) {
-        wal->counters.waits_gather++;
-        return err_set(reterr, PYR_ERR_BUSY,
-                       "all write buffers of the WAL in '%s' are in use; retry", wal->dir);
+        return report_no_buffer(wal, reterr);
     }
     wanted = align_up(wanted, BLOCK_BYTES);
     enum pyr_err err = find_space(wal, wanted, class, reterr);
@@ -350,8 +394,8 @@ enum pyr_err wal_flush_begin(struct wal *wal,
     return PYR_OK;
 }
 
-/* Keep a copy of @entry, which is not an append. The next WAL write includes the copy, so that a
- * repair can recover the entry if the current write is damaged. */
+/* Keep a copy of @entry, which is not an append. The next WAL write includes the copy, so that
+ * replay can recover the entry if the current write is damaged. */
 static void repeat_add(struct wal *wal, const struct wal_entry *entry)
 {
     struct wal_flush *flush = wal->gathering;
@@ -371,6 +415,20 @@ static void repeat_add(struct wal *wal, const struct wal_entry *entry)
     repeat->entry.parts[1] = (struct bytes){0};
 }
 
+/* Add a second copy of @entry to @flush, in the next block that the first copy does not touch. */
+static void flush_add_copy(struct wal *wal, struct wal_flush *flush, const struct wal_entry *entry)
+{
+    uint32_t padded = flush->used + WAL_ENTRY_HEADER_BYTES;
+    uint32_t at = (uint32_t)align_up(padded, BLOCK_BYTES);
+    const struct wal_entry padding = {.kind = WAL_ENTRY_PADDING,
+                                      .parts = {{wal->zeros, at - padded}}};
+
+    wal_entry_encode(&padding, WAL_ENTRY_REPEAT, flush->seed, flush->data, flush->used);
+    wal_entry_encode(entry, WAL_ENTRY_REPEAT, flush->seed, flush->data, at);
+    flush->used = at + (uint32_t)wal_entry_bytes(entry);
+    flush->entry_count += 2;
+}
+
 enum pyr_err wal_flush_append(struct wal *wal,
                               const struct wal_entry *entry,
                               enum wal_class class,
@@ -380,17 +438,27 @@ enum pyr_err wal_flush_append(struct wal *wal,
     uint64_t bytes = wal_entry_bytes(entry);
     bool is_repeated = wal_kind_is_state(entry->kind);
     uint64_t block_bytes = entry->blocks.parts[0].count + entry->blocks.parts[1].count;
-    if (!gathering_has_space(wal, bytes, block_bytes, class)) {
-        TRY(wal_flush_begin(wal, bytes + block_bytes, 0, class, &wal->gathering, reterr));
+    uint64_t doubled_bytes = 2 * bytes + WAL_ENTRY_HEADER_BYTES + BLOCK_BYTES;
+    bool is_doubled = entry->is_doubled && entry->kind == WAL_ENTRY_APPEND &&
+                      doubled_bytes <= wal->options.entry_bytes_max;
+    uint64_t wanted = is_doubled ? doubled_bytes : bytes;
+    if (!gathering_has_space(wal, wanted, block_bytes, class)) {
+        TRY(wal_flush_begin(wal, wanted + block_bytes, 0, class, &wal->gathering, reterr));
     }
     struct wal_flush *flush = wal->gathering;
-    ASSERT(flush->used + bytes <= flush->capacity);
+    ASSERT(flush->used + wanted <= flush->capacity);
     wal_entry_encode(entry, 0, flush->seed, flush->data, flush->used);
     if (is_repeated) {
         repeat_add(wal, entry);
     }
+    if (entry->kind != WAL_ENTRY_CHECKPOINT) {
+        wal_summary_add(wal->summary, entry, flush->header.sequence);
+    }
     flush->used += (uint32_t)bytes;
     flush->entry_count++;
+    if (is_doubled) {
+        flush_add_copy(wal, flush, entry);
+    }
     if (entry->blocks.file) {
         flush->bypass_position = entry->segment.position;
         wal_bypass_start(wal, flush, &entry->blocks);

@@ -200,7 +200,7 @@ static uint64_t payload_bytes_of(const struct wal_entry *entry)
 
 uint64_t wal_entry_bytes(const struct wal_entry *entry)
 {
-    ASSERT(entry->kind <= WAL_ENTRY_CLOCK);
+    ASSERT(entry->kind <= WAL_ENTRY_PADDING);
 
     bool is_absurd = entry->parts[0].count > (size_t)WAL_FILE_BYTES_MAX ||
                      entry->parts[1].count > (size_t)WAL_FILE_BYTES_MAX;
@@ -249,8 +249,8 @@ void wal_entry_encode(const struct wal_entry *entry,
     uint8_t *data = flush + at;
     put_le32(data + 8, (uint32_t)bytes);
     data[12] = (uint8_t)entry->kind;
-    data[13] = flags;
-    put_le16(data + 14, 0);
+    data[13] = entry->is_only_copy ? (uint8_t)(flags | WAL_ENTRY_ONLY_COPY) : flags;
+    put_le16(data + 14, entry->internal_count);
     memcpy(data + 16, entry->log.value, LOG_ID_BYTES);
     put_le64(data + 32, (uint64_t)entry->offset);
     put_le64(data + 40, entry->number);
@@ -283,6 +283,8 @@ static bool kind_is_known(const struct wal_entry *entry, uint32_t payload_bytes)
     case WAL_ENTRY_COMMIT:
     case WAL_ENTRY_RESTART:
     case WAL_ENTRY_CLOCK:
+    case WAL_ENTRY_SUMMARY:
+    case WAL_ENTRY_PADDING:
         return entry->checked_bytes == payload_bytes;
     case WAL_ENTRY_APPEND_INDIRECT:
         return payload_bytes >= WAL_SEGMENT_REF_BYTES && entry->checked_bytes == payload_bytes;
@@ -331,6 +333,8 @@ bool wal_entry_decode(struct bytes flush,
         .entry.epoch = (int32_t)get_le32(data + 48),
         .entry.number = get_le64(data + 40),
         .entry.commit_lag = get_le32(data + 60),
+        .entry.internal_count = get_le16(data + 14),
+        .entry.is_only_copy = (data[13] & WAL_ENTRY_ONLY_COPY) != 0,
         .entry.parts[0] = {.data = data + WAL_ENTRY_HEADER_BYTES, .count = payload_bytes},
         .entry.checked_bytes = checked_bytes,
         .flags = data[13],

@@ -19,7 +19,7 @@
  *    4  u16 version              4  u16 version                  8  u32 bytes
  *    6  u16 short length         6  u16 flags                   12  u8  kind
  *    8  16  storage id           8  u64 position                13  u8  flags
- *   24  u32 shard               16  u64 sequence                14  u16 zero
+ *   24  u32 shard               16  u64 sequence                14  u16 internal count
  *   28  u32 slot                24  u64 run                     16  16  log id
  *   32  u64 generation          32  u64 durable_upto            32  i64 offset
  *   40  u64 file bytes          40  u64 previous checksum       40  u64 number
@@ -85,13 +85,16 @@ enum wal_flush_flag {
      * page cache. So it cannot say how many entries follow; the next header in the WAL records
      * where they end. */
     WAL_FLUSH_OPEN = 1 << 2,
-    WAL_FLUSH_CUT = 1 << 3, /* Written by a WAL repair, which discarded everything after it. */
+    WAL_FLUSH_CUT = 1 << 3,  /* Written by the offline repair of version 0.3.0 and earlier. */
+    WAL_FLUSH_ROLL = 1 << 4, /* The next flush starts a new file; see WAL_ROLL_MARK_BYTES. */
 };
 
 enum wal_entry_flag {
     /* This entry is a redundant copy of one in the previous WAL write. Entries are repeated if they
-     * truncate a log, reset it, or raise the lowest leader epoch that the replica accepts. */
+     * truncate a log, reset it, or raise the lowest leader epoch that the replica accepts. The
+     * copy of a doubled append, and the padding before it, are in the same WAL write. */
     WAL_ENTRY_REPEAT = 1 << 0,
+    WAL_ENTRY_ONLY_COPY = 1 << 1, /* See `is_only_copy` in struct wal_entry. */
 };
 
 /* Identifies a WAL; the source of its checksum seeds. */

@@ -4,8 +4,6 @@
 #include <stdio.h>
 
 #include "base/assert.h"
-#include "io/by_path.h"
-#include "io/full_io.h"
 #include "wal/checkpoint.h"
 #include "wal/replay.h"
 
@@ -17,7 +15,6 @@ struct wal_inspect {
     struct wal_dual_file checkpoint_file;
     struct wal_run run;
     bool is_run_readable;
-    uint64_t run_highest; /* The highest run number (count of WAL starts) in any header so far. */
     struct wal_replay replay;
     uint64_t rejected_sequence; /* See wal_inspect_reject(); 0 if there is none. */
     struct pyr_error rejection;
@@ -152,11 +149,11 @@ bool wal_inspect_file(const struct wal_inspect *inspect,
     return true;
 }
 
-/* Return whether opening this WAL at startup would fail for a reason other than corrupt entries,
- * such as missing files. If so, describe the failure in @reason. */
-static bool is_refused(const struct wal_inspect *inspect,
-                       const struct wal_file *last,
-                       char reason[PYR_ERROR_MESSAGE_MAX])
+/* Return whether this WAL has damage other than corrupt entries, such as missing files. If so,
+ * describe it in @reason. */
+static bool has_bad_files(const struct wal_inspect *inspect,
+                          const struct wal_file *last,
+                          char reason[PYR_ERROR_MESSAGE_MAX])
 {
     const struct wal_files *files = &inspect->files;
 
@@ -166,10 +163,10 @@ static bool is_refused(const struct wal_inspect *inspect,
     }
     for (uint32_t index = 0; index < files->count; index++) {
         char path[PATH_BYTES_MAX];
-        if (files->rows[index].state == WAL_FILE_DAMAGED) {
+        if (files->rows[index].is_damaged) {
             wal_files_path(files, files->rows[index].slot, path);
             (void)snprintf(reason, PYR_ERROR_MESSAGE_MAX,
-                           "'%s': its headers are damaged, or it is truncated", path);
+                           "'%s' is truncated, unreadable or has no intact header", path);
             return true;
         }
     }
@@ -202,14 +199,14 @@ static void record_end(struct wal_inspect *inspect, enum pyr_err err, const stru
     const char *reason =
         err == PYR_ERR_CORRUPT ? error->message : inspect->replay.report.truncate_reason;
     (void)snprintf(inspect->end.reason, sizeof inspect->end.reason, "%s", reason);
-    char refusal[PYR_ERROR_MESSAGE_MAX];
+    char trouble[PYR_ERROR_MESSAGE_MAX];
     /* If replay reported an error in a specific file, `end.reason` keeps that precise message.
-     * Otherwise this flag is true, and a message from is_refused() may replace `end.reason`. */
+     * Otherwise this flag is true, and a message from has_bad_files() may replace `end.reason`. */
     bool is_silent = err == PYR_OK || !file;
-    if (is_refused(inspect, file, refusal)) {
+    if (has_bad_files(inspect, file, trouble)) {
         inspect->end.is_corrupt = true;
         if (is_silent) {
-            (void)snprintf(inspect->end.reason, sizeof inspect->end.reason, "%s", refusal);
+            (void)snprintf(inspect->end.reason, sizeof inspect->end.reason, "%s", trouble);
         }
     }
 }
@@ -243,7 +240,6 @@ enum pyr_err wal_inspect_flush(struct wal_inspect *inspect,
         *reterr = error;
     }
     if (err == PYR_OK && *ret_header) {
-        inspect->run_highest = MAX((*ret_header)->run, inspect->run_highest);
         return PYR_OK;
     }
     if (err == PYR_OK || err == PYR_ERR_CORRUPT) {
@@ -287,157 +283,7 @@ enum pyr_err wal_inspect_next_lost(struct wal_inspect *inspect,
     const struct wal_flush_header *header = NULL;
     do {
         TRY(wal_replay_scan_next(&inspect->replay, &header, reterr));
-        if (header) {
-            inspect->run_highest = MAX(header->run, inspect->run_highest);
-        }
     } while (header && header->run < inspect->replay.link.run);
     *ret_header = header;
     return header ? wal_replay_scan_entries(&inspect->replay, reterr) : PYR_OK;
-}
-
-/* -- Repair -- */
-
-/* Each WAL write is stamped with a run number, which counts WAL starts. Find the highest one past
- * the end of the valid WAL, so that the repair can use a higher one. */
-static enum pyr_err scan_runs(struct wal_inspect *inspect, struct pyr_error *reterr)
-{
-    ASSERT(inspect->files.is_read_only); /* INSP-1 */
-
-    inspect->is_rest_begun = false;
-    const struct wal_flush_header *header = NULL;
-    do {
-        TRY(wal_inspect_next_lost(inspect, &header, reterr));
-    } while (header);
-    return PYR_OK;
-}
-
-static enum pyr_err rename_damaged_files(struct wal_inspect *inspect, struct pyr_error *reterr)
-{
-    for (uint32_t index = 0; index < inspect->files.count; index++) {
-        const struct wal_file *file = &inspect->files.rows[index];
-        if (file->state != WAL_FILE_DAMAGED) {
-            continue;
-        }
-        char from[PATH_BYTES_MAX];
-        char to[PATH_BYTES_MAX];
-        wal_files_path(&inspect->files, file->slot, from);
-        (void)snprintf(to, sizeof to, "%s/%08u.damaged", inspect->dir, file->slot);
-        int error = io_rename(inspect->io, from, to);
-        TRY(err_check_errno(reterr, error, "rename '%s'", from));
-    }
-    return io_dir_sync(inspect->io, inspect->dir, reterr);
-}
-
-/* Return the file and position at which a WAL repair writes: after the last valid WAL write, or at
- * the start of the next file if the current one is full. */
-static const struct wal_file *find_repair_position(const struct wal_inspect *inspect,
-                                                   uint64_t *ret_position)
-{
-    const struct wal_identity *identity = &inspect->files.identity;
-    uint64_t position = inspect->replay.link.position;
-    uint64_t generation = wal_generation_of(identity, position);
-    const struct wal_file *file = wal_files_find(&inspect->files, generation);
-    if (file && wal_files_left(&inspect->files, file, position) >= BLOCK_BYTES) {
-        *ret_position = position;
-        return file;
-    }
-    file = wal_files_after(&inspect->files, generation);
-    if (file) {
-        ASSERT(file->generation > generation); /* INSP-2 */
-        *ret_position = file->generation * identity->file_bytes + WAL_FILE_DATA_POSITION;
-    }
-    return file;
-}
-
-/* Update the checkpoint for a WAL repair: lower its durable position to the end of the last valid
- * WAL write. If the checkpoint says to start replay in a file that is missing, start replay where
- * the repaired WAL continues instead. */
-static enum pyr_err checkpoint_lower(struct wal_inspect *inspect, struct pyr_error *reterr)
-{
-    struct wal_checkpoint *checkpoint = &inspect->checkpoint;
-    const struct wal_identity *identity = &inspect->files.identity;
-    uint64_t position = 0;
-    const struct wal_file *target = find_repair_position(inspect, &position);
-    const struct wal_file *first =
-        wal_files_find(&inspect->files, wal_generation_of(identity, checkpoint->resume.position));
-    if (!target) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "cannot repair '%s': no usable WAL file is left", inspect->dir);
-    }
-    bool is_lower = checkpoint->durable_upto > inspect->replay.good_end || !first;
-    if (!is_lower) {
-        return PYR_OK;
-    }
-    ASSERT(first || checkpoint->resume.position == inspect->replay.link.position);
-    checkpoint->durable_upto = inspect->replay.good_end;
-    checkpoint->resume.position = first ? checkpoint->resume.position : position;
-    return wal_checkpoint_write(inspect->io, inspect->dir, identity, checkpoint, reterr);
-}
-
-/* Mark the end of the repaired WAL by writing a header with no entries. The header carries a higher
- * run number (count of WAL starts) than the old data after it, so replay ignores that data. */
-static enum pyr_err write_repair_flush(struct wal_inspect *inspect,
-                                       uint64_t run,
-                                       struct pyr_error *reterr)
-{
-    ASSERT(run > inspect->replay.link.run);
-
-    const struct wal_identity *identity = &inspect->files.identity;
-    const struct wal_link *link = &inspect->replay.link;
-    uint64_t position = 0;
-    const struct wal_file *target = find_repair_position(inspect, &position);
-    ASSERT(target);
-    struct wal_flush_header header = {
-        .flags = WAL_FLUSH_EMPTY | WAL_FLUSH_CUT,
-        .position = position,
-        .sequence = link->sequence + 1,
-        .run = run,
-        .durable_upto = inspect->replay.good_end,
-        .previous_checksum = link->checksum,
-        .previous_used = link->used,
-        .bytes = BLOCK_BYTES,
-        .bytes_used = WAL_FLUSH_HEADER_BYTES,
-    };
-    char path[PATH_BYTES_MAX];
-    wal_files_path(&inspect->files, target->slot, path);
-    uint8_t *block = io_alloc(inspect->io, BLOCK_BYTES, BLOCK_BYTES);
-    if (!block) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory repairing '%s'", path);
-    }
-    wal_flush_header_encode(identity, &header, block);
-    struct io_file *file = NULL;
-    int error = io_open(inspect->io, path, IO_OPEN_WRITE, &file);
-    if (error == 0) {
-        error = io_write_whole(inspect->io, file, (struct bytes){block, BLOCK_BYTES},
-                               wal_file_position_of(identity, position), true);
-        io_close(inspect->io, file);
-    }
-    io_free(inspect->io, block);
-    return err_check_errno(reterr, error, "cannot mark the WAL's new end in '%s'", path);
-}
-
-enum pyr_err wal_inspect_repair(struct wal_inspect *inspect, struct pyr_error *reterr)
-{
-    ASSERT(inspect->files.is_read_only);
-    ASSERT(inspect->is_ended);
-
-    bool is_sound = !inspect->end.is_corrupt && inspect->is_run_readable &&
-                    wal_files_count(&inspect->files, WAL_FILE_DAMAGED) == 0 &&
-                    inspect->run.run >= inspect->replay.link.run;
-    if (is_sound) {
-        return PYR_OK;
-    }
-    TRY(scan_runs(inspect, reterr));
-    const struct wal_identity *identity = &inspect->files.identity;
-    uint64_t highest = MAX(inspect->run_highest, inspect->run.run);
-    highest = MAX(inspect->replay.link.run, highest);
-    struct wal_run run = {
-        .run = highest + 1,
-        .random = io_random_seed(inspect->io),
-        .files = inspect->files.count - wal_files_count(&inspect->files, WAL_FILE_DAMAGED),
-    };
-    TRY(wal_run_write(inspect->io, inspect->dir, identity, &run, reterr));
-    TRY(checkpoint_lower(inspect, reterr));
-    TRY(rename_damaged_files(inspect, reterr));
-    return write_repair_flush(inspect, run.run, reterr);
 }

@@ -1,30 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Offline inspection and repair of a WAL, for `pyralog log dump|verify|stat|repair`.
+ * Offline inspection of a WAL, for `pyralog log dump|verify|stat`.
  *
  * Inspection opens all files read-only and needs no event loop. The caller must lock the data
- * directory. It reads the WAL's flushes (group-commit writes) in order, as startup would:
+ * directory. It reads the WAL's flushes (group-commit writes) in order, up to the first hole:
  *
  *   wal_inspect_open -> wal_inspect_flush, wal_inspect_entry ... -> end, or PYR_ERR_CORRUPT
  *                         then, past the end:  wal_inspect_next_lost, wal_inspect_entry ...
  *
- * Intact flushes past the damage can still be read. Their entry numbers show exactly which entries
- * are missing. Epoch changes and truncations are written again in a later flush, so they can be
- * recovered even if the original flush is unreadable. A tool reports what would be lost, and only
- * then calls wal_inspect_repair(), which:
- *
- *   1. durably raises the run number, which counts WAL startups and is stored in every flush;
- *   2. lowers the checkpoint's durable position if it is past the last flush that is kept;
- *   3. renames damaged files to <file number>.damaged;
- *   4. durably writes an empty flush with the new run number after the last flush that is kept.
- *
- * After step 4, all later flushes have lower run numbers and are ignored. A crash before step 4
- * leaves the WAL no more damaged than it was.
- *
  * Invariants:
- *   INSP-1  Only wal_inspect_repair() writes.
- *   INSP-2  A repair keeps all flushes (group-commit writes) up to the first invalid or missing
- *           one, and discards only what follows them in the WAL.
+ *   INSP-1  Inspection writes nothing.
  *
  * Threads: one; blocks.
  */
@@ -64,9 +49,9 @@ struct wal_inspect_entry {
     uint64_t position;
 };
 
-/* Where the WAL's valid data ends, and whether startup would accept the WAL. */
+/* Where the WAL's valid data ends, and whether the WAL is damaged. */
 struct wal_inspect_end {
-    bool is_corrupt;       /* Startup would fail. */
+    bool is_corrupt;       /* Startup would have to repair the WAL, or would fail. */
     uint64_t position;     /* WAL position at which replay would stop. */
     uint32_t slot;         /* Number of the WAL file in which replay would stop. */
     int64_t in_file;       /* The offset in that file. */
@@ -96,7 +81,7 @@ bool wal_inspect_file(const struct wal_inspect *inspect,
                       struct wal_inspect_file *ret_file);
 
 /** Return the header of the next WAL flush (one group-commit write), valid until the next call, or
- * NULL after the last. Return PYR_ERR_CORRUPT for damage that would fail startup. Blocks. */
+ * NULL after the last. Return PYR_ERR_CORRUPT at a hole. Blocks. */
 MUST_CHECK enum pyr_err wal_inspect_flush(struct wal_inspect *inspect,
                                           const struct wal_flush_header **ret_header,
                                           struct pyr_error *reterr);
@@ -117,13 +102,8 @@ bool wal_inspect_entry(struct wal_inspect *inspect, struct wal_inspect_entry *re
 /** Fill @ret_end after wal_inspect_flush() has reached the end. */
 void wal_inspect_end(const struct wal_inspect *inspect, struct wal_inspect_end *ret_end);
 
-/** Return the next WAL write past the point where replay stops, which a repair would discard, or
+/** Return the next WAL write past the point where wal_inspect_flush() has stopped, or
  * NULL if there are no more. Blocks. */
 MUST_CHECK enum pyr_err wal_inspect_next_lost(struct wal_inspect *inspect,
                                               const struct wal_flush_header **ret_header,
                                               struct pyr_error *reterr);
-
-/** Truncate the WAL after the last write that replay can reach (INSP-2). Before this, the caller
- * must call wal_inspect_flush() repeatedly until it reports the end of the WAL or corruption. Does
- * nothing if startup would accept the WAL as it is. Blocks. */
-MUST_CHECK enum pyr_err wal_inspect_repair(struct wal_inspect *inspect, struct pyr_error *reterr);

@@ -18,6 +18,7 @@
 #include "wal/checkpoint.h"
 #include "wal/files.h"
 #include "wal/replay.h"
+#include "wal/summary.h"
 
 enum wal_flush_state {
     WAL_FLUSH_STATE_FREE,
@@ -144,6 +145,8 @@ struct wal {
     struct wal_dual_file checkpoint_file; /* The loaded checkpoint file. */
     struct bytes body;            /* The body of the checkpoint file, which is opaque to the WAL. */
     uint64_t replay_durable_upto; /* How far the WAL was durable, according to the checkpoint. */
+    bool is_checkpoint_final;     /* See `is_final` in struct wal_replay_options. */
+    bool has_lost_run;            /* Neither copy of the `run` file is intact. */
     struct wal_replay replay;
 
     /* Flushes. */
@@ -186,6 +189,7 @@ struct wal {
     /* Number of truncations, epoch changes and log resets in the previous WAL write. The next write
      * repeats them for redundancy. */
     uint32_t repeat_count;
+    struct wal_summary *summary;
 
     /* Positions. */
     uint64_t written_position;
@@ -209,7 +213,8 @@ struct wal {
 
     /* Checkpoint. */
     struct wal_checkpoint_work checkpoint;
-    struct wal_link resume; /* Where replay would begin. */
+    uint64_t final_position; /* See wal_set_final_position(); 0 if there is none. */
+    struct wal_link resume;  /* Where replay would begin. */
     struct wal_link *resume_points;
     uint32_t resume_point_count;
     uint32_t resume_points_max;

@@ -15,6 +15,7 @@ wal_lib = static_library('wal',
   'dual_copy_file.c',
   'wal.c',
   'replay_reader.c',
+  'summary.c',
   include_directories: includes, dependencies: [base_dep, io_dep], kwargs: module)
 wal_dep = declare_dependency(link_with: wal_lib, include_directories: includes,
   dependencies: [base_dep, io_dep])

@@ -9,6 +9,9 @@
  * Opening reads `run` and `checkpoint`, then syncs each file and reads its headers. It only removes
  * partly created files, and rewrites a bad copy of those two.
  *
+ * Renewing leaves damaged files behind. Its checkpoint names a file that does not exist yet, and is
+ * marked as final. After a crash, replay therefore finds either the old WAL, or harmless damage.
+ *
  * Starting repairs bad or stale file headers, marks the files past the end of the valid data as
  * available for new writes, and increments the count in `run` (WAL-7).
  */
@@ -43,7 +46,7 @@ ASSERT_STATIC(WAL_FILE_BYTES_MIN - WAL_FILE_DATA_POSITION - BLOCK_BYTES >
 
 static enum pyr_err options_check(const struct wal_options *options, struct pyr_error *reterr)
 {
-    if (strlen(options->dir) + sizeof "/checkpoint.copy.new" > PATH_BYTES_MAX) {
+    if (strlen(options->dir) + sizeof "/00000000.18446744073709551615.damaged" > PATH_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_INVALID, "the WAL directory path is too long");
     }
     bool is_file = options->file_bytes >= (uint64_t)WAL_FILE_BYTES_MIN &&
@@ -170,7 +173,9 @@ static enum pyr_err memory_alloc(struct wal *wal, struct pyr_error *reterr)
     wal->resume_points =
         (void *)alloc_aligned(wal, wal->resume_points_max * sizeof wal->resume_points[0]);
     wal->flushes = (void *)alloc_aligned(wal, wal->flush_count * sizeof wal->flushes[0]);
-    bool is_whole = wal->zeros && wal->repeats && wal->resume_points && wal->flushes;
+    wal->summary = io_alloc(wal->io, sizeof *wal->summary, _Alignof(struct wal_summary));
+    bool is_whole =
+        wal->summary && wal->zeros && wal->repeats && wal->resume_points && wal->flushes;
     if (!is_whole || !flushes_alloc(wal)) {
         return err_set(reterr, PYR_ERR_NO_MEMORY,
                        "out of memory for the buffers of the WAL in '%s'", wal->dir);
@@ -187,6 +192,7 @@ static void memory_free(struct wal *wal)
     io_free(wal->io, wal->flushes);
     io_free(wal->io, wal->resume_points);
     io_free(wal->io, wal->repeats);
+    io_free(wal->io, wal->summary);
     io_free(wal->io, wal->zeros);
     ASSERT(wal->in_flight == 0);
 }
@@ -220,7 +226,8 @@ static enum pyr_err create_check(struct wal *wal, struct pyr_error *reterr)
         uint64_t place = file->generation * wal->identity.file_bytes + WAL_FILE_DATA_POSITION;
         if (error != 0) {
             err = err_set_errno(reterr, error, "cannot read a WAL file in '%s'", wal->dir);
-        } else if (wal_flush_header_decode(&wal->identity, place, block, &header)) {
+        } else if (file->is_damaged ||
+                   wal_flush_header_decode(&wal->identity, place, block, &header)) {
             err = err_set(reterr, PYR_ERR_CORRUPT,
                           "'%s/run' is missing (this file counts WAL restarts), but the WAL "
                           "contains data",
@@ -306,23 +313,18 @@ static enum pyr_err dir_check(struct wal *wal, struct pyr_error *reterr)
 }
 
 /* Mark the files that replay may need as USED, and older ones as FREE. */
-static enum pyr_err files_classify(struct wal *wal, struct pyr_error *reterr)
+static void files_classify(struct wal *wal)
 {
     ASSERT(wal->resume.position >= wal->identity.file_bytes);
 
     uint64_t generation = wal_generation_of(&wal->identity, wal->resume.position);
     for (uint32_t index = 0; index < wal->files.count; index++) {
         struct wal_file *file = &wal->files.rows[index];
-        file->state = file->generation < generation ? WAL_FILE_FREE : WAL_FILE_USED;
+        if (file->state != WAL_FILE_DAMAGED) {
+            file->state = file->generation < generation ? WAL_FILE_FREE : WAL_FILE_USED;
+        }
     }
-    const struct wal_file *first = wal_files_find(&wal->files, generation);
-    if (!first || first->state == WAL_FILE_FREE) {
-        return err_set(reterr, PYR_ERR_CORRUPT,
-                       "'%s': the WAL file of generation %llu, where replay starts, is missing",
-                       wal->dir, (unsigned long long)generation);
-    }
-    ASSERT(wal->files.generation_next > generation);
-    return PYR_OK;
+    wal->files.generation_next = MAX(generation + 1, wal->files.generation_next);
 }
 
 /* Read the files `run` (how many times the WAL was started) and `checkpoint` (where replay starts),
@@ -338,16 +340,16 @@ static enum pyr_err load_files(struct wal *wal, struct pyr_error *reterr)
             err = wal_run_read(wal->io, wal->dir, &wal->identity, &run, reterr);
         }
     }
-    if (err == PYR_ERR_NOT_FOUND) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "'%s/run' is missing", wal->dir);
+    wal->has_lost_run =
+        !wal->options.may_create && (err == PYR_ERR_NOT_FOUND || err == PYR_ERR_CORRUPT);
+    if (!wal->has_lost_run) {
+        TRY(err);
     }
-    TRY(err);
     struct wal_checkpoint checkpoint;
     err = wal_checkpoint_read(wal->io, wal->dir, &wal->identity, &checkpoint, &wal->checkpoint_file,
                               reterr);
     if (err == PYR_ERR_NOT_FOUND) {
-        /* A new WAL creates its checkpoint file first and then the file named `run`. We have just
-         * read `run`, so a missing checkpoint file means corruption. */
+        /* A new WAL creates this file before `run`, so its absence is corruption. */
         return err_set(reterr, PYR_ERR_CORRUPT, "'%s/checkpoint' is missing", wal->dir);
     }
     TRY(err);
@@ -359,11 +361,10 @@ static enum pyr_err load_files(struct wal *wal, struct pyr_error *reterr)
     wal->body = checkpoint.body;
     wal->replay_durable_upto = checkpoint.durable_upto;
     TRY(open_files(wal, wal->options.files_max + WAL_FILES_RESERVED, reterr));
-    if (wal->files.count < run.files) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "'%s': WAL files are missing: found %u of %llu",
-                       wal->dir, wal->files.count, (unsigned long long)run.files);
-    }
-    return files_classify(wal, reterr);
+    wal->files.count_expected = (uint32_t)run.files;
+    wal->is_checkpoint_final = checkpoint.final_run != 0 && checkpoint.final_run == run.run;
+    files_classify(wal);
+    return PYR_OK;
 }
 
 static enum pyr_err load(struct wal *wal, struct pyr_error *reterr)
@@ -399,16 +400,19 @@ enum pyr_err wal_open(struct io_loop *loop,
         wal_destroy(wal);
         return err;
     }
+    wal->summary->sequence_first = wal->resume.sequence + 1;
     wal_replay_init(&wal->replay, &(struct wal_replay_options){
                                       .files = &wal->files,
                                       .loop = wal->loop,
                                       .start = wal->resume,
                                       .checkpoint_number = wal->checkpoint.number,
                                       .checkpoint_durable_upto = wal->replay_durable_upto,
-                                      .has_run = true,
+                                      .has_run = !wal->has_lost_run,
                                       .run = wal->run,
                                       .verify = options->verify,
                                       .verify_ctx = options->verify_ctx,
+                                      .skips_holes = true,
+                                      .is_final = wal->is_checkpoint_final,
                                   });
     *ret_wal = wal;
     return PYR_OK;
@@ -423,6 +427,86 @@ struct bytes wal_checkpoint_body(const struct wal *wal)
 
 /* -- Replaying and starting -- */
 
+/* After replay, describe any damage that was not a hole in a file. */
+static void describe_damage(struct wal *wal)
+{
+    const struct wal_files *files = &wal->files;
+    const struct wal_file *damaged = wal_files_damaged(files);
+    struct wal_replay_report *report = &wal->replay.report;
+    uint64_t generation = wal_generation_of(&wal->identity, wal->resume.position);
+
+    if (report->damage[0] != '\0') {
+        return;
+    }
+    if (report->holes > 0 || files->count < files->count_expected ||
+        !wal_files_find(files, generation)) {
+        (void)snprintf(report->damage, sizeof report->damage, "a WAL file in '%.120s' is missing",
+                       wal->dir);
+    }
+    if (damaged) {
+        (void)snprintf(report->damage, sizeof report->damage,
+                       "'%.120s/%08u.wal' is truncated, unreadable or has no intact header",
+                       wal->dir, damaged->slot);
+    } else if (wal->has_lost_run) {
+        (void)snprintf(report->damage, sizeof report->damage, "'%.120s/run' is missing or damaged",
+                       wal->dir);
+    }
+}
+
+bool wal_is_damaged(const struct wal *wal)
+{
+    ASSERT(wal->replay.is_ended);
+
+    return wal->replay.report.damage[0] != '\0';
+}
+
+void wal_note_log_end(struct wal *wal, const struct wal_entry *entry)
+{
+    ASSERT(wal->replay.is_ended);
+
+    wal_summary_add(wal->summary, entry, wal->replay.link.sequence);
+}
+
+enum pyr_err wal_renew(struct wal *wal, struct bytes body, struct pyr_error *reterr)
+{
+    ASSERT(wal->state == WAL_STATE_REPLAYING);
+    ASSERT(wal->replay.is_ended);
+
+    TRY(wal_checkpoint_check_bytes(body, reterr));
+    struct wal_replay_report report = wal->replay.report;
+    uint64_t generation = wal->files.generation_next;
+    wal->run = MAX(wal->replay.link.run, wal->run);
+    const struct wal_checkpoint checkpoint = {
+        .number = wal->checkpoint.number + 1, /* CHK-2 */
+        .file_bytes = wal->identity.file_bytes,
+        .resume = {.position = generation * wal->identity.file_bytes + WAL_FILE_DATA_POSITION,
+                   .sequence = wal->replay.link.sequence,
+                   .run = wal->run},
+        .final_run = (uint32_t)wal->run,
+        .body = body,
+    };
+    TRY(wal_checkpoint_write(wal->io, wal->dir, &wal->identity, &checkpoint, reterr));
+    wal->checkpoint.number = checkpoint.number;
+    wal->resume = checkpoint.resume;
+    wal->resume_point_count = 0;
+    wal_summary_trim(wal->summary, wal->resume.sequence + 1);
+
+    /* The replay refers to the files, which are about to change. */
+    wal_replay_deinit(&wal->replay);
+    wal_replay_init(&wal->replay,
+                    &(struct wal_replay_options){.files = &wal->files, .start = wal->resume});
+    report.position = wal->resume.position;
+    report.damage[0] = '\0';
+    wal->replay.report = report;
+    wal->replay.is_ended = true;
+    wal->replay.is_last_empty = true;
+    TRY(wal_files_retire(&wal->files, checkpoint.number, reterr));
+    wal->files.is_low_space = false;
+    TRY(create_first_file(wal, reterr));
+    wal_files_find(&wal->files, generation)->state = WAL_FILE_USED;
+    return PYR_OK;
+}
+
 enum pyr_err wal_replay_next(struct wal *wal,
                              const struct wal_replay_entry **ret_entry,
                              struct pyr_error *reterr)
@@ -431,6 +515,7 @@ enum pyr_err wal_replay_next(struct wal *wal,
 
     TRY(wal_replay_entry_next(&wal->replay, ret_entry, reterr));
     if (!*ret_entry) {
+        describe_damage(wal);
         return PYR_OK;
     }
     /* Record this WAL write as a point where a later replay can start. Each write stores a run
@@ -519,6 +604,9 @@ enum pyr_err wal_start(struct wal *wal, struct pyr_error *reterr)
     ASSERT(wal->state == WAL_STATE_REPLAYING);
     ASSERT(wal->replay.is_ended);
 
+    if (wal_is_damaged(wal)) { /* WAL-9 */
+        return err_set(reterr, PYR_ERR_CORRUPT, "%s", wal->replay.report.damage);
+    }
     wal->link = wal->replay.link;
     if (wal->link.run > wal->run) {
         return err_set(

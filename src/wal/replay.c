@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
+#include "wal/summary.h"
 
 /* What replay found where it expected the next WAL flush (one group-commit write). */
 enum flush_status {
@@ -69,6 +70,8 @@ static void entry_fill(struct wal_replay *replay, const struct wal_entry_view *v
         .position = replay->header.position + at,
         .position_end = replay->header.position + at + view->bytes,
         .run = replay->header.run,
+        .follows_hole = replay->report.holes > 0,
+        .is_repeat = (view->flags & WAL_ENTRY_REPEAT) != 0,
     };
 }
 
@@ -182,6 +185,8 @@ struct scan {
     uint64_t cut_bytes;
     /* Number of stale WAL writes found, left over from before the WAL was last restarted. */
     uint64_t leftovers;
+    bool has_next;
+    struct wal_flush_header next; /* Where replay continues if it has ended at a hole. */
 };
 
 static void scan_record(struct scan *scan,
@@ -199,6 +204,29 @@ static void scan_record(struct scan *scan,
     }
 }
 
+/* Consider the flush with @header as the one that follows a hole. Return whether no later flush can
+ * change that choice. */
+static bool scan_choose_next(struct scan *scan,
+                             const struct wal_replay *replay,
+                             const struct wal_flush_header *header)
+{
+    const struct wal_files *files = replay->options.files;
+    const struct wal_file *file =
+        wal_files_find(files, wal_generation_of(&files->identity, header->position));
+    if (header->run < replay->link.run || header->sequence <= replay->link.sequence ||
+        header->position == replay->torn_position ||
+        header->bytes > wal_files_left(files, file, header->position)) {
+        return false;
+    }
+    /* If a later run has reused its sequence number, the earlier choice was a leftover. */
+    bool is_later_run = header->run > scan->next.run;
+    if (!scan->has_next || (is_later_run && header->sequence <= scan->next.sequence)) {
+        scan->has_next = true;
+        scan->next = *header;
+    }
+    return replay->options.has_run && header->run == replay->options.run;
+}
+
 void wal_replay_scan_start(struct wal_replay *replay)
 {
     ASSERT(replay->link.position > 0);
@@ -213,6 +241,7 @@ void wal_replay_scan_start(struct wal_replay *replay)
         replay->scan_position = WAL_FILE_DATA_POSITION;
     }
     replay->end = 0;
+    replay->is_summary_due = false;
 }
 
 /* Check whether a WAL flush (one group-commit write) starts at the scan position, and if so decode
@@ -308,6 +337,10 @@ static enum pyr_err scan_past_end(struct wal_replay *replay,
         TRY(wal_replay_scan_next(replay, &header, reterr));
         if (header) {
             scan_record(scan, &replay->link, header);
+            bool is_settled = scan_choose_next(scan, replay, header);
+            if (is_settled && replay->options.skips_holes && scan->proof_upto > replay->good_end) {
+                break;
+            }
         }
     } while (header);
     return PYR_OK;
@@ -324,6 +357,251 @@ static bool nothing_follows(const struct wal_replay *replay)
     return is_last || replay->options.run == 0; /* WAL-7 */
 }
 
+/* -- Holes -- */
+
+/* Set *@ret_is_lost if the first two blocks of @file from @position on are both unreadable or cut
+ * off. A single one may be a torn write, or may never have been written. */
+static enum pyr_err blocks_are_lost(struct wal_replay *replay,
+                                    const struct wal_file *file,
+                                    int64_t position,
+                                    bool *ret_is_lost,
+                                    struct pyr_error *reterr)
+{
+    const struct wal_files *files = replay->options.files;
+    *ret_is_lost = file->is_damaged && (uint64_t)position + BLOCK_BYTES < file->bytes;
+    if (!*ret_is_lost) {
+        return PYR_OK;
+    }
+    uint8_t *block = io_alloc(files->io, BLOCK_BYTES, BLOCK_BYTES);
+    if (!block) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading '%s'", files->dir);
+    }
+    int error = wal_files_read_block(files, file, position, block, ret_is_lost);
+    if (error == 0 && *ret_is_lost) {
+        error = wal_files_read_block(files, file, position + BLOCK_BYTES, block, ret_is_lost);
+    }
+    io_free(files->io, block);
+    return err_check_errno(reterr, error, "cannot read a WAL file in '%s'", files->dir);
+}
+
+/* Set *@ret_is_lost if a place is gone where a flush after @position would be. */
+static enum pyr_err tail_is_lost(struct wal_replay *replay,
+                                 uint64_t position,
+                                 bool *ret_is_lost,
+                                 struct pyr_error *reterr)
+{
+    const struct wal_files *files = replay->options.files;
+    uint64_t generation = wal_generation_of(&files->identity, position);
+    const struct wal_file *file = wal_files_find(files, generation);
+    *ret_is_lost = !file;
+    if (file) {
+        TRY(blocks_are_lost(replay, file, wal_file_position_of(&files->identity, position),
+                            ret_is_lost, reterr));
+    }
+    bool is_marked = (replay->last.flags & WAL_FLUSH_ROLL) != 0;
+    if (*ret_is_lost ||
+        (wal_files_left(files, file, position) >= WAL_ROLL_MARK_BYTES && !is_marked)) {
+        return PYR_OK;
+    }
+    const struct wal_file *next = wal_files_after(files, generation);
+    *ret_is_lost = wal_files_may_lack_next(files, generation);
+    if (*ret_is_lost || !next) {
+        return PYR_OK;
+    }
+    return blocks_are_lost(replay, next, WAL_FILE_DATA_POSITION, ret_is_lost, reterr);
+}
+
+/* Return the header of the first damaged flush of the hole, as far as it can be inferred. Its
+ * `bytes_used` is 0 if it cannot. @bad is that header if replay->torn_position is set. */
+static struct wal_flush_header damaged_header(const struct wal_replay *replay,
+                                              const struct wal_flush_header *bad)
+{
+    const struct wal_identity *identity = &replay->options.files->identity;
+    const struct wal_link *link = &replay->link;
+    const struct wal_flush_header *next = &replay->hole.next;
+    uint64_t missing = replay->hole.has_next ? next->sequence - link->sequence - 1 : UINT64_MAX;
+
+    if (missing == 0 && (replay->last.flags & WAL_FLUSH_OPEN)) {
+        struct wal_flush_header open = replay->last;
+        open.bytes_used = open.bytes;
+        return open;
+    }
+    if (replay->torn_position > 0) {
+        return *bad;
+    }
+    struct wal_flush_header header = {.position = link->position,
+                                      .sequence = link->sequence + 1,
+                                      .run = link->run};
+    if (missing == 1) {
+        uint64_t file_start =
+            next->position - (uint64_t)wal_file_position_of(identity, next->position);
+        if (link->position < file_start && next->position > file_start + WAL_FILE_DATA_POSITION) {
+            header.position = file_start + WAL_FILE_DATA_POSITION;
+        }
+        header.bytes_used = next->previous_used;
+        header.bytes = (uint32_t)align_up(next->previous_used, BLOCK_BYTES);
+    }
+    return header;
+}
+
+/* Advance to the next intact entry of the damaged flush. Return false if there is none. */
+static bool salvage_find(struct wal_replay *replay, struct wal_entry_view *ret_view)
+{
+    const struct bytes flush = {replay->flush, replay->end};
+    for (; replay->at < replay->end; replay->at += WAL_ENTRY_ALIGNMENT) {
+        if (wal_entry_decode(flush, replay->at, replay->seed, ret_view)) {
+            entry_fill(replay, ret_view, replay->at);
+            if (payload_is_valid(replay, ret_view)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* Step over @view, which salvage_find() has found. The second copy of a doubled append takes the
+ * place of the first, unless that was found too. */
+static void salvage_take(struct wal_replay *replay, const struct wal_entry_view *view)
+{
+    const struct wal_entry *entry = &view->entry;
+    struct wal_hole *hole = &replay->hole;
+
+    replay->at += view->bytes;
+    if (entry->kind == WAL_ENTRY_APPEND) {
+        replay->entry.is_repeat &=
+            log_id_equal(&entry->log, &hole->log) && entry->number == hole->number;
+        hole->log = entry->log;
+        hole->number = entry->number;
+    }
+}
+
+/* Load the damaged flush with @header for salvage_find(). */
+static enum pyr_err salvage_start(struct wal_replay *replay,
+                                  const struct wal_flush_header *header,
+                                  struct pyr_error *reterr)
+{
+    const struct wal_files *files = replay->options.files;
+    const struct wal_identity *identity = &files->identity;
+    const struct wal_file *file =
+        wal_files_find(files, wal_generation_of(identity, header->position));
+    replay->at = 0;
+    replay->end = 0;
+    if (!file) {
+        return PYR_OK;
+    }
+    wal_files_mark_damaged(files, file);
+    if (header->bytes < header->bytes_used || header->bytes_used <= WAL_FLUSH_HEADER_BYTES ||
+        header->bytes > wal_files_left(files, file, header->position)) {
+        return PYR_OK;
+    }
+    TRY(read_range(replay, file, wal_file_position_of(identity, header->position), header->bytes,
+                   &replay->flush, reterr));
+    replay->header = *header;
+    replay->end = header->bytes_used;
+    /* If the header is lost, the flush may belong to the run before it or to the run after it. */
+    const uint64_t runs[] = {header->run, replay->hole.next.run};
+    struct wal_entry_view view;
+    for (size_t index = 0; index < COUNT_OF(runs); index++) {
+        replay->header.run = runs[index];
+        replay->seed =
+            wal_entry_seed(identity, &(struct wal_flush_location){header->position, runs[index],
+                                                                  header->sequence});
+        replay->at = (header->flags & WAL_FLUSH_OPEN) ? replay->link.used : WAL_FLUSH_HEADER_BYTES;
+        if (salvage_find(replay, &view)) {
+            break;
+        }
+    }
+    return PYR_OK;
+}
+
+/* Start passing the hole that follows the last valid flush. @bad is as for damaged_header(). */
+static enum pyr_err hole_open(struct wal_replay *replay,
+                              const struct scan *scan,
+                              const struct wal_flush_header *bad,
+                              struct pyr_error *reterr)
+{
+    const struct wal_files *files = replay->options.files;
+    struct wal_replay_report *report = &replay->report;
+    struct wal_hole *hole = &replay->hole;
+
+    hole->is_open = true;
+    hole->has_next = scan->has_next;
+    hole->next = scan->next;
+    const struct wal_flush_header header = damaged_header(replay, bad);
+    if (report->unknown_end == 0) {
+        /* An open flush does not say where it ends, so it may have lost entries too. */
+        hole->sequence_first = replay->link.sequence + !(replay->last.flags & WAL_FLUSH_OPEN);
+    }
+    if (!replay->options.is_final) {
+        report->unknown_end = hole->has_next ? hole->next.position : UINT64_MAX;
+        report->unknown_bytes +=
+            hole->has_next ? hole->next.position - replay->good_end : files->identity.file_bytes;
+    }
+    const struct wal_file *file =
+        wal_files_find(files, wal_generation_of(&files->identity, header.position));
+    if (report->holes++ == 0 && file) {
+        (void)snprintf(report->damage, sizeof report->damage,
+                       "'%.120s/%08u.wal' at position %lld: a WAL write is damaged", files->dir,
+                       file->slot,
+                       (long long)wal_file_position_of(&files->identity, header.position));
+    }
+    return salvage_start(replay, &header, reterr);
+}
+
+/* Continue after the hole, or end replay if nothing follows it. */
+static void hole_close(struct wal_replay *replay)
+{
+    const struct wal_flush_header *next = &replay->hole.next;
+    replay->hole.is_open = false;
+    replay->at = 0;
+    replay->end = 0;
+    replay->torn_position = 0;
+    replay->last = (struct wal_flush_header){0};
+    replay->report.was_clean = false;
+    replay->is_ended = !replay->hole.has_next;
+    if (replay->hole.has_next) {
+        replay->link = (struct wal_link){.position = next->position,
+                                         .sequence = next->sequence - 1,
+                                         .run = next->run,
+                                         .checksum = next->previous_checksum,
+                                         .used = next->previous_used};
+        replay->good_end = next->position;
+        replay->report.position = next->position;
+    }
+}
+
+/* Return the next row of the current flush's summary as an entry, or false if there is none. */
+static bool summary_next(struct wal_replay *replay)
+{
+    const struct wal_flush_header *header = &replay->header;
+    struct wal_entry_view view;
+
+    if (replay->is_summary_due && header->bytes_used % WAL_ENTRY_ALIGNMENT == 0 &&
+        wal_entry_decode((struct bytes){replay->flush, header->bytes}, header->bytes_used,
+                         replay->seed, &view) &&
+        view.entry.kind == WAL_ENTRY_SUMMARY) {
+        replay->summary_rows = view.entry.parts[0];
+        if (view.entry.number <= replay->hole.sequence_first) { /* WAL-11 */
+            replay->report.unknown_end = 0;
+            replay->report.unknown_bytes = 0;
+        }
+    }
+    replay->is_summary_due = false;
+    if (replay->summary_rows.count < WAL_SUMMARY_ROW_BYTES) {
+        return false;
+    }
+    replay->entry =
+        (struct wal_replay_entry){.entry = wal_summary_row_decode(replay->summary_rows.data),
+                                  .position = header->position + header->bytes_used,
+                                  .position_end = header->position + header->bytes,
+                                  .run = header->run,
+                                  .follows_hole = true};
+    replay->summary_rows = bytes_after(replay->summary_rows, WAL_SUMMARY_ROW_BYTES);
+    return true;
+}
+
+/* -- The end -- */
+
 /* End replay after the last valid WAL write, and decide whether what follows is a torn write or
  * corruption (REPL-2). */
 static enum pyr_err replay_end(struct wal_replay *replay, struct pyr_error *reterr)
@@ -337,14 +615,22 @@ static enum pyr_err replay_end(struct wal_replay *replay, struct pyr_error *rete
     const struct wal_file *file = wal_files_find(files, generation);
     char path[PATH_BYTES_MAX];
     wal_files_path(files, file ? file->slot : 0, path);
+    const struct wal_flush_header bad = replay->header;
+    bool is_tail_lost = false;
     if (!nothing_follows(replay)) {
         TRY(scan_past_end(replay, &scan, reterr));
+        uint64_t end = replay->torn_position > 0 ? bad.position + bad.bytes : replay->link.position;
+        TRY(tail_is_lost(replay, end, &is_tail_lost, reterr));
     }
     replay->proof_upto = scan.proof_upto;
-    if (scan.proof_upto > replay->good_end && !MUTANT(corrupt_tail_as_torn)) { /* REPL-2 */
+    bool is_hole = scan.proof_upto > replay->good_end && !MUTANT(corrupt_tail_as_torn); /* REPL-2 */
+    if (replay->options.skips_holes && (is_hole || is_tail_lost)) {
+        return hole_open(replay, &scan, &bad, reterr);
+    }
+    if (is_hole) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "'%s' at position %lld: a WAL write is damaged, but %s shows that the WAL "
-                       "was durable up to %llu; run 'pyralog log repair' to see what would be lost",
+                       "was durable up to %llu",
                        path,
                        (long long)wal_file_position_of(&files->identity, replay->link.position),
                        scan.proof_where > 0 ? "a later one" : "the checkpoint",
@@ -361,7 +647,7 @@ enum pyr_err wal_replay_discard_if_torn(struct wal_replay *replay,
 {
     const struct wal_flush_header flush = replay->header;
     *ret_is_torn = false;
-    if (!wal_flush_overlaps(&flush, replay->entry.entry.segment.position) ||
+    if (replay->hole.is_open || !wal_flush_overlaps(&flush, replay->entry.entry.segment.position) ||
         replay->options.checkpoint_durable_upto > flush.position) {
         return PYR_OK;
     }
@@ -380,6 +666,7 @@ enum pyr_err wal_replay_discard_if_torn(struct wal_replay *replay,
     replay->is_last_empty = replay->was_last_empty;
     replay->good_end = replay->link.position;
     replay->torn_position = flush.position;
+    replay->header = flush;
     replay->report.flushes--;
     replay->report.position = replay->link.position;
     replay->report.run = replay->link.run;
@@ -400,6 +687,8 @@ static void flush_accept(struct wal_replay *replay)
     ASSERT(may_follow);
 
     bool is_open = (header->flags & WAL_FLUSH_OPEN) != 0;
+    replay->last = *header;
+    replay->is_summary_due = replay->report.unknown_end > 0 && !is_open;
     replay->link_before = replay->link;
     replay->was_last_empty = replay->is_last_empty;
     replay->link = wal_link_after(header, is_open ? replay->end : header->bytes_used);
@@ -484,14 +773,28 @@ enum pyr_err wal_replay_entry_next(struct wal_replay *replay,
     *ret_entry = NULL;
     while (!replay->is_ended) {
         struct wal_entry_view view;
-        if (!wal_replay_entry(replay, &view)) {
+        if (replay->hole.is_open) {
+            if (!salvage_find(replay, &view)) {
+                hole_close(replay);
+                continue;
+            }
+            salvage_take(replay, &view);
+        } else if (!wal_replay_entry(replay, &view)) {
+            if (summary_next(replay)) {
+                *ret_entry = &replay->entry;
+                break;
+            }
             const struct wal_flush_header *header = NULL;
             TRY(wal_replay_flush(replay, &header, reterr));
-        } else if (view.entry.kind == WAL_ENTRY_CHECKPOINT) {
+            continue;
+        }
+        /* The original of a repeated entry was already replayed, or its effect is included in the
+         * checkpoint. If it was in a hole, only a promise can still be applied out of order. */
+        bool is_promise_after_hole =
+            view.entry.kind == WAL_ENTRY_PROMISE && replay->report.holes > 0;
+        if (view.entry.kind == WAL_ENTRY_CHECKPOINT) {
             TRY(mark_check(replay, &view, reterr));
-        } else if (!(view.flags & WAL_ENTRY_REPEAT)) {
-            /* Repeated entries are skipped: the originals were already replayed, or their effect
-             * is included in the checkpoint. */
+        } else if (!replay->entry.is_repeat || is_promise_after_hole) {
             replay->report.entries++;
             *ret_entry = &replay->entry;
             break;

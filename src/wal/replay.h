@@ -16,7 +16,7 @@
  *
  * The checkpoint and each flush header record how far the WAL was durable (durable_upto). At the
  * first bad flush, at P, replay scans for a durable_upto past P, in the checkpoint or in a valid
- * header of the same or a later run. If there is one, it reports corruption. If not, it discards
+ * header of the same or a later run. If there is one, the damage is a hole. If not, it discards
  * the tail as torn by a crash. An idle WAL soon writes an empty flush to record durable_upto, so
  * only damage to a flush written just before a crash can be mistaken for a torn tail.
  *
@@ -25,14 +25,18 @@
  * replayed after A', because its entries were already discarded. It is rejected both by its
  * predecessor checksum and by its lower run number.
  *
+ * At a hole, replay searches the damaged flush for the entries that are still intact, and continues
+ * with the next valid header. The hole is unknown until a summary describes it (summary.h). If the
+ * file in which the WAL would continue is missing, cut off or unreadable, the rest of the WAL is an
+ * unknown hole.
+ *
  * The scan is skipped after a clean shutdown of the latest run, and in a WAL that was never
- * started. A read error returns PYR_ERR_IO and discards nothing.
+ * started. A failed device returns PYR_ERR_IO and discards nothing.
  *
  * Invariants:
- *   REPL-1  Replay returns a prefix of the appended entries, in order and without gaps.
- *   REPL-2  WAL replay never discards data that is known to have been durable. It knows this from
- *           the checkpoint, or from the durable_upto field in the valid header of a flush (one
- *           group-commit write to the WAL).
+ *   REPL-1  Replay returns the appended entries in order, and without gaps except at holes.
+ *   REPL-2  Replay never takes data that is known to have been durable for a torn write. It knows
+ *           this from the checkpoint, or from the durable_upto field in a valid flush header.
  *   REPL-3  Replay writes nothing.
  *   REPL-4  Replay reads from the device, bypassing the page cache, when it determines which flush
  *           (group-commit write to the WAL) is the last valid one, and how much of an unfinished
@@ -56,6 +60,18 @@ struct wal_replay_options {
     uint64_t run;
     wal_verify_fn verify; /* May be NULL. */
     void *verify_ctx;
+    bool skips_holes; /* Otherwise a hole ends replay with PYR_ERR_CORRUPT. */
+    bool is_final;    /* The checkpoint has everything that was written, so a hole costs nothing. */
+};
+
+/* The hole that replay is passing. */
+struct wal_hole {
+    bool is_open;  /* Replay is searching the damaged flush for intact entries. */
+    bool has_next; /* Replay continues at the flush `next`. */
+    struct wal_flush_header next;
+    struct log_id log; /* With `number`, the last append that was found in the damaged flush. */
+    uint64_t number;
+    uint64_t sequence_first; /* The first flush of the unknown holes. */
 };
 
 struct wal_replay {
@@ -86,6 +102,10 @@ struct wal_replay {
     int64_t scan_position;
     /* The highest position known to have been durable, once replay has ended. */
     uint64_t proof_upto;
+    struct wal_flush_header last; /* The header of the last valid WAL write. */
+    struct wal_hole hole;
+    bool is_summary_due;       /* The summary of the current WAL write has yet to be read. */
+    struct bytes summary_rows; /* The rows of that summary that have yet to be returned. */
 };
 
 /** Return the end of a WAL whose last flush has @header and uses @used bytes. */

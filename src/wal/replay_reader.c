@@ -278,6 +278,32 @@ void wal_window_allow_cache(struct wal_window *window)
     window->bypasses_cache = false;
 }
 
+/* Read @piece again block by block, with zeros for the blocks that are unreadable or cut off.
+ * Return 0 or an errno value. */
+static int piece_salvage(const struct wal_files *files, const struct wal_piece *piece)
+{
+    const struct wal_file *file = piece->file;
+    uint32_t bad_count = 0;
+    bool is_lost = true;
+
+    /* If no header can be read either, the device has failed, and the data may still be intact. */
+    for (int64_t at = 0; at <= WAL_FILE_DATA_POSITION && is_lost; at += BLOCK_BYTES) {
+        TRY_ERRNO(wal_files_read_block(files, file, at, piece->span.data, &is_lost));
+    }
+    if (is_lost) {
+        return piece->error;
+    }
+    for (size_t done = 0; done < piece->span.count; done += BLOCK_BYTES) {
+        int64_t at = piece->position + (int64_t)done;
+        TRY_ERRNO(wal_files_read_block(files, file, at, piece->span.data + done, &is_lost));
+        bad_count += is_lost && (uint64_t)at < file->bytes - file->bytes_cut ? 1 : 0;
+        if (bad_count > WAL_BAD_BLOCKS_MAX) {
+            return piece->error;
+        }
+    }
+    return 0;
+}
+
 /* Keep the buffered data from @position on, and read until @bytes are available. */
 static enum pyr_err window_fill(struct wal_window *window,
                                 const struct wal_file *file,
@@ -305,6 +331,9 @@ static enum pyr_err window_fill(struct wal_window *window,
     bool was_cached = kept > 0 && window->is_cached;
     window->count = 0;
     piece_read(&piece);
+    if (io_error_is_damage(piece.error)) {
+        piece.error = piece_salvage(window->files, &piece);
+    }
     if (piece.error != 0) {
         char path[PATH_BYTES_MAX];
         wal_files_path(window->files, file->slot, path);

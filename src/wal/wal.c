@@ -254,6 +254,9 @@ enum pyr_err wal_append(struct wal *wal,
 
     TRY(append_check(wal, entry, reterr));
     bool is_state = wal_kind_is_state(entry->kind);
+    if (entry->kind != WAL_ENTRY_COMMIT) {
+        wal->final_position = 0;
+    }
     bool is_append = entry->kind == WAL_ENTRY_APPEND || entry->kind == WAL_ENTRY_APPEND_INDIRECT;
     if (need.kind == WAL_NEED_WRITTEN_NOW && is_append) {
         return wal_buffered_append(wal, entry, ret_position, reterr);

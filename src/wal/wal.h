@@ -19,7 +19,7 @@
  * Usage:
  *   1. wal_open(); it creates a missing WAL but otherwise only reads.
  *   2. wal_replay_next() until it returns no entry.
- *   3. wal_start(), which durably increments the run number.
+ *   3. wal_renew() if wal_is_damaged(), then wal_start(), which durably increments the run number.
  *   4. wal_append() and wal_kick(). After each io_loop_dispatch(), check wal_state(),
  *      wal_written_position() and wal_durable_position().
  *   5. wal_checkpoint_begin() when wal_usage() shows that files should be freed.
@@ -56,9 +56,9 @@
  *          durable before any flush (group-commit write to the WAL) that carries it is written.
  *   WAL-8  Two files stay reserved for truncations, epoch changes and checkpoint markers; data
  *          appends never use them.
- *   WAL-9  Replay returns a gapless prefix of the appended entries. It never discards an entry that
- *          is recorded as durable, either by the checkpoint or by the durable_upto field in the
- *          header of a flush (a group-commit write to the WAL).
+ *   WAL-9  Replay returns the appended entries in order. If it misses one that is recorded as
+ *          durable, either by the checkpoint or by the durable_upto field in the header of a flush,
+ *          it reports a hole, and the WAL does not start until wal_renew().
  *   WAL-10  The blocks that a flush refers to are durable before the flush counts as written, and
  *           before the next flush is submitted. Unless wal_flush_overlaps() holds, they are also
  *           durable before the flush itself is submitted.
@@ -99,11 +99,15 @@ enum wal_entry_kind {
     WAL_ENTRY_PROMISE = 4,         /* The replica rejects leaders with an epoch below `epoch`. */
     /* Records that a checkpoint was written. The WAL appends this entry itself. */
     WAL_ENTRY_CHECKPOINT = 5,
-    WAL_ENTRY_COMMIT = 6,  /* A replicated log is committed below `offset`. */
+    WAL_ENTRY_COMMIT = 6,  /* Records the commit offset of a log that ends at `offset`. */
     WAL_ENTRY_RESTART = 7, /* Resets a replicated log: it is empty and continues at `offset`. */
     /* Records that the time is now `offset` milliseconds, for an unreplicated log. Retention
      * measures age by these recorded times, not by the wall clock. */
     WAL_ENTRY_CLOCK = 8,
+    /* Says that a log ended at `offset` and `epoch` after its entry `number`. The WAL writes these
+     * itself (summary.h), and replay returns them only after a hole. */
+    WAL_ENTRY_SUMMARY = 9,
+    WAL_ENTRY_PADDING = 10, /* Separates the two copies of a doubled entry. */
 };
 
 /* Maximum payload of a WAL entry other than an append. Such payloads are copied, because the next
@@ -134,6 +138,13 @@ struct wal_blocks {
     int64_t position;
 };
 
+/* Where a log ends. */
+struct wal_log_end {
+    int64_t offset;
+    int32_t epoch;           /* Of the last batch. */
+    uint16_t internal_count; /* See struct wal_entry. */
+};
+
 /* An entry to append. Fields that its kind does not use are zero. */
 struct wal_entry {
     enum wal_entry_kind kind;
@@ -146,12 +157,18 @@ struct wal_entry {
     /* 1 + (`offset` - the high watermark at the time of the append); 0 if the log is not
      * replicated. See wal_entry_commit(). */
     uint32_t commit_lag;
+    /* The low bits of the number of internal batches before `offset`. Recovery needs them to give
+     * the records after a hole their record offsets. */
+    uint16_t internal_count;
+    bool is_doubled;   /* Write this append twice, so that it survives the loss of any one block. */
+    bool is_only_copy; /* The log has no other replica. */
     struct bytes parts[2]; /* The payload's header and body; borrowed. */
     /* For append entries: length of the payload prefix that the entry checksum covers. The rest has
      * its own checksum. */
     uint32_t checked_bytes;
     struct wal_segment_ref segment; /* Indirect appends only. */
     struct wal_blocks blocks;       /* Indirect appends only; not filled in by replay. */
+    struct wal_log_end end;         /* After this entry, for summaries; not filled in by replay. */
 };
 
 /** Return the commit_lag field for an entry at @offset: one plus its distance from the high
@@ -194,6 +211,8 @@ struct wal_replay_entry {
     uint64_t position;      /* WAL position of its first byte. */
     uint64_t position_end;  /* WAL position of the entry's end, as wal_append() returned it. */
     uint64_t run;           /* The run number (count of WAL starts) when the entry was written. */
+    bool follows_hole;      /* Earlier entries may be missing. */
+    bool is_repeat;         /* The second copy of a promise, whose first may have been in a hole. */
 };
 
 /** Return whether the payload of @entry passes its own checksum. Replay calls this for each append
@@ -253,6 +272,12 @@ struct wal_replay_report {
     enum wal_cut cut;
     /* Why replay discarded the WAL's tail, with file and position; empty if it did not. */
     char truncate_reason[160];
+    uint64_t holes; /* Damaged ranges that replay has skipped. */
+    /* The end of the last hole that no summary describes, or 0. A log may have lost entries if its
+     * last one lies before this position. */
+    uint64_t unknown_end;
+    uint64_t unknown_bytes; /* The size of those holes. */
+    char damage[200];       /* The first damage found, with its file; empty if there is none. */
 };
 
 struct wal_usage {
@@ -270,9 +295,9 @@ struct wal_usage {
  * Open or create the WAL in options->dir and prepare it for replay. Existing files are synced
  * before they are read. The caller must free the WAL with wal_destroy(). Blocks.
  *
- * Errors include PYR_ERR_CORRUPT (a file is missing or damaged), PYR_ERR_FOREIGN (it belongs to
- * another data directory or shard), PYR_ERR_VERSION, and PYR_ERR_UNSUPPORTED (the device's block
- * size exceeds BLOCK_BYTES).
+ * Errors include PYR_ERR_CORRUPT (the checkpoint is missing or damaged), PYR_ERR_FOREIGN (a file
+ * belongs to another data directory or shard), PYR_ERR_VERSION, and PYR_ERR_UNSUPPORTED (the
+ * device's block size exceeds BLOCK_BYTES).
  */
 MUST_CHECK enum pyr_err wal_open(struct io_loop *loop,
                                  const struct wal_options *options,
@@ -286,11 +311,11 @@ struct bytes wal_checkpoint_body(const struct wal *wal);
 /**
  * Return the next entry in WAL order, or NULL at the end. Blocks.
  *
- * The entry is valid until the next call. The whole group-commit write that contains it has been
- * verified. The caller decides which entries supersede others, for example after a truncation.
+ * The entry has been verified, and is valid until the next call. The caller decides which entries
+ * supersede others, for example after a truncation.
  *
- * Return PYR_ERR_CORRUPT if a write that is known to have been durable is damaged. The caller must
- * then free @wal, and the files need an offline repair.
+ * Replay skips a hole: a damaged range that was durable. It returns the entries in it that are
+ * intact, and afterward the summaries that say where the logs ended.
  */
 MUST_CHECK enum pyr_err wal_replay_next(struct wal *wal,
                                         const struct wal_replay_entry **ret_entry,
@@ -312,8 +337,19 @@ int64_t wal_replay_locate(const struct wal *wal,
 /** Fill @ret_report with the results of replay. It is complete once replay has ended. */
 void wal_replay_report(const struct wal *wal, struct wal_replay_report *ret_report);
 
+/** Return whether replay, which must have ended, found damage. */
+bool wal_is_damaged(const struct wal *wal);
+
+/** Leave the replayed entries behind: write a checkpoint with @body that covers them all, and
+ * continue in a fresh file. Damaged files are kept under the name `*.damaged`. Blocks. */
+MUST_CHECK enum pyr_err wal_renew(struct wal *wal, struct bytes body, struct pyr_error *reterr);
+
+/** Tell @wal, after replay, where the log of the replayed @entry now ends. Later summaries then
+ * cover the replayed flushes too. Call this for every log that replay has returned. */
+void wal_note_log_end(struct wal *wal, const struct wal_entry *entry);
+
 /** Durably increment the run number (the count of WAL starts) and start accepting appends (WAL-7).
- * Replay must have ended. Blocks. */
+ * Replay must have ended. Returns PYR_ERR_CORRUPT if wal_is_damaged(). Blocks. */
 MUST_CHECK enum pyr_err wal_start(struct wal *wal, struct pyr_error *reterr);
 
 /**
@@ -394,6 +430,10 @@ MUST_CHECK enum pyr_err wal_checkpoint_begin(struct wal *wal,
                                              struct bytes body,
                                              uint64_t position,
                                              struct pyr_error *reterr);
+
+/** Announce that only commit entries will follow @position in this run. A checkpoint that covers
+ * @position records that, so that the next replay can do without the WAL's files. */
+void wal_set_final_position(struct wal *wal, uint64_t position);
 
 /** Return whether a checkpoint is running. */
 bool wal_checkpoint_is_running(const struct wal *wal);

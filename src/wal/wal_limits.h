@@ -43,3 +43,14 @@
 /* After this idle time the WAL writes a block with no new entries, which proves to recovery that
  * the previous write completed. */
 #define WAL_IDLE_MS_DEFAULT 10
+
+/* Logs that a summary can list (summary.h). If one flush has entries of more logs, recovery cannot
+ * tell what damage to that flush has cost. */
+#define WAL_SUMMARY_LOGS_MAX 512
+
+/* Unreadable blocks in one read during replay. More than that means that the device has failed. */
+#define WAL_BAD_BLOCKS_MAX 64
+
+/* A file is left with this much unused space only after a flush that says so. Replay can then tell
+ * whether a missing file was in use. */
+#define WAL_ROLL_MARK_BYTES (128 * KIB)

@@ -151,7 +151,6 @@ class Round:
             kills += fault in faults.KILLS and bool(victims)
         self.counts["kill cycles"] += kills > 0
         time.sleep(self.rng.choice((0, 0.1, 0.5, 3, 4, 5)) * self.rng.random())  # Some faults outlast the silence timeout.
-        self.wipe_if_requested()
         for node in self.cluster.nodes.values():
             if node.process:
                 node.must_run()
@@ -169,7 +168,6 @@ class Round:
 
         def is_healthy():
             self.clients_must_live()
-            self.wipe_if_requested()
             self.force_if_stuck(begun)
             return all(client.last_begun_ns > healed_ns for client in self.producers)
 
@@ -180,17 +178,9 @@ class Round:
             raise harness.ClusterError(f"{trouble}: {', '.join(late)}\n{disk_faults.pyralog(self.cluster, 'why')[1]}") from None
         self.recoveries.append(time.monotonic() - begun)
         if self.kafka:
-            self.kafka.recover(healed_ns, self.wipe_if_requested)
+            self.kafka.recover(healed_ns)
         if self.table:
-            self.table.recover(healed_ns, self.wipe_if_requested)
-
-    def wipe_if_requested(self):
-        """Wipe and restart each node that refuses to start because its data is corrupt."""
-        for node in self.cluster.nodes.values():
-            if self.disks.wipe_if_requested(node):
-                self.counts["emptied"] += 1
-                self.note(f"node {node.number} asked for an empty data directory and was wiped")
-                node.launch()
+            self.table.recover(healed_ns)
 
     def force_if_stuck(self, healed):
         """Force a reconfiguration if replicas still wait for a lost disk long after time @healed."""
@@ -201,7 +191,6 @@ class Round:
                 self.note(f"{reassigner.RELAXED_TOPIC} was reconfigured without the lost replica on node {node}")
 
     def all_ready(self):
-        self.wipe_if_requested()
         return all(node.is_ready() for node in self.cluster.nodes.values())
 
     def clients_must_live(self):

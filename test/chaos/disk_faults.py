@@ -12,9 +12,11 @@ tolerates data loss on one disk at a time, if it is repaired before the next los
 
 Files are verified with harness/segments.py, which shares no code with the server.
 """
+import collections
 import json
 import re
 import shutil
+import struct
 import time
 
 import harness
@@ -24,9 +26,8 @@ COMMAND_SECONDS = 3
 SETTLE_SECONDS_MAX = 120
 OLDER_SECONDS = 3  # Restoring a more recent backup would lose almost nothing.
 BLOCK_BYTES = 4096
-CORRUPT_STATUS = 3
 ADVICE = re.compile(r"acknowledging unsynced writes[^}]*--without=(\d+)")
-WIPE_MESSAGE = "start this node with an empty directory"
+Flush = collections.namedtuple("Flush", "path at position durable_upto")
 
 
 def pyralog(cluster, *words):
@@ -40,6 +41,15 @@ def files_of(directory):
     paths = sorted(path for path in directory.glob("*.log") if path.stem.isdigit())
     firsts = [int(path.stem) for path in paths]
     return list(zip(firsts, firsts[1:] + [float("inf")], paths))
+
+
+def flushes_of(path):
+    """Return the flushes that the WAL file @path has received since it was last recycled."""
+    data = path.read_bytes()
+    generation, file_bytes = struct.unpack_from("<QQ", data, 32)
+    rows = [(at, *struct.unpack_from("<4s4xQ16xQ", data, at)) for at in range(2 * BLOCK_BYTES, len(data), BLOCK_BYTES)]
+    return [Flush(path, at, position, durable) for at, magic, position, durable in rows
+            if magic == b"PWLF" and position == generation * file_bytes + at]
 
 
 class Damage:
@@ -126,13 +136,20 @@ class Disks:
         kind(rng, path)
         return [f"node {number} {log}/{path.name} {kind.__doc__}"]
 
-    def wipe_if_requested(self, node):
-        """Wipe @node if it exited because of injected corruption and asks for an empty directory."""
-        is_damaged = any(node.data in damage.directory.parents for damage in self.damages)
-        if is_damaged and node.process and node.process.poll() == CORRUPT_STATUS and WIPE_MESSAGE in node.log_tail():
-            self.lose(node.number)
-            return True
-        return False
+    def damage_wal(self, rng, number):
+        """Corrupt a WAL write of stopped node @number that a later one proves durable. Return a description, or []."""
+        shard = rng.choice(sorted(self.cluster.nodes[number].data.glob("wal/*")) or [None])
+        flushes = [flush for path in sorted(shard.glob("*.wal")) for flush in flushes_of(path)] if shard else []
+        durable = max((flush.durable_upto for flush in flushes), default=0)
+        proven = [flush for flush in flushes if flush.position + BLOCK_BYTES <= durable]
+        if not proven:
+            return []
+        flush = rng.choice(proven)
+        is_cut = rng.random() < 0.3
+        with flush.path.open("r+b") as file:
+            file.seek(flush.at)
+            _ = file.truncate() if is_cut else file.write(bytes(BLOCK_BYTES))
+        return [f"node {number} {shard.name}/{flush.path.name} {'truncated' if is_cut else 'zeroed'} at {flush.at}"]
 
     def back_up(self, number):
         """Back up the data directory of node @number, which must be stopped."""

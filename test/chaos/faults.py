@@ -159,6 +159,13 @@ def damage(chaos):
     return chaos.disks.damage(chaos.rng, victim.number, chaos.rng.choice(logs_of(victim)))
 
 
+def damage_wal(chaos):
+    """Kill a node and corrupt its WAL."""
+    victim = chaos.cluster.nodes[choose_nodes(chaos)[0]]
+    victim.kill()
+    return chaos.disks.damage_wal(chaos.rng, victim.number)
+
+
 def disjoint_corruption(chaos):
     """Corrupt one log on all nodes at once, at different offsets on each."""
     nodes = list(chaos.cluster.nodes.values())
@@ -240,12 +247,12 @@ def pause_store(chaos):
 
 KILLS = (kill, kill_again)
 LINKS = (isolate, block_inbound, block_outbound, part, flap, slow)
-DISKS = (lose, damage, disjoint_corruption)  # Allowed only after earlier disk faults are repaired (DSK-1).
+DISKS = (lose, damage, damage_wal, disjoint_corruption)  # Allowed only after earlier disk faults are repaired (DSK-1).
 MEMBERS = (move, resize, leave, stay)
 ALONE = (put_back, exchange)  # These also must not overlap with any other fault (DSK-3).
 WEIGHTS = {kill: 8, kill_again: 2, pause: 3, restart: 2, isolate: 2, block_inbound: 1, block_outbound: 1, part: 2, flap: 1, slow: 1,
            full: 4, slow_disk: 4, kill_store: 8, pause_store: 3,
-           lose: 1, damage: 2, disjoint_corruption: 1, copy: 1, put_back: 1, exchange: 0.3, move: 3, resize: 1, leave: 1, stay: 1}
+           lose: 1, damage: 2, damage_wal: 2, disjoint_corruption: 1, copy: 1, put_back: 1, exchange: 0.3, move: 3, resize: 1, leave: 1, stay: 1}
 
 
 def possible(chaos):

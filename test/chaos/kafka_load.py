@@ -179,10 +179,9 @@ class Load:
         if self.problem:
             raise harness.ClusterError(self.problem)
 
-    def recover(self, healed_ns, on_poll):
+    def recover(self, healed_ns):
         """Wait until each partition has acknowledged a record that was sent after the time @healed_ns."""
         def has_recovered():
-            on_poll()
             return min(self.last_begun_ns) > healed_ns
 
         self.wait_for("the Kafka producer writes to every partition again", has_recovered)

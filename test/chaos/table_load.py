@@ -61,10 +61,9 @@ class Load:
     def failure(self):
         return harness.ClusterError(f"the table's client exited with status {self.process.returncode}: {self.errors.read_text()}")
 
-    def recover(self, healed_ns, on_poll):
+    def recover(self, healed_ns):
         """Wait until the table has acknowledged a write that was sent after the time @healed_ns."""
         def has_recovered():
-            on_poll()
             if self.process.poll() is not None:
                 raise self.failure()
             return any(line.startswith("ok") and "write" in line and int(line.split()[3]) > healed_ns for line in self.tail())

@@ -125,7 +125,7 @@ TEST(pyralog, prints_its_version)
 /* Each error names the path, and nothing is created. */
 TEST(pyralog_dir, rejects_invalid_directories)
 {
-    static const char *const verbs[] = {"stat", "dump", "verify", "repair"};
+    static const char *const verbs[] = {"stat", "dump", "verify"};
     CHECK_INT(chdir(case_dir()), 0);
     CHECK_INT(mkdir("empty", 0700), 0);
     int fd = open("file", O_CREAT | O_WRONLY, 0600);
@@ -388,19 +388,16 @@ TEST(log_verify, detects_swapped_wals)
 
     const char *message = "belongs to another data directory or shard";
     check_end(PROGRAM("pyralog", "log", "verify", "store"), 1, message);
-    check_end(PROGRAM("pyralog", "log", "repair", "--yes", "store"), 1, message);
     check_end(PROGRAM("pyralog-load", "--embedded=store", "--mode=read"), 1, message);
 }
 
-TEST(log_repair, recreates_a_missing_run_file)
+TEST(log_verify, reports_a_missing_run_file_until_a_start_recreates_it)
 {
     store_make();
     CHECK_INT(unlink("store/wal/1.0/run"), 0);
     CHECK_INT(unlink("store/wal/1.0/run.copy"), 0);
-    check_refused("'store/wal/1.0/run' is missing", 3, "'store/wal/1.0/run' is missing");
+    check_end(PROGRAM("pyralog", "log", "verify", "store"), 3, "");
 
-    check_end(PROGRAM("pyralog", "log", "repair", "store"), 3, "");
-    check_end(PROGRAM("pyralog", "log", "repair", "--yes", "store"), 0, "");
     check_end(PROGRAM("pyralog-load", "--embedded=store", "--partitions=2", "--count=5"), 0, "");
     check_end(PROGRAM("pyralog", "log", "verify", "store"), 0, "");
 }
@@ -411,8 +408,6 @@ TEST(log_verify, detects_missing_wal)
     store_make();
     CHECK_INT(rename("store/wal/1.0", "elsewhere"), 0);
     check_end(PROGRAM("pyralog", "log", "verify", "store"), 3,
-              "'store/wal/1.0/checkpoint' is miss");
-    check_end(PROGRAM("pyralog", "log", "repair", "store"), 3,
               "'store/wal/1.0/checkpoint' is miss");
     check_end(PROGRAM("pyralog-load", "--embedded=store", "--mode=read"), 3,
               "the WAL directory 'store/wal/1.0' is missing");
@@ -445,8 +440,7 @@ TEST(pyralog_dir, names_a_damaged_marker)
               "store/pyralog.store'");
 }
 
-/* FIX-1: repair reports the loss, and writes only with --yes. */
-TEST(log_repair, reports_loss_and_truncates_only_with_yes)
+TEST(log_verify, reports_a_damaged_wal_until_a_start_repairs_it)
 {
     store_make_killed();
     /* The tenth flush of the first file; each single append takes a block. */
@@ -455,7 +449,6 @@ TEST(log_repair, reports_loss_and_truncates_only_with_yes)
     struct program *program = PROGRAM("pyralog", "log", "stat", "store");
     check_contains(program->out, "CORRUPT     'store/wal/1.0/00000000.wal' at position ");
     check_end(program, 0, "");
-    check_end(PROGRAM("pyralog-load", "--embedded=store", "--count=1"), 3, "pyralog log repair");
     check_end(PROGRAM("pyralog", "log", "verify", "store"), 3, "");
 
     program = PROGRAM("pyralog", "log", "dump", "--wal", "store");
@@ -469,23 +462,10 @@ TEST(log_repair, reports_loss_and_truncates_only_with_yes)
     check_contains(behind + 1, "\n{\"log\":\"load-0\"");
     check_end(program, 3, "00000000.wal' at position ");
 
-    program = PROGRAM("pyralog", "log", "repair", "--dry-run", "store");
-    check_contains(program->out, "load-0: will end at offset ");
-    check_contains(program->out, "still readable after the damage");
-    check_contains(program->out, "unreadable entries: 1\n");
-    check_contains(program->out, "Nothing was changed.");
-    check_end(program, 3, "");
-    check_end(PROGRAM("pyralog", "log", "repair", "--dry-run", "--yes", "store"), 2, "not both");
-    check_end(PROGRAM("pyralog-load", "--embedded=store", "--count=1"), 3, "pyralog log repair");
-
-    program = PROGRAM("pyralog", "log", "repair", "--yes", "store");
-    check_contains(program->out, "Repaired: the data directory can be opened again.");
-    check_end(program, 0, "");
-    program = PROGRAM("pyralog", "log", "repair", "store");
-    check_contains(program->out, "Nothing to repair");
-    check_end(program, 0, "");
     check_end(PROGRAM("pyralog-load", "--embedded=store", "--count=5"), 0, "");
-    check_end(PROGRAM("pyralog", "log", "verify", "store"), 0, "");
+    program = PROGRAM("pyralog", "log", "stat", "store");
+    CHECK(strstr(program->out, "CORRUPT") == NULL);
+    check_end(program, 0, "");
 }
 
 /* -- Golden files -- */
@@ -598,7 +578,6 @@ TEST(help, matches_golden_files)
         "pyralog log stat",
         "pyralog log dump",
         "pyralog log verify",
-        "pyralog log repair",
         "pyralog completion",
         "pyralog dev",
         "pyralog serve",

@@ -58,6 +58,7 @@ modules = {
   'tuning': [],
   'upgrade': ['UpgradeWithSchemas.test_backup', 'UpgradeWithSchemas.test_data_directory'],
   'users_cli': [],
+  'wal_damage': [],
   'whole_transactions': [],
 }
 if dep_rdkafka.found()

@@ -227,7 +227,7 @@ class Disk(unittest.TestCase):
         self.check_rounds(3)
 
     def test_repaired_wal(self):
-        """disk: a node whose WAL was repaired does not help elect a replica that lacks committed records"""
+        """disk: a node with a damaged WAL heals, but does not help elect a replica that lacks committed records"""
         self.assertEqual(self.run_one("topic", "create", "orders").returncode, 0)
         self.produce(0, width=20)
         harness.wait_for("all nodes are in sync", self.is_healthy, SECONDS_MAX)
@@ -237,10 +237,9 @@ class Disk(unittest.TestCase):
         self.cluster.kill(1, 2)
         data = Path(self.cluster.nodes[2].data)
         damage(sorted(data.glob("wal/*/*.wal")), f"{RECORDS:020}".encode())
+        for path in data.glob("orders-0/*.log"):  # A power failure could empty these files, which are not synced.
+            path.write_bytes(b"")
 
-        done = offline("repair", "--yes", data)
-        self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
-        self.assertIn(str(data / "quarantine" / "store.0"), done.stdout)
         self.cluster.launch(2, 3)
         self.assertNotEqual(self.run_one("produce", "--timeout=5s", "orders", lines="-1\n").returncode, 0)
         self.cluster.launch(1)
@@ -249,10 +248,7 @@ class Disk(unittest.TestCase):
 
         read = self.run_one("consume", "orders")
         self.assertEqual([int(line) for line in read.stdout.splitlines()], list(range(3 * RECORDS)), self.cluster.log_tail())
-        aside = data / "quarantine" / "store.0"  # The quarantined copy is a complete store and can still be repaired.
-        self.assertEqual(offline("verify", aside).returncode, 3)
-        self.assertEqual(offline("repair", "--yes", "--accept-loss", aside).returncode, 0)
-        self.assertIn(f"{RECORDS - 1:020}", offline("dump", "--wal", "--records", aside).stdout)
+        self.assertIn("wal_repaired", self.cluster.nodes[2].log.read_text())
 
     def test_directories_agree(self):
         """disk: data directories match after a kill under load, and verify detects a flipped bit"""
@@ -346,30 +342,3 @@ class Growth(unittest.TestCase):
 
         words = [harness.program(), "topic", "create", "--replicas=4", "wide", f"--server={cluster.nodes[1].client}"]
         subprocess.run(words, stdout=subprocess.DEVNULL, check=True, timeout=SECONDS_MAX)
-
-    def test_repair_of_standalone_node(self):
-        """disk: repair fixes the WAL of a standalone node in place, but quarantines the store once the node has
-        peers"""
-        cluster = harness.Cluster(2, with_proxy=False)
-        self.addCleanup(cluster.close)
-        first = cluster.nodes[1]
-        seeds = {number: str(node.peer) for number, node in cluster.nodes.items()}
-
-        def repair():
-            cluster.stop(1)
-            for name in ("run", "run.copy"):
-                (min(first.data.glob("wal/*")) / name).unlink()
-            return json.loads(offline("repair", "--yes", "--json", first.data).stdout)
-
-        first.configure({}, {})
-        cluster.launch(1)
-        cluster.wait_ready(1)
-        self.assertNotIn("set_aside", repair())
-
-        first.configure(seeds, {})
-        cluster.launch(1, 2)
-        cluster.wait_ready(1, 2)
-        harness.wait_for("a topic on both", lambda: cluster.type("topic", "create", "--replicas=2", "both").returncode == 0,
-                         SECONDS_MAX)
-        self.assertEqual(cluster.type("produce", "both", lines="1\n").returncode, 0)
-        self.assertEqual(repair()["set_aside"], str(first.data / "quarantine" / "store.0"))

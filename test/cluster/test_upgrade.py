@@ -85,7 +85,7 @@ class Case(unittest.TestCase):
         before = snapshot(data)
         # A different shard count would make the node rewrite its WAL.
         with harness.Cluster(1, {**SETTINGS, "storage.shards": 1, "node.data_dir": str(data)}) as cluster:
-            for words in ["serve", "--config", cluster.nodes[1].config], ["log", "repair", "--yes", data], ["log", "verify", data]:
+            for words in ["serve", "--config", cluster.nodes[1].config], ["log", "verify", data]:
                 done = subprocess.run([harness.program(), *words], input="", capture_output=True, text=True, check=False,
                                       timeout=harness.READY_SECONDS_MAX)
                 self.assertNotEqual(done.returncode, 0)

@@ -62,6 +62,11 @@ test('damage', executable('test_damage',
   'test_damage.c',
   dependencies: shard_case_dep), kwargs: fault_test)
 
+test('wal_holes', executable('test_wal_holes',
+  'test_replica_holes.c',
+  'test_wal_holes.c',
+  dependencies: shard_case_dep), kwargs: fault_test)
+
 test('threads', executable('test_threads',
   'test_threads.c',
   dependencies: [embed_dep, case_dep, dep_threads]), protocol: 'tap', suite: ['fault', 'threads'])

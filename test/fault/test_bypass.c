@@ -13,6 +13,7 @@
 #include "io/full_io.h"
 #include "lib/case.h"
 #include "partition/log/bypass.h"
+#include "partition/log/internal.h"
 #include "partition/shard/internal.h"
 #include "segment/bypass.h"
 
@@ -192,16 +193,13 @@ static void random_step(struct rig *rig, struct prng *prng)
 }
 
 /* Return the end of the log according to the offline tools, or -1 if they report damage. */
-static int64_t offline_end(struct sim_disk *disk, bool repairs)
+static int64_t offline_end(struct sim_disk *disk)
 {
     struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
     struct offline offline;
     CHECK_INT(offline_open_in(sim_io(sim), "/data", &offline, NULL), PYR_OK);
     const struct offline_log *log = offline_log_find(&offline, "log-0", NULL);
     int64_t end = offline.wals[0].end.is_corrupt || log->has_gap ? -1 : log->offset_end;
-    if (repairs) {
-        CHECK_INT(wal_inspect_repair(offline.wals[0].inspect, NULL), PYR_OK);
-    }
     offline_close(&offline);
     sim_destroy(sim);
     return end;
@@ -215,7 +213,7 @@ static struct sim_disk *check_image(struct sim_disk *image,
                                     uint64_t seed)
 {
     static struct rig rig;
-    int64_t end = offline_end(image, false);
+    int64_t end = offline_end(image);
     if (rig_open(&rig, image, is_replicated, seed) != PYR_OK) {
         fail_msg("%s", rig.fixture.error.message);
     }
@@ -377,7 +375,8 @@ TEST(bypass, eight_large_batches_in_flight_share_their_syncs)
     shard_case_destroy(&rig.fixture);
 }
 
-TEST(bypass, damaged_batch_is_refused_until_the_wal_is_repaired)
+/* A replica leaves both batches to its leader. The only copy loses just the damaged one. */
+TEST(bypass, damaged_batch_costs_only_its_own_records)
 {
     static struct rig rig;
     for (int is_replicated = 0; is_replicated < 2; is_replicated++) {
@@ -391,22 +390,15 @@ TEST(bypass, damaged_batch_is_refused_until_the_wal_is_repaired)
         shard_case_crash(&rig.fixture);
         CHECK(sim_disk_flip(disk, SEGMENT_PATH, position + 8 * KIB, 3));
 
-        for (int attempt = 0; attempt < 2; attempt++) {
-            CHECK_INT(rig_open(&rig, disk, is_replicated, 2), PYR_ERR_CORRUPT);
-            CHECK(strstr(rig.fixture.error.message, SEGMENT_PATH));
-            CHECK(strstr(rig.fixture.error.message, "pyralog log repair"));
-            shard_case_end(&rig.fixture);
-        }
-        /* A failed recovery destroys nothing. */
-        struct sim_disk *restored = sim_disk_copy(disk);
-        CHECK(sim_disk_flip(restored, SEGMENT_PATH, position + 8 * KIB, 3));
-        CHECK_INT(offline_end(restored, false), offset + LARGE + LARGE);
-        sim_disk_destroy(restored);
+        CHECK_INT(offline_end(disk), -1);
 
-        CHECK_INT(offline_end(disk, true), -1);
         CHECK_INT(rig_open(&rig, disk, is_replicated, 3), PYR_OK);
-        CHECK_INT(rig.log->offset_end, offset);
-        CHECK(shard_case_check(&rig.fixture, 0, false));
+
+        CHECK(strstr(rig.fixture.report.damage, "bypassed the WAL"));
+        CHECK_INT(lost_tail_is_unknown(rig.log), is_replicated);
+        CHECK_INT(rig.log->offset_end, is_replicated ? offset : offset + LARGE + LARGE);
+        CHECK_INT(shard_case_check(&rig.fixture, 0, false), is_replicated);
+        CHECK(shard_case_check_from(&rig.fixture, 0, offset + LARGE, false));
         shard_case_end(&rig.fixture);
         sim_disk_destroy(disk);
     }
@@ -426,7 +418,7 @@ TEST(bypass, failed_write_or_sync_is_not_acknowledged)
         CHECK_INT(rig.log->offset_committed, offset);
         shard_case_end(&rig.fixture);
         CHECK_INT(rig.fixture.allocations_live, 0);
-        CHECK_INT(offline_end(disk, false), offset);
+        CHECK_INT(offline_end(disk), offset);
         sim_disk_destroy(disk);
     }
 }
@@ -576,7 +568,7 @@ TEST(bypass, torn_lone_batch_is_discarded_for_good)
         disk = sim_disk_crash(disk, SIM_CRASH_NONE, 1);
         shard_case_destroy(&rig.fixture);
 
-        CHECK_INT(offline_end(disk, false), offset);
+        CHECK_INT(offline_end(disk), offset);
         CHECK_INT(rig_open(&rig, disk, is_replicated, 2), PYR_OK);
         CHECK_INT(rig.log->offset_end, offset);
         CHECK(strstr(rig.fixture.report.truncate_reason, "torn write"));
@@ -615,9 +607,9 @@ TEST(bypass, damaged_lone_batch_is_not_taken_for_torn)
         shard_case_destroy(&rig.fixture);
         CHECK(sim_disk_flip(disk, SEGMENT_PATH, position + 8 * KIB, 3));
 
-        CHECK_INT(offline_end(disk, false), -1);
-        CHECK_INT(rig_open(&rig, disk, true, 2), PYR_ERR_CORRUPT);
-        CHECK(strstr(rig.fixture.error.message, SEGMENT_PATH));
+        CHECK_INT(offline_end(disk), -1);
+        CHECK_INT(rig_open(&rig, disk, true, 2), PYR_OK);
+        CHECK(lost_tail_is_unknown(rig.log));
         shard_case_destroy(&rig.fixture);
     }
 }
@@ -645,7 +637,7 @@ TEST(bypass, recovery_makes_the_last_blocks_durable)
     CHECK_INT(rig_open(&rig, disk, true, 2), PYR_OK);
 
     struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_NONE, 1);
-    CHECK_INT(offline_end(image, false), offset);
+    CHECK_INT(offline_end(image), offset);
     sim_disk_destroy(image);
     shard_case_destroy(&rig.fixture);
 }

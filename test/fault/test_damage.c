@@ -130,6 +130,9 @@ static void check_corrupted_disk(struct victim *victim, struct sim_disk *disk, c
         report_failure(victim, what, &fixture.error);
     } else if (!check_reads(&fixture, victim->log, &is_detected)) {
         report_failure(victim, what, &fixture.error);
+    } else if (fixture.report.logs_with_loss > 0 && !is_detected) {
+        (void)err_set(&fixture.error, PYR_ERR_FAILED, "no read reports the lost records");
+        report_failure(victim, what, &fixture.error);
     } else {
         victim->tally.detected += is_detected;
         victim->tally.harmless += !is_detected;

@@ -208,25 +208,20 @@ static enum pyr_err inspect_walk(struct wal_inspect *view)
     return err;
 }
 
-/* Inspect and repair the WAL on @disk. Return the result of the repair, or the error that prevented
- * it. */
-static enum pyr_err inspect(struct sim_disk *disk, bool *ret_is_corrupt)
+/* Inspect the WAL on @disk. */
+static void inspect(struct sim_disk *disk)
 {
     struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
     struct wal_inspect *view = NULL;
     enum pyr_err err = wal_inspect_open(sim_io(sim), "/0", NULL, NULL, &view, NULL);
-    *ret_is_corrupt = true;
     if (err == PYR_OK) {
         err = inspect_walk(view);
         ASSERT(err == PYR_OK || err == PYR_ERR_CORRUPT);
         struct wal_inspect_end end;
         wal_inspect_end(view, &end);
-        *ret_is_corrupt = end.is_corrupt;
-        err = wal_inspect_repair(view, NULL);
     }
     wal_inspect_close(view);
     sim_destroy(sim);
-    return err;
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
@@ -246,18 +241,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
         sim_disk_poke(disk, "/0/checkpoint", 0, (struct bytes){checkpoint, sizeof checkpoint});
     ASSERT(is_there);
 
+    inspect(disk);
     struct fixture fixture;
-    (void)fixture_open(&fixture, disk);
-    fixture_close(&fixture);
-    bool is_corrupt = false;
-    enum pyr_err err = inspect(disk, &is_corrupt);
-    if (err == PYR_OK) {
-        enum pyr_err open_err = fixture_open(&fixture, disk);
-        if (open_err == PYR_OK && wal_start(fixture.wal, NULL) == PYR_OK) {
-            append_entries(&fixture);
-        }
-        fixture_close(&fixture);
+    enum pyr_err err = fixture_open(&fixture, disk);
+    if (err == PYR_OK && wal_is_damaged(fixture.wal)) {
+        err = wal_renew(fixture.wal, bytes_of_text("body"), NULL);
     }
+    if (err == PYR_OK && wal_start(fixture.wal, NULL) == PYR_OK) {
+        append_entries(&fixture);
+    }
+    fixture_close(&fixture);
     sim_disk_destroy(disk);
     return 0;
 }

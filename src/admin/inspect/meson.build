@@ -5,7 +5,6 @@ inspect_dep = declare_dependency(dependencies: inspect_deps, link_with: static_l
   'compare_keys.c',
   'cursor.c',
   'datadir.c',
-  'repair.c',
   'replay.c',
   'verify.c',
   implicit_include_directories: false, dependencies: inspect_deps, kwargs: cold_module))

@@ -198,6 +198,7 @@ static const char *entry_kind_name(enum wal_entry_kind kind)
         [WAL_ENTRY_TRUNCATE] = "truncate",     [WAL_ENTRY_PROMISE] = "promise",
         [WAL_ENTRY_CHECKPOINT] = "checkpoint", [WAL_ENTRY_COMMIT] = "commit",
         [WAL_ENTRY_RESTART] = "restart",       [WAL_ENTRY_CLOCK] = "clock",
+        [WAL_ENTRY_PADDING] = "padding",
     };
     return kind < COUNT_OF(names) && names[kind] ? names[kind] : "unknown";
 }
@@ -363,9 +364,7 @@ static enum pyr_err dump_after_damage(struct dump *dump,
         json_put_uint(&json, "position", end.position);
         json_finish(&json);
     } else {
-        (void)printf("Damaged at %" PRIu64
-                     ". The following entries are intact, but a repair discards them:\n",
-                     end.position);
+        (void)printf("Damaged at %" PRIu64 ". The following entries are intact:\n", end.position);
     }
     enum pyr_err err = flushes_dump(dump, inspect, wal_inspect_next_lost, &is_damage, &rest_error);
     return err == PYR_ERR_IO || err_is_shortage(err) ? err : PYR_ERR_CORRUPT;

@@ -82,7 +82,7 @@ static void wal_print(const struct offline_wal *wal, uint32_t index)
                  format_count(wal->end.position).text);
     if (wal->end.is_corrupt) {
         (void)printf("  CORRUPT     %s\n", wal->end.reason);
-        (void)printf("              run pyralog log repair to see what a repair would lose\n");
+        (void)printf("              the next start skips the damage, and keeps what is intact\n");
     } else {
         (void)printf("  last stop   %s%s%s%s\n", wal->was_clean ? "clean" : "unclean",
                      wal->end.reason[0] ? " (" : "", wal->end.reason,

@@ -9,7 +9,6 @@
 #include "node/replica/reassignment.h"
 #include "segment/file_write.h"
 
-#define PEERS_FILE_NAME     "pyralog.peers"
 #define NODE_LIST_REPEAT_NS UINT64_C(500000000)
 
 /* A drained node of the configuration is removed once it has been down for this long. */
@@ -97,7 +96,7 @@ enum pyr_err node_list_open(struct metadata_manager *manager, struct pyr_error *
     count_nodes(manager);
     const struct io_mirror mirror = {.io = broker->io,
                                      .dir = self->dir->path,
-                                     .name = PEERS_FILE_NAME,
+                                     .name = DIR_PEERS_NAME,
                                      .bytes_max = BROKER_SCRATCH_BYTES,
                                      .check = merge_peers_file,
                                      .ctx = manager};
@@ -142,7 +141,7 @@ static enum pyr_err save_node_list(struct broker_shard *broker,
                     reterr));
     const struct file_write_options options = {.loop = broker->loop,
                                                .dir = broker->node->dir->path,
-                                               .name = PEERS_FILE_NAME,
+                                               .name = DIR_PEERS_NAME,
                                                .is_mirrored = true};
     return file_write_poll(&broker->manager->node_list.write, &options,
                            (struct bytes){broker->scratch, bytes}, reterr);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/shard/identity.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -175,7 +176,22 @@ enum pyr_err identity_save_poll(struct file_write **slot,
     return file_write_poll(slot, &options, (struct bytes){data, bytes}, reterr);
 }
 
-enum pyr_err identity_start(const struct dir *dir,
+/* Return whether no node has ever been added. An added node can hold replicas before it is a voter
+ * of the metadata log, which is what `has_peers` records. */
+static bool lacks_peers_file(const struct dir *dir)
+{
+    char path[PATH_BYTES_MAX];
+    struct io_stat stat;
+
+    dir_path(dir, DIR_PEERS_NAME, path);
+    if (io_stat(dir->io, path, &stat) != ENOENT) {
+        return false;
+    }
+    dir_path(dir, DIR_PEERS_NAME IO_MIRROR_SUFFIX, path);
+    return io_stat(dir->io, path, &stat) == ENOENT;
+}
+
+enum pyr_err identity_start(struct dir *dir,
                             struct node_id self,
                             uint32_t nodes,
                             struct identity *ret_identity,
@@ -203,6 +219,8 @@ enum pyr_err identity_start(const struct dir *dir,
         err = identity_save(dir, &identity, reterr);
     }
     TRY(err);
+    dir->is_node = true;
+    dir->is_only_node = !identity.has_peers && nodes <= 1 && lacks_peers_file(dir);
     *ret_identity = identity;
     return PYR_OK;
 }

@@ -79,7 +79,7 @@ MUST_CHECK enum pyr_err identity_save_poll(struct file_write **slot,
 /** Load the node's identity file, increment its incarnation (the count of process starts) and save
  * it (NID-2). @nodes is the configured cluster size. Returns PYR_ERR_FOREIGN if @dir belongs to a
  * node other than @self. Blocks. */
-MUST_CHECK enum pyr_err identity_start(const struct dir *dir,
+MUST_CHECK enum pyr_err identity_start(struct dir *dir,
                                        struct node_id self,
                                        uint32_t nodes,
                                        struct identity *ret_identity,

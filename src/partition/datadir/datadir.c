@@ -324,7 +324,8 @@ static enum pyr_err read_marker_file(struct dir *dir, bool is_read_only, struct 
     return io_dir_sync(dir->io, dir->path, reterr);
 }
 
-enum pyr_err dir_init_store(struct dir *dir, uint32_t shards, struct pyr_error *reterr)
+/* Initialize @dir, which is locked and has no marker file yet, with a random id. */
+static enum pyr_err init_store(struct dir *dir, uint32_t shards, struct pyr_error *reterr)
 {
     uint64_t seeds[2] = {io_random_seed(dir->io), io_random_seed(dir->io)};
     memcpy(dir->storage_id, seeds, sizeof dir->storage_id);
@@ -356,7 +357,7 @@ static enum pyr_err open_locked(struct dir *dir,
     if (content == CONTENT_STORE) {
         TRY(read_marker_file(dir, options->is_read_only, reterr));
     } else {
-        TRY(dir_init_store(dir, options->shards, reterr));
+        TRY(init_store(dir, options->shards, reterr));
     }
     if (dir->is_new) {
         TRY(create_wal_dir(dir, reterr));
@@ -475,14 +476,8 @@ enum pyr_err dir_set_shards(struct dir *dir,
 
 /* -- Quarantine -- */
 
-/*
- * Unexpected entries are moved, never removed:
- *
- *   <data>/odd                       -->  <data>/quarantine/odd.0
- *   <data>/{pyralog.store,wal,...}   -->  <data>/quarantine/store.0/
- *
- * The suffix is the first unused number. Offline tools can read a quarantined store in place.
- */
+/* Unexpected entries are moved, never removed: <data>/odd becomes <data>/quarantine/odd.0. The
+ * suffix is the first unused number. */
 
 enum { QUARANTINE_TRIES = 10000 };
 
@@ -528,52 +523,4 @@ enum pyr_err dir_quarantine(struct dir *dir, const char *name, struct pyr_error 
     TRY(moves_sync(dir, to, reterr));
     dir->quarantined++;
     return PYR_OK;
-}
-
-static int entry_move(struct dir *dir, const char *name, const char *path)
-{
-    char from[PATH_BYTES_MAX];
-    char to[PATH_BYTES_MAX];
-    ASSERT(strcmp(name, DIR_LOCK_NAME) != 0);
-
-    dir_path(dir, name, from);
-    int bytes = snprintf(to, sizeof to, "%s/%s", path, name);
-    return bytes < (int)sizeof to ? io_rename(dir->io, from, to) : ENAMETOOLONG;
-}
-
-/* Move the store into the new directory @path. Move the marker file first, so that a half-moved
- * store cannot be opened: a non-empty directory without a marker is rejected (FLD-5). */
-static enum pyr_err store_move(struct dir *dir, const char *path, struct pyr_error *reterr)
-{
-    char quarantine[PATH_BYTES_MAX];
-    struct io_entries entries = {0};
-
-    dir_path(dir, DIR_QUARANTINE_NAME, quarantine);
-    TRY(err_check_errno(reterr, io_create_dir(dir->io, path), "create the directory"));
-    TRY(moves_sync(dir, quarantine, reterr));
-    int error = entry_move(dir, MARKER_COPY_NAME, path);
-    TRY(err_check_errno(reterr, error == ENOENT ? 0 : error, "move " MARKER_COPY_NAME));
-    error = entry_move(dir, DIR_MARKER_NAME, path);
-    TRY(err_check_errno(reterr, error == ENOENT ? 0 : error, "move " DIR_MARKER_NAME));
-    TRY(moves_sync(dir, path, reterr));
-    TRY(io_dir_list(dir->io, dir->path, &entries, reterr));
-    error = 0;
-    for (size_t index = 0; index < entries.count && error == 0; index++) {
-        const char *name = entries.rows[index].name;
-        if (strcmp(name, DIR_LOCK_NAME) != 0 && strcmp(name, DIR_QUARANTINE_NAME) != 0) {
-            error = entry_move(dir, name, path);
-        }
-    }
-    io_entries_free(dir->io, &entries);
-    TRY(err_check_errno(reterr, error, "move a log or WAL"));
-    return moves_sync(dir, path, reterr);
-}
-
-enum pyr_err dir_quarantine_store(struct dir *dir, char *ret_path, struct pyr_error *reterr)
-{
-    TRY(find_quarantine_path(dir, "store", ret_path, reterr));
-    TRY_WRAP(store_move(dir, ret_path, reterr), reterr,
-             "cannot move the logs and WALs in '%s' to '%s'", dir->path, ret_path);
-    dir->quarantined++;
-    return dir_init_store(dir, dir->shards, reterr);
 }

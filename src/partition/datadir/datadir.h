@@ -23,8 +23,6 @@
  *   FLD-2  at most one process holds the lock
  *   FLD-3  an unexpected file is moved to quarantine, never removed
  *   FLD-4  the marker file is durable before anything depends on it
- *   FLD-5  if moving a store's files to quarantine is interrupted, the directory can be neither
- *          opened as the old store nor used for a new one
  *   FLD-6  the directory of a node whose formats are too old is refused before anything is written
  *
  * Threads: the opening thread. See docs/reference/formats/datadir.md.
@@ -39,6 +37,7 @@
 #define DIR_MARKER_NAME      "pyralog.store"
 #define DIR_LOCK_NAME        "lock"
 #define DIR_QUARANTINE_NAME  "quarantine"
+#define DIR_PEERS_NAME       "pyralog.peers"
 #define DIR_NODE_NAME        "pyralog.node"
 
 /* The oldest supported version of pyralog.node, and a limit on the size of that file. */
@@ -56,6 +55,10 @@ struct dir {
     uint32_t wal_generation;
     /* The store is new and not all of its WALs exist yet, so a missing one is not an error. */
     bool is_new;
+    /* identity_start() sets these two for recovery. On a node, all logs are replicas. If the node
+     * has never had peers, none of them has another copy. */
+    bool is_node;
+    bool is_only_node;
     uint64_t quarantined; /* Entries quarantined since opening. */
     /* Number of unexpected files that earlier runs moved to the quarantine/ subdirectory. */
     uint64_t quarantined_before;
@@ -85,10 +88,6 @@ MUST_CHECK enum pyr_err dir_open(struct io_loop *loop,
 /** Release the lock. Accepts a zeroed @dir. */
 void dir_close(struct dir *dir);
 
-/** Initialize @dir, which is locked and has no pyralog.store file yet, as a new data directory with
- * @shards shards (0 means 1) and a random id. Blocks. */
-MUST_CHECK enum pyr_err dir_init_store(struct dir *dir, uint32_t shards, struct pyr_error *reterr);
-
 /** Record durably that all WALs exist. From then on a missing WAL counts as corruption. Blocks. */
 MUST_CHECK enum pyr_err dir_set_ready(struct dir *dir, struct pyr_error *reterr);
 
@@ -115,17 +114,6 @@ uint32_t dir_shard_of(const char *name, uint32_t shards);
 
 /** Move the entry @name of @dir into quarantine/ under an unused name (FLD-3). Blocks. */
 MUST_CHECK enum pyr_err dir_quarantine(struct dir *dir, const char *name, struct pyr_error *reterr);
-
-/**
- * Move the entire store into a directory under quarantine/ and start an empty store with a new
- * storage id (FLD-3, FLD-5). Writes the new location to @ret_path, as dir_path() does.
- *
- * Use this when a node's data can no longer be trusted. The old files must not be written
- * afterward. Blocks. After PYR_ERR_IO the store may be partly moved.
- */
-MUST_CHECK enum pyr_err dir_quarantine_store(struct dir *dir,
-                                             char *ret_path,
-                                             struct pyr_error *reterr);
 
 /* Storage ids and log ids are written as this many lowercase hex digits. */
 enum { DIR_ID_DIGITS = 2 * DIR_STORAGE_ID_BYTES };

@@ -17,6 +17,7 @@
 #include "partition/log/bypass.h"
 #include "partition/log/internal.h"
 #include "record/batch.h"
+#include "segment/aborted.h"
 
 enum pyr_err partition_reserve(struct partition *partition,
                                size_t bytes,
@@ -105,6 +106,12 @@ enum pyr_err append_to_wal(struct partition *partition,
                               .parts = {batches},
                               .checked_bytes = BATCH_HEADER_BYTES,
                               .commit_lag = append_commit_lag(partition, first->base_offset)};
+    int64_t internal_count = partition->cached.internal_count + batch_internal_count(batches.data);
+    entry.end = (struct wal_log_end){offset_end, first->epoch, (uint16_t)internal_count};
+    /* One bad sector must not bring back a removed permission or an aborted transaction. */
+    entry.is_doubled =
+        segment_log_is_only_copy(partition->segments) &&
+        (partition_holds_node_state(partition) || aborted_offset_first(batches) >= 0);
     enum pyr_err err = PYR_ERR_UNSUPPORTED;
     if (bypass_is_eligible(partition, batches.count)) {
         err = bypass_append(partition, entry, offset_end, reterr);

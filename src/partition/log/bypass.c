@@ -5,6 +5,7 @@
 
 #include "base/mutant.h"
 #include "io/by_path.h"
+#include "io/full_io.h"
 #include "partition/log/internal.h"
 #include "segment/bypass.h"
 
@@ -96,7 +97,7 @@ enum pyr_err bypass_append(struct partition *partition,
 
 /* -- Reading back -- */
 
-/* Assemble the batches of @entry in @data. Blocks that are missing from the file stay zero. */
+/* Assemble the batches of @entry in @data. Blocks that are missing or unreadable stay zero. */
 static enum pyr_err assemble(struct io *io,
                              const char *dir,
                              const struct wal_entry *entry,
@@ -114,7 +115,8 @@ static enum pyr_err assemble(struct io *io,
     segment_log_path(path, dir, ref->segment_base);
     int errnum = io_path_read(io, path, (struct bytes_mut){data + head, blocks},
                               ref->position + (int64_t)head, &count);
-    return err_check_errno(reterr, errnum == ENOENT ? 0 : errnum, "read '%s'", path);
+    bool is_missing = errnum == ENOENT || io_error_is_damage(errnum);
+    return err_check_errno(reterr, is_missing ? 0 : errnum, "read '%s'", path);
 }
 
 static bool is_well_formed(const struct wal_entry *entry)

@@ -31,6 +31,12 @@ void lost_tail_on_reset(struct partition *partition, struct quorum_position posi
 /** Compute, after WAL replay, where @partition ended before its damaged segment was dropped. */
 void lost_tail_finish(struct partition *partition);
 
+/** Record that @partition has lost WAL entries, so that only its peers know its previous end. */
+void lost_tail_set_unknown(struct partition *partition);
+
+/** Return whether lost_tail_set_unknown() applies to @partition. */
+bool lost_tail_is_unknown(const struct partition *partition);
+
 /** Stop waiting for the log to reach its previous end. */
 void lost_tail_forget(struct partition *partition);
 

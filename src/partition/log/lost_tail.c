@@ -12,6 +12,9 @@
  * the checkpoint. The result must be checkpointed before the replica takes part in replication
  * (config_open). Otherwise, replication would add WAL entries for the shortened log, and a second
  * restart would apply them to the old log end and get a wrong result.
+ *
+ * A replica that has lost WAL entries does not know its old log end. It stores the highest possible
+ * one instead, until it has caught up with its peers (recovery/holes.h).
  */
 #include "partition/log/internal.h"
 #include "replication/epoch_cache.h"
@@ -85,6 +88,16 @@ void lost_tail_on_reset(struct partition *partition, struct quorum_position posi
     if (partition->lost_tail) {
         epochs_reset(&partition->lost_tail->epochs, position);
     }
+}
+
+void lost_tail_set_unknown(struct partition *partition)
+{
+    partition->previous_log_end = (struct quorum_position){INT32_MAX, INT64_MAX};
+}
+
+bool lost_tail_is_unknown(const struct partition *partition)
+{
+    return partition->previous_log_end.epoch == INT32_MAX;
 }
 
 void lost_tail_forget(struct partition *partition)

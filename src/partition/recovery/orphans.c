@@ -8,6 +8,7 @@
  *   has deleted.state       it was being restored (partition/delete.c): opened from that file
  *   has no segments         it is new, or entirely in the WAL: opened empty
  *   appears in the WAL      opened at its first entry and rebuilt by replay
+ *   may be in a WAL hole    opened, and rebuilt from its segments (holes.h)
  *   anything else           moved to quarantine, never removed (FLD-3)
  */
 #include <stdio.h>
@@ -220,6 +221,20 @@ enum pyr_err orphans_add(struct shard *shard,
     memcpy(state.name, orphan->name, sizeof state.name);
     orphan->is_known = true;
     return log_load_now(shard, &state, report, ret_partition, reterr);
+}
+
+enum pyr_err orphans_add_rest(struct shard *shard,
+                              struct shard_report *report,
+                              struct pyr_error *reterr)
+{
+    for (size_t index = 0; index < shard->orphans.count; index++) {
+        struct shard_orphan *orphan = &shard->orphans.rows[index];
+        if (!orphan->is_known && !logs_find(shard, &orphan->id) &&
+            !deleted_has(shard, &orphan->id)) {
+            TRY(orphans_add(shard, orphan, report, NULL, reterr));
+        }
+    }
+    return PYR_OK;
 }
 
 enum pyr_err orphans_quarantine_rest(struct shard *shard,

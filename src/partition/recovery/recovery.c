@@ -6,7 +6,8 @@
  * segments to the recovery point, the end that the checkpoint records. The WAL has all later data.
  *
  * Step 2 replays the WAL. Each log numbers its WAL entries, and after the checkpoint these numbers
- * must have no gaps. replay_rules.h decides what each entry does.
+ * must have no gaps, except where the WAL is damaged (holes.h). replay_rules.h decides what each
+ * entry does.
  *
  * Batches that bypassed the WAL are read from past the recovery point (partition/log/bypass.h), so
  * the active segment's file is shortened only after step 2.
@@ -28,6 +29,7 @@
 #include "partition/cleanup/trash.h"
 #include "partition/log/bypass.h"
 #include "partition/log/internal.h"
+#include "partition/recovery/holes.h"
 #include "partition/recovery/load.h"
 #include "partition/recovery/replay_rules.h"
 #include "partition/replica/internal.h"
@@ -76,12 +78,11 @@ static void recover_batch(struct partition *partition, struct bytes batch, uint8
     }
 }
 
-/* Put @batch into the write cache. If that is full, write cached data to segments. If
- * the disk is full too, grow the cache (by at most the WAL's size), because the store must start
- * before it can free disk space. */
-static enum pyr_err recover_cache(struct partition *partition,
-                                  struct bytes batch,
-                                  struct pyr_error *reterr)
+/* If the cache is full, write cached data to segments. If the disk is full too, grow the cache (by
+ * at most the WAL's size), because the store must start before it can free disk space. */
+enum pyr_err recovery_append(struct partition *partition,
+                             struct bytes batch,
+                             struct pyr_error *reterr)
 {
     struct shard *shard = partition->shard;
     struct bytes_mut space;
@@ -103,6 +104,13 @@ static enum pyr_err recover_cache(struct partition *partition,
     }
     recover_batch(partition, batch, space.data);
     return PYR_OK;
+}
+
+void recovery_truncate(struct partition *partition, int64_t offset)
+{
+    truncate_cache(partition, offset);
+    (void)segment_bypass_truncate(partition->segments, bypass_position(partition));
+    segment_bypass_settle(partition->segments);
 }
 
 enum pyr_err recovery_load_uncommitted(struct partition *partition,
@@ -242,12 +250,15 @@ static enum pyr_err recover_log(struct shard *shard,
     if (inline_entry_decode(&entry->entry, &state)) { /* INL-1 */
         return log_load_now(shard, &state, report, ret_partition, reterr);
     }
+    if (entry->follows_hole) { /* The hole had the name of this inline log. */
+        return PYR_OK;
+    }
     char text[2 * LOG_ID_BYTES + 1];
     dir_id_format(entry->entry.log.value, text);
-    return err_set(reterr, PYR_ERR_CORRUPT,
-                   "the WAL holds entries of log %s, whose directory is missing in '%s'; restore "
-                   "it, or run 'pyralog log repair'",
-                   text, shard->dir->path);
+    return err_set(
+        reterr, PYR_ERR_CORRUPT,
+        "the WAL holds entries of log %s, whose directory is missing in '%s'; restore it", text,
+        shard->dir->path);
 }
 
 /* Each log numbers its WAL entries consecutively. Check that @entry has the next number for its log
@@ -285,9 +296,9 @@ static enum pyr_err report_gap(const struct partition *partition,
                    partition->name, offset, partition->offset_end);
 }
 
-/* Replay the batches of an @entry that bypassed the WAL. They are missing if a later entry
- * truncates them and other batches have taken their place, so that is an error only at the end of
- * replay. */
+/* Replay the batches of an @entry that bypassed the WAL. In a replica with peers, they are missing
+ * if a later entry truncates them and other batches have taken their place, so that is damage only
+ * at the end of replay. */
 static enum pyr_err recover_indirect(struct partition *partition,
                                      const struct wal_entry *entry,
                                      struct shard_report *report,
@@ -320,19 +331,27 @@ static enum pyr_err recover_indirect(struct partition *partition,
         segment_bypass_add(partition->segments, ref->position,
                            (size_t)(read.position - ref->position) + read.batches.count);
     }
+    /* After a lost batch, which is shorter than the original, the batches must move. */
+    bool is_only_copy = holes_is_only_copy(partition);
     struct batch_iter iter = {.rest = read.batches};
-    while (err == PYR_OK && is_in_place && batch_iter_next(&iter)) {
+    while (err == PYR_OK && (is_in_place || is_only_copy) && batch_iter_next(&iter)) {
         report->batches++;
         report->records += (uint64_t)iter.header.record_count;
         if (iter.header.base_offset == partition->offset_end) {
-            err = recover_cache(partition, iter.data, reterr);
+            err = recovery_append(partition, iter.data, reterr);
         } else {
             err = report_gap(partition, iter.header.base_offset, reterr);
         }
     }
-    partition->is_bypass_missing = !read.is_complete || !is_in_place;
     io_free(partition->shard->io, read.memory);
-    return err;
+    if (err != PYR_OK || !is_only_copy) {
+        partition->is_bypass_missing = !read.is_complete || !is_in_place;
+        return err;
+    }
+    partition->holes.is_patched |= !is_in_place;
+    const struct wal_log_end end = {ref->offset_end, entry->epoch,
+                                    (uint16_t)partition->cached.internal_count};
+    return holes_append_lost(partition, &end, reterr);
 }
 
 /* Note what @entry says even if it leaves the log's batches unchanged. */
@@ -381,7 +400,9 @@ static enum pyr_err apply_entry(struct partition *partition,
     if (action != REPLAY_IGNORE) {
         note_entry(partition, entry, report);
     }
-    if (partition->lost_tail && (action == REPLAY_GAP || action == REPLAY_READ_SEGMENT)) {
+    bool is_append = action == REPLAY_GAP || action == REPLAY_READ_SEGMENT;
+    bool is_behind = partition->holes.needs_peers && entry->offset > partition->offset_end;
+    if (is_append && (partition->lost_tail || is_behind)) {
         return PYR_OK; /* The missing batches will be refetched from the leader. */
     }
     switch (action) {
@@ -389,13 +410,11 @@ static enum pyr_err apply_entry(struct partition *partition,
     case REPLAY_KEEP:
         break;
     case REPLAY_APPEND:
-        return recover_cache(partition, entry->parts[0], reterr);
+        return recovery_append(partition, entry->parts[0], reterr);
     case REPLAY_READ_SEGMENT:
         return recover_indirect(partition, entry, report, reterr);
     case REPLAY_TRUNCATE:
-        truncate_cache(partition, log.offset_end);
-        (void)segment_bypass_truncate(partition->segments, bypass_position(partition));
-        segment_bypass_settle(partition->segments);
+        recovery_truncate(partition, log.offset_end);
         break;
     case REPLAY_RESET:
         return reset_replay(partition, entry, reterr);
@@ -405,6 +424,30 @@ static enum pyr_err apply_entry(struct partition *partition,
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "log '%s' is not replicated, but the WAL truncates it at offset %" PRId64,
                        partition->name, entry->offset);
+    }
+    return PYR_OK;
+}
+
+/* Make up for the entries of @partition that a hole before @entry has swallowed, if any. */
+static enum pyr_err recover_missed_entries(struct partition *partition,
+                                           const struct wal_replay_entry *entry,
+                                           struct pyr_error *reterr)
+{
+    struct partition_holes *holes = &partition->holes;
+    uint64_t number = entry->entry.number;
+    uint64_t previous = entry->entry.kind == WAL_ENTRY_SUMMARY ? number : number - 1;
+
+    holes->entry_position = entry->position;
+    if (entry->follows_hole && number > 0 && previous > partition->entry_number) {
+        partition->entry_seen = previous;
+        partition->entry_number = previous;
+        holes->has_gap = true;
+    }
+    /* The peers that could have supplied the missing batches were removed. */
+    bool has_lost_peers =
+        (holes->needs_peers || partition->is_bypass_missing) && holes_is_only_copy(partition);
+    if (holes->has_gap || has_lost_peers) {
+        return holes_bridge(partition, &entry->entry, reterr);
     }
     return PYR_OK;
 }
@@ -423,8 +466,19 @@ static enum pyr_err recover_entry(struct shard *shard,
     if (!partition) {
         return PYR_OK;
     }
-    TRY(recover_number(partition, &entry->entry, reterr));
     partition->epoch = MAX(entry->entry.epoch, partition->epoch);
+    partition->is_replicated |= entry->entry.commit_lag > 0;
+    if (entry->is_repeat) {
+        return PYR_OK;
+    }
+    if (entry->entry.number > partition->entry_number) {
+        segment_log_set_only_copy(partition->segments, entry->entry.is_only_copy);
+    }
+    TRY(recover_missed_entries(partition, entry, reterr));
+    if (entry->entry.kind == WAL_ENTRY_SUMMARY) {
+        return PYR_OK;
+    }
+    TRY(recover_number(partition, &entry->entry, reterr));
     return apply_entry(partition, &entry->entry, report, reterr);
 }
 
@@ -438,19 +492,9 @@ void recovery_add_cache_headroom(struct shard *shard)
     }
 }
 
-/* Check that no batch that bypassed the WAL is missing, and only then shorten the segment files. */
+/* Shorten the segment files, whose bytes past the log end are no longer needed. */
 static enum pyr_err recover_segment_ends(struct shard *shard, struct pyr_error *reterr)
 {
-    for (const struct partition *at = shard->partitions; at; at = at->next) {
-        if (at->is_bypass_missing) {
-            return err_set(reterr, PYR_ERR_CORRUPT,
-                           "'%s/%s/%020" PRId64 ".log': the batch at byte %" PRId64
-                           " is damaged, and the WAL holds only a reference to it; run 'pyralog "
-                           "log repair'",
-                           shard->dir->path, at->name, segment_log_end(at->segments).segment,
-                           bypass_position(at));
-        }
-    }
     for (struct partition *at = shard->partitions; at; at = at->next) {
         TRY(segment_log_trim(at->segments, reterr));
     }
@@ -495,14 +539,24 @@ static enum pyr_err recover_wal(struct shard *shard,
     for (struct deleted *at = shard->deleted; at; at = at->next) {
         at->position = shard->position_end; /* DEL-2 */
     }
+    if (found.unknown_end > 0) {
+        TRY(orphans_add_rest(shard, report, reterr));
+    }
     recovery_add_cache_headroom(shard);
     for (struct partition *at = shard->partitions; at; at = at->next) {
         at->offset_durable = at->offset_end;
         at->offset_committed = at->is_replicated ? at->offset_committed : at->offset_end;
         at->epoch_durable = at->epoch;
         lost_tail_finish(at);
+        if (at->entry_seen > 0) {
+            struct wal_entry newest = {.kind = WAL_ENTRY_SUMMARY,
+                                       .number = at->entry_number,
+                                       .commit_lag = append_commit_lag(at, at->offset_end)};
+            partition_describe_entry(at, &newest);
+            wal_note_log_end(shard->wal, &newest);
+        }
     }
-    return PYR_OK;
+    return holes_finish(shard, &found, report, reterr);
 }
 
 enum pyr_err recovery_run(struct shard *shard,

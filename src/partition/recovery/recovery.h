@@ -13,6 +13,14 @@ MUST_CHECK enum pyr_err recovery_run(struct shard *shard,
                                      struct shard_report *report,
                                      struct pyr_error *reterr);
 
+/** Append the replayed @batch, which continues @partition, to the write cache. Blocks. */
+MUST_CHECK enum pyr_err recovery_append(struct partition *partition,
+                                        struct bytes batch,
+                                        struct pyr_error *reterr);
+
+/** Remove the replayed batches of @partition from @offset on, which must be uncommitted. */
+void recovery_truncate(struct partition *partition, int64_t offset);
+
 /** Return whether the payload of a WAL entry is an intact batch; see wal_verify_fn. */
 bool recovery_verify(void *ctx, const struct wal_replay_entry *entry);
 
@@ -30,6 +38,11 @@ MUST_CHECK enum pyr_err orphans_add(struct shard *shard,
                                     struct shard_report *report,
                                     struct partition **ret_partition,
                                     struct pyr_error *reterr);
+
+/** Add the remaining orphans like orphans_add(), because a hole may have held their entries. */
+MUST_CHECK enum pyr_err orphans_add_rest(struct shard *shard,
+                                         struct shard_report *report,
+                                         struct pyr_error *reterr);
 
 /** Quarantine the log directories that neither the checkpoint nor the WAL mentions. Blocks. */
 MUST_CHECK enum pyr_err orphans_quarantine_rest(struct shard *shard,

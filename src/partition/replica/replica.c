@@ -10,6 +10,7 @@
  */
 #include "partition/replica/replica.h"
 
+#include "partition/log/internal.h"
 #include "partition/replica/internal.h"
 #include "quorum/lease.h"
 
@@ -175,9 +176,12 @@ static void core_init(struct replica *replica, uint32_t rows)
         .progress_max = replica->peers_max,
         .checks_rollback = true,
         .has_other_nodes = options->has_peers,
-        .previous_log_end = partition->previous_log_end,
+        .has_unknown_loss = lost_tail_is_unknown(partition),
         .is_recovering = partition->checkpoint.relaxed_ack.is_wanted,
     };
+    if (!start.has_unknown_loss) {
+        start.previous_log_end = partition->previous_log_end;
+    }
     replica_epochs_fill(partition, &start.epochs);
     consensus_init(&replica->consensus, &start);
     replicator_renumber(replica);
@@ -576,6 +580,11 @@ static void process_events(struct replica *replica)
         has_event = replica->failure.code == PYR_OK && report_next(replica);
     }
     replica->is_processing = false;
+    if (lost_tail_is_unknown(replica->partition) &&
+        consensus_has_made_up_loss(&replica->consensus)) {
+        lost_tail_forget(replica->partition);
+        shard_checkpoint_request(replica->partition->shard);
+    }
     replicator_free_orphaned_reads(replica);
     if (!replica->is_stopping && replica->failure.code == PYR_OK) {
         replicator_sample_latency(replica);

@@ -423,6 +423,28 @@ static void mark_logs_durable(struct shard *shard)
     }
 }
 
+enum pyr_err checkpoint_renew_wal(struct shard *shard, struct pyr_error *reterr)
+{
+    ASSERT(shard->is_recovering);
+
+    for (struct partition *at = shard->partitions; at; at = at->next) {
+        TRY(inline_create_now(at, reterr));
+        TRY(flush_now(shard, at, reterr));
+        TRY(flush_sync_now(shard, at, reterr));
+        checkpoint_cover(at);
+    }
+    struct bytes_mut body;
+    if (checkpoint_body_build(shard, &body) != PYR_OK) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a checkpoint");
+    }
+    enum pyr_err err = wal_renew(shard->wal, (struct bytes){body.data, body.count}, reterr);
+    io_free(shard->io, body.data);
+    TRY(err);
+    mark_logs_durable(shard);
+    shard->retention.has_removals = true;
+    return PYR_OK;
+}
+
 void shard_checkpoint_step(struct shard *shard)
 {
     if (shard->failure.code != PYR_OK) {

@@ -107,6 +107,15 @@ void partition_commit_reset(struct partition *partition,
     partition->epoch_last = end.epoch;
 }
 
+void partition_drop_cache(struct partition *partition)
+{
+    ASSERT(partition->offset_written == partition->offset_end);
+
+    cache_clear(&partition->shard->cache, &partition->cached);
+    partition->cached.internal_count = segment_log_end(partition->segments).internal_count;
+    partition->commit_cursor = (struct cache_cursor){0};
+}
+
 void partition_advance_start(struct partition *partition,
                              int64_t start,
                              struct record_offset record_start)
@@ -190,10 +199,12 @@ void commit_write_entry(struct partition *partition)
     if (partition->replica) {
         partition->hooks->collect_peer_acks(partition->replica);
     }
-    struct wal_entry entry = {.kind = WAL_ENTRY_COMMIT,
-                              .offset = partition->offset_committed,
-                              .parts = {{partition->peer_acks, partition->peer_acks_bytes}},
-                              .commit_lag = wal_commit_lag(0, 0)};
+    struct wal_entry entry = {
+        .kind = WAL_ENTRY_COMMIT,
+        .offset = partition->offset_end,
+        .epoch = partition->epoch_last,
+        .parts = {{partition->peer_acks, partition->peer_acks_bytes}},
+        .commit_lag = wal_commit_lag(partition->offset_end, partition->offset_committed)};
     /* No caller waits for this WAL entry, which records the commit offset. The next WAL write or a
      * timer syncs it. */
     const struct wal_need need = {WAL_NEED_DURABLE_BY,

@@ -773,3 +773,26 @@ enum pyr_err flush_now(struct shard *shard, struct partition *partition, struct 
     }
     return PYR_OK;
 }
+
+enum pyr_err flush_sync_now(struct shard *shard,
+                            struct partition *partition,
+                            struct pyr_error *reterr)
+{
+    struct work *work = shard_work_free(shard);
+    ASSERT(work);
+
+    while (partition->offset_synced < partition->offset_written) {
+        int64_t synced = partition->offset_synced;
+        if (flush_plan_sync(partition, work)) {
+            work_run_now(work);
+            flush_apply(work);
+        }
+        TRY(shard_health(shard, reterr));
+        TRY(shard_space(shard, reterr));
+        if (partition->offset_synced == synced) {
+            return err_set(reterr, PYR_ERR_NO_MEMORY,
+                           "out of memory or file descriptors syncing log '%s'", partition->name);
+        }
+    }
+    return PYR_OK;
+}

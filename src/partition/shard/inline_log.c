@@ -79,6 +79,18 @@ static void create_run(struct work *work)
     }
 }
 
+static void leave_inline_form(struct partition *partition)
+{
+    struct shard *shard = partition->shard;
+
+    partition->is_inline = false;
+    partition->wants_dir = false;
+    shard->inline_logs.count--;
+    if (partition->offset_committed > 0) {
+        shard_dirty(shard, partition);
+    }
+}
+
 static void create_apply(struct shard *shard, struct work *work)
 {
     struct partition *partition = work->partition;
@@ -93,12 +105,7 @@ static void create_apply(struct shard *shard, struct work *work)
         }
         return;
     }
-    partition->is_inline = false;
-    partition->wants_dir = false;
-    shard->inline_logs.count--;
-    if (partition->offset_committed > 0) {
-        shard_dirty(shard, partition);
-    }
+    leave_inline_form(partition);
     shard_disk_has_space(shard);
     shard->progress++;
     shard_wake_replica(partition);
@@ -112,6 +119,21 @@ void inline_request_dir(struct partition *partition)
     partition->wants_dir = true;
     list_push_back(&partition->shard->inline_logs.creations, &partition->inline_link);
     shard_wake_by(partition->shard, &partition->shard->inline_logs.timer, 0);
+}
+
+enum pyr_err inline_create_now(struct partition *partition, struct pyr_error *reterr)
+{
+    if (!partition->wants_dir) {
+        return PYR_OK;
+    }
+    TRY(inline_create_dir(partition, reterr));
+    if (!flush_allocate(partition)) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening log '%s'",
+                       partition->name);
+    }
+    list_remove(&partition->inline_link);
+    leave_inline_form(partition);
+    return PYR_OK;
 }
 
 enum pyr_err partition_require_dir(struct partition *partition, struct pyr_error *reterr)

@@ -48,6 +48,9 @@ MUST_CHECK enum pyr_err inline_create_dir(const struct partition *partition,
 /** Start creating the directory of @partition, if it is inline. */
 void inline_request_dir(struct partition *partition);
 
+/** Create the directory of @partition now, if one was requested. For recovery. Blocks. */
+MUST_CHECK enum pyr_err inline_create_now(struct partition *partition, struct pyr_error *reterr);
+
 /** Return PYR_OK if @partition has a directory. Otherwise request one and return PYR_ERR_BUSY. */
 MUST_CHECK enum pyr_err partition_require_dir(struct partition *partition,
                                               struct pyr_error *reterr);

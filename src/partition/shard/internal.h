@@ -408,6 +408,26 @@ bool flush_is_paused(const struct shard *shard, uint64_t now_ns);
  * that a blocking caller should stop waiting. The shard itself keeps retrying. */
 MUST_CHECK enum pyr_err flush_check_shortage(const struct shard *shard, struct pyr_error *reterr);
 
+/** Drop the cached batches of @partition, which must all be flushed. */
+void partition_drop_cache(struct partition *partition);
+
+/** Sync the segments of @partition now, without running the event loop. */
+MUST_CHECK enum pyr_err flush_sync_now(struct shard *shard,
+                                       struct partition *partition,
+                                       struct pyr_error *reterr);
+
+/** During recovery, sync all logs and pass their checkpoint to wal_renew(). Blocks. */
+MUST_CHECK enum pyr_err checkpoint_renew_wal(struct shard *shard, struct pyr_error *reterr);
+
+/** Return whether @partition belongs to one of a node's internal topics. */
+static inline bool partition_holds_node_state(const struct partition *partition)
+{
+    return partition->shard->dir->is_node && strncmp(partition->name, "__", 2) == 0;
+}
+
+/** Fill in the fields of @entry that every entry of @partition has, except its number. */
+void partition_describe_entry(const struct partition *partition, struct wal_entry *entry);
+
 /** Write the cached batches of @partition to segments now, without running the event loop. */
 MUST_CHECK enum pyr_err flush_now(struct shard *shard,
                                   struct partition *partition,

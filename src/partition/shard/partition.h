@@ -207,6 +207,15 @@ struct partition_compaction {
     int64_t tombstones_retaining_to;
 };
 
+/* What holes in the WAL mean for a log, during recovery; see recovery/holes.h. */
+struct partition_holes {
+    uint64_t entry_position; /* The WAL position of the last entry that replay has read. */
+    int64_t lost_count;      /* Record offsets for which lost batches were appended. */
+    bool has_gap;            /* Entries are lost, and no later one has said where the log ended. */
+    bool needs_peers;        /* Entries are lost, and other replicas can make up for them. */
+    bool is_patched;         /* The log's batches differ from those that the WAL describes. */
+};
+
 /* The only calls from the storage layers up to a replica. replica_open installs them. */
 struct partition_hooks {
     /* Schedule @replica to run, because its log has changed or its shard has failed. */
@@ -278,10 +287,13 @@ struct partition {
     /* Owner: recovery/recovery.c. */
     uint64_t entry_seen;         /* The last WAL entry that replay has read. */
     uint64_t entry_checkpointed; /* The last WAL entry that the checkpoint covered at startup. */
-    bool is_bypass_missing;      /* The batch at `offset_end` bypassed the WAL and is unreadable. */
+
+    /* Used only in recovery/. */
+    bool is_bypass_missing; /* The batch at `offset_end` bypassed the WAL and is unreadable. */
+    struct partition_holes holes;
 
     /* Owner: log/lost_tail.c. */
-    struct quorum_position previous_log_end; /* Zero unless recovery dropped a damaged segment. */
+    struct quorum_position previous_log_end; /* Zero unless recovery has found batches missing. */
     struct lost_tail *lost_tail;             /* Used only during recovery. */
 
     /* Owner: delete.c. */

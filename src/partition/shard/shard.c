@@ -18,6 +18,19 @@
 
 /* -- The queue of unsynced WAL entries -- */
 
+void partition_describe_entry(const struct partition *partition, struct wal_entry *entry)
+{
+    entry->log = partition->id;
+    entry->internal_count = (uint16_t)partition->cached.internal_count;
+    entry->is_only_copy = segment_log_is_only_copy(partition->segments);
+    if (entry->kind == WAL_ENTRY_TRUNCATE || entry->kind == WAL_ENTRY_RESTART) {
+        entry->end = (struct wal_log_end){.offset = entry->offset, .epoch = -1};
+    } else if (entry->kind != WAL_ENTRY_APPEND && entry->kind != WAL_ENTRY_APPEND_INDIRECT) {
+        entry->end = (struct wal_log_end){partition->offset_end, partition->epoch_last,
+                                          entry->internal_count};
+    }
+}
+
 enum pyr_err partition_wal_append(struct partition *partition,
                                   struct wal_entry *entry,
                                   struct wal_need need,
@@ -26,7 +39,7 @@ enum pyr_err partition_wal_append(struct partition *partition,
     struct shard *shard = partition->shard;
     uint64_t position = 0;
 
-    entry->log = partition->id;
+    partition_describe_entry(partition, entry);
     entry->number = partition->entry_number + 1; /* PAR-5 */
     enum pyr_err err = wal_append(shard->wal, entry, need, &position, reterr);
     if (err != PYR_OK) {

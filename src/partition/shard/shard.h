@@ -85,6 +85,8 @@ struct shard_report {
      * new one. `batches` and `records` count only the first recovery. */
     bool was_resharded;
     char truncate_reason[160];
+    char damage[200];        /* The first damage that WAL replay has repaired, or empty. */
+    uint32_t logs_with_loss; /* Logs without another copy that have lost records in it. */
 };
 
 /* Scrub statistics since the shard was opened, summed over its logs. */

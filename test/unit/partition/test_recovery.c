@@ -168,11 +168,10 @@ TEST(recovery, refuses_entries_of_a_log_whose_directory_is_missing)
 
     CHECK_INT(err, PYR_ERR_CORRUPT);
     CHECK(strstr(life.error.message, "whose directory is missing") != NULL);
-    CHECK(strstr(life.error.message, "pyralog log repair") != NULL);
     shard_case_destroy(&life);
 }
 
-TEST(recovery, refuses_a_reference_to_nothing)
+TEST(recovery, reports_a_reference_to_nothing_as_lost)
 {
     struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
@@ -184,7 +183,9 @@ TEST(recovery, refuses_a_reference_to_nothing)
 
     enum pyr_err err = open_store(&life, disk, 0);
 
-    CHECK_INT(err, PYR_ERR_CORRUPT);
-    CHECK(strstr(life.error.message, "the WAL holds only a reference") != NULL);
+    CHECK_INT(err, PYR_OK);
+    CHECK_INT(life.logs[0]->offset_end, entry.segment.offset_end);
+    CHECK(!shard_case_check(&life, 0, false));
+    CHECK_INT(life.error.code, PYR_ERR_CORRUPT);
     shard_case_destroy(&life);
 }

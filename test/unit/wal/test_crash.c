@@ -131,7 +131,7 @@ static enum pyr_err session_open(struct session *session, struct sim_disk *disk,
     const struct wal_replay_entry *got = NULL;
     do {
         err = wal_replay_next(session->wal, &got, &session->error);
-        if (err == PYR_OK && got) {
+        if (err == PYR_OK && got && !got->follows_hole) {
             check_replayed(session, got);
         }
     } while (err == PYR_OK && got);

@@ -295,7 +295,8 @@ TEST(handover, distinguishes_synced_damage_from_a_torn_tail)
         enum pyr_err err = wal_case_replay(&c);
 
         CHECK_INT(err, damaged < 2 ? PYR_ERR_CORRUPT : PYR_OK);
-        CHECK_INT(c.replayed_count, damaged);
+        static const char *const texts[] = {"b c d (2) (3)", "a c d (2) (3)", "a b"};
+        CHECK_TEXT(wal_case_texts(&c), texts[damaged]);
         wal_case_deinit(&c);
     }
 }

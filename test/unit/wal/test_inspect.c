@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests offline inspection and repair of a damaged WAL.
+ * Tests offline inspection of a damaged WAL.
  */
 #include <stdio.h>
 
@@ -25,8 +25,8 @@ struct findings {
     struct wal_inspect_end end;
 };
 
-/* Inspect the WAL of @c, and repair it if @is_repair. */
-static struct findings look(struct wal_case *c, bool is_repair)
+/* Inspect the WAL of @c. */
+static struct findings look(struct wal_case *c)
 {
     struct findings found = {.lost_first = -1};
     struct wal_inspect *inspect = NULL;
@@ -52,9 +52,6 @@ static struct findings look(struct wal_case *c, bool is_repair)
             found.lost_entries++;
         }
     } while (header);
-    if (is_repair) {
-        CHECK_INT(wal_inspect_repair(inspect, &c->error), PYR_OK);
-    }
     wal_inspect_close(inspect);
     return found;
 }
@@ -64,7 +61,7 @@ TEST(inspect, leaves_an_intact_wal_unchanged)
     struct wal_case c;
     wal_case_killed_with(&c, 3);
 
-    struct findings found = look(&c, true);
+    struct findings found = look(&c);
 
     CHECK_INT(found.err, PYR_OK);
     CHECK_INT(found.entries, 3);
@@ -100,20 +97,14 @@ TEST(inspect, describes_wal_and_files)
     wal_case_deinit(&c);
 }
 
-/* Inspection lists the intact entries past the damage. The repair truncates exactly there (INSP-2),
- * and the discarded entries never reappear. */
-TEST(inspect, lists_lost_entries_and_truncates)
+TEST(inspect, lists_the_entries_past_a_hole)
 {
     struct wal_case c;
     wal_case_killed_with(&c, 5);
     wal_case_flip(&c, first_file, place(2) + WAL_FLUSH_HEADER_BYTES + 64, 0);
 
-    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
-    struct findings before = look(&c, false);
-    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT); /* INSP-1 */
-    struct findings found = look(&c, true);
+    struct findings found = look(&c);
 
-    CHECK_INT(before.err, PYR_ERR_CORRUPT);
     CHECK_INT(found.err, PYR_ERR_CORRUPT);
     CHECK_INT(found.entries, 2);
     CHECK(found.end.is_corrupt);
@@ -121,164 +112,21 @@ TEST(inspect, lists_lost_entries_and_truncates)
     CHECK_INT(found.lost_flushes, 3);
     CHECK_INT(found.lost_entries, 2); /* Flush 2 is unreadable, so the first entry found is 3. */
     CHECK_INT(found.lost_first, 3);
-    wal_case_start(&c);
-    CHECK_TEXT(wal_case_texts(&c), "0 1");
-    wal_case_durable(&c, "new");
-    wal_case_kill(&c);
-    wal_case_start(&c);
-    CHECK_TEXT(wal_case_texts(&c), "0 1 new");
+    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT); /* INSP-1 */
     wal_case_deinit(&c);
 }
 
-/* Discarded flushes must not make a later torn write look like corruption. */
-TEST(inspect, ignores_discarded_flushes_after_a_repair)
-{
-    struct wal_case c;
-    wal_case_killed_with(&c, 5);
-    wal_case_flip(&c, first_file, place(1) + 80, 0);
-    (void)look(&c, true);
-    wal_case_start(&c);
-    wal_case_durable(&c, "new"); /* Flush 2, since the repair wrote flush 1. */
-    wal_case_kill(&c);
-    wal_case_flip(&c, first_file, place(2) + WAL_FLUSH_HEADER_BYTES + 64, 0);
-
-    wal_case_start(&c);
-
-    CHECK_TEXT(wal_case_texts(&c), "0");
-    CHECK_INT(c.report.cut, WAL_CUT_TORN);
-    wal_case_deinit(&c);
-}
-
-TEST(inspect, repairs_a_tail_that_the_checkpoint_covers)
-{
-    struct wal_case c;
-    wal_case_init(&c);
-    wal_case_start(&c);
-    uint64_t positions[12];
-    for (int index = 0; index < 12; index++) {
-        positions[index] = wal_case_append(&c, "x", 3000);
-        wal_case_wait(&c, positions[index]);
-    }
-    wal_case_checkpoint(&c, "body", positions[4]);
-    wal_case_kill(&c);
-    for (int number = 9; number < 13; number++) {
-        wal_case_flip(&c, first_file, place(number) + 20, 0);
-    }
-
-    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
-    CHECK(strstr(c.error.message, "checkpoint") != NULL);
-    struct findings found = look(&c, true);
-
-    CHECK(found.end.is_corrupt);
-    CHECK_INT(found.lost_flushes, 0); /* No later flush is readable. */
-    CHECK(found.end.durable_upto > found.end.position);
-    wal_case_start(&c);
-    CHECK_TEXT(c.body, "body");
-    wal_case_deinit(&c);
-}
-
-/* A file with two bad headers is renamed, and earlier files are kept. */
-TEST(inspect, renames_a_file_with_bad_headers)
-{
-    struct wal_case c;
-    wal_case_init(&c);
-    wal_case_start(&c);
-    wal_case_wait_for_spares(&c);
-    for (int index = 0; index < 8; index++) {
-        char text[16];
-        (void)snprintf(text, sizeof text, "%d", index);
-        wal_case_wait(&c, wal_case_append(&c, text, 14000));
-    }
-    wal_case_kill(&c);
-    wal_case_flip(&c, "00000001.wal", 10, 0);
-    wal_case_flip(&c, "00000001.wal", BLOCK_BYTES + 10, 0);
-
-    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
-    struct findings found = look(&c, true);
-
-    CHECK(found.lost_entries > 0);
-    wal_case_start(&c);
-    CHECK_TEXT(wal_case_texts(&c), "0 1 2");
-    struct io_stat stat;
-    CHECK_INT(io_stat(c.io, backend_path(c.options.dir, "00000001.damaged"), &stat), 0);
-    wal_case_deinit(&c);
-}
-
-/* If replay's first file is damaged, its entries are lost but the WAL becomes usable again. */
-TEST(inspect, repairs_a_wal_whose_first_file_is_gone)
-{
-    struct wal_case c;
-    wal_case_killed_with(&c, 2);
-    CHECK_INT(io_remove(c.io, backend_path(c.options.dir, first_file)), 0);
-    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
-
-    (void)look(&c, false);
-    struct wal_inspect *inspect = NULL;
-    CHECK_INT(wal_inspect_open(c.io, c.options.dir, NULL, NULL, &inspect, &c.error), PYR_OK);
-    const struct wal_flush_header *header = NULL;
-    enum pyr_err err = wal_inspect_flush(inspect, &header, &c.error);
-    CHECK(!header);
-    CHECK(err == PYR_OK || err == PYR_ERR_CORRUPT);
-    CHECK_INT(wal_inspect_repair(inspect, &c.error), PYR_OK);
-    wal_inspect_close(inspect);
-
-    wal_case_start(&c);
-    CHECK_INT(c.replayed_count, 0);
-    wal_case_durable(&c, "new");
-    wal_case_deinit(&c);
-}
-
-/* The run number is recovered from the flush headers. */
-TEST(inspect, repairs_a_lost_run_number)
-{
-    struct wal_case c;
-    wal_case_killed_with(&c, 2);
-    wal_case_flip(&c, "run", 50, 0);
-    wal_case_flip(&c, "run.copy", 50, 0);
-    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
-
-    (void)look(&c, true);
-
-    wal_case_start(&c);
-    CHECK_TEXT(wal_case_texts(&c), "0 1");
-    wal_case_deinit(&c);
-}
-
-TEST(inspect, reports_and_repairs_a_missing_run_file)
-{
-    struct wal_case c;
-    wal_case_killed_with(&c, 2);
-    CHECK_INT(io_remove(c.io, backend_path(c.options.dir, "run")), 0);
-    CHECK_INT(io_remove(c.io, backend_path(c.options.dir, "run.copy")), 0);
-    c.options.may_create = false;
-    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
-
-    struct findings found = look(&c, true);
-
-    CHECK(found.end.is_corrupt);
-    CHECK(strstr(found.end.reason, "/run'") != NULL);
-    wal_case_start(&c);
-    CHECK_TEXT(wal_case_texts(&c), "0 1");
-    wal_case_deinit(&c);
-}
-
-/* Startup rejects a spare with bad headers even though no data is lost, so inspection must report
- * it too. */
-TEST(inspect, reports_and_renames_a_damaged_spare)
+TEST(inspect, reports_a_damaged_spare)
 {
     struct wal_case c;
     wal_case_killed_with(&c, 2);
     wal_case_flip(&c, "00000001.wal", 10, 0);
     wal_case_flip(&c, "00000001.wal", BLOCK_BYTES + 10, 0);
-    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
 
-    struct findings found = look(&c, true);
+    struct findings found = look(&c);
 
     CHECK(found.end.is_corrupt);
     CHECK(strstr(found.end.reason, "00000001.wal'") != NULL);
-    CHECK_INT(found.lost_entries, 0);
-    wal_case_start(&c);
-    CHECK_TEXT(wal_case_texts(&c), "0 1");
     wal_case_deinit(&c);
 }
 
@@ -289,19 +137,19 @@ TEST(inspect, refuses_without_a_checkpoint)
     wal_case_flip(&c, "checkpoint", 50, 0);
     wal_case_flip(&c, "checkpoint.copy", 50, 0);
 
-    struct findings found = look(&c, false);
+    struct findings found = look(&c);
 
     CHECK_INT(found.err, PYR_ERR_CORRUPT);
     CHECK(strstr(c.error.message, "checkpoint") != NULL);
     CHECK_INT(io_remove(c.io, backend_path(c.options.dir, "checkpoint")), 0);
     CHECK_INT(io_remove(c.io, backend_path(c.options.dir, "checkpoint.copy")), 0);
-    found = look(&c, false);
+    found = look(&c);
     CHECK_INT(found.err, PYR_ERR_CORRUPT);
     CHECK(strstr(c.error.message, "/checkpoint' is missing") != NULL);
     wal_case_deinit(&c);
 }
 
-/* The next flush repeats promised epochs and truncations, so that a repair can recover them. Replay
+/* The next flush repeats promised epochs and truncations, so that replay can recover them. Replay
  * returns each only once. */
 TEST(inspect, finds_promises_and_truncations_repeated)
 {

@@ -96,7 +96,7 @@ TEST(replay, reports_damage_that_a_later_flush_covers)
         CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
 
         CHECK(strstr(c.error.message, expected) != NULL);
-        CHECK_INT(c.replayed_count, number);
+        CHECK_INT(c.report.holes, 1);
         wal_case_deinit(&c);
     }
 }

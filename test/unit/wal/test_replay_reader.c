@@ -208,6 +208,7 @@ static void walk_begin(struct walk *walk)
                                      .dir = "/0",
                                      .identity.file_bytes = FILE_BYTES,
                                      .is_direct = true};
+    walk->files.rows = &walk->file;
     walk->file.slot = 7;
     walk->file.bytes = FILE_BYTES;
     char path[PATH_BYTES_MAX];
@@ -297,10 +298,12 @@ TEST(window, defers_read_ahead_errors)
     CHECK_INT(walk_need(&walk, 2, 2), PYR_OK); /* The piece is read again. */
 
     sim_faults_clear(walk.sim);
-    bad.times = UINT64_MAX;
-    sim_fault_add(walk.sim, &bad);
     CHECK_INT(walk_need(&walk, 0, 2), PYR_OK);
+    CHECK_INT(walk_need(&walk, 6, 2), PYR_OK);
+    bad = (struct sim_fault){.kind = SIM_READ, .times = UINT64_MAX}; /* The device has failed. */
+    sim_fault_add(walk.sim, &bad);
     CHECK_INT(walk_need(&walk, 2, 2), PYR_ERR_IO);
+    sim_faults_clear(walk.sim);
     CHECK(strstr(walk.error.message, "'/0/") != NULL);
     CHECK(strstr(walk.error.message, "position 8192") != NULL);
     CHECK_INT(walk_need(&walk, 0, 2), PYR_OK); /* The window still works after the error. */

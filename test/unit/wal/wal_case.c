@@ -52,6 +52,9 @@ static void replayed_add(struct wal_case *c, const struct wal_replay_entry *got)
         .number = got->entry.number,
         .payload_bytes = got->entry.parts[0].count,
     };
+    if (row->kind == WAL_ENTRY_SUMMARY) {
+        (void)snprintf(row->text, sizeof row->text, "(%d)", (int)row->number);
+    }
     size_t count = got->entry.parts[0].count;
     count = count < CASE_TEXT_BYTES_MAX - 1 ? count : CASE_TEXT_BYTES_MAX - 1;
     for (size_t index = 0; index < count && got->entry.parts[0].data[index] != '.'; index++) {
@@ -88,6 +91,9 @@ static enum pyr_err wal_case_read_all(struct wal_case *c)
 enum pyr_err wal_case_replay(struct wal_case *c)
 {
     enum pyr_err err = wal_case_read_all(c);
+    if (err == PYR_OK && wal_is_damaged(c->wal)) {
+        err = err_set(&c->error, PYR_ERR_CORRUPT, "%s", c->report.damage);
+    }
     wal_destroy(c->wal);
     c->wal = NULL;
     return err;
@@ -104,6 +110,14 @@ enum pyr_err wal_case_open(struct wal_case *c)
         c->wal = NULL;
     }
     return err;
+}
+
+void wal_case_renew(struct wal_case *c)
+{
+    CHECK_INT(wal_case_read_all(c), PYR_OK);
+    CHECK(wal_is_damaged(c->wal));
+    CHECK_INT(wal_renew(c->wal, bytes_of_text("renewed"), &c->error), PYR_OK);
+    CHECK_INT(wal_start(c->wal, &c->error), PYR_OK);
 }
 
 void wal_case_start(struct wal_case *c)

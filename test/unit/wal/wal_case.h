@@ -48,11 +48,15 @@ void wal_case_init(struct wal_case *c);
 /** Close the WAL cleanly if it is open, and free everything. */
 void wal_case_deinit(struct wal_case *c);
 
-/** Open, replay and close the WAL without starting or changing it. */
+/** Open, replay and close the WAL without starting or changing it. Returns PYR_ERR_CORRUPT if it is
+ * damaged. */
 enum pyr_err wal_case_replay(struct wal_case *c);
 
 /** Open, replay and start the WAL, and return the first error. */
 enum pyr_err wal_case_open(struct wal_case *c);
+
+/** Open and replay a WAL that must be damaged, renew it, and start it. */
+void wal_case_renew(struct wal_case *c);
 
 /** Open and start, and require that it works. */
 void wal_case_start(struct wal_case *c);
@@ -99,7 +103,8 @@ void wal_case_read(struct wal_case *c, const char *name, int64_t position, struc
 /** Copy the files of the directory @from into the new directory @to. */
 void wal_case_copy(struct wal_case *c, const char *from, const char *to);
 
-/** Return the texts replayed, joined by spaces; padding is left out. Rotating buffer. */
+/** Return the texts replayed, joined by spaces; padding is left out. A summary is the number of its
+ * entry in parentheses. Rotating buffer. */
 const char *wal_case_texts(const struct wal_case *c);
 
 /** Start a new WAL, make the @count entries "0", "1" and so on durable, and kill it. */

@@ -96,8 +96,9 @@ static const char *const moment_names[MOMENTS] = {"running-before", "crashed-bef
 /* Patterns for the names of the cells that fail today. Each is a known defect, and a run of all
  * cells fails once such a cell passes. */
 static const char *const expected_failures[] = {
+    /* Nothing proves that the segments have all records, so a possible loss must be accepted. */
+    "1 wal delete *-after",
     /* The node does not start. */
-    "? wal @(eio|truncate|delete) *",
     "? trimmed .digest @(flip|eio|zeros|truncate) @(*-after|stopped)",
     "? trimmed .@(log|digest) delete @(crashed-after|stopped)",
     /* The only replica drops the segment, and then never leads. */

@@ -1,0 +1,354 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "partition/recovery/holes.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/mutant.h"
+#include "io/by_path.h"
+#include "io/full_io.h"
+#include "partition/log/internal.h"
+#include "partition/recovery/recovery.h"
+#include "quorum/epoch.h"
+#include "segment/chain.h"
+
+/* Offsets that one lost batch spans at most. Those of a segment must fit in 31 bits. */
+enum { LOST_BATCH_OFFSETS_MAX = 1 << 30 };
+
+bool holes_is_only_copy(const struct partition *partition)
+{
+    return !partition->is_replicated || partition->shard->dir->is_only_node ||
+           segment_log_is_only_copy(partition->segments);
+}
+
+/* -- Batches that are intact in the segments -- */
+
+/* Append the batch at @position of @file, which has @header, if it is intact. */
+static enum pyr_err adopt_batch(struct partition *partition,
+                                struct io_file *file,
+                                int64_t position,
+                                const struct segment_batch *header,
+                                struct pyr_error *reterr)
+{
+    struct io *io = partition->shard->io;
+    const struct bytes_mut space = {io_alloc(io, header->bytes, 1), header->bytes};
+    const struct bytes batch = {space.data, space.count};
+    struct batch_header verified;
+
+    int errnum = space.data ? io_read_exact(io, file, space, position) : ENOMEM;
+    enum pyr_err err = err_check_errno(reterr, io_error_is_damage(errnum) ? 0 : errnum,
+                                       "log '%s': cannot read a segment", partition->name);
+    if (errnum == 0 && batch_read_verified(batch, &verified, NULL) == PYR_OK) {
+        partition->epoch = MAX(header->epoch, partition->epoch);
+        err = recovery_append(partition, batch, reterr);
+    }
+    io_free(io, space.data);
+    return err;
+}
+
+/* Append the batches of @file from @position on that continue @partition and lie before @end. */
+static enum pyr_err adopt_file(struct partition *partition,
+                               struct io_file *file,
+                               int64_t position,
+                               const struct wal_log_end *end,
+                               struct pyr_error *reterr)
+{
+    uint8_t data[BATCH_HEADER_BYTES];
+    struct segment_batch header;
+
+    for (;; position += header.bytes) {
+        int errnum = io_read_exact(partition->shard->io, file,
+                                   (struct bytes_mut){data, sizeof data}, position);
+        if (errnum != 0) { /* The end of the file counts as damage too. */
+            return err_check_errno(reterr, io_error_is_damage(errnum) ? 0 : errnum,
+                                   "log '%s': cannot read a segment", partition->name);
+        }
+        if (segment_batch_peek(data, BATCH_BYTES_MAX, &header) || header.offset_end > end->offset ||
+            header.epoch > end->epoch) {
+            return PYR_OK;
+        }
+        if (header.offset_base == partition->offset_end && header.epoch >= partition->epoch_last) {
+            TRY(adopt_batch(partition, file, position, &header, reterr));
+        }
+        if (header.offset_end > partition->offset_end) {
+            return PYR_OK;
+        }
+    }
+}
+
+/* Return the base of the last segment in @entries that starts at or before @offset, or -1. */
+static int64_t find_segment(const struct io_entries *entries, int64_t offset)
+{
+    int64_t found = -1;
+    for (size_t index = 0; index < entries->count; index++) {
+        int64_t base = 0;
+        enum segment_kind kind;
+        enum segment_suffix suffix;
+        if (segment_name_parse(entries->rows[index].name, &base, &kind, &suffix) &&
+            kind == SEGMENT_KIND_LOG && base <= offset) {
+            found = MAX(base, found);
+        }
+    }
+    return found;
+}
+
+/* Adopt batches from the segment at @base. Opening the log has renamed the segments that start past
+ * the recovery point, but has not removed them yet. */
+static enum pyr_err adopt_segment(struct partition *partition,
+                                  const char *dir,
+                                  int64_t base,
+                                  const struct wal_log_end *end,
+                                  struct pyr_error *reterr)
+{
+    static const enum segment_suffix suffixes[] = {SEGMENT_SUFFIX_DELETED, SEGMENT_SUFFIX_NONE};
+    struct io *io = partition->shard->io;
+    const struct segment_end synced = segment_log_synced(partition->segments);
+    char path[PATH_BYTES_MAX];
+
+    for (size_t index = 0; index < COUNT_OF(suffixes); index++) {
+        struct io_file *file = NULL;
+        segment_path(path, dir, base, SEGMENT_KIND_LOG, suffixes[index]);
+        int errnum = io_open(io, path, IO_OPEN_READ, &file);
+        if (errnum == ENOENT) {
+            continue;
+        }
+        TRY(err_check_errno(reterr, errnum, "open '%s'", path));
+        int64_t position = base == synced.segment ? synced.bytes : 0;
+        enum pyr_err err = adopt_file(partition, file, position, end, reterr);
+        io_close(io, file);
+        TRY(err);
+    }
+    return PYR_OK;
+}
+
+/* Extend @partition toward @end with the batches that its segment files hold. */
+static enum pyr_err adopt_flushed(struct partition *partition,
+                                  const struct wal_log_end *end,
+                                  struct pyr_error *reterr)
+{
+    struct io *io = partition->shard->io;
+    char dir[PATH_BYTES_MAX];
+    struct io_entries entries;
+
+    if (partition->is_inline || MUTANT(flushed_batches_ignored)) {
+        return PYR_OK;
+    }
+    dir_path(partition->shard->dir, partition->name, dir);
+    TRY(io_dir_list(io, dir, &entries, reterr));
+    enum pyr_err err = PYR_OK;
+    int64_t offset = -1;
+    while (err == PYR_OK && partition->offset_end > offset && partition->offset_end < end->offset) {
+        offset = partition->offset_end;
+        int64_t base = find_segment(&entries, offset);
+        if (base >= 0) {
+            err = adopt_segment(partition, dir, base, end, reterr);
+        }
+    }
+    io_entries_free(io, &entries);
+    return err;
+}
+
+/* -- The only copy -- */
+
+static enum pyr_err append_lost_batch(struct partition *partition,
+                                      struct batch_lost lost,
+                                      struct pyr_error *reterr)
+{
+    uint8_t data[BATCH_HEADER_BYTES];
+
+    lost.offset = partition->offset_end;
+    batch_build_lost(&lost, data);
+    partition->holes.is_patched = true;
+    if (partition->damage_offset < 0) {
+        partition->damage_offset =
+            lost.offset; /* The loss is reported without waiting for a read. */
+    }
+    partition->epoch = MAX(lost.epoch, partition->epoch);
+    return recovery_append(partition, (struct bytes){data, sizeof data}, reterr);
+}
+
+enum pyr_err holes_append_lost(struct partition *partition,
+                               const struct wal_log_end *end,
+                               struct pyr_error *reterr)
+{
+    const int32_t epoch_first = epoch_of(1, (struct node_id){1});
+    struct batch_lost lost = {.epoch = MAX(MAX(end->epoch, partition->epoch_last), epoch_first),
+                              .is_internal = true,
+                              .offset_count = 1};
+
+    /* The order within the gap is unknown. Only the counts matter for later record offsets. */
+    while (partition->offset_end < end->offset &&
+           (uint16_t)partition->cached.internal_count != end->internal_count) {
+        TRY(append_lost_batch(partition, lost, reterr));
+    }
+    lost.is_internal = false;
+    while (partition->offset_end < end->offset) {
+        lost.offset_count =
+            (int32_t)MIN(end->offset - partition->offset_end, LOST_BATCH_OFFSETS_MAX);
+        partition->holes.lost_count += lost.offset_count;
+        TRY(append_lost_batch(partition, lost, reterr));
+    }
+    return PYR_OK;
+}
+
+/* Append all batches that the segments hold past the end of @partition. */
+static enum pyr_err adopt_all_flushed(struct partition *partition, struct pyr_error *reterr)
+{
+    const struct wal_log_end no_limit = {.offset = INT64_MAX, .epoch = INT32_MAX};
+    int64_t offset = partition->offset_end;
+
+    TRY(adopt_flushed(partition, &no_limit, reterr));
+    partition->holes.is_patched |= partition->offset_end > offset;
+    return PYR_OK;
+}
+
+/* Settle the only copy of a log, whose last entries may have been in a hole of @hole_bytes. */
+static enum pyr_err settle_unknown_end(struct partition *partition,
+                                       uint64_t hole_bytes,
+                                       struct pyr_error *reterr)
+{
+    TRY(adopt_all_flushed(partition, reterr));
+    if (partition_holds_node_state(partition)) {
+        return PYR_OK; /* A mere suspicion must not take the whole node out of service. */
+    }
+    const struct wal_log_end end = {.offset = partition->offset_end + (int64_t)hole_bytes,
+                                    .epoch = partition->epoch,
+                                    .internal_count = (uint16_t)partition->cached.internal_count};
+    return holes_append_lost(partition, &end, reterr);
+}
+
+/* -- A replica with peers -- */
+
+static void drop_uncommitted(struct partition *partition)
+{
+    if (partition->offset_committed < partition->offset_end) {
+        recovery_truncate(partition, partition->offset_committed);
+    }
+    partition->is_bypass_missing = false;
+}
+
+/* By Raft's log matching, a log that has a batch of the same epoch there is the same log. */
+static bool ends_at(const struct partition *partition, const struct wal_log_end *end)
+{
+    return partition->offset_end == end->offset && partition->epoch_last == end->epoch;
+}
+
+/* A lost entry may have truncated the uncommitted batches, so @end must confirm them. */
+static enum pyr_err bridge_replica(struct partition *partition,
+                                   const struct wal_log_end *end,
+                                   struct pyr_error *reterr)
+{
+    if (ends_at(partition, end) || MUTANT(hole_keeps_uncommitted)) {
+        return PYR_OK;
+    }
+    drop_uncommitted(partition);
+    if (!partition->lost_tail) {
+        TRY(adopt_flushed(partition, end, reterr));
+    }
+    if (!ends_at(partition, end)) {
+        drop_uncommitted(partition);
+    }
+    return PYR_OK;
+}
+
+/* -- Replay -- */
+
+enum pyr_err holes_bridge(struct partition *partition,
+                          const struct wal_entry *entry,
+                          struct pyr_error *reterr)
+{
+    struct partition_holes *holes = &partition->holes;
+    const struct wal_log_end end = {entry->offset, entry->epoch, entry->internal_count};
+    bool changes_end = entry->kind == WAL_ENTRY_TRUNCATE || entry->kind == WAL_ENTRY_RESTART;
+
+    if (entry->kind == WAL_ENTRY_PROMISE || entry->kind == WAL_ENTRY_CLOCK) {
+        return PYR_OK;
+    }
+    holes->has_gap = false;
+    holes->needs_peers =
+        partition->is_replicated && (changes_end || !holes_is_only_copy(partition));
+    if (changes_end && partition->is_replicated) {
+        drop_uncommitted(partition);
+        return PYR_OK;
+    }
+    if (holes->needs_peers) {
+        return bridge_replica(partition, &end, reterr);
+    }
+    partition->is_bypass_missing = false;
+    holes->is_patched = true; /* An interrupted recovery may have flushed lost batches. */
+    TRY(adopt_flushed(partition, &end, reterr));
+    return holes_append_lost(partition, &end, reterr);
+}
+
+static enum pyr_err settle_log(struct partition *partition,
+                               const struct wal_replay_report *found,
+                               struct pyr_error *reterr)
+{
+    struct partition_holes *holes = &partition->holes;
+    bool is_end_unknown = holes->has_gap || partition->is_bypass_missing ||
+                          holes->entry_position < found->unknown_end;
+
+    if (is_end_unknown && partition->entry_number == 0) {
+        partition->is_replicated = partition->shard->dir->is_node;
+    }
+    if (!holes_is_only_copy(partition)) {
+        if (holes->is_patched) { /* HOL-2: it got its peers after the hole. */
+            drop_uncommitted(partition);
+        }
+        holes->needs_peers |= is_end_unknown || holes->is_patched;
+    } else if (is_end_unknown || holes->needs_peers) {
+        holes->needs_peers = false;
+        TRY(settle_unknown_end(partition, MAX(found->unknown_bytes, (uint64_t)MIB), reterr));
+    } else if (partition->is_replicated && !found->was_clean) {
+        /* Zeros over the last flushes look like the end of the WAL. But a sole replica flushes only
+         * what the WAL has made durable, so its segments can hold more only after such damage. */
+        TRY(adopt_all_flushed(partition, reterr));
+    }
+    partition->is_bypass_missing = false;
+    if (holes->needs_peers && !MUTANT(hole_ignored_by_replica)) {
+        lost_tail_set_unknown(partition); /* HOL-1 */
+    }
+    if (holes->is_patched && partition->offset_committed < partition->offset_end) {
+        /* What the only replica has stored is as good as committed, and only that is flushed. */
+        partition->offset_committed = partition->offset_end;
+        shard_dirty(partition->shard, partition);
+    }
+    if (holes->is_patched) {
+        inline_request_dir(partition);
+    }
+    partition->offset_durable = partition->offset_end;
+    partition->epoch_durable = partition->epoch;
+    return PYR_OK;
+}
+
+enum pyr_err holes_finish(struct shard *shard,
+                          const struct wal_replay_report *found,
+                          struct shard_report *report,
+                          struct pyr_error *reterr)
+{
+    const struct partition *changed = NULL;
+    for (struct partition *at = shard->partitions; at; at = at->next) {
+        TRY(settle_log(at, found, reterr));
+        changed = at->holes.is_patched || at->holes.needs_peers ? at : changed;
+        report->logs_with_loss += at->holes.lost_count > 0 ? 1 : 0;
+    }
+    if (wal_is_damaged(shard->wal)) {
+        (void)snprintf(report->damage, sizeof report->damage, "%s", found->damage);
+    } else if (changed) {
+        (void)snprintf(
+            report->damage, sizeof report->damage,
+            "log '%.100s': the WAL has lost its end, or a batch that bypassed the WAL is damaged",
+            changed->name);
+    } else {
+        return PYR_OK;
+    }
+    TRY_WRAP(checkpoint_renew_wal(shard, reterr), reterr, "%s, and the repair failed",
+             report->damage);
+    for (struct partition *at = shard->partitions; at; at = at->next) {
+        if (at->holes.is_patched) {
+            partition_drop_cache(at); /* HOL-2 */
+        }
+    }
+    return PYR_OK;
+}

@@ -1,0 +1,147 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Tests that nodes start and serve after damage to the files outside their logs' directories."""
+import json
+import unittest
+
+import harness
+
+BLOCK_BYTES = 4096
+ROUNDS = 5
+
+
+def value_of(round_):
+    return f"value of round {round_}"
+
+
+def zero_wal(node, value, blocks=1):
+    """Zero @blocks of the WAL of the stopped @node, from the one that holds @value on."""
+    for path in node.data.glob("wal/*/*.wal"):
+        at = path.read_bytes().find(value.encode())
+        if at >= 0:
+            with path.open("r+b") as file:
+                file.seek(at // BLOCK_BYTES * BLOCK_BYTES)
+                file.write(bytes(blocks * BLOCK_BYTES))
+            return
+    raise ValueError(f"{value} is in no WAL file")
+
+
+def segments_of(node):
+    return list(node.data.glob("orders-0/*.log"))
+
+
+class WalDamage(unittest.TestCase):
+    """Each test starts its own cluster, and writes one record at a time."""
+
+    def start(self, count, *options):
+        self.cluster = harness.Cluster(count, with_proxy=False)
+        self.addCleanup(self.cluster.close)
+        self.cluster.start()
+        self.assertEqual(self.cluster.type("topic", "create", *options, "orders").stderr, "")
+        for round_ in range(ROUNDS):
+            self.produce(round_)
+
+    def produce(self, round_):
+        self.assertEqual(self.cluster.type("produce", "orders", lines=value_of(round_) + "\n").stderr, "")
+
+    def consume(self, *options):
+        done = self.cluster.type("consume", "--json", *options, "orders")
+        return [(row["offset"], row["value"]) for row in map(json.loads, done.stdout.splitlines())], done
+
+    def check_complete(self):
+        self.produce(ROUNDS)
+        self.assertEqual(self.consume()[0], [(round_, value_of(round_)) for round_ in range(ROUNDS + 1)])
+
+    def crash_after_flush(self, node):
+        harness.wait_for("the flush", lambda: any(value_of(ROUNDS - 1).encode() in path.read_bytes() for path in segments_of(node)))
+        self.cluster.kill(node.number)
+
+    def test_small_files_and_clean_wal(self):
+        """WAL damage: a stopped node needs neither its WAL files nor the first copies of its small files"""
+        self.start(1)
+        data = self.cluster.nodes[1].data
+        self.cluster.stop()
+        small = [path.with_suffix("") for path in data.rglob("*.copy") if "wal" in path.parts or path.parent == data]
+        for path in small + list(data.glob("wal/*/*.wal")) + list(data.glob("wal/*/notes")) + [data / "lock"]:
+            path.unlink()
+
+        self.cluster.start()
+
+        self.check_complete()
+        self.assertEqual([path for path in small if not path.exists()], [])
+
+    def test_records_in_the_segment(self):
+        """WAL damage: a single node takes the records of a hole from their segment"""
+        self.start(1)
+        node = self.cluster.nodes[1]
+        self.crash_after_flush(node)
+        zero_wal(node, value_of(2))
+
+        self.cluster.start()
+
+        self.check_complete()
+        self.assertIn("wal_repaired", node.log.read_text())
+        self.assertEqual(len(list(node.data.glob("wal/*/*.damaged"))), 1)
+
+    def test_zeros_up_to_the_end(self):
+        """WAL damage: a single node keeps the records in its segment although zeros hide the WAL's end"""
+        self.start(1)
+        node = self.cluster.nodes[1]
+        self.crash_after_flush(node)
+        zero_wal(node, value_of(2), blocks=64)
+
+        self.cluster.start()
+
+        self.check_complete()
+
+    def test_only_copy(self):
+        """WAL damage: without another copy, readers get an error at the lost record, and the others keep their offsets"""
+        self.start(1)
+        node = self.cluster.nodes[1]
+        self.cluster.kill(1)
+        for path in segments_of(node):  # No checkpoint has synced them, so a power failure could empty them.
+            path.write_bytes(b"")
+        zero_wal(node, value_of(2))
+
+        self.cluster.start()
+
+        self.produce(ROUNDS)
+        rows = [(round_, value_of(round_)) for round_ in range(ROUNDS + 1)]
+        before, done = self.consume()
+        self.assertEqual(before, rows[:2])
+        self.assertNotEqual(done.returncode, 0)
+        self.assertEqual(self.consume("--from=3")[0], rows[3:])
+        self.assertIn("accept-loss orders-0", self.cluster.type("why").stdout)
+        self.assertEqual(self.cluster.type("topic", "accept-loss", "orders-0").returncode, 0)
+        harness.wait_for("reads pass the gap", lambda: self.consume()[0] == rows[:2] + rows[3:])
+
+    def test_own_state(self):
+        """WAL damage: a change to a single node's metadata survives the loss of a block of the WAL"""
+        self.start(1)
+        node = self.cluster.nodes[1]
+        self.assertEqual(self.cluster.type("topic", "create", "payments").stderr, "")
+        self.produce(ROUNDS)
+        self.cluster.kill(1)
+        for path in node.data.glob("__meta-0/*.log*"):
+            if b"payments" in (data := path.read_bytes()):  # A power failure could cut off the newest batches.
+                path.write_bytes(data.replace(b"payments", bytes(8)))
+        zero_wal(node, "payments")
+
+        self.cluster.start()
+
+        self.assertIn("payments", self.cluster.type("topic", "list").stdout)
+
+    def test_deleted_after_a_crash(self):
+        """WAL damage: without the WAL of a crash, a single node keeps its segments and reports a possible loss"""
+        self.start(1)
+        node = self.cluster.nodes[1]
+        self.crash_after_flush(node)
+        for path in node.data.glob("wal/*/*.wal"):
+            path.unlink()
+
+        self.cluster.start()
+
+        self.produce(ROUNDS)
+        harness.wait_for("the finding", lambda: "accept-loss orders-0" in self.cluster.type("why").stdout)
+        self.assertEqual(self.cluster.type("topic", "accept-loss", "orders-0").returncode, 0)
+        harness.wait_for("reads pass the gap", lambda: len(self.consume()[0]) == ROUNDS + 1)
+        self.assertGreater(self.consume()[0][-1][0], ROUNDS)
