@@ -71,7 +71,7 @@ bool tls_memory_watch(tls_memory_fn *on_change, void *ctx)
 
 void tls_memory_unwatch(void)
 {
-    watcher.on_change = NULL;
+    watcher.on_change = (tls_memory_fn *)NULL;
 }
 
 void tls_memory_begin(void)

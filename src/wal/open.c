@@ -503,7 +503,9 @@ enum pyr_err wal_renew(struct wal *wal, struct bytes body, struct pyr_error *ret
     TRY(wal_files_retire(&wal->files, checkpoint.number, reterr));
     wal->files.is_low_space = false;
     TRY(create_first_file(wal, reterr));
-    wal_files_find(&wal->files, generation)->state = WAL_FILE_USED;
+    struct wal_file *first = wal_files_find(&wal->files, generation);
+    ASSERT(first);
+    first->state = WAL_FILE_USED;
     return PYR_OK;
 }
 
