@@ -73,10 +73,13 @@ static enum pyr_err time_check(struct shard_fixture *fixture, size_t index, int6
     return err;
 }
 
-/* Read log @index in every way. Returns false on a wrong record. Sets *@ret_detected if a read
+/* Read @victim in every way. Returns false on a wrong record. Sets *@ret_detected if a read
  * reported an error. */
-static bool check_reads(struct shard_fixture *fixture, size_t index, bool *ret_detected)
+static bool check_reads(struct shard_fixture *fixture,
+                        const struct victim *victim,
+                        bool *ret_detected)
 {
+    size_t index = victim->log;
     struct partition *log = fixture->logs[index];
     bool is_good = true;
     int64_t step = 1 + (log->offset_committed - log->offset_start) / 4;
@@ -85,7 +88,9 @@ static bool check_reads(struct shard_fixture *fixture, size_t index, bool *ret_d
         fixture->error = (struct pyr_error){0};
         is_good = shard_case_check_from(fixture, index, offset, true);
         *ret_detected |= fixture->error.code != PYR_OK;
-        enum pyr_err err = is_good ? time_check(fixture, index, offset) : PYR_OK;
+        /* If the end of the WAL is lost, the gap also covers offsets that were never written. */
+        bool was_written = fixture->report.logs_with_loss == 0 || offset < victim->acked;
+        enum pyr_err err = is_good && was_written ? time_check(fixture, index, offset) : PYR_OK;
         *ret_detected |= err != PYR_OK;
         is_good = is_good && (err == PYR_OK || err == PYR_ERR_CORRUPT);
     }
@@ -128,7 +133,7 @@ static void check_corrupted_disk(struct victim *victim, struct sim_disk *disk, c
         (void)err_set(&fixture.error, PYR_ERR_FAILED, "ends at %" PRId64 " rather than %" PRId64,
                       fixture.logs[victim->log]->offset_committed, victim->acked);
         report_failure(victim, what, &fixture.error);
-    } else if (!check_reads(&fixture, victim->log, &is_detected)) {
+    } else if (!check_reads(&fixture, victim, &is_detected)) {
         report_failure(victim, what, &fixture.error);
     } else if (fixture.report.logs_with_loss > 0 && !is_detected) {
         (void)err_set(&fixture.error, PYR_ERR_FAILED, "no read reports the lost records");

@@ -229,12 +229,15 @@ TEST(node_status, carries_the_metrics_of_every_shard)
 TEST(diagnosis_rules, have_texts_with_valid_fields)
 {
     for (const struct rule *rule = diagnosis_rules; rule->kind; rule++) {
-        const char *values[RULE_MEASURES_MAX + 1] = {NULL};
+        const char *values[] = {"1", "1", "1", "1", "1", "1", "1", NULL};
         struct findings *findings = findings_create(1);
         CHECK(findings != NULL);
-        for (size_t index = 0; index < RULE_MEASURES_MAX; index++) {
-            bool is_measured = rule->measures[0].unit != UNIT_NONE;
-            values[index] = is_measured && rule->measures[index].unit == UNIT_NONE ? NULL : "1";
+        size_t count = 0;
+        while (count < RULE_MEASURES_MAX && rule->measures[count].unit != UNIT_NONE) {
+            count++;
+        }
+        if (count > 0) {
+            values[count] = NULL; /* A measured rule has only the values of its measures. */
         }
 
         const struct finding *finding = finding_add(findings, rule, (struct node_id){1}, values);
