@@ -203,7 +203,7 @@ class Tuning(unittest.TestCase):
 
         leader.must_run()
         # A page that is not resident is read with a system call, which may find the end of the file first.
-        self.assertRegex(done.stderr, f"{path.name}.*(a mapped page is unreadable|the file is truncated)")
+        self.assertRegex(done.stderr, f"are damaged in .*{path.name}")
         self.succeed(cluster.type("produce", "t", lines="more\n"))
 
     def test_compression(self):
