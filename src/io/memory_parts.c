@@ -35,6 +35,18 @@ static const struct part_row {
 #undef UNITS
 #undef USE
 
+static bool part_lists_path(enum memory_part part, const char *path)
+{
+    const char *const *sources = part_rows[part].sources;
+
+    for (size_t index = 0; index < PART_SOURCES_MAX && sources[index]; index++) {
+        if (strncmp(path, sources[index], strlen(sources[index])) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 enum memory_part memory_part_of(const char *file)
 {
     /* The project itself may be in a directory that is called src. */
@@ -43,11 +55,8 @@ enum memory_part memory_part_of(const char *file)
         path = found + strlen("src/");
     }
     for (enum memory_part part = 0; part < MEMORY_PART_COUNT; part++) {
-        const char *const *sources = part_rows[part].sources;
-        for (size_t index = 0; index < PART_SOURCES_MAX && sources[index]; index++) {
-            if (strncmp(path, sources[index], strlen(sources[index])) == 0) {
-                return part;
-            }
+        if (part_lists_path(part, path)) {
+            return part;
         }
     }
     return MEMORY_PART_OTHER;

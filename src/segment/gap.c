@@ -420,11 +420,8 @@ static enum pyr_err read_intervals(struct gap_reader *reader, struct pyr_error *
         TRY(interval_load_next(interval, reterr));
         reader->point = interval->before;
         while (!reader->is_done && reader->point.position < interval->after.position) {
-            if (reader->point.position == interval->gap_start.position) {
-                TRY(meet_gap(reader, reterr));
-            } else {
-                TRY(meet_batch(reader, reterr));
-            }
+            bool is_at_gap = reader->point.position == interval->gap_start.position;
+            TRY(is_at_gap ? meet_gap(reader, reterr) : meet_batch(reader, reterr));
         }
     }
     return PYR_OK;

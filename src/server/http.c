@@ -92,9 +92,7 @@ static struct MHD_Connection *connections_choose_victim(const struct http *http)
     for (size_t first = 0; first + count_max < http->connection_count; first++) {
         size_t count = 0;
         for (size_t index = first; index < http->connection_count; index++) {
-            if (http->connections[index].account == http->connections[first].account) {
-                count++;
-            }
+            count += http->connections[index].account == http->connections[first].account;
         }
         if (count > count_max) {
             count_max = count;

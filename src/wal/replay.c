@@ -333,16 +333,15 @@ static enum pyr_err scan_past_end(struct wal_replay *replay,
 {
     wal_replay_scan_start(replay);
     const struct wal_flush_header *header = NULL;
+    bool is_settled = false;
     do {
         TRY(wal_replay_scan_next(replay, &header, reterr));
-        if (header) {
-            scan_record(scan, &replay->link, header);
-            bool is_settled = scan_choose_next(scan, replay, header);
-            if (is_settled && replay->options.skips_holes && scan->proof_upto > replay->good_end) {
-                break;
-            }
+        if (!header) {
+            return PYR_OK;
         }
-    } while (header);
+        scan_record(scan, &replay->link, header);
+        is_settled = scan_choose_next(scan, replay, header);
+    } while (!is_settled || !replay->options.skips_holes || scan->proof_upto <= replay->good_end);
     return PYR_OK;
 }
 
@@ -449,11 +448,12 @@ static bool salvage_find(struct wal_replay *replay, struct wal_entry_view *ret_v
 {
     const struct bytes flush = {replay->flush, replay->end};
     for (; replay->at < replay->end; replay->at += WAL_ENTRY_ALIGNMENT) {
-        if (wal_entry_decode(flush, replay->at, replay->seed, ret_view)) {
-            entry_fill(replay, ret_view, replay->at);
-            if (payload_is_valid(replay, ret_view)) {
-                return true;
-            }
+        if (!wal_entry_decode(flush, replay->at, replay->seed, ret_view)) {
+            continue;
+        }
+        entry_fill(replay, ret_view, replay->at);
+        if (payload_is_valid(replay, ret_view)) {
+            return true;
         }
     }
     return false;
@@ -773,20 +773,23 @@ enum pyr_err wal_replay_entry_next(struct wal_replay *replay,
     *ret_entry = NULL;
     while (!replay->is_ended) {
         struct wal_entry_view view;
-        if (replay->hole.is_open) {
-            if (!salvage_find(replay, &view)) {
-                hole_close(replay);
-                continue;
-            }
-            salvage_take(replay, &view);
-        } else if (!wal_replay_entry(replay, &view)) {
-            if (summary_next(replay)) {
-                *ret_entry = &replay->entry;
-                break;
-            }
+        bool is_in_hole = replay->hole.is_open;
+        bool is_found = is_in_hole ? salvage_find(replay, &view) : wal_replay_entry(replay, &view);
+        if (!is_found && is_in_hole) {
+            hole_close(replay);
+            continue;
+        }
+        if (!is_found && summary_next(replay)) {
+            *ret_entry = &replay->entry;
+            break;
+        }
+        if (!is_found) {
             const struct wal_flush_header *header = NULL;
             TRY(wal_replay_flush(replay, &header, reterr));
             continue;
+        }
+        if (is_in_hole) {
+            salvage_take(replay, &view);
         }
         /* The original of a repeated entry was already replayed, or its effect is included in the
          * checkpoint. If it was in a hole, only a promise can still be applied out of order. */

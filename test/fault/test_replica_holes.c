@@ -145,12 +145,13 @@ TEST(replica_holes, block_an_election_that_would_lose_records)
 static int elect_without(int old)
 {
     trio.nodes[old].is_isolated = true;
-    for (int turn = 0; turn < GROUP_TICKS_MAX; turn++) {
-        trio_tick();
-        for (int number = 0; number < REPLICAS; number++) {
-            if (number != old && trio.nodes[number].replica->consensus.role == CONSENSUS_LEADER) {
-                return number;
-            }
+    for (int turn = 0; turn < GROUP_TICKS_MAX * REPLICAS; turn++) {
+        int number = turn % REPLICAS;
+        if (number == 0) {
+            trio_tick();
+        }
+        if (number != old && trio.nodes[number].replica->consensus.role == CONSENSUS_LEADER) {
+            return number;
         }
     }
     fail_msg("no leader was elected");

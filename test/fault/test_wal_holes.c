@@ -156,7 +156,8 @@ TEST(wal_holes, at_the_end_keep_the_segments_and_are_reported)
         if (variant < 4) {
             CHECK_INT(disk_remove(store.disk, FIRST_FILE), 0);
         } else {
-            CHECK(sim_disk_truncate(store.disk, FIRST_FILE, store.wal_end - 5 * BLOCK_BYTES - 1));
+            CHECK(sim_disk_truncate(store.disk, FIRST_FILE,
+                                    store.wal_end - 5 * (int64_t)BLOCK_BYTES - 1));
         }
         struct sim_disk *copy = sim_disk_copy(store.disk);
         CHECK_INT(open_store(copy, 0), PYR_OK);
@@ -172,7 +173,7 @@ TEST(wal_holes, do_not_arise_from_unused_space_or_after_a_clean_stop)
 {
     struct store store = store_make(true, false);
     struct sim_disk *disk = sim_disk_copy(store.disk);
-    CHECK(sim_disk_truncate(disk, FIRST_FILE, store.wal_end + 2 * BLOCK_BYTES));
+    CHECK(sim_disk_truncate(disk, FIRST_FILE, store.wal_end + 2 * (int64_t)BLOCK_BYTES));
     CHECK_INT(count_lost(&store, disk, true), 0);
 
     CHECK_INT(open_store(store.disk, 0), PYR_OK);
@@ -190,7 +191,7 @@ TEST(wal_holes, do_not_arise_from_unused_space_or_after_a_clean_stop)
 TEST(wal_holes, cost_no_more_if_recovery_crashes)
 {
     struct store store = store_make(true, false);
-    struct sim_disk *disk = damaged_copy(&store, ZEROED, store.wal_end - 4 * BLOCK_BYTES);
+    struct sim_disk *disk = damaged_copy(&store, ZEROED, store.wal_end - 4 * (int64_t)BLOCK_BYTES);
     sim_record_start(disk);
     CHECK_INT(open_store(disk, 0), PYR_OK);
     CHECK_INT(fixture.report.logs_with_loss, 1);

@@ -363,11 +363,11 @@ static void send_native(struct link *link, struct kind kind, const struct subjec
     for (const struct wire_field *field; (field = wire_walk_next(&walk, &at));) {
         void *value = NULL;
         memcpy((void *)&value, (const void *)&at, sizeof value); /* The walk treats it as const. */
-        if (field->type <= WIRE_TYPE_FLAG) {
+        if (field->type < WIRE_TYPE_FLAG) {
             fill_native_number(subject, field, value);
-            if (field->type != WIRE_TYPE_FLAG) {
-                make_extreme(subject, number_count++, value, field->bytes);
-            }
+            make_extreme(subject, number_count++, value, field->bytes);
+        } else if (field->type == WIRE_TYPE_FLAG) {
+            fill_native_number(subject, field, value);
         } else if (field->type == WIRE_TYPE_LOG) {
             *(struct log_id *)value = topic->logs[number];
         } else if (field->type == WIRE_TYPE_UUID && strcmp(field->name, "topic") == 0) {

@@ -47,10 +47,10 @@ static uint32_t collect_group(const struct groups *groups,
         if (!partition || offset.offset < 0) {
             continue;
         }
+        if (previous && topic != previous) {
+            stats_add_group(broker->io, rows, &row);
+        }
         if (topic != previous) {
-            if (previous) {
-                stats_add_group(broker->io, rows, &row);
-            }
             string_copy(topic->name, row.topic, sizeof row.topic);
             row.lag = 0;
             row.lag_max = 0;

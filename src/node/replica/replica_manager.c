@@ -248,6 +248,9 @@ static void run_ops(struct broker_shard *broker)
     int busy_starts = 0;
     int busy_stops = 0;
     for (int done = 0; *place && done < OPS_PER_STEP && busy_starts < BUSY_OPS_PER_STEP;) {
+        if (read_bytes >= read_bytes_max) {
+            return;
+        }
         struct shard_msg *msg = *place;
         bool is_start = msg->kind == SHARD_MSG_START_REPLICA;
         bool is_skipped = !is_start && busy_stops == BUSY_OPS_PER_STEP;
@@ -258,9 +261,6 @@ static void run_ops(struct broker_shard *broker)
         if (!is_due || try_op(broker, msg) == PYR_ERR_BUSY) {
             bool has_job = msg->creation || msg->opening;
             read_bytes += msg->opening ? replica_open_read_bytes(msg->opening->opening) : 0;
-            if (read_bytes >= read_bytes_max) {
-                return;
-            }
             done += has_job;
             busy_starts += is_due && is_start && !has_job;
             busy_stops += is_due && !is_start;

@@ -501,6 +501,24 @@ static enum pyr_err recover_segment_ends(struct shard *shard, struct pyr_error *
     return PYR_OK;
 }
 
+/* Mark all that was replayed as durable, and tell the WAL where each log ends. */
+static void finish_replayed_logs(struct shard *shard)
+{
+    for (struct partition *at = shard->partitions; at; at = at->next) {
+        at->offset_durable = at->offset_end;
+        at->offset_committed = at->is_replicated ? at->offset_committed : at->offset_end;
+        at->epoch_durable = at->epoch;
+        lost_tail_finish(at);
+        if (at->entry_seen > 0) {
+            struct wal_entry newest = {.kind = WAL_ENTRY_SUMMARY,
+                                       .number = at->entry_number,
+                                       .commit_lag = append_commit_lag(at, at->offset_end)};
+            partition_describe_entry(at, &newest);
+            wal_note_log_end(shard->wal, &newest);
+        }
+    }
+}
+
 static enum pyr_err recover_wal(struct shard *shard,
                                 struct shard_report *report,
                                 struct pyr_error *reterr)
@@ -543,19 +561,7 @@ static enum pyr_err recover_wal(struct shard *shard,
         TRY(orphans_add_rest(shard, report, reterr));
     }
     recovery_add_cache_headroom(shard);
-    for (struct partition *at = shard->partitions; at; at = at->next) {
-        at->offset_durable = at->offset_end;
-        at->offset_committed = at->is_replicated ? at->offset_committed : at->offset_end;
-        at->epoch_durable = at->epoch;
-        lost_tail_finish(at);
-        if (at->entry_seen > 0) {
-            struct wal_entry newest = {.kind = WAL_ENTRY_SUMMARY,
-                                       .number = at->entry_number,
-                                       .commit_lag = append_commit_lag(at, at->offset_end)};
-            partition_describe_entry(at, &newest);
-            wal_note_log_end(shard->wal, &newest);
-        }
-    }
+    finish_replayed_logs(shard);
     return holes_finish(shard, &found, report, reterr);
 }
 

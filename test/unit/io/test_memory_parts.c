@@ -22,9 +22,7 @@ TEST(memory_parts, the_sum_fits_into_every_budget)
         for (size_t part = 0; part < MEMORY_PART_COUNT; part++) {
             sum += memory_part_bound(part, budget, shards).steady_bytes;
         }
-        if (sum > budget) {
-            fail_msg("a node of %d MiB may need %d MiB", (int)(budget / MIB), (int)(sum / MIB));
-        }
+        assert_in_range(sum, 0, budget);
     }
 }
 

@@ -130,10 +130,7 @@ TEST(segment_gap, a_flipped_bit_costs_exactly_one_batch)
 
     /* Every byte of the first batches, and then a sample. */
     for (uint32_t at = 0; sim_disk_flip(fixture.disk, path, at, at % 8); at += at < 1000 ? 1 : 13) {
-        const struct segment_loss loss = survey(&fixture);
-        if (loss.record_count != BATCH_RECORDS) {
-            fail_msg("byte %d costs %d records", (int)at, (int)loss.record_count);
-        }
+        CHECK_INT(survey(&fixture).record_count, BATCH_RECORDS);
         CHECK(sim_disk_flip(fixture.disk, path, at, at % 8));
     }
 

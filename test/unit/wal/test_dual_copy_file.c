@@ -64,12 +64,12 @@ TEST(twin, refuses_when_both_copies_are_lost)
         const char *const *names = copies[variant % 2];
         struct wal_case c;
         killed_with_checkpoint(&c);
-        for (size_t copy = 0; copy < 2; copy++) {
-            if (variant < 2) {
-                wal_case_flip(&c, names[copy], 50, 5);
-            } else {
-                CHECK_INT(io_remove(c.io, backend_path(c.options.dir, names[copy])), 0);
-            }
+        if (variant < 2) {
+            wal_case_flip(&c, names[0], 50, 5);
+            wal_case_flip(&c, names[1], 50, 5);
+        } else {
+            CHECK_INT(io_remove(c.io, backend_path(c.options.dir, names[0])), 0);
+            CHECK_INT(io_remove(c.io, backend_path(c.options.dir, names[1])), 0);
         }
 
         CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);

@@ -267,16 +267,18 @@ static const char *check_records(struct damage_fixture *fixture,
                                       .bytes_max = MIB};
     uint32_t count = 0;
     uint32_t newest_count = 0;
+    uint32_t aborted_count = 0;
 
     for (bool has_advanced = true; has_advanced; request.offset = read->offset) {
         if (!ask_kafka(fixture, &request)) {
             return may_fail ? NULL : "cannot read a topic";
         }
         for (uint32_t index = 0; index < read->record_count; index++) {
-            if (read->records[index].number == ABORTED) {
-                return "an aborted record is visible";
-            }
+            aborted_count += read->records[index].number == ABORTED;
             newest_count += read->records[index].number == fixture->round;
+        }
+        if (aborted_count > 0) {
+            return "an aborted record is visible";
         }
         count += read->record_count;
         has_advanced = read->offset > request.offset;

@@ -149,12 +149,13 @@ static int64_t used_bytes(struct sim_disk *disk, const char *path)
     for (int64_t position = (int64_t)align_down((uint64_t)disk_bytes(disk, number), BLOCK_BYTES);
          position >= 0; position -= BLOCK_BYTES) {
         size_t count = disk_read(disk, number, position, (struct bytes_mut){block, sizeof block});
-        if (memcmp(block, zeros, count) != 0) {
-            while (block[count - 1] == 0) {
-                count--;
-            }
-            return position + (int64_t)count;
+        if (memcmp(block, zeros, count) == 0) {
+            continue;
         }
+        while (block[count - 1] == 0) {
+            count--;
+        }
+        return position + (int64_t)count;
     }
     return 0;
 }
@@ -267,14 +268,14 @@ static const char *await_healing(const struct cell *cell, int seconds, bool is_s
 {
     for (int second = 1; second <= HEALING_S_MAX; second++) {
         cluster_sim_run(fixture.cluster, NS_PER_S);
+        const char *failure = NULL;
         if (!cluster_sim_is_up(fixture.cluster, cell->victim)) {
-            const char *failure =
-                fixture.exit_count > 1 ? "the node keeps exiting" : start_victim(cell);
-            if (failure) {
-                return failure;
-            }
+            failure = fixture.exit_count > 1 ? "the node keeps exiting" : start_victim(cell);
         } else if (second >= seconds && is_healed(cell, is_strict)) {
             return NULL;
+        }
+        if (failure) {
+            return failure;
         }
     }
     return "a replica stays damaged or closed";
@@ -284,13 +285,10 @@ static const char *await_healing(const struct cell *cell, int seconds, bool is_s
 static const char *strike(struct cell *cell, bool may_lose)
 {
     apply_damage(cell);
-    if (!cluster_sim_is_up(fixture.cluster, cell->victim)) {
-        TRY_TEXT(start_victim(cell));
-    }
+    TRY_TEXT(cluster_sim_is_up(fixture.cluster, cell->victim) ? NULL : start_victim(cell));
     /* In one of the two moments of a running node, writes meet the damage before the scrub does. */
-    if (cell->moment != RUNNING_BEFORE) {
-        TRY_TEXT(await_healing(cell, cell->moment == RUNNING_AFTER ? SCRUB_S : 1, false));
-    }
+    int seconds = cell->moment == RUNNING_AFTER ? SCRUB_S : 1;
+    TRY_TEXT(cell->moment == RUNNING_BEFORE ? NULL : await_healing(cell, seconds, false));
     TRY_TEXT(damage_fixture_write(&fixture));
     damage_fixture_checkpoint(&fixture);
     return await_healing(cell, SCRUB_S, !may_lose);

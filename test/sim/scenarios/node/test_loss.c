@@ -278,11 +278,11 @@ static int64_t lost_max_of(enum damage damage)
 /* The first block holds the replica's configuration. */
 SLOW_TEST(loss, damage_in_a_stopped_node_costs_only_its_own_records)
 {
-    static const int64_t positions[] = {0, 100, BLOCK_BYTES, 3 * BLOCK_BYTES};
+    static const int64_t positions[] = {0, 100, BLOCK_BYTES, 3 * (int64_t)BLOCK_BYTES};
 
     for (int turn = 0; turn < DAMAGE_COUNT * 3 * (int)COUNT_OF(positions); turn++) {
-        enum damage damage = turn % DAMAGE_COUNT;
-        int64_t offset = (turn / DAMAGE_COUNT % 3) * (RECORDS / 2);
+        enum damage damage = (enum damage)(turn % DAMAGE_COUNT);
+        int64_t offset = (int64_t)(turn / DAMAGE_COUNT % 3) * (RECORDS / 2);
         struct fixture fixture;
         start(&fixture, ASK_TOPIC, (struct sim_settings){0});
         produce(&fixture, RECORDS);
@@ -297,7 +297,7 @@ SLOW_TEST(loss, damage_in_a_stopped_node_costs_only_its_own_records)
 TEST(loss, damage_in_a_running_node_costs_only_its_own_records)
 {
     for (int turn = 0; turn < DAMAGE_DELETED * 3; turn++) {
-        enum damage damage = turn % DAMAGE_DELETED;
+        enum damage damage = (enum damage)(turn % DAMAGE_DELETED);
         struct fixture fixture;
         char path[PATH_BYTES_MAX];
         start(&fixture, ASK_TOPIC, (struct sim_settings){0});
