@@ -97,7 +97,7 @@ static int mirror_verify_batches(struct mirror_reader *reader, const struct segm
     struct digest_entry point = info->start;
 
     while (point.position < info->end.position) {
-        uint8_t header[BATCH_HEADER_BYTES];
+        uint8_t header[BATCH_HEADER_BYTES] = {0};
         struct segment_batch batch;
         const char *why = NULL;
         int64_t start = point.position;
@@ -121,7 +121,7 @@ static int mirror_verify_batches(struct mirror_reader *reader, const struct segm
 
 static int mirror_read_header(struct mirror_reader *reader, struct segment_info *info)
 {
-    uint8_t data[SEGMENT_DIGEST_HEADER_BYTES];
+    uint8_t data[SEGMENT_DIGEST_HEADER_BYTES] = {0};
     struct segment_digest_header header;
 
     TRY_ERRNO(mirror_reader_fill(reader, 0, (struct bytes_mut){data, sizeof data}));
@@ -137,7 +137,7 @@ static int mirror_read_header(struct mirror_reader *reader, struct segment_info 
 static int mirror_read_entries(struct mirror_reader *reader, struct segment_info *info)
 {
     for (uint32_t slot = 0; slot < info->entry_count; slot++) {
-        uint8_t data[DIGEST_ENTRY_BYTES];
+        uint8_t data[DIGEST_ENTRY_BYTES] = {0};
         TRY_ERRNO(mirror_reader_fill(reader, digest_entry_position(slot),
                                      (struct bytes_mut){data, sizeof data}));
         if (!digest_entry_get(data, &info->identity, slot, &info->end)) {
