@@ -86,3 +86,13 @@ void flushed_config_clear(struct partition *partition)
 {
     free_configs(partition->shard->io, &partition->flushed_configs);
 }
+
+size_t flushed_config_count(const struct partition *partition)
+{
+    size_t count = 0;
+
+    for (const struct flushed_config *at = partition->flushed_configs; at; at = at->older) {
+        count++;
+    }
+    return count;
+}

@@ -31,3 +31,6 @@ struct bytes flushed_config_synced(const struct partition *partition);
 
 /** Forget and free all configuration batches of @partition. */
 void flushed_config_clear(struct partition *partition);
+
+/** Return the number of batches that are kept for @partition. Each is one allocation. */
+size_t flushed_config_count(const struct partition *partition);

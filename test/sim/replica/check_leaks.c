@@ -8,6 +8,7 @@
  */
 #include "io/testing.h"
 #include "partition/replica/internal.h"
+#include "partition/shard/flushed_config.h"
 #include "partition/shard/internal.h"
 #include "sim/replica/internal.h"
 
@@ -46,6 +47,7 @@ static bool has_leaked(const struct world *world, const struct world_node *node)
     uint64_t pieces_max = PIECES_NODE + (uint64_t)PIECES_LOG * world->options->logs;
     for (const struct partition *log = shard->partitions; log; log = log->next) {
         pieces_max += log->state ? log->state->producers.table.producer_count : 0;
+        pieces_max += flushed_config_count(log);
         pieces_max += PIECES_SEGMENT * segment_log_segments(log->segments);
     }
     LIST_FOREACH (link, &shard->cache.evictable) {
