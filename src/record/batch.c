@@ -304,7 +304,7 @@ void batch_build_lost(const struct batch_lost *lost, uint8_t data[BATCH_HEADER_B
 {
     ASSERT(lost->offset_count == 1 || (lost->offset_count > 1 && !lost->is_internal));
 
-    /* An internal one has the form of a placeholder; see batch_internal_count(). */
+    /* A lost internal entry is encoded so that batch_internal_count() returns 1 for it. */
     const struct batch_header header = {
         .base_offset = lost->offset,
         .epoch = lost->epoch,

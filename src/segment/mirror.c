@@ -108,7 +108,9 @@ enum pyr_err segment_mirror_restore(struct mirror_startup *startup, struct pyr_e
         startup->has_copies |= base >= 0;
         if (base >= 0 && base <= startup->end.segment) {
             err = mirror_restore_segment(startup, base, reterr);
-            err = err == PYR_ERR_CORRUPT ? PYR_OK : err;
+        }
+        if (err == PYR_ERR_CORRUPT) {
+            err = PYR_OK; /* Opening the log handles the damage that no copy can repair. */
         }
     }
     io_entries_free(startup->io, &entries);

@@ -274,7 +274,7 @@ void wal_flush_close(struct wal *wal)
 
 /* -- Appending -- */
 
-/* If the active file is about to be left with much unused space, write a flush that says so. */
+/* Before the WAL rolls a file that is far from full, record the early roll in that file. */
 static enum pyr_err mark_early_roll(struct wal *wal, struct pyr_error *reterr)
 {
     if (wal_files_left(&wal->files, wal->active, wal->link.position) < WAL_ROLL_MARK_BYTES) {

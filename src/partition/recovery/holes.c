@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/assert.h"
 #include "base/mutant.h"
 #include "io/by_path.h"
 #include "io/full_io.h"
@@ -208,6 +209,8 @@ static enum pyr_err settle_unknown_end(struct partition *partition,
                                        uint64_t hole_bytes,
                                        struct pyr_error *reterr)
 {
+    ASSERT(holes_is_only_copy(partition));
+
     TRY(adopt_all_flushed(partition, reterr));
     if (partition_holds_node_state(partition)) {
         return PYR_OK; /* A mere suspicion must not take the whole node out of service. */
@@ -239,6 +242,8 @@ static enum pyr_err bridge_replica(struct partition *partition,
                                    const struct wal_log_end *end,
                                    struct pyr_error *reterr)
 {
+    ASSERT(partition->is_replicated);
+
     if (ends_at(partition, end) || MUTANT(hole_keeps_uncommitted)) {
         return PYR_OK;
     }
@@ -310,7 +315,7 @@ static enum pyr_err settle_log(struct partition *partition,
         lost_tail_set_unknown(partition); /* HOL-1 */
     }
     if (holes->is_patched && partition->offset_committed < partition->offset_end) {
-        /* What the only replica has stored is as good as committed, and only that is flushed. */
+        /* With one replica, every stored batch is committed. Only committed ones are flushed. */
         partition->offset_committed = partition->offset_end;
         shard_dirty(partition->shard, partition);
     }
@@ -330,8 +335,12 @@ enum pyr_err holes_finish(struct shard *shard,
     const struct partition *changed = NULL;
     for (struct partition *at = shard->partitions; at; at = at->next) {
         TRY(settle_log(at, found, reterr));
-        changed = at->holes.is_patched || at->holes.needs_peers ? at : changed;
-        report->logs_with_loss += at->holes.lost_count > 0 ? 1 : 0;
+        if (at->holes.is_patched || at->holes.needs_peers) {
+            changed = at;
+        }
+        if (at->holes.lost_count > 0) {
+            report->logs_with_loss++;
+        }
     }
     if (wal_is_damaged(shard->wal)) {
         (void)snprintf(report->damage, sizeof report->damage, "%s", found->damage);

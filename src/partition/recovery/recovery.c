@@ -506,7 +506,9 @@ static void finish_replayed_logs(struct shard *shard)
 {
     for (struct partition *at = shard->partitions; at; at = at->next) {
         at->offset_durable = at->offset_end;
-        at->offset_committed = at->is_replicated ? at->offset_committed : at->offset_end;
+        if (!at->is_replicated) {
+            at->offset_committed = at->offset_end;
+        }
         at->epoch_durable = at->epoch;
         lost_tail_finish(at);
         if (at->entry_seen > 0) {
