@@ -117,7 +117,7 @@ struct segment_report {
     uint32_t assignment_epoch; /* Assignment epoch from partition.metadata. */
     /* Set even if recovery fails: the offset below which it found no damage. */
     int64_t offset_intact;
-    int64_t offset_damaged; /* Where recovery has kept damaged batches of an only copy, or -1. */
+    int64_t offset_damaged; /* Offset of damaged batches that recovery left in place, or -1. */
 };
 
 /* The end of a log, as saved in a checkpoint to serve as the recovery point. */
@@ -178,7 +178,7 @@ void segment_log_configure(struct segment_log *log,
                            int64_t segment_age_max_ms,
                            bool use_mmap);
 
-/** Set whether no replica could repair @log. Reads then serve what is intact around damage. */
+/** Set whether @log has no other replica. If so, reads return the intact batches around damage. */
 void segment_log_set_only_copy(struct segment_log *log, bool is_only_copy);
 
 /** Return what segment_log_set_only_copy() has set, or else what @log was opened with. */

@@ -66,7 +66,7 @@ struct segment_mirror_job {
     struct segment_info info;
     bool is_sealed;
     bool is_copy_new;        /* A missing or outdated copy is expected, and is not damage. */
-    bool has_replaced_files; /* Open handles may refer to files that are gone. */
+    bool has_replaced_files; /* Files were replaced, so open descriptors are stale. */
     bool has_failed_sync;
     enum pyr_err err;
     struct pyr_error error;

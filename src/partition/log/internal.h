@@ -34,7 +34,7 @@ void lost_tail_finish(struct partition *partition);
 /** Record that @partition has lost WAL entries, so that only its peers know its previous end. */
 void lost_tail_set_unknown(struct partition *partition);
 
-/** Return whether lost_tail_set_unknown() applies to @partition. */
+/** Return whether @partition has lost WAL entries, and does not know where its log ended. */
 bool lost_tail_is_unknown(const struct partition *partition);
 
 /** Stop waiting for the log to reach its previous end. */
