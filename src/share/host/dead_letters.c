@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "io/budget.h"
 #include "kv/replay.h"
 #include "metadata/topic_settings.h"
 #include "node/internal.h"
@@ -34,6 +35,7 @@ struct dead_letter_write {
     char group[GROUP_NAME_BYTES_MAX + 1];
     char topic[TOPIC_NAME_BYTES_MAX + 1];
     int32_t partition;
+    uint64_t account; /* The share partition's account, which pays for the job's buffers. */
     int64_t now_ms;
     size_t bytes_max;
     bool copies;
@@ -43,10 +45,29 @@ struct dead_letter_write {
 
     /* The job's results. */
     struct bytes_mut batch;
+    size_t charged_bytes;
     struct pyr_error error;
 };
 
 /* -- Building the batch, on the job pool -- */
+
+/* Allocate @bytes, and charge them until clear_write(). On failure, set the error of @write. */
+static uint8_t *allocate_buffer(struct dead_letter_write *write, size_t bytes, size_t alignment)
+{
+    struct io *io = write->task.broker->io;
+    uint8_t *buffer = NULL;
+
+    if (budget_admits(io, write->account, MEMORY_REQUESTS, bytes)) {
+        buffer = io_alloc_raw(io, bytes, alignment);
+    }
+    if (!buffer) {
+        (void)err_set(&write->error, PYR_ERR_NO_MEMORY, "out of memory");
+        return NULL;
+    }
+    budget_charge(io, write->account, MEMORY_REQUESTS, (int64_t)bytes);
+    write->charged_bytes += bytes;
+    return buffer;
+}
 
 /* Add the next dead letter to @builder, which is zeroed at first. @original may be NULL. */
 static enum pyr_err add_record(struct dead_letter_write *write,
@@ -85,9 +106,9 @@ static enum pyr_err add_record(struct dead_letter_write *write,
     if (!write->batch.data) {
         size_t bytes = BATCH_HEADER_BYTES + builder_record_bytes_max(&record);
         bytes = MAX(bytes, MIN(write->bytes_max, WRITE_BYTES_MAX));
-        write->batch = (struct bytes_mut){io_alloc_raw(write->task.broker->io, bytes, 1), bytes};
+        write->batch = (struct bytes_mut){allocate_buffer(write, bytes, 1), bytes};
         if (!write->batch.data) {
-            return err_set(&write->error, PYR_ERR_NO_MEMORY, "out of memory");
+            return PYR_ERR_NO_MEMORY;
         }
         builder_init(builder, write->batch);
     }
@@ -125,10 +146,9 @@ static void compress_batch(struct dead_letter_write *write)
         compress_is_built_in(BATCH_CODEC_ZSTD) ? BATCH_CODEC_ZSTD : BATCH_CODEC_GZIP;
     size_t workspace_bytes = compress_copy_workspace_bytes(codec);
     uint8_t *memory =
-        io_alloc_raw(io, workspace_bytes + write->batch.count, COMPRESS_WORKSPACE_ALIGNMENT);
+        allocate_buffer(write, workspace_bytes + write->batch.count, COMPRESS_WORKSPACE_ALIGNMENT);
 
     if (!memory) {
-        (void)err_set(&write->error, PYR_ERR_NO_MEMORY, "out of memory");
         return;
     }
     const struct bytes_mut out = {memory + workspace_bytes, write->batch.count};
@@ -144,12 +164,11 @@ static void build_batch(struct task *task)
 {
     struct dead_letter_write *write = (struct dead_letter_write *)task;
     const struct fetch_op *read = write->read;
-    uint8_t *originals = io_alloc_raw(write->task.broker->io, (read ? read->bytes : 0) + 1, 1);
+    uint8_t *originals = allocate_buffer(write, (read ? read->bytes : 0) + 1, 1);
     struct builder builder = {0};
     size_t bytes = 0;
 
     if (!originals) {
-        (void)err_set(&write->error, PYR_ERR_NO_MEMORY, "out of memory");
         return;
     }
     for (uint32_t index = 0; read && index < read->piece_count; index++) {
@@ -296,6 +315,7 @@ static enum task_result choose_target(struct task *task)
     }
     write->target = target->partitions[write->partition % target->topic.partition_count].log;
     write->bytes_max = (size_t)topic_config_number(&target->topic, TOPIC_CONFIG_MAX_MESSAGE_BYTES);
+    write->account = share->state.account;
     write->now_ms = io_now_wall_ms(task->broker->io);
     memcpy(write->group, share->group, sizeof write->group);
     string_copy(source->name, write->topic, sizeof write->topic);
@@ -339,7 +359,10 @@ static void clear_write(struct task *task)
     struct dead_letter_write *write = (struct dead_letter_write *)task;
 
     io_free(task->broker->io, write->batch.data);
+    budget_charge(task->broker->io, write->account, MEMORY_REQUESTS,
+                  -(int64_t)write->charged_bytes);
     write->batch = (struct bytes_mut){0};
+    write->charged_bytes = 0;
     write->error.code = PYR_OK;
 }
 
