@@ -263,8 +263,7 @@ static enum group_result admit_join(struct group *group,
     }
     size_t freed = member ? group_member_join_bytes(member) : 0;
     bool is_new = !member && !group_find_reserved_id(group, request->caller.member);
-    return group_reserve(group, request->caller.account, group_join_request_bytes(request), freed,
-                         is_new);
+    return group_reserve(group, &request->caller, group_join_request_bytes(request), freed, is_new);
 }
 
 /* Hold the join request @wait until the group's state has been saved to `__offsets`. */
@@ -408,7 +407,7 @@ bool coordinator_join(struct coordinator *coordinator,
 
 /* Store the leader's @count assignments. Members that are not listed get an empty one. */
 static enum group_result store_assignments(struct group *group,
-                                           uint64_t account,
+                                           const struct group_caller *caller,
                                            const struct wire_group_assignment *shares,
                                            uint32_t count)
 {
@@ -419,7 +418,7 @@ static enum group_result store_assignments(struct group *group,
     }
     /* The limit on @count also bounds the time of the searches below. */
     enum group_result result =
-        count > GROUP_MEMBERS_MAX ? GROUP_FULL : group_reserve(group, account, bytes, 0, false);
+        count > GROUP_MEMBERS_MAX ? GROUP_FULL : group_reserve(group, caller, bytes, 0, false);
     if (result != GROUP_OK) {
         return result;
     }
@@ -454,7 +453,7 @@ bool coordinator_sync(struct coordinator *coordinator,
         wait->result = GROUP_REBALANCING;
     } else if (group->state == GROUP_STATE_COMPLETING_REBALANCE) {
         if (group->leader == member) {
-            wait->result = store_assignments(group, caller->account, assignments, count);
+            wait->result = store_assignments(group, caller, assignments, count);
         }
         if (wait->result == GROUP_OK) {
             wait->result = GROUP_PENDING;

@@ -100,8 +100,17 @@ struct group_caller {
     struct bytes protocol;
     uint64_t now_ns;
     uint64_t account;
+    bool owns_group;       /* The group is stored already, and belongs to `account`. */
     bool is_transactional; /* The sender is a producer that commits offsets in a transaction. */
 };
+
+/** Return whether @account may take @bytes for the members of a group. Members end by themselves,
+ * so the account that @owns_group may use the margin of the budget. Its consumers can then restart
+ * while it is full. */
+MUST_CHECK bool group_admits_members(struct io *io,
+                                     uint64_t account,
+                                     bool owns_group,
+                                     size_t bytes);
 
 /* A request to join a group. */
 struct group_join_request {

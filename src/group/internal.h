@@ -108,9 +108,9 @@ size_t group_join_request_bytes(const struct group_join_request *request);
 size_t group_member_join_bytes(const struct group_member *member);
 
 /** Make space in @group for @added bytes of members' data instead of @freed, and for a new member
- * if @is_new. Returns GROUP_OK, GROUP_FULL, or GROUP_NO_SPACE if the budget refuses @account. */
+ * if @is_new. Returns GROUP_OK, GROUP_FULL, or GROUP_NO_SPACE if the budget refuses @caller. */
 enum group_result group_reserve(struct group *group,
-                                uint64_t account,
+                                const struct group_caller *caller,
                                 size_t added,
                                 size_t freed,
                                 bool is_new);

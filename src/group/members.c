@@ -259,8 +259,14 @@ void group_charge(struct group *group, uint64_t owner, size_t bytes)
     group->charged_bytes = charged_bytes;
 }
 
+bool group_admits_members(struct io *io, uint64_t account, bool owns_group, size_t bytes)
+{
+    return budget_admits(io, account, MEMORY_GROUPS, bytes) ||
+           (owns_group && budget_admits_margin(io, account, MEMORY_GROUPS, bytes));
+}
+
 enum group_result group_reserve(struct group *group,
-                                uint64_t account,
+                                const struct group_caller *caller,
                                 size_t added,
                                 size_t freed,
                                 bool is_new)
@@ -277,11 +283,12 @@ enum group_result group_reserve(struct group *group,
     if (needed <= group->reserved_bytes) {
         return GROUP_OK;
     }
-    size_t held = account == group->owner ? group->reserved_bytes : 0;
-    if (!budget_admits(group->coordinator->io, account, MEMORY_GROUPS, add_margin(needed) - held)) {
+    size_t held = caller->account == group->owner ? group->reserved_bytes : 0;
+    if (!group_admits_members(group->coordinator->io, caller->account, caller->owns_group,
+                              add_margin(needed) - held)) {
         return GROUP_NO_SPACE;
     }
-    group_charge(group, account, add_margin(needed));
+    group_charge(group, caller->account, add_margin(needed));
     return GROUP_OK;
 }
 

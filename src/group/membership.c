@@ -258,15 +258,15 @@ static void charge_membership(struct membership *group, uint64_t owner)
     }
 }
 
-bool membership_reserve(struct membership *group, uint64_t account, size_t bytes)
+bool membership_reserve(struct membership *group, uint64_t account, bool owns_group, size_t bytes)
 {
     size_t held = account == group->owner ? membership_memory_bytes(group->reserved_bytes) : 0;
 
     if (bytes <= group->reserved_bytes) {
         return true;
     }
-    if (!budget_admits(group->all->io, account, MEMORY_GROUPS,
-                       membership_memory_bytes(bytes) - held)) {
+    if (!group_admits_members(group->all->io, account, owns_group,
+                              membership_memory_bytes(bytes) - held)) {
         return false;
     }
     group->reserved_bytes = bytes;

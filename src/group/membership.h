@@ -120,6 +120,7 @@ struct member_request {
     struct member_record given;
     struct bytes owned; /* The partitions that the member has, in any order; or null. */
     uint64_t account;
+    bool owns_group; /* As in struct group_caller. */
     uint32_t session_ms;
     uint32_t interval_ms;
     struct group_bounds bounds;
@@ -213,8 +214,8 @@ void membership_touch(struct membership *group,
 void member_start_rebalance(struct membership_member *member, uint64_t now_ns);
 
 /** Raise @group->reserved_bytes to at least @bytes. If that takes more memory, @account becomes
- * the owner. Returns false if the budget refuses it. */
-bool membership_reserve(struct membership *group, uint64_t account, size_t bytes);
+ * the owner. Returns false if group_admits_members() does. */
+bool membership_reserve(struct membership *group, uint64_t account, bool owns_group, size_t bytes);
 
 /** Lower @group->reserved_bytes to at most @bytes. */
 void membership_trim(struct membership *group, size_t bytes);

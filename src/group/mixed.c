@@ -215,7 +215,7 @@ enum group_result mixed_finish_upgrade(struct membership *group,
     if (state != GROUP_STATE_STABLE || !is_fully_assigned(group)) {
         membership_raise_epoch(group);
     }
-    return membership_reserve(group, account, bytes) ? GROUP_OK : GROUP_NO_SPACE;
+    return membership_reserve(group, account, false, bytes) ? GROUP_OK : GROUP_NO_SPACE;
 }
 
 struct group_view mixed_classic_view(const struct membership *group)

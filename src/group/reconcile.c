@@ -144,7 +144,8 @@ static enum group_result reserve(struct membership *group,
         bytes > group->all->batch_bytes_max) {
         return GROUP_FULL;
     }
-    return membership_reserve(group, request->account, bytes) ? GROUP_OK : GROUP_NO_SPACE;
+    bool is_reserved = membership_reserve(group, request->account, request->owns_group, bytes);
+    return is_reserved ? GROUP_OK : GROUP_NO_SPACE;
 }
 
 /* Give @member, which may be NULL, @id and @record. Return it, or NULL if memory runs out. */

@@ -240,6 +240,9 @@ bool groups_fetch_offsets(struct groups *groups, struct group_op *op);
 /** Delete offsets, except in topics that the group is reading. */
 bool groups_delete_offsets(struct groups *groups, struct group_op *op);
 
+/** Return whether the group of @op is stored, and belongs to the account of @op. */
+bool groups_is_owner(const struct groups *groups, const struct group_op *op);
+
 /** Handle a member's join, sync, heartbeat or leave. */
 bool groups_serve_member(struct groups *groups, struct group_op *op);
 

@@ -551,6 +551,7 @@ bool members_heartbeat(struct groups *groups, struct group_op *op)
     }
     request->id = op->member;
     request->account = op->op.account;
+    request->owns_group = groups_is_owner(groups, op);
     if (op->op.results.has_failed) {
         return members_finish(groups, op, GROUP_PENDING);
     }

@@ -212,7 +212,8 @@ static enum group_result join_classic(struct groups *groups,
                                                .session_ms = joining->session_ms,
                                                .protocols = protocols},
                                      .owned = subscription.owned,
-                                     .account = op->op.account};
+                                     .account = op->op.account,
+                                     .owns_group = joining->caller.owns_group};
     struct member_response response = {0};
     struct membership_member *member = NULL;
     result = mixed_identify(group, &request, &member);

@@ -597,6 +597,11 @@ void group_load(struct groups *groups, struct bytes name, uint64_t owner)
     }
 }
 
+bool groups_is_owner(const struct groups *groups, const struct group_op *op)
+{
+    return offsets_owner(groups->offsets, op->group) == op->op.account;
+}
+
 static struct group_caller caller_of(const struct groups *groups, const struct group_op *op)
 {
     return (struct group_caller){.group = op->group,
@@ -606,6 +611,7 @@ static struct group_caller caller_of(const struct groups *groups, const struct g
                                  .type = op->type,
                                  .protocol = op->protocol,
                                  .account = op->op.account,
+                                 .owns_group = groups_is_owner(groups, op),
                                  .is_transactional = op->txn.id.count > 0,
                                  .now_ns = groups->hosted->broker->now_ns};
 }

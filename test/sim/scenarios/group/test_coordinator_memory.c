@@ -433,6 +433,22 @@ TEST(coordinator_memory, a_full_node_serves_and_deletes_what_exists)
     world_close();
 }
 
+TEST(coordinator_memory, the_consumers_of_a_full_account_can_restart)
+{
+    world_open(1);
+    CHECK_INT(commit(HOG, 1), STATUS_OK);
+    CHECK_INT(commit(HOG, 2), STATUS_OK);
+    limit_state(-FREE_BYTES);
+
+    CHECK_INT(join(HOG, 1), STATUS_OK);
+    CHECK_INT(ask_group(HOG, OP_GROUP_SYNC, 1), STATUS_OK);
+    CHECK_INT(join_consumer_group(HOG, 2), STATUS_OK);
+
+    CHECK_INT(join(HOG, 3), STATUS_GROUP_NO_SPACE);
+    CHECK_INT(beat(HOG, 4, "member", MEMBER_EPOCH_JOIN), STATUS_GROUP_NO_SPACE);
+    world_close();
+}
+
 /* Commit an offset of the group @serial in the transaction of the id @txn_serial. */
 static enum status commit_in_txn(const char *client, int serial, int txn_serial)
 {
