@@ -21,7 +21,8 @@ class WithBursts(test_schemas.WithRegistry):
             self.skipTest("this build has no SQLite")
 
     def check_all_succeed(self, responses):
-        self.assertEqual(collections.Counter(str(value)[:200] for status, value in responses if status != 200), {})
+        errors = collections.Counter(str(value)[:300] for status, value in responses if status != 200)
+        self.assertFalse(errors)
 
     def burst(self, requests, addresses=1):
         """Send the pairs of a path and a body in @requests at once from that many @addresses, and return the responses."""
