@@ -23,6 +23,7 @@ static const struct op_handler node_handlers[] = {
     {OP_RAISE_TOKEN, .start_on = produce_start, .cancel = produce_cancel},
     {OP_DELETE_RECORDS, .start_on = produce_start, .cancel = produce_cancel},
     {OP_ACCEPT_LOSS, .start_on = accept_loss_start},
+    {OP_FILL_LOSS, .start_on = fill_loss_start},
     {OP_FETCH, .start_on = fetch_start, .cancel = fetch_cancel},
     {OP_FIND_OFFSET, .start_on = list_offsets_start},
     {OP_PRODUCER_ID, .start = producer_id_start},

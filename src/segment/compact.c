@@ -80,7 +80,7 @@ struct segment_compact {
     size_t history_capacity;
     bool drops_gaps; /* The options had `drop`, of which this is a copy. */
     struct segment_drop drop;
-    struct segment_loss dropped;
+    uint8_t *copies; /* Owns the memory of drop.copies, which shrinks as its batches are used. */
     struct segment_gap_file gap_file;
     struct segment_compact_report report;
     enum pyr_err err;
@@ -309,31 +309,86 @@ static enum pyr_err filter_batch(struct segment_compact *compact,
     return PYR_OK;
 }
 
-/* Put an empty batch in the place of the gap at which a read of @view has failed. */
-static enum pyr_err drop_gap(struct segment_compact *compact, struct segment_view *view)
+/* Put an empty batch in the place of the records of @gap before @end, and remove them from @gap. */
+static enum pyr_err drop_records(struct segment_compact *compact,
+                                 struct segment_gap *gap,
+                                 struct record_offset end)
 {
     const struct segment_loss *accepted = &compact->drop.accepted;
-    struct group *group = &compact->group;
-    struct pyr_error *error = &compact->error;
-    struct segment_gap gap;
+    struct segment_loss *lost = &compact->report.lost;
+    struct segment_gap part = *gap;
+    int64_t count = end.value - gap->record_offset.value;
+    if (count == 0) {
+        return PYR_OK;
+    }
 
-    TRY(segment_gap_find(view, group->offset, &gap, error));
-    segment_loss_add(&compact->dropped, &gap, compact->drop.start);
-    if (compact->dropped.record_count > accepted->record_count ||
-        compact->dropped.abort_count > accepted->abort_count) { /* LOS-1 */
-        return err_set(error, PYR_ERR_CORRUPT,
+    part.record_end = end;
+    segment_loss_add(lost, &part, compact->drop.start);
+    if (lost->record_count > accepted->record_count ||
+        lost->abort_count > accepted->abort_count) { /* LOS-1 */
+        return err_set(&compact->error, PYR_ERR_CORRUPT,
                        "more records of '%s' are damaged than were accepted", compact->dir);
     }
-    TRY(segment_gap_save(view, &gap, &compact->gap_file, error));
-    int64_t count = gap.record_end.value - gap.record_offset.value;
-    if (count > 0) {
-        TRY(segment_writer_pad(&group->writer, gap.offset, gap.offset - gap.record_offset.value,
-                               error));
-        TRY(segment_writer_add_empty(&group->writer, gap.offset, count, error));
+    gap->offset += count;
+    gap->record_offset = end;
+    gap->abort_count = 0;
+    return segment_writer_add_empty(&compact->group.writer, part.offset, count, &compact->error);
+}
+
+/* Write the copy at which @iter stands as the first records of @gap, and remove them from @gap. */
+static enum pyr_err write_copy(struct segment_compact *compact,
+                               struct segment_gap *gap,
+                               const struct batch_iter *iter)
+{
+    struct segment_writer *writer = &compact->group.writer;
+    const struct bytes_mut data = {compact->copies + (iter->data.data - compact->copies),
+                                   iter->data.count};
+    int64_t count = batch_offset_end(&iter->header) - iter->header.base_offset;
+    struct segment_batch batch;
+    const char *why = NULL;
+    ASSERT(iter->header.base_offset == gap->record_offset.value);
+
+    batch_set_offset_and_epoch(data, gap->offset, MAX(writer->info->end.epoch, 0));
+    enum pyr_err err = segment_writer_add(writer, iter->data, writer->info->end.clock_ms, &batch,
+                                          &why, &compact->error);
+    if (why) {
+        return err_set(&compact->error, err, "cannot fill a gap of '%s': %s", compact->dir, why);
+    }
+    gap->offset += count;
+    gap->record_offset.value += count;
+    compact->report.filled_count += count;
+    return err;
+}
+
+/* Write the records of @gap. Its internal entries are padded after them. */
+static enum pyr_err write_gap_records(struct segment_compact *compact, struct segment_gap gap)
+{
+    struct batch_iter iter = {.rest = compact->drop.copies};
+
+    TRY(segment_writer_pad(&compact->group.writer, gap.offset, gap.offset - gap.record_offset.value,
+                           &compact->error));
+    while (batch_iter_next(&iter) && batch_offset_end(&iter.header) <= gap.record_end.value) {
+        compact->drop.copies = iter.rest;
+        if (iter.header.base_offset >= gap.record_offset.value) {
+            TRY(drop_records(compact, &gap, (struct record_offset){iter.header.base_offset}));
+            TRY(write_copy(compact, &gap, &iter));
+        }
+    }
+    return drop_records(compact, &gap, gap.record_end);
+}
+
+/* Replace the gap at which a read of @view has failed. */
+static enum pyr_err drop_gap(struct segment_compact *compact, struct segment_view *view)
+{
+    struct segment_gap gap;
+
+    TRY(segment_gap_find(view, compact->group.offset, &gap, &compact->error));
+    if (gap.record_end.value > gap.record_offset.value) {
+        TRY(write_gap_records(compact, gap));
     }
     compact->rewrite.work_bytes += gap.position_end - gap.position;
-    group->offset = gap.offset_end;
-    return PYR_OK;
+    compact->group.offset = gap.offset_end;
+    return segment_gap_save(view, &gap, &compact->gap_file, &compact->error);
 }
 
 /* Do what must be durable before a segment loses its gaps. */
@@ -343,7 +398,8 @@ static enum pyr_err prepare_to_drop_gaps(struct segment_compact *compact)
 
     /* A table's snapshot may refer to the lost records for its values. */
     segment_path_join(path, compact->dir, SEGMENT_TABLE_FILE_NAME);
-    int errnum = compact->dropped.record_count > 0 ? io_remove(compact->io, path) : 0;
+    bool has_records = compact->report.lost.record_count > 0 || compact->report.filled_count > 0;
+    int errnum = has_records ? io_remove(compact->io, path) : 0;
     TRY(err_check_errno(&compact->error, errnum == ENOENT ? 0 : errnum, "remove '%s'", path));
     return segment_gap_sync(&compact->group.views[0], &compact->gap_file, &compact->error);
 }
@@ -843,6 +899,15 @@ enum pyr_err segment_compact_create(struct segment_log *log,
         *ret_compact = NULL;
         return PYR_OK;
     }
+    struct bytes *copies = &compact->drop.copies;
+    if (copies->count > 0) { /* The caller may free its own before the compaction ends. */
+        compact->copies = io_alloc_raw(log->io, copies->count, 1);
+        if (!compact->copies) {
+            io_free(log->io, compact);
+            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory repairing '%s'", log->dir);
+        }
+        copies->data = memcpy(compact->copies, copies->data, copies->count);
+    }
     log->is_compacting = true;
     *ret_compact = compact;
     return PYR_OK;
@@ -884,6 +949,7 @@ void segment_compact_destroy(struct segment_compact *compact)
     segment_rewrite_deinit(&compact->rewrite);
     io_free(compact->io, compact->buffer.data);
     io_free(compact->io, compact->history);
+    io_free(compact->io, compact->copies);
     log->is_compacting = false;
     io_free(compact->io, compact);
 }

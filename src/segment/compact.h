@@ -20,8 +20,8 @@
  * keeps those from before compaction, which replicas use to compare their logs.
  *
  * The same steps remove the damage from a log that has no other copy (gap.h). They then rewrite one
- * segment, keep all of its intact batches, and put an empty batch in the place of each gap. The
- * damaged bytes are saved in the log's quarantine directory.
+ * segment, keep all of its intact batches, and fill each gap with batches from a backup or with an
+ * empty batch. The damaged bytes are saved in the log's quarantine directory.
  */
 #pragma once
 
@@ -69,6 +69,8 @@ struct segment_compact_report {
     uint64_t batches_undecodable; /* Kept unchanged; see compact_filter.h. */
     int64_t offset_damaged;       /* Where the compaction found damaged or missing input, or -1. */
     bool is_index_damaged;        /* The damage is in that segment's .digest file. */
+    struct segment_loss lost;     /* The records of the gaps that no copy has filled. */
+    int64_t filled_count;         /* The records of the gaps that copies have filled. */
 };
 
 /* The caller's next action. */

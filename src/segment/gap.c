@@ -11,6 +11,7 @@
 #include "record/batch.h"
 #include "segment/aborted.h"
 #include "segment/digest_index.h"
+#include "segment/repair.h"
 
 /* An interval ends with the first batch that reaches the next multiple of the index's spacing. It
  * is longer only if the index has lost entries. */
@@ -495,6 +496,51 @@ enum pyr_err segment_gap_find(struct segment_view *view,
     return err;
 }
 
+/* Put the batches that @source has into @interval. Return whether there were any, and all other
+ * batches have plausible headers. */
+static bool overlay_copies(struct interval *interval, segment_source_fn source, void *ctx)
+{
+    struct digest_entry point = interval->before;
+    bool has_copies = false;
+
+    while (point.position < interval->after.position) {
+        const struct bytes copy = source(ctx, point.offset);
+        if (copy.count > 0 && copy.count <= interval->after.position - point.position) {
+            memcpy(interval->data.data + (point.position - interval->before.position), copy.data,
+                   copy.count);
+            has_copies = true;
+        }
+        if (step_batch(interval, &point).count == 0) {
+            return false;
+        }
+    }
+    return has_copies;
+}
+
+enum pyr_err segment_gap_restore(struct segment_view *view,
+                                 const struct segment_gap *gap,
+                                 segment_source_fn source,
+                                 void *ctx,
+                                 struct pyr_error *reterr)
+{
+    struct segment_repair repair;
+    TRY(segment_repair_find(view, gap->offset, SEGMENT_REPAIR_END_FINAL, &repair, reterr));
+
+    struct interval interval = {.view = view, .before = repair.before, .after = repair.after};
+    TRY(load_range(view, repair.before.position, repair.after.position, &interval.data, reterr));
+
+    enum pyr_err err;
+    if (overlay_copies(&interval, source, ctx)) {
+        const struct bytes batches = {interval.data.data, interval.data.count};
+        err = segment_repair_write(view, &repair, batches, reterr);
+    } else {
+        err = err_set(reterr, PYR_ERR_NOT_FOUND, "there is no copy of offset %" PRId64 " of '%s'",
+                      gap->record_offset.value, view->dir);
+    }
+    io_free(view->io, interval.data.data);
+    return err;
+}
+
 static int create_gap_file(const struct segment_view *view,
                            const struct segment_gap *gap,
                            struct io_file **ret_file)
@@ -575,4 +621,20 @@ void segment_loss_add(struct segment_loss *loss,
     loss->end = gap->record_end;
     loss->record_count += gap->record_end.value - first.value;
     loss->abort_count += gap->abort_count;
+}
+
+void segment_loss_add_range(struct segment_loss_ranges *ranges,
+                            const struct segment_gap *gap,
+                            struct record_offset start)
+{
+    const struct record_offset first = record_offset_max(gap->record_offset, start);
+    if (first.value >= gap->record_end.value) {
+        return;
+    }
+    bool is_adjacent =
+        ranges->count > 0 && ranges->rows[ranges->count - 1].end.value == first.value;
+    if (!is_adjacent && ranges->count < SEGMENT_LOSS_RANGES_MAX) {
+        ranges->rows[ranges->count++].first = first;
+    }
+    ranges->rows[ranges->count - 1].end = gap->record_end;
 }

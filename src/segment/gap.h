@@ -13,8 +13,8 @@
  *     compacted segment the gap is then the whole interval.
  *
  * The index has the offsets at both ends of the interval, so the offsets of a gap are exact, even
- * if none of its bytes can be read. Nothing here changes a segment: the damage may be transient,
- * and only an operator can give up records. Compaction then removes the gaps (compact.h).
+ * if none of its bytes can be read. A gap is overwritten only with an exact copy: the damage may be
+ * transient, and only an operator can give up records. Compaction then removes it (compact.h).
  *
  * All functions block, and may run on any thread.
  */
@@ -40,11 +40,27 @@ struct segment_loss {
     uint32_t abort_count;
 };
 
+enum { SEGMENT_LOSS_RANGES_MAX = 64 };
+
+/* The offsets of the lost records of one segment, in order. If there are too many ranges, the last
+ * one also has the intact records between the remaining gaps. */
+struct segment_loss_ranges {
+    uint32_t count;
+
+    struct segment_loss_range {
+        struct record_offset first;
+        struct record_offset end;
+    } rows[SEGMENT_LOSS_RANGES_MAX];
+};
+
 /* The permission to drop the gaps of a segment. */
 struct segment_drop {
     int64_t offset;             /* Any raw offset in the segment. */
     struct record_offset start; /* As for segment_loss_add(). */
     struct segment_loss accepted;
+    /* Verified batches from a backup, in the order of their record offsets. Those that lie within a
+     * gap take its place, and their records are not lost. */
+    struct bytes copies;
 };
 
 /** Read like segment_view_read(), but end before a gap. Returns PYR_ERR_CORRUPT if the wanted
@@ -61,6 +77,19 @@ MUST_CHECK enum pyr_err segment_gap_find(struct segment_view *view,
                                          int64_t offset,
                                          struct segment_gap *ret_gap,
                                          struct pyr_error *reterr);
+
+/* Returns another copy of the batch that starts at the raw @offset, or no bytes. The batch stays
+ * valid until the next call. */
+typedef struct bytes (*segment_source_fn)(void *ctx, int64_t offset);
+
+/** Overwrite @gap with the batches of @source, which is asked for increasing offsets. The segment
+ * must be closed. Returns PYR_ERR_NOT_FOUND or PYR_ERR_INVALID, and writes nothing, unless @source
+ * has exactly the original batches. Other errors are those of segment/repair.h. */
+MUST_CHECK enum pyr_err segment_gap_restore(struct segment_view *view,
+                                            const struct segment_gap *gap,
+                                            segment_source_fn source,
+                                            void *ctx,
+                                            struct pyr_error *reterr);
 
 /* A file in a log's quarantine directory, which keeps the bytes of a segment's gaps one after the
  * other. Its name has the record offset of the first. Zero the struct before use. */
@@ -85,3 +114,8 @@ MUST_CHECK enum pyr_err segment_gap_sync(const struct segment_view *view,
 void segment_loss_add(struct segment_loss *loss,
                       const struct segment_gap *gap,
                       struct record_offset start);
+
+/** Like segment_loss_add(), for the list of @ranges. */
+void segment_loss_add_range(struct segment_loss_ranges *ranges,
+                            const struct segment_gap *gap,
+                            struct record_offset start);

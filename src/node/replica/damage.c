@@ -74,6 +74,46 @@ void accept_loss_start(struct hosted_partition *hosted, struct op *op)
     op_complete(hosted->broker, op, STATUS_OK);
 }
 
+/* -- Filling -- */
+
+static void list_ranges(const struct segment_loss_ranges *ranges,
+                        struct op *op,
+                        struct wire_fill_loss_response *response)
+{
+    struct wire_damaged_range *rows = region_alloc(&op->results, ranges->count, sizeof *rows);
+
+    for (uint32_t index = 0; rows && index < ranges->count; index++) {
+        rows[response->range_count++] =
+            (struct wire_damaged_range){.first = ranges->rows[index].first.value,
+                                        .end = ranges->rows[index].end.value};
+    }
+    response->ranges = rows;
+}
+
+void fill_loss_start(struct hosted_partition *hosted, struct op *op)
+{
+    const struct wire_fill_loss *request = &((struct message_op *)op)->args.fill_loss;
+    struct wire_fill_loss_response *response =
+        &((struct message_op *)op)->result.fill_loss_response;
+    struct pyr_error error;
+
+    enum pyr_err err = check_loss(hosted, &error);
+    if (err == PYR_OK && request->batches.count > 0) {
+        err =
+            replica_fill_loss(hosted->replica, request->batches, MAX(request->lost_max, 0), &error);
+    }
+    if (err != PYR_OK && err != PYR_ERR_BUSY && err != PYR_ERR_NOT_FOUND) {
+        op_fail(hosted->broker, op, &error, hosted_leader(hosted));
+        return;
+    }
+    const struct segment_loss_ranges *ranges = replica_loss_ranges(hosted->replica);
+    if (ranges) {
+        list_ranges(ranges, op, response);
+    }
+    response->is_damaged = err != PYR_ERR_NOT_FOUND;
+    op_complete(hosted->broker, op, STATUS_OK);
+}
+
 /* -- Reporting -- */
 
 static void record_problem(struct hosted_partition *hosted,

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Reports the damage that a replica has found in its log, and what has become of it. Records of
- * which no copy exists are dropped only on OP_ACCEPT_LOSS, or if storage.accept_loss is set.
+ * which no copy exists are dropped only on request, or if storage.accept_loss is set.
  */
 #pragma once
 
@@ -13,3 +13,6 @@ void damage_report(struct hosted_partition *hosted, struct logged_events *logged
 
 /** Run OP_ACCEPT_LOSS. */
 void accept_loss_start(struct hosted_partition *hosted, struct op *op);
+
+/** Run OP_FILL_LOSS. */
+void fill_loss_start(struct hosted_partition *hosted, struct op *op);

@@ -39,6 +39,7 @@
 #include "io/budget.h"
 #include "partition/cleanup/internal.h"
 #include "partition/log/internal.h"
+#include "partition/log/loss_scan.h"
 #include "partition/replica/replica.h"
 #include "partition/replica/transactions.h"
 #include "segment/compact.h"
@@ -230,12 +231,12 @@ static void compaction_adopt(struct partition *partition, struct segment_compact
     cleaner->logs[cleaner->running++] = partition;
 }
 
-/* Start to rewrite the segment whose damage has been accepted (partition/replica/loss.c). */
+/* Start to rewrite the segment whose damage has been accepted (partition/log/loss_scan.h). */
 static void drop_start(struct partition *partition)
 {
     const struct segment_compact_options options = {.offset_limit =
                                                         partition->checkpoint.durable.segment,
-                                                    .drop = partition->cleaned.drop};
+                                                    .drop = &partition->cleaned.drop->permission};
     struct segment_compact *compact = NULL;
 
     if (segment_compact_create(partition->segments, &options, &compact, NULL) == PYR_OK &&
@@ -322,7 +323,7 @@ static void compaction_end(struct partition *partition, bool is_done)
     enum pyr_err err = segment_compact_error(partition->compaction.job, &error);
     if (partition->compaction.is_drop) {
         if (is_done || err != PYR_OK) {
-            replica_on_drop(partition->replica, is_done ? NULL : &error);
+            loss_on_drop(partition, &report, is_done ? NULL : &error);
         }
     } else if (err != PYR_OK) {
         partition->shard->counters.compaction_errors++;

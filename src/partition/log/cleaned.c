@@ -3,6 +3,7 @@
  * Tracks how far a log is compacted. cleanup/compaction.c decides when to compact it further.
  */
 #include "partition/log/internal.h"
+#include "partition/log/loss_scan.h"
 
 void partition_purge_markers_below(struct partition *partition, int64_t offset)
 {
@@ -52,10 +53,27 @@ void cleaned_on_end(struct partition *partition,
     }
 }
 
-void cleaned_request_drop(struct partition *partition, const struct segment_drop *drop)
+void loss_request_drop(struct partition *partition, struct loss_drop *drop)
 {
     partition->cleaned.drop = drop;
     partition->shard->needs_check = true;
+}
+
+void loss_on_drop(struct partition *partition,
+                  const struct segment_compact_report *report,
+                  const struct pyr_error *error)
+{
+    struct loss_drop *drop = partition->cleaned.drop;
+    if (!drop) {
+        return;
+    }
+    drop->is_done = true;
+    drop->report = *report;
+    if (error) {
+        drop->error = *error;
+    }
+    partition->cleaned.drop = NULL;
+    shard_wake_replica(partition);
 }
 
 void cleaned_on_repair(struct partition *partition)

@@ -114,9 +114,6 @@ void cleaned_on_end(struct partition *partition,
                     const struct segment_compact_report *report,
                     enum pyr_err err);
 
-/** Have compaction carry out @drop, which must stay valid until this is called with NULL. */
-void cleaned_request_drop(struct partition *partition, const struct segment_drop *drop);
-
 /** Let a compaction that failed on damaged data run again. */
 void cleaned_on_repair(struct partition *partition);
 

@@ -5,14 +5,16 @@
  * The damaged batches stay where they are. Reads pass around them (segment/gap.h), and repair.c
  * keeps checking whether they are readable again. The loss goes through these states:
  *
- *   MEASURING  jobs read the damaged segment, and count the records in its gaps
- *   FOUND      the node reports the loss, until an operator or a setting accepts it
- *   ACCEPTED   the segment is closed, and a snapshot and a checkpoint are made to cover it
+ *   CLOSING    the damaged segment is closed to appends
+ *   MEASURING  jobs restore what the WAL still has, and count the rest (log/loss_scan.h)
+ *   EVICTING   the local log is trimmed past the damaged records that the object store has
+ *   FOUND      the node reports the loss, until it is accepted or filled from a backup
+ *   ACCEPTED   a snapshot and a checkpoint are made to cover the segment
  *   DROPPING   compaction rewrites the segment without its gaps (cleanup/compaction.c)
  *
- * A loss of no records is accepted at once. Either only internal entries are damaged, or the page
- * cache still has what the disk has lost. Nothing here survives a restart: the damage is then found
- * again, unless the new segment is already in place.
+ * A loss of no records is accepted at once. Only internal entries are damaged then, or there was a
+ * copy in the WAL, the object store or the page cache. Nothing here survives a restart: the damage
+ * is then found again, unless the new segment is already in place.
  *
  * Invariants:
  *   LOS-1  a segment is rewritten only if that drops no more records than were accepted
@@ -21,99 +23,45 @@
 #include <inttypes.h>
 
 #include "base/time_units.h"
+#include "io/budget.h"
 #include "partition/log/internal.h"
+#include "partition/log/loss_scan.h"
 #include "partition/replica/internal.h"
+#include "partition/replica/tier.h"
 
-enum { MEASURE_READ_BYTES = 256 * KIB, MEASURE_STEP_BYTES = 8 * MIB };
+enum { MEASURE_STEP_BYTES = 8 * MIB };
 
 #define LOSS_POLL_NS (100 * NS_PER_MS)
 
-enum loss_state { LOSS_MEASURING, LOSS_FOUND, LOSS_ACCEPTED, LOSS_DROPPING };
+enum loss_state {
+    LOSS_CLOSING,
+    LOSS_MEASURING,
+    LOSS_EVICTING,
+    LOSS_FOUND,
+    LOSS_ACCEPTED,
+    LOSS_DROPPING
+};
 
 struct replica_loss {
     struct io_job job;
     struct replica *replica;
     enum loss_state state;
     bool is_running;
-    int64_t offset;     /* A damaged offset, which identifies the segment. */
-    int64_t offset_end; /* How far the segment has been measured. */
-    struct record_offset start;
-    struct segment_loss found;
-    struct segment_drop drop; /* While DROPPING. */
-    struct segment_view view;
-    struct bytes_mut buffer;
-    struct pyr_error error; /* Why the last measurement or rewrite has failed. */
+    int64_t offset; /* A damaged offset, which identifies the segment. */
+    struct loss_scan scan;
+    struct loss_drop drop;   /* From ACCEPTED on. */
+    struct bytes_mut copies; /* The batches from a backup that `drop` refers to. */
+    struct pyr_error error;  /* Why the last measurement or rewrite has failed. */
     uint64_t due_ns;
 };
 
-/* -- Measuring -- */
-
-/* Advance past some batches or one gap, and add their size to *@bytes. */
-static enum pyr_err measure_next(struct replica_loss *loss, uint64_t *bytes)
+static void free_copies(struct replica_loss *loss)
 {
-    const struct segment_read want = {.offset = loss->offset_end,
-                                      .offset_end = INT64_MAX,
-                                      .bytes_max = MEASURE_READ_BYTES};
-    struct segment_run run = {0};
-    struct segment_gap gap;
+    struct io *io = loss->replica->partition->shard->io;
 
-    enum pyr_err err = segment_view_read_into(&loss->view, want, &loss->buffer, &run, &loss->error);
-    if (err == PYR_OK) {
-        segment_handle_release(run.handle);
-        loss->offset_end = run.offset_next;
-        *bytes += run.data.count;
-        return PYR_OK;
-    }
-    if (err != PYR_ERR_CORRUPT) {
-        return err;
-    }
-    TRY(segment_gap_find(&loss->view, loss->offset_end, &gap, &loss->error));
-    segment_loss_add(&loss->found, &gap, loss->start);
-    loss->offset_end = gap.offset_end;
-    *bytes += gap.position_end - gap.position;
-    return PYR_OK;
-}
-
-static void measure_run(struct io_job *job)
-{
-    struct replica_loss *loss = job->ctx;
-    enum pyr_err err = PYR_OK;
-
-    for (uint64_t bytes = 0; err == PYR_OK && bytes < MEASURE_STEP_BYTES &&
-                             loss->offset_end < loss->view.info.end.offset;) {
-        err = measure_next(loss, &bytes);
-    }
-    loss->error.code = err;
-}
-
-static void measure_done(struct io_job *job)
-{
-    struct replica_loss *loss = job->ctx;
-
-    loss->is_running = false;
-    loss->replica->reads--;
-    replica_schedule(loss->replica);
-}
-
-static void measure_continue(struct replica_loss *loss)
-{
-    ASSERT(loss->view.segment);
-
-    loss->is_running = true;
-    loss->replica->reads++;
-    loss->job = (struct io_job){.run = measure_run, .done = measure_done, .ctx = loss};
-    io_job_start(loss->replica->partition->shard->loop, &loss->job);
-}
-
-static void measure_end(struct replica_loss *loss)
-{
-    struct partition *partition = loss->replica->partition;
-
-    if (loss->view.segment) {
-        segment_log_view_release(partition->segments, &loss->view);
-    }
-    io_free(partition->shard->io, loss->buffer.data);
-    loss->buffer = (struct bytes_mut){0};
+    budget_charge(io, ACCOUNT_NODE, MEMORY_SEGMENTS, -(int64_t)loss->copies.count);
+    io_free(io, loss->copies.data);
+    loss->copies = (struct bytes_mut){0};
 }
 
 void loss_free(struct replica *replica)
@@ -124,8 +72,9 @@ void loss_free(struct replica *replica)
     }
     ASSERT(!loss->is_running);
 
-    measure_end(loss);
-    cleaned_request_drop(replica->partition, NULL);
+    loss_scan_end(replica->partition, &loss->scan);
+    loss_request_drop(replica->partition, NULL);
+    free_copies(loss);
     io_free(replica->partition->shard->io, loss);
     replica->loss = NULL;
 }
@@ -137,7 +86,7 @@ void loss_on_damage(struct replica *replica, int64_t offset)
     ASSERT(!loss_is_busy(replica));
 
     if (known && known->error.code == PYR_OK && known->offset == offset &&
-        known->start.value == partition->record_start.value) {
+        known->scan.start.value == partition->record_start.value) {
         repair_record_failure(replica);
         return;
     }
@@ -148,32 +97,86 @@ void loss_on_damage(struct replica *replica, int64_t offset)
         return; /* The repair tries again. */
     }
     replica->loss = loss;
-    *loss = (struct replica_loss){.replica = replica,
-                                  .offset = offset,
-                                  .start = partition->record_start};
-    if (segment_log_view_retained(partition->segments, offset, &loss->view, NULL) != PYR_OK) {
-        loss_free(replica);
-        return;
-    }
-    loss->offset_end = loss->view.info.identity.offset_base;
-    measure_continue(loss);
+    loss->replica = replica;
+    loss->offset = offset;
+    replica_schedule(replica);
+}
+
+/* Permit the rewrite of the segment, which may drop @record_count records. */
+static void accept_records(struct replica_loss *loss, int64_t record_count)
+{
+    loss->drop =
+        (struct loss_drop){.permission = {.offset = loss->offset,
+                                          .start = loss->scan.start,
+                                          .accepted = loss->scan.found,
+                                          .copies = {loss->copies.data, loss->copies.count}}};
+    loss->drop.permission.accepted.record_count = record_count;
+    loss->state = LOSS_ACCEPTED;
+    replica_schedule(loss->replica);
+}
+
+/* -- Measuring -- */
+
+static void measure_run(struct io_job *job)
+{
+    struct replica_loss *loss = job->ctx;
+
+    loss->error.code = loss_scan_run(&loss->scan, MEASURE_STEP_BYTES, &loss->error);
+}
+
+static void measure_done(struct io_job *job)
+{
+    struct replica_loss *loss = job->ctx;
+
+    loss->is_running = false;
+    loss->replica->reads--;
+    replica_schedule(loss->replica);
 }
 
 static void measure_step(struct replica *replica)
 {
     struct replica_loss *loss = replica->loss;
 
-    if (loss->error.code == PYR_OK && loss->offset_end < loss->view.info.end.offset) {
-        measure_continue(loss);
+    if (loss->error.code == PYR_OK && !loss_scan_is_done(&loss->scan)) {
+        loss->is_running = true;
+        replica->reads++;
+        loss->job = (struct io_job){.run = measure_run, .done = measure_done, .ctx = loss};
+        io_job_start(replica->partition->shard->loop, &loss->job);
         return;
     }
-    measure_end(loss);
-    loss->state = LOSS_FOUND;
-    if (loss->error.code == PYR_OK && loss->found.record_count == 0) {
-        loss->state = LOSS_ACCEPTED;
-    } else {
+    loss_scan_end(replica->partition, &loss->scan);
+    if (loss->error.code != PYR_OK) {
+        loss->state = LOSS_FOUND;
         repair_record_failure(replica);
+    } else if (loss->scan.found.record_count == 0) {
+        accept_records(loss, 0);
+    } else {
+        loss->state = LOSS_EVICTING;
     }
+}
+
+/* Trim the lost records that have been uploaded, so that they are read from the object store. */
+static void evict_step(struct replica *replica)
+{
+    struct replica_loss *loss = replica->loss;
+    const struct segment_loss *found = &loss->scan.found;
+    const struct partition *partition = replica->partition;
+
+    if (partition->record_start.value > loss->scan.start.value) {
+        loss->state = LOSS_CLOSING; /* Measure what is left. */
+        return;
+    }
+    if (partition->options.is_tiered && !replica->state.is_known) {
+        return;
+    }
+    const struct record_offset uploaded_end = replica_uploaded_end(replica);
+    if (uploaded_end.value > found->first.value) {
+        replica_tier_evict(replica,
+                           (struct record_offset){MIN(uploaded_end.value, found->end.value)});
+        return;
+    }
+    loss->state = LOSS_FOUND;
+    repair_record_failure(replica);
 }
 
 /* -- Accepting -- */
@@ -182,10 +185,17 @@ const struct segment_loss *replica_loss(const struct replica *replica)
 {
     const struct replica_loss *loss = replica->loss;
 
-    if (!loss || loss->state == LOSS_MEASURING || loss->error.code != PYR_OK) {
+    if (!loss || loss->state < LOSS_FOUND || loss->error.code != PYR_OK) {
         return NULL;
     }
-    return &loss->found;
+    return &loss->scan.found;
+}
+
+const struct segment_loss_ranges *replica_loss_ranges(const struct replica *replica)
+{
+    bool is_waiting = replica_loss(replica) && replica->loss->state == LOSS_FOUND;
+
+    return is_waiting ? &replica->loss->scan.ranges : NULL;
 }
 
 enum pyr_err replica_check_loss(const struct replica *replica, struct pyr_error *reterr)
@@ -202,19 +212,20 @@ enum pyr_err replica_check_loss(const struct replica *replica, struct pyr_error 
                        "are down",
                        name);
     }
-    if (!loss || loss->state == LOSS_MEASURING || !replica->state.is_known) {
+    if (!loss || loss->state < LOSS_FOUND || !replica->state.is_known) {
         return err_set(reterr, PYR_ERR_BUSY, "the damage in log '%s' is being examined", name);
     }
     if (loss->error.code != PYR_OK) {
         return err_set(reterr, PYR_ERR_FAILED, "cannot drop the damaged records of log '%s': %s",
                        name, loss->error.message);
     }
-    if (loss->found.abort_count > 0 && replica->state.producers.header.txns.is_used) { /* LOS-2 */
+    if (loss->scan.found.abort_count > 0 &&
+        replica->state.producers.header.txns.is_used) { /* LOS-2 */
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "the damage in log '%s' may include the marker of an aborted transaction, "
                        "whose records would become visible; restore the topic from a backup, or "
                        "run 'pyralog topic trim --before=%" PRId64 " %s'",
-                       name, loss->found.end.value, name);
+                       name, loss->scan.found.end.value, name);
     }
     return PYR_OK;
 }
@@ -229,8 +240,55 @@ enum pyr_err replica_accept_loss(struct replica *replica, struct pyr_error *rete
         return err_set(reterr, PYR_ERR_BUSY, "the damage in log '%s' is being examined",
                        replica->partition->name);
     }
-    replica->loss->state = LOSS_ACCEPTED;
-    replica_schedule(replica);
+    accept_records(replica->loss, replica->loss->scan.found.record_count);
+    return PYR_OK;
+}
+
+/* Check that @batches are intact batches of records, in the order of their offsets. */
+static enum pyr_err check_copies(struct bytes batches, struct pyr_error *reterr)
+{
+    int64_t offset = 0;
+
+    while (batches.count > 0) {
+        struct batch_header header;
+        if (batch_read_verified(batches, &header, NULL) != PYR_OK || header.base_offset < offset ||
+            batch_kind(&header) != BATCH_DATA || header.record_count == 0) {
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "the copy of the batch after offset %" PRId64
+                           " is damaged, out of order or without records",
+                           offset);
+        }
+        offset = batch_offset_end(&header);
+        batches = bytes_after(batches, header.bytes);
+    }
+    return PYR_OK;
+}
+
+enum pyr_err replica_fill_loss(struct replica *replica,
+                               struct bytes batches,
+                               int64_t lost_max,
+                               struct pyr_error *reterr)
+{
+    struct replica_loss *loss = replica->loss;
+    struct partition *partition = replica->partition;
+    struct io *io = partition->shard->io;
+    ASSERT(batches.count > 0);
+
+    TRY(replica_check_loss(replica, reterr));
+    if (loss->state != LOSS_FOUND || replica->repair) {
+        return err_set(reterr, PYR_ERR_BUSY, "the damage in log '%s' is being examined",
+                       partition->name);
+    }
+    TRY(loss_check_fill(partition, loss->offset, reterr));
+    TRY(check_copies(batches, reterr));
+    uint8_t *data = io_alloc_raw(io, batches.count, 1);
+    if (!data) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory repairing log '%s'; retry",
+                       partition->name);
+    }
+    budget_charge(io, ACCOUNT_NODE, MEMORY_SEGMENTS, (int64_t)batches.count);
+    loss->copies = (struct bytes_mut){memcpy(data, batches.data, batches.count), batches.count};
+    accept_records(loss, MIN(lost_max, loss->scan.found.record_count));
     return PYR_OK;
 }
 
@@ -256,52 +314,32 @@ static void append_gap_record(struct replica *replica, int64_t end)
  * whether they hold. */
 static bool prepare_drop(struct replica *replica)
 {
-    struct partition *partition = replica->partition;
-    struct shard *shard = partition->shard;
+    int64_t end = replica->loss->scan.offset_end;
 
-    if (partition->works[WORK_APPEND] || !replica->state.is_known) {
+    if (!replica->state.is_known || end > replica->state.conditions.committed) {
         return false;
     }
-    int64_t end = segment_log_close_at(partition->segments, replica->loss->offset);
-    if (end == 0 || end > replica->state.conditions.committed) {
-        return false;
-    }
-    if (partition->checkpoint.durable.segment < end) {
+    if (!loss_prepare_drop(replica->partition, end)) {
         append_gap_record(replica, end);
-        if (shard->checkpoint.state == SHARD_CHECKPOINT_IDLE && partition->offset_committed > end) {
-            shard_checkpoint_request(shard);
-        }
         return false;
     }
     return replica_snapshot_covers(replica, end); /* CMP-4 */
 }
 
-static void request_drop(struct replica *replica)
+static void finish_drop(struct replica *replica)
 {
     struct replica_loss *loss = replica->loss;
 
-    loss->drop = (struct segment_drop){loss->offset, loss->start, loss->found};
-    loss->state = LOSS_DROPPING;
-    cleaned_request_drop(replica->partition, &loss->drop);
-}
-
-void replica_on_drop(struct replica *replica, const struct pyr_error *error)
-{
-    struct replica_loss *loss = replica ? replica->loss : NULL;
-    if (!loss || loss->state != LOSS_DROPPING) {
-        return;
-    }
-    cleaned_request_drop(replica->partition, NULL);
-    replica_schedule(replica);
-    if (error) {
-        loss->error = *error;
+    if (loss->drop.error.code != PYR_OK) {
+        free_copies(loss);
+        loss->error = loss->drop.error;
         loss->state = LOSS_FOUND; /* The next repair measures the segment again. */
         repair_record_failure(replica);
         return;
     }
-    if (loss->found.record_count > 0) {
+    if (loss->drop.report.lost.record_count > 0) {
         replica->counts.losses++;
-        replica->counts.last_loss = loss->found;
+        replica->counts.last_loss = loss->drop.report.lost;
     }
     loss_free(replica);
     repair_on_rewrite(replica);
@@ -320,17 +358,34 @@ void loss_step(struct replica *replica)
     if (!loss || loss->is_running) {
         return;
     }
-    struct segment_log *segments = replica->partition->segments;
-    bool is_deleted = segment_log_segment_of(segments, loss->offset) > loss->offset;
-    if (is_deleted || !segment_log_is_only_copy(segments)) {
+    if (loss->state == LOSS_DROPPING && loss->drop.is_done) {
+        finish_drop(replica);
+        return;
+    }
+    struct partition *partition = replica->partition;
+    bool is_deleted = segment_log_segment_of(partition->segments, loss->offset) > loss->offset;
+    if (is_deleted || !segment_log_is_only_copy(partition->segments)) {
         loss_free(replica); /* The next repair decides what remains to be done. */
         return;
+    }
+    if (loss->state == LOSS_CLOSING) {
+        enum pyr_err err = loss_scan_begin(partition, loss->offset, &loss->scan, NULL);
+        if (err == PYR_OK) {
+            loss->state = LOSS_MEASURING;
+        } else if (err != PYR_ERR_BUSY) {
+            loss_free(replica);
+            return;
+        }
     }
     if (loss->state == LOSS_MEASURING) {
         measure_step(replica);
     }
+    if (loss->state == LOSS_EVICTING) {
+        evict_step(replica);
+    }
     if (loss->state == LOSS_ACCEPTED && prepare_drop(replica)) {
-        request_drop(replica);
+        loss->state = LOSS_DROPPING;
+        loss_request_drop(partition, &loss->drop);
     }
     loss->due_ns = replica_now_ns(replica) + LOSS_POLL_NS;
 }
@@ -338,6 +393,8 @@ void loss_step(struct replica *replica)
 uint64_t loss_due_ns(const struct replica *replica)
 {
     const struct replica_loss *loss = replica->loss;
+    bool is_polling = loss && (loss->state == LOSS_CLOSING || loss->state == LOSS_EVICTING ||
+                               loss->state == LOSS_ACCEPTED);
 
-    return loss && loss->state == LOSS_ACCEPTED ? loss->due_ns : UINT64_MAX;
+    return is_polling ? loss->due_ns : UINT64_MAX;
 }

@@ -189,6 +189,12 @@ void partition_report_scrub_damage(struct partition *partition, int64_t segment,
     }
 }
 
+void partition_clear_scrub_damage(struct partition *partition)
+{
+    partition->damage_segment = -1;
+    partition->damage_offset = -1;
+}
+
 void partition_check_read(struct partition *partition, struct log_read *read)
 {
     bool is_corrupt = segment_error_is_damage(read->err);
@@ -348,8 +354,7 @@ static void repair_record_success(struct replica *replica)
     replica->state_retry_ns = 0;
     cleaned_on_repair(partition);
     partition->shard->repairs++;
-    partition->damage_segment = -1;
-    partition->damage_offset = -1;
+    partition_clear_scrub_damage(partition);
     if (replica->options.changed) {
         replica->options.changed(replica->options.ctx);
     }
@@ -399,8 +404,7 @@ void repair_on_intact_segment(struct replica *replica,
         loss_free(replica);
     }
     if (partition->damage_segment == info->identity.offset_base) {
-        partition->damage_segment = -1;
-        partition->damage_offset = -1;
+        partition_clear_scrub_damage(partition);
     }
     if (was_repaired) {
         replica->state_retry_ns = 0;

@@ -631,9 +631,19 @@ MUST_CHECK enum pyr_err replica_check_loss(const struct replica *replica, struct
 /** Start to drop the records of replica_loss(), unless that has begun. Errors as above. */
 MUST_CHECK enum pyr_err replica_accept_loss(struct replica *replica, struct pyr_error *reterr);
 
-/** Report that compaction has dropped the accepted loss of @replica, which may be NULL, or has
- * failed with @error. */
-void replica_on_drop(struct replica *replica, const struct pyr_error *error);
+/** Return the offsets of replica_loss(), or NULL unless it waits to be accepted or filled. */
+const struct segment_loss_ranges *replica_loss_ranges(const struct replica *replica);
+
+/** Start to replace the records of replica_loss() with the untrusted @batches from a backup, which
+ * have record offsets. The rewrite fails if more than @lost_max records have no copy there. The
+ * errors are those above, PYR_ERR_INVALID and PYR_ERR_NO_MEMORY. */
+MUST_CHECK enum pyr_err replica_fill_loss(struct replica *replica,
+                                          struct bytes batches,
+                                          int64_t lost_max,
+                                          struct pyr_error *reterr);
+
+/** Forget the damage that the scrub has found in @partition, because it is repaired. */
+void partition_clear_scrub_damage(struct partition *partition);
 
 struct log_read;
 

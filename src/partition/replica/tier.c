@@ -155,6 +155,24 @@ enum pyr_err replica_tier_delete_local(struct replica *replica, bool is_space_lo
                : PYR_OK;
 }
 
+struct record_offset replica_uploaded_end(const struct replica *replica)
+{
+    const struct tier_mark *mark = replica_tier_mark(replica);
+    bool is_on = mark && tier_mode_of(mark->phase) == TIER_ON &&
+                 mark->phase == partition_state_newest_mark(&replica->state)->phase;
+
+    return (struct record_offset){is_on ? tier_mark_next(mark) : 0};
+}
+
+void replica_tier_evict(struct replica *replica, struct record_offset start)
+{
+    ASSERT(start.value <= replica_uploaded_end(replica).value); /* TIR-1 */
+
+    if (replica_tier_is_settled(replica) && start.value > proposed_start(replica)) {
+        (void)!replica_delete_records(replica, start, &(struct replica_proposal){0}, NULL);
+    }
+}
+
 struct log_suffix replica_suffix(const struct replica *replica, int64_t offset)
 {
     struct partition *partition = replica->partition;

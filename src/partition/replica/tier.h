@@ -52,3 +52,10 @@ MUST_CHECK enum pyr_err replica_tier_delete_local(struct replica *replica, bool 
 
 /** Estimate the size and age of the local data from the record @offset on. */
 struct log_suffix replica_suffix(const struct replica *replica, int64_t offset);
+
+/** Return the offset below which no record of @replica depends on its disk; 0 without tiering. */
+struct record_offset replica_uploaded_end(const struct replica *replica);
+
+/** Propose @start, which is at most replica_uploaded_end(), as the local start. This does nothing
+ * while the leader is not ready, so the caller repeats it until the start has moved. */
+void replica_tier_evict(struct replica *replica, struct record_offset start);

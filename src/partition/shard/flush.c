@@ -420,18 +420,14 @@ static bool has_unsynced_roll(const struct partition *partition)
                segment_log_end(partition->segments).segment;
 }
 
-void flush_roll_idle(struct partition *partition)
+/* Roll @partition if it is idle and unreplicated, and if that @is_due. */
+static void roll_if_idle(struct partition *partition, bool is_due)
 {
     struct work *work = shard_work_free(partition->shard);
     if (!work || partition->is_replicated || partition->works[WORK_APPEND] ||
         partition->offset_written < partition->offset_end) {
         return;
     }
-    int64_t base = 0;
-    bool is_due = segment_roll_due_ms(partition->segments, &base) <= partition->clock.newest_ms;
-    /* A segment from before the first clock record takes its age from the next one, so roll. */
-    is_due |= partition->clock.newest_ms > 0 && segment_log_clock(partition->segments) == 0 &&
-              segment_log_end(partition->segments).bytes > 0;
     work->parts.count = 0;
     bool is_planned = false;
     if (is_due) {
@@ -442,6 +438,23 @@ void flush_roll_idle(struct partition *partition)
     if (is_planned) {
         work_start(work, partition->shard);
     }
+}
+
+void flush_roll_idle(struct partition *partition)
+{
+    int64_t base = 0;
+    bool is_old = segment_roll_due_ms(partition->segments, &base) <= partition->clock.newest_ms;
+    /* A segment from before the first clock record takes its age from the next one, so roll. */
+    bool lacks_age = partition->clock.newest_ms > 0 &&
+                     segment_log_clock(partition->segments) == 0 &&
+                     segment_log_end(partition->segments).bytes > 0;
+
+    roll_if_idle(partition, is_old || lacks_age);
+}
+
+void flush_roll_now(struct partition *partition)
+{
+    roll_if_idle(partition, true);
 }
 
 static void sync_apply(struct shard *shard, struct work *work)

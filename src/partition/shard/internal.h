@@ -397,6 +397,9 @@ bool flush_plan_sync(struct partition *partition, struct work *work);
  * when its leader's next clock record is flushed. */
 void flush_roll_idle(struct partition *partition);
 
+/** Like flush_roll_idle(), whatever the age of the segment. */
+void flush_roll_now(struct partition *partition);
+
 /** Apply the result of the finished background job @work, and mark @work as free for reuse. */
 void flush_apply(struct work *work);
 

@@ -171,16 +171,15 @@ struct partition_clock {
 
 /* How far the log is compacted, and what the next compaction may drop. */
 struct partition_cleaned {
-    int64_t end;           /* The log is compacted below this offset. */
-    int64_t thinned_to;    /* Compactions since startup may have dropped records below here. */
-    int64_t purged_to;     /* Tombstones and markers may be gone below this offset. */
-    int64_t purge_wanted;  /* See partition_purge_below(). */
-    int64_t keyless_end;   /* See partition_drop_keyless(). */
-    int64_t keyless_done;  /* The last compaction dropped keyless records below this offset. */
-    int64_t failed_ms;     /* When a compaction last failed, by the log's clock, or 0. */
-    bool is_index_damaged; /* That compaction found a damaged .digest file. */
-    /* The damage that the next compaction must drop, or NULL. The replica owns it. */
-    const struct segment_drop *drop;
+    int64_t end;            /* The log is compacted below this offset. */
+    int64_t thinned_to;     /* Compactions since startup may have dropped records below here. */
+    int64_t purged_to;      /* Tombstones and markers may be gone below this offset. */
+    int64_t purge_wanted;   /* See partition_purge_below(). */
+    int64_t keyless_end;    /* See partition_drop_keyless(). */
+    int64_t keyless_done;   /* The last compaction dropped keyless records below this offset. */
+    int64_t failed_ms;      /* When a compaction last failed, by the log's clock, or 0. */
+    bool is_index_damaged;  /* That compaction found a damaged .digest file. */
+    struct loss_drop *drop; /* The damage that the next compaction must drop, or NULL; borrowed. */
 
     /* The same for tombstones alone. They are lower only in a log that has had markers. */
     int64_t tombstones_purged_to;

@@ -2,7 +2,7 @@
 /*
  * Tests what a single node does about damaged records, of which it has no other copy.
  *
- * Covers partition/replica/loss.c and node/replica/damage.c.
+ * Covers partition/replica/loss.c, partition/log/loss_scan.c and node/replica/damage.c.
  */
 #include <stdio.h>
 
@@ -331,6 +331,119 @@ TEST(loss, damage_that_goes_away_costs_nothing)
     CHECK_INT(accept_loss(&fixture), 0);
     CHECK_INT(survey(&fixture).failed_count, 0);
     CHECK_INT(survey(&fixture).skipped_count, 0);
+    cluster_sim_destroy(fixture.cluster);
+}
+
+TEST(loss, records_since_the_checkpoint_come_back_from_the_wal)
+{
+    for (int turn = 0; turn < DAMAGE_DELETED * 3; turn++) {
+        struct fixture fixture;
+        char path[PATH_BYTES_MAX];
+        start(&fixture, ASK_TOPIC, (struct sim_settings){0});
+        produce(&fixture, RECORDS);
+        run_s(&fixture, 10);
+        CHECK_INT(partition_of(&fixture)->checkpoint.durable.end, 0);
+        partition_drop_cache(partition_of(&fixture));
+        find_segment(&fixture, (int64_t)(turn / DAMAGE_DELETED) * (RECORDS / 2), path);
+
+        inflict(&fixture, path, (enum damage)(turn % DAMAGE_DELETED), 2 * (int64_t)BLOCK_BYTES);
+        (void)survey(&fixture);
+        run_s(&fixture, 5);
+
+        CHECK_INT(partition_of(&fixture)->replica->counts.repairs, 1);
+        CHECK_TEXT(fixture.message, "");
+        check_loss(&fixture, 0);
+        cluster_sim_destroy(fixture.cluster);
+    }
+}
+
+/* What a backup has: the batches of the whole log, as a consumer gets them. */
+struct copies {
+    uint8_t data[RECORDS * (VALUE_BYTES + 256)];
+    size_t positions[RECORDS + 1];
+};
+
+static void copy_batches(struct fixture *fixture, struct copies *copies)
+{
+    for (int64_t offset = 0; offset < RECORDS; offset++) {
+        const struct wire_message request = {
+            .kind = WIRE_FETCH,
+            .as.fetch = {.log = fixture->log, .offset = offset, .bytes_max = 1}};
+        const struct bytes batch = ask(fixture, request).payload;
+        memcpy(copies->data + copies->positions[offset], batch.data, batch.count);
+        copies->positions[offset + 1] = copies->positions[offset] + batch.count;
+    }
+}
+
+/* Send the copies of the records from @first to @end, and give the node time to use them. */
+static enum pyr_err fill_loss(struct fixture *fixture,
+                              const struct copies *copies,
+                              struct wire_damaged_range range,
+                              int64_t lost_max)
+{
+    const struct bytes batches = {copies->data + copies->positions[range.first],
+                                  copies->positions[range.end] - copies->positions[range.first]};
+    const struct wire_message request = {
+        .kind = WIRE_FILL_LOSS,
+        .as.fill_loss = {.log = fixture->log, .batches = batches, .lost_max = lost_max}};
+    enum pyr_err err = ask(fixture, request).as.fill_loss_response.error;
+
+    run_s(fixture, 20);
+    return err;
+}
+
+/* Damage a block of a log that has been copied, and return the offsets that the node asks for. */
+static struct wire_damaged_range start_with_copies(struct fixture *fixture, struct copies *copies)
+{
+    start(fixture, ASK_TOPIC, (struct sim_settings){0});
+    for (int count = 0; count < RECORDS; count++) {
+        produce(fixture, 1);
+        run_s(fixture, 3); /* Puts clock records between the batches. */
+    }
+    copy_batches(fixture, copies);
+    damage_while_stopped(fixture, 0, DAMAGE_ZEROS, BLOCK_BYTES);
+    const struct survey damaged = survey(fixture);
+    run_s(fixture, 2);
+
+    const struct wire_message query = {.kind = WIRE_FILL_LOSS, .as.fill_loss.log = fixture->log};
+    const struct wire_fill_loss_response damage = ask(fixture, query).as.fill_loss_response;
+    CHECK_INT(damage.range_count, 1);
+    CHECK_INT(damage.ranges[0].first, damaged.first_failed);
+    CHECK_INT(damage.ranges[0].end, damaged.first_failed + damaged.failed_count);
+    return damage.ranges[0];
+}
+
+TEST(loss, copies_from_a_backup_fill_a_gap)
+{
+    static struct copies copies;
+    struct fixture fixture;
+    const struct wire_damaged_range range = start_with_copies(&fixture, &copies);
+
+    copies.data[copies.positions[range.first] + 100] ^= 1;
+    CHECK_INT(fill_loss(&fixture, &copies, range, 0), PYR_ERR_INVALID);
+    copies.data[copies.positions[range.first] + 100] ^= 1;
+    CHECK_INT(fill_loss(&fixture, &copies, (struct wire_damaged_range){0, RECORDS}, 0), PYR_OK);
+
+    check_loss(&fixture, 0);
+    cluster_sim_destroy(fixture.cluster);
+}
+
+/* LOS-1 */
+TEST(loss, a_backup_with_a_part_of_the_gap_drops_the_rest_only_if_allowed)
+{
+    static struct copies copies;
+    struct fixture fixture;
+    const struct wire_damaged_range range = start_with_copies(&fixture, &copies);
+    const struct wire_damaged_range middle = {range.first + 1, range.end - 1};
+
+    CHECK_INT(fill_loss(&fixture, &copies, middle, 1), PYR_OK);
+    CHECK_INT(survey(&fixture).failed_count, range.end - range.first);
+    CHECK_INT(fill_loss(&fixture, &copies, middle, 2), PYR_OK);
+
+    const struct survey found = survey(&fixture);
+    CHECK_INT(found.failed_count, 0);
+    CHECK_INT(found.skipped_count, 2);
+    CHECK(strstr(fixture.message, "dropped 2 records"));
     cluster_sim_destroy(fixture.cluster);
 }
 

@@ -181,6 +181,37 @@ TEST(tier_read, names_a_damaged_or_missing_object)
     tiered_stop(fixture);
 }
 
+TEST(tier_read, takes_the_damaged_records_of_a_single_node_from_the_store)
+{
+    char dir[PATH_BYTES_MAX];
+    char path[PATH_BYTES_MAX];
+    struct tiered *fixture = tiered_start((struct cluster_sim_options){.nodes = 1});
+    CHECK_INT(tiered_create(fixture, 1, "remote.storage.enable=true"), PYR_OK);
+    CHECK_INT(tiered_produce(fixture, RECORDS), PYR_OK);
+    tiered_run(fixture, 10000);
+    const struct partition *partition = tiered_replica(fixture, 0)->replica->partition;
+    dir_path(partition->shard->dir, partition->name, dir);
+    segment_log_path(path, dir, 0);
+    cluster_sim_stop(fixture->cluster, 0);
+    while (cluster_sim_is_up(fixture->cluster, 0)) {
+        tiered_run(fixture, 100);
+    }
+
+    CHECK(sim_disk_flip(cluster_sim_disk(fixture->cluster, 0), path, 20000, 3));
+    cluster_sim_start(fixture->cluster, 0);
+    tiered_run(fixture, 5000);
+    for (int64_t offset = 0; offset < RECORDS; offset++) {
+        (void)tiered_fetch(fixture, 0, offset);
+    }
+    tiered_run(fixture, 10000);
+
+    tiered_check_records(fixture, 0, 0);
+    CHECK(tiered_status(fixture).local_start < RECORDS / 2);
+    CHECK_INT(tiered_replica(fixture, 0)->replica->damage, -1);
+    CHECK_INT(tiered_replica(fixture, 0)->replica->counts.losses, 0);
+    tiered_stop(fixture);
+}
+
 TEST(tier_read, downloads_a_garbled_object_again)
 {
     struct tiered *fixture = start((struct cluster_sim_options){.nodes = 1}, 1);

@@ -1,0 +1,81 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Finds out which records a damaged segment has lost, and rewrites the segment without its gaps.
+ * This is for a log that has no other replica: the sole replica of a partition, or an embedded log.
+ *
+ * The WAL still has the batches that were appended since the last checkpoint. The scan writes those
+ * back into the segment, so it counts only the gaps (segment/gap.h) of which no copy is left.
+ *
+ *   loss_scan_begin -> loss_scan_run ... until loss_scan_is_done -> loss_scan_end
+ *   loss_prepare_drop until true -> loss_request_drop -> wait for `is_done`
+ *
+ * Threads: the shard's thread, except for loss_scan_run().
+ */
+#pragma once
+
+#include "partition/shard/partition.h"
+#include "segment/compact.h"
+
+struct loss_scan {
+    struct segment_view view;
+    struct record_offset start; /* The log start offset. Records below it do not count as lost. */
+    int64_t offset;             /* The raw offset at which the scan continues. */
+    int64_t offset_end;         /* The raw offset at which it ends. The caller may lower it. */
+    int64_t checkpoint_end;     /* The WAL has no batches below this raw offset. */
+    char wal_dir[PATH_BYTES_MAX];
+
+    /* Results. */
+    struct segment_loss found;
+    struct segment_loss_ranges ranges;
+    bool is_damaged; /* The scan has met a gap, or has restored one. */
+};
+
+/* A request that compaction rewrite a segment. */
+struct loss_drop {
+    struct segment_drop permission;
+
+    /* Results. */
+    bool is_done;
+    struct segment_compact_report report;
+    struct pyr_error error;
+};
+
+/** Prepare @scan for the whole segment of @partition that has the raw @offset. This closes the
+ * segment to appends, so that its last block can be rewritten too. Returns PYR_ERR_BUSY while that
+ * is not possible, and PYR_ERR_OUT_OF_RANGE if there is no such segment. */
+MUST_CHECK enum pyr_err loss_scan_begin(struct partition *partition,
+                                        int64_t offset,
+                                        struct loss_scan *scan,
+                                        struct pyr_error *reterr);
+
+/** Scan about @bytes more. Blocks, and may run on any thread. */
+MUST_CHECK enum pyr_err loss_scan_run(struct loss_scan *scan,
+                                      uint64_t bytes,
+                                      struct pyr_error *reterr);
+
+/** Return whether @scan has reached its end. */
+static inline bool loss_scan_is_done(const struct loss_scan *scan)
+{
+    return scan->offset >= scan->offset_end;
+}
+
+/** Release the segment of @scan, if it has one. The results stay valid. */
+void loss_scan_end(struct partition *partition, struct loss_scan *scan);
+
+/** Check that batches from a backup may take the place of the damaged ones in the segment of
+ * @partition that has the raw @offset. Returns PYR_ERR_UNSUPPORTED if not. */
+MUST_CHECK enum pyr_err loss_check_fill(const struct partition *partition,
+                                        int64_t offset,
+                                        struct pyr_error *reterr);
+
+/** Return whether a checkpoint covers the closed segment of @partition that ends at @end, as its
+ * rewrite requires. If not, work toward that. A replica must append a batch after @end itself. */
+bool loss_prepare_drop(struct partition *partition, int64_t end);
+
+/** Start @drop, which must stay valid until it is done. NULL withdraws the request. */
+void loss_request_drop(struct partition *partition, struct loss_drop *drop);
+
+/** End the request of @partition, if it has one, with @report and @error, which may be NULL. */
+void loss_on_drop(struct partition *partition,
+                  const struct segment_compact_report *report,
+                  const struct pyr_error *error);
