@@ -151,6 +151,20 @@ struct pyr_store_stat {
     char scrub_first_error[320];
 };
 
+/* Options for pyr_log_repair. A zeroed struct selects the defaults. */
+struct pyr_repair_options {
+    const char *backup; /* The directory of a backup from pyr_log_backup, or NULL. */
+    bool accept_loss;   /* Drop the damaged records of which there is no copy. */
+};
+
+/* The result of pyr_log_repair. */
+struct pyr_repair {
+    int64_t records_filled; /* Damaged records that were taken from the backup. */
+    int64_t records_lost;   /* Damaged records that were dropped. */
+    int64_t offset_first;   /* The first dropped record, if there is one. */
+    int64_t offset_end;     /* The offset after the last dropped record. */
+};
+
 struct pyr_store;
 struct pyr_log;
 struct pyr_reader;
@@ -386,6 +400,29 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_backup(struct pyr_log *log,
                                                    const char *path,
                                                    struct pyr_error *reterr);
 
+/**
+ * Read all of @log, and repair its damage, while other threads keep using it. @options and
+ * @ret_repair may be NULL. Blocks. Thread-safe.
+ *
+ * Damaged records are taken from the WAL if they are recent, and otherwise from options->backup.
+ * With options->accept_loss, the others are dropped, and readers then skip their offsets. All other
+ * records keep their offsets, and the damaged bytes are moved to the log's quarantine/ directory.
+ * The disk needs space for a copy of one segment.
+ *
+ * To repair a table, close it, and open its log with pyr_store_log, with the table's name and
+ * partition 0. A key whose latest record is dropped gets its previous value again.
+ *
+ * Errors: those of pyr_store_open for the backup, and:
+ *   PYR_ERR_CORRUPT      Damaged records without a copy remain. The message gives their offsets.
+ *   PYR_ERR_FOREIGN      The backup has no copy of this log.
+ *   PYR_ERR_UNSUPPORTED  The damaged part was compacted, so the backup cannot be used for it.
+ *   PYR_ERR_LOCKED       @log belongs to an open table, or another thread is repairing it.
+ */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_repair(struct pyr_log *log,
+                                                   const struct pyr_repair_options *options,
+                                                   struct pyr_repair *ret_repair,
+                                                   struct pyr_error *reterr);
+
 /** Find the first record with a timestamp at or after @timestamp_ms. If there is none,
  * @ret_position is the end of the log. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_log_find_time(struct pyr_log *log,
@@ -416,8 +453,8 @@ PYR_API void pyr_reader_close(struct pyr_reader *reader);
  *
  * Errors:
  *   PYR_ERR_TIMEOUT       No record arrived in time.
- *   PYR_ERR_CORRUPT       The message names the file, position and offset. The reader stays before
- *                         the corrupt data and never returns it.
+ *   PYR_ERR_CORRUPT       The next records are damaged; the message gives their offsets. The reader
+ *                         stays before them. Seek past them, or call pyr_log_repair.
  *   PYR_ERR_OUT_OF_RANGE  The next records have been deleted. In a compacted log, this also occurs
  *                         if compaction removed tombstones for keys that the reader may have seen:
  *                         discard the derived state and seek to PYR_READ_FIRST.

@@ -167,11 +167,11 @@ static enum pyr_err copy_log(struct pyr_log *log, struct pyr_log *copy, struct p
     return PYR_OK;
 }
 
-static enum pyr_err open_and_copy(struct pyr_log *log,
-                                  const char *path,
-                                  struct pyr_store **store,
-                                  struct pyr_log **copy,
-                                  struct pyr_error *reterr)
+/* Open or create the copy of @log in @store. */
+static enum pyr_err open_copy(const struct pyr_log *log,
+                              struct pyr_store *store,
+                              struct pyr_log **ret_copy,
+                              struct pyr_error *reterr)
 {
     struct pyr_log_options options;
     char topic[LOG_NAME_BYTES_MAX];
@@ -181,10 +181,45 @@ static enum pyr_err open_and_copy(struct pyr_log *log,
     options.sync = PYR_SYNC_BATCH;
     options.segment_bytes = log->options.segment_bytes;
     (void)snprintf(topic, sizeof topic, "%.*s", (int)(strrchr(name, '-') - name), name);
+    return pyr_store_log(store, topic, log->number, &options, ret_copy, reterr);
+}
+
+static enum pyr_err open_and_copy(struct pyr_log *log,
+                                  const char *path,
+                                  struct pyr_store **store,
+                                  struct pyr_log **copy,
+                                  struct pyr_error *reterr)
+{
     TRY(store_check_fork(log->store, reterr));
     TRY(pyr_store_open(path, NULL, store, reterr));
-    TRY(pyr_store_log(*store, topic, log->number, &options, copy, reterr));
+    TRY(open_copy(log, *store, copy, reterr));
     return copy_log(log, *copy, reterr);
+}
+
+enum pyr_err log_open_backup(const struct pyr_log *log,
+                             const char *path,
+                             struct pyr_log **ret_copy,
+                             struct pyr_error *reterr)
+{
+    struct pyr_store_options options;
+    struct pyr_store *store = NULL;
+
+    pyr_store_options_init(&options);
+    options.must_exist = true;
+    TRY(pyr_store_open(path, &options, &store, reterr));
+    enum pyr_err err = claim_name(store, log, false, reterr);
+    if (err == PYR_ERR_FOREIGN) {
+        err = err_set(reterr, err, "the backup '%s' has no copy of this log", path);
+    }
+    if (err == PYR_OK) {
+        err = open_copy(log, store, ret_copy, reterr);
+    }
+    if (err != PYR_OK) {
+        pyr_store_close(store);
+        return err;
+    }
+    (*ret_copy)->owns_store = true;
+    return PYR_OK;
 }
 
 enum pyr_err pyr_log_backup(struct pyr_log *log, const char *path, struct pyr_error *reterr)

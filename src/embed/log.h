@@ -37,6 +37,7 @@ struct pyr_log {
     /* Accept records without a key even if the log is compacted. Set if the log backs a key-value
      * table. */
     bool allows_keyless;
+    bool is_repairing;       /* A thread is in pyr_log_repair(). */
     size_t gather_bytes_max; /* Size limit of a batch of single records; 0 for the default. */
 
     /* The open batch. */
@@ -105,6 +106,20 @@ void log_flush_for_readers(struct pyr_log *log);
 
 /** Make the new @reader fail instead of missing a purged tombstone, even at the log start. */
 void log_reader_require_tombstones(struct pyr_reader *reader);
+
+/** Handle a read of @log that has failed with PYR_ERR_CORRUPT at @offset. Return PYR_OK if the WAL
+ * had a copy, so that the read can be repeated. Otherwise say in @reterr which records are damaged,
+ * if that can be told. Blocks. The caller does not hold the store lock. */
+MUST_CHECK enum pyr_err log_restore_gap(struct pyr_log *log,
+                                        int64_t offset,
+                                        struct pyr_error *reterr);
+
+/** Open the backup at @path, and its copy of @log. The caller must close *@ret_copy, which closes
+ * the backup too. Returns PYR_ERR_FOREIGN if the backup has no such copy. */
+MUST_CHECK enum pyr_err log_open_backup(const struct pyr_log *log,
+                                        const char *path,
+                                        struct pyr_log **ret_copy,
+                                        struct pyr_error *reterr);
 
 /* The event that prompts a check for which batches to seal (close to new records and send to the
  * WAL). */

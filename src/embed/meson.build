@@ -17,6 +17,7 @@ embed_sources = files(
   'open.c',
   'compress.c',
   'reader.c',
+  'repair.c',
   'store_shards.c',
   'stat.c',
   'store.c',

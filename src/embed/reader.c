@@ -152,6 +152,11 @@ static enum pyr_err run_from_view_unlock(struct pyr_reader *reader,
         reader->missing_retries++;
         return PYR_OK; /* The segment was deleted or replaced concurrently; retry. */
     }
+    if (err == PYR_ERR_CORRUPT && reader->missing_retries < MISSING_MAX &&
+        log_restore_gap(reader->log, reader->offset, reterr) == PYR_OK) {
+        reader->missing_retries++;
+        return PYR_OK;
+    }
     reader->missing_retries = 0;
     if (err == PYR_OK && reader->run.count == 0) {
         reader->offset = reader->run_next;
