@@ -187,6 +187,29 @@ class DiskErrors(unittest.TestCase):
         saved, = cluster.nodes[1].data.glob("sole-0/quarantine/*")
         self.assertIn(b"xx?xx", saved.read_bytes())
 
+    def test_fill_from_backup(self):
+        """disk errors: `backup fill` puts damaged records back, and keeps the newer ones"""
+        cluster = harness.Cluster(1, SMALL)
+        self.start(cluster)
+        old, backup = cluster.directory / "old", cluster.directory / "backup"
+        lines = [f"{number:0999}\n" for number in range(21)]
+        for number, line in enumerate(lines):
+            cluster.type("produce", "--compression=none", "orders", lines=line).check_returncode()
+            if number in (5, 19):
+                cluster.type("backup", "create", old if number == 5 else backup).check_returncode()
+        cluster.stop()
+        with next(cluster.nodes[1].data.glob("orders-0/*.log")).open("r+b") as file:
+            file.seek(4096)
+            file.write(bytes(8192))
+        cluster.start()
+        cluster.health.expect("records_damaged", "consume", "orders")
+
+        self.assertRegex(cluster.type("backup", "fill", old).stderr, r"orders-0: the backup lacks \d+ of .* add --accept-loss")
+        self.assertRegex(cluster.type("backup", "fill", backup).stdout, r"orders: filled in \d+ records")
+
+        self.assertEqual(cluster.type("consume", "orders").stdout, "first\n" + "".join(lines))
+        harness.wait_for("health", lambda: cluster.type("why").returncode == 0)
+
     def test_damaged_metadata_of_one_node(self):
         """disk errors: a single node restores either copy of its metadata log, and keeps its topics"""
         cluster = harness.Cluster(1)

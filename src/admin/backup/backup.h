@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Creates, lists, verifies and restores a backup in a directory or an S3 bucket.
+ * Creates, lists, verifies and restores a backup in a directory or an S3 bucket, and fills the gaps
+ * of damaged partitions from it.
  *
  * The reporter receives struct backup_progress and struct backup_result.
  *
- * Threads: all functions block. An open backup serves one of the four operations, once.
+ * Threads: all functions block. An open backup serves one operation, once.
  */
 #pragma once
 
@@ -35,6 +36,9 @@ struct backup_options {
     bool may_resume;
     bool keeps_attached;
     bool includes_deleted;
+
+    /* For backup_fill. */
+    bool accepts_loss; /* Drop the damaged records that the backup lacks. */
 };
 
 enum backup_activity {
@@ -64,6 +68,7 @@ enum backup_action {
     BACKUP_RESUMED,          /* The totals leave out what an earlier restore had written. */
     BACKUP_RESTORED_OFFSETS, /* Only the group offsets, because the topic was attached. */
     BACKUP_LISTED,
+    BACKUP_FILLED,
 };
 
 struct backup_result {
@@ -120,3 +125,9 @@ MUST_CHECK enum pyr_err backup_verify_runs(struct backup *backup, struct pyr_err
 MUST_CHECK enum pyr_err backup_restore(struct backup *backup,
                                        struct client *client,
                                        struct pyr_error *reterr);
+
+/** Replace the damaged records that the cluster of @client knows of in the selected topics with
+ * their copies in the backup. Reports each topic. */
+MUST_CHECK enum pyr_err backup_fill(struct backup *backup,
+                                    struct client *client,
+                                    struct pyr_error *reterr);

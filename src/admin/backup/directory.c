@@ -402,7 +402,7 @@ enum pyr_err backup_discard_damaged(struct backup *backup, struct pyr_error *ret
     return PYR_OK;
 }
 
-enum pyr_err backup_verify(struct backup *backup, bool reports, struct pyr_error *reterr)
+enum pyr_err backup_load_selected(struct backup *backup, struct pyr_error *reterr)
 {
     const struct name_list *names = &backup->options.topics;
     ASSERT(!backup->manifest);
@@ -414,6 +414,12 @@ enum pyr_err backup_verify(struct backup *backup, bool reports, struct pyr_error
                            names->names[index]);
         }
     }
+    return PYR_OK;
+}
+
+enum pyr_err backup_verify(struct backup *backup, bool reports, struct pyr_error *reterr)
+{
+    TRY(backup_load_selected(backup, reterr));
     return backup_verify_files(backup, reports, reterr);
 }
 

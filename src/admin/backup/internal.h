@@ -56,8 +56,11 @@ struct backup {
 
 /* -- Verifying and fetching -- */
 
-/** Load the manifest of the run that the options select, and verify it with backup_verify_files.
- * PYR_ERR_NOT_FOUND: the run lacks a topic that the options name. */
+/** Load the manifest of the run that the options select. PYR_ERR_NOT_FOUND: the run lacks a topic
+ * that the options name. */
+MUST_CHECK enum pyr_err backup_load_selected(struct backup *backup, struct pyr_error *reterr);
+
+/** Call backup_load_selected and backup_verify_files. */
 MUST_CHECK enum pyr_err backup_verify(struct backup *backup,
                                       bool reports,
                                       struct pyr_error *reterr);

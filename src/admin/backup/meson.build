@@ -7,6 +7,7 @@ backup_dep = declare_dependency(dependencies: backup_deps, link_with: static_lib
   'create.c',
   'cut.c',
   'directory.c',
+  'fill.c',
   'restore.c',
   'runs.c',
   'settings.c',

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `pyralog backup create`, `list`, `verify` and `restore`, built on admin/backup/backup.h.
+ * `pyralog backup create`, `list`, `verify`, `restore` and `fill`, built on admin/backup/backup.h.
  */
 #include "admin/backup/backup.h"
 
@@ -44,6 +44,7 @@ static const char *const action_verbs[] = {
     [BACKUP_RESUMED] = "restored the remaining",
     [BACKUP_RESTORED_OFFSETS] = "restored the group offsets and",
     [BACKUP_LISTED] = "listed",
+    [BACKUP_FILLED] = "filled in",
 };
 
 /* -- Printing -- */
@@ -211,6 +212,8 @@ static enum pyr_err run_on_store(struct cli_session *session,
         err = list_runs(backup, &printer, reterr);
     } else if (session->command == &backup_verify_command) {
         err = backup_verify_runs(backup, reterr);
+    } else if (session->command == &backup_fill_command) {
+        err = backup_fill(backup, session->client, reterr);
     } else {
         err = backup_restore(backup, session->client, reterr);
     }
@@ -363,6 +366,31 @@ const struct args_command backup_restore_command = {
     .examples = LINES("pyralog backup restore /mnt/backup",
                       "pyralog backup restore -t orders --as=old-orders s3://backups/prod",
                       "pyralog backup restore -t orders --until=2026-12-22T17:00:00Z /mnt/backup"),
+    .run = backup_run,
+};
+
+static const struct args_option fill_table[] = {
+    {"topic", "TOPIC", NULL, "repair only this topic or table; may be repeated", ARGS_LIST,
+     FIELD(topics), .short_name = 't'},
+    {"accept-loss", NULL, NULL,
+     "if the backup has only some of a segment's damaged records, drop the others", ARGS_FLAG,
+     FIELD(options.accepts_loss)},
+    RUN_ROW("use this run instead of the last one"),
+    STORE_ROWS,
+    CONNECT_ROWS(JSON_HELP),
+};
+
+const struct args_command backup_fill_command = {
+    .words = "pyralog backup fill",
+    .summary = "replace damaged records with their copies in a backup",
+    .usage = LINES("pyralog backup fill [options] DIR"),
+    .about = LINES(
+        "Takes the damaged records that pyralog why reports from a backup, and puts them back at",
+        "their offsets while the node runs. Newer records stay. The node needs free disk space",
+        "for a copy of the damaged segment."),
+    OPTIONS(fill_table, struct backup_arguments),
+    .operand = "DIR",
+    .examples = LINES("pyralog backup fill --topic=orders /mnt/backup"),
     .run = backup_run,
 };
 

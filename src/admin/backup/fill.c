@@ -1,0 +1,238 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Fills the gaps that damage has left in partitions without another replica.
+ *
+ * A node handles one damaged segment at a time. For each, this asks the leader for the damaged
+ * offsets, sends the backup's batches for them, and waits until the segment has been rewritten.
+ */
+#include <inttypes.h>
+#include <string.h>
+
+#include "admin/backup/internal.h"
+#include "io/grow.h"
+#include "metadata/records.h"
+
+enum { FILL_POLL_MS = 200 };
+
+struct fill {
+    struct backup *backup;
+    const cJSON *topic;     /* In the manifest. */
+    const cJSON *partition; /* In the manifest. */
+    struct client_route route;
+
+    /* The backup's copies of the batches that are damaged in one segment. */
+    uint8_t *copies;
+    size_t copies_bytes;
+    size_t copies_capacity;
+    int64_t copied_count; /* How many damaged offsets they cover. */
+    int64_t lost_count;   /* How many they do not cover. */
+};
+
+/* Return how many of the damaged offsets in @damage lie from @first to @end. */
+static int64_t count_damaged(const struct wire_fill_loss_response *damage,
+                             int64_t first,
+                             int64_t end)
+{
+    int64_t count = 0;
+
+    for (uint32_t index = 0; index < damage->range_count; index++) {
+        const struct wire_damaged_range *range = &damage->ranges[index];
+        count += MAX(MIN(end, range->end) - MAX(first, range->first), 0);
+    }
+    return count;
+}
+
+/* Keep those of @batches that @damage lists. */
+static enum pyr_err keep_copies(struct fill *fill,
+                                const struct wire_fill_loss_response *damage,
+                                struct bytes batches,
+                                struct pyr_error *reterr)
+{
+    int64_t offset = 0;
+    struct batch_header last;
+    TRY(backup_check_batches(&(struct backup_totals){0}, batches, &offset, &last, reterr));
+
+    for (struct batch_iter iter = {.rest = batches}; batch_iter_next(&iter);) {
+        const struct batch_header *header = &iter.header;
+        int64_t count = count_damaged(damage, header->base_offset, batch_offset_end(header));
+        if (count == 0 || header->record_count == 0) {
+            continue;
+        }
+        if (fill->copies_bytes + iter.data.count > BATCH_BYTES_MAX) {
+            return err_set(reterr, PYR_ERR_TOO_LARGE,
+                           "more than 16 MiB of one segment are damaged; restore the topic from "
+                           "the backup instead");
+        }
+        if (!IO_RESERVE(fill->backup->io, &fill->copies, &fill->copies_capacity,
+                        fill->copies_bytes + iter.data.count)) {
+            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading the backup");
+        }
+        memcpy(fill->copies + fill->copies_bytes, iter.data.data, iter.data.count);
+        fill->copies_bytes += iter.data.count;
+        fill->copied_count += count;
+    }
+    return PYR_OK;
+}
+
+/* Read the data files that can have records of @damage. */
+static enum pyr_err read_copies(struct fill *fill,
+                                const struct wire_fill_loss_response *damage,
+                                struct pyr_error *reterr)
+{
+    int64_t first = 0;
+
+    for (const cJSON *file = manifest_first(fill->partition, "files"); file; file = file->next) {
+        bool has_end = manifest_get(file, "end") != NULL;
+        int64_t end = has_end ? manifest_number(file, "end") : INT64_MAX;
+        if (count_damaged(damage, first, end) > 0) {
+            struct bytes_mut data = {0};
+            TRY(backup_file_read(fill->backup, file, &data, reterr));
+            enum pyr_err err =
+                keep_copies(fill, damage, (struct bytes){data.data, data.count}, reterr);
+            io_free(fill->backup->io, data.data);
+            TRY(err);
+        }
+        first = has_end ? end : first;
+    }
+    return PYR_OK;
+}
+
+/* Collect the copies for @damage, and check that they are enough. */
+static enum pyr_err prepare_copies(struct fill *fill,
+                                   const struct wire_fill_loss_response *damage,
+                                   struct pyr_error *reterr)
+{
+    const struct log_id log = client_partition_log(fill->backup->client, fill->route.partition);
+    const struct topic_id topic = cluster_log_topic(&log, &(int32_t){0});
+    struct wire_uuid id;
+    int64_t first = damage->ranges[0].first;
+    int64_t end = damage->ranges[damage->range_count - 1].end;
+
+    memcpy(id.value, topic.value, sizeof id.value);
+    if (!manifest_has_id(fill->topic, "id", id)) {
+        return err_set(reterr, PYR_ERR_FOREIGN,
+                       "the backup has another topic of this name, from another cluster or from "
+                       "before the topic was created again");
+    }
+    TRY(read_copies(fill, damage, reterr));
+    fill->lost_count = count_damaged(damage, first, end) - fill->copied_count;
+    if (fill->copied_count == 0) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND,
+                       "the backup has none of the damaged records at offsets %" PRId64
+                       " to %" PRId64 "; use another backup, or run 'pyralog topic accept-loss'",
+                       first, end - 1);
+    }
+    if (fill->lost_count > 0 && !fill->backup->options.accepts_loss) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND,
+                       "the backup lacks %" PRId64 " of the damaged offsets from %" PRId64
+                       " to %" PRId64 "; to drop those, add --accept-loss",
+                       fill->lost_count, first, end - 1);
+    }
+    return PYR_OK;
+}
+
+/* Count the copies, which the node has begun to write. */
+static void count_copies(struct fill *fill)
+{
+    struct backup *backup = fill->backup;
+    struct pyr_error warning;
+
+    backup->totals.records += (uint64_t)fill->copied_count;
+    backup->totals.bytes += fill->copies_bytes;
+    if (fill->lost_count > 0) {
+        (void)err_set(&warning, PYR_ERR_NOT_FOUND,
+                      "%s-%" PRId64 ": dropping %" PRId64 " damaged offsets that the backup lacks",
+                      fill->topic->string, manifest_number(fill->partition, "partition"),
+                      fill->lost_count);
+        backup_warn(backup, &warning, false);
+    }
+}
+
+/* Send the copies, if there are any, and prepare those that the node needs next. */
+static enum pyr_err exchange_copies(struct fill *fill,
+                                    bool *ret_is_damaged,
+                                    struct pyr_error *reterr)
+{
+    struct client *client = fill->backup->client;
+    struct wire_message message = {.kind = WIRE_FILL_LOSS,
+                                   .as.fill_loss = {.batches = {fill->copies, fill->copies_bytes},
+                                                    .lost_max = fill->lost_count}};
+    struct client_call call;
+
+    enum pyr_err err = client_run(client, &fill->route, &message, &call, reterr);
+    const struct wire_fill_loss_response *damage = &call.response.as.fill_loss_response;
+    if (err == PYR_OK && damage->range_count == 0) {
+        count_copies(fill);
+    }
+    fill->copies_bytes = 0;
+    fill->copied_count = 0;
+    fill->lost_count = 0;
+    if (err == PYR_OK && damage->range_count > 0) {
+        err = prepare_copies(fill, damage, reterr);
+    }
+    *ret_is_damaged = err == PYR_OK && damage->is_damaged;
+    client_call_release(client, &call);
+    return err;
+}
+
+static enum pyr_err fill_partition(struct fill *fill, struct pyr_error *reterr)
+{
+    bool is_damaged = false;
+
+    TRY(exchange_copies(fill, &is_damaged, reterr));
+    while (is_damaged) {
+        engine_sleep(fill->backup->client, FILL_POLL_MS);
+        TRY(exchange_copies(fill, &is_damaged, reterr));
+    }
+    return PYR_OK;
+}
+
+/* Fill the partitions of the manifest's entry @topic. Return whether they are all intact now. */
+static bool fill_topic(struct backup *backup, const cJSON *topic, struct client_topic *open)
+{
+    uint32_t partition_count = client_topic_partitions(backup->client, open);
+    bool is_intact = true;
+
+    for (const cJSON *entry = manifest_first(topic, "partitions"); entry; entry = entry->next) {
+        int64_t number = manifest_number(entry, "partition");
+        if (number < 0 || number >= partition_count) {
+            continue;
+        }
+        struct fill fill = {.backup = backup, .topic = topic, .partition = entry};
+        struct pyr_error error;
+        fill.route.partition = client_topic_partition(backup->client, open, (uint32_t)number);
+        if (fill_partition(&fill, &error) != PYR_OK) {
+            err_wrap(&error, "%s-%" PRId64, topic->string, number);
+            backup_warn(backup, &error, true);
+            is_intact = false;
+        }
+        io_free(backup->io, fill.copies);
+    }
+    return is_intact;
+}
+
+enum pyr_err backup_fill(struct backup *backup, struct client *client, struct pyr_error *reterr)
+{
+    bool has_names = backup->options.topics.count > 0;
+
+    backup->client = client;
+    TRY(backup_load_selected(backup, reterr));
+    for (const cJSON *topic = manifest_first(backup->manifest, "topics"); topic;
+         topic = topic->next) {
+        if (!backup_is_selected(backup, topic->string)) {
+            continue;
+        }
+        struct client_topic *open = NULL;
+        enum pyr_err err = client_topic_open(client, topic->string, 0, &open, reterr);
+        if (err == PYR_ERR_NOT_FOUND && !has_names) {
+            continue;
+        }
+        TRY(err);
+        bool is_intact = fill_topic(backup, topic, open);
+        client_topic_close(client, open);
+        if (is_intact || backup->totals.records > 0) {
+            backup_report(backup, BACKUP_FILLED, topic);
+        }
+    }
+    return PYR_OK;
+}

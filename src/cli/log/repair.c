@@ -1,0 +1,137 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * `pyralog log repair`: calls pyr_log_repair() for each log of an embedded store.
+ */
+#include <inttypes.h>
+#include <pyralog/log.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "admin/format.h"
+#include "admin/inspect/datadir.h"
+#include "base/json.h"
+#include "cli/commands.h"
+
+struct log_names {
+    char (*rows)[LOG_NAME_BYTES_MAX];
+    size_t count;
+};
+
+/* List the logs of the store at @path. The caller must free @ret_names->rows. */
+static enum pyr_err list_store_logs(const char *path,
+                                    struct log_names *ret_names,
+                                    struct pyr_error *reterr)
+{
+    struct offline offline;
+    TRY(offline_open(path, &offline, reterr));
+
+    struct log_names names = {.rows = calloc(offline.log_count + 1, sizeof *names.rows)};
+    for (size_t index = 0; names.rows && index < offline.log_count; index++) {
+        if (!offline.logs[index].is_deleted) {
+            memcpy(names.rows[names.count++], offline.logs[index].name, sizeof *names.rows);
+        }
+    }
+    bool is_node = offline.dir.is_node;
+    offline_close(&offline);
+
+    *ret_names = names;
+    if (is_node) {
+        return err_set(reterr, PYR_ERR_FOREIGN,
+                       "'%s' belongs to a node, which repairs itself while it runs; start the "
+                       "node, and run 'pyralog why'",
+                       path);
+    }
+    return names.rows ? PYR_OK : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory");
+}
+
+static void print_repair(const char *name, const struct pyr_repair *repair, bool is_json)
+{
+    if (is_json) {
+        struct json json = json_start(stdout);
+        json_put_text(&json, "log", name);
+        json_put_int(&json, "records_filled", repair->records_filled);
+        json_put_int(&json, "records_lost", repair->records_lost);
+        json_put_int(&json, "first", repair->offset_first);
+        json_put_int(&json, "end", repair->offset_end);
+        json_finish(&json);
+        return;
+    }
+    if (repair->records_filled > 0) {
+        (void)printf("%s: filled in %s from the backup\n", name,
+                     plural((uint64_t)repair->records_filled, "record").text);
+    }
+    if (repair->records_lost > 0) {
+        (void)printf("%s: dropped %s from offset %" PRId64 " to %" PRId64 "\n", name,
+                     plural((uint64_t)repair->records_lost, "damaged record").text,
+                     repair->offset_first, repair->offset_end - 1);
+    }
+}
+
+static enum pyr_err repair_store_log(struct cli_session *session,
+                                     struct pyr_store *store,
+                                     const char *name,
+                                     struct pyr_error *reterr)
+{
+    const char *dash = strrchr(name, '-');
+    char topic[LOG_NAME_BYTES_MAX];
+    struct pyr_log *log = NULL;
+    struct pyr_repair repair = {0};
+    ASSERT(dash);
+
+    (void)snprintf(topic, sizeof topic, "%.*s", (int)(dash - name), name);
+    TRY(pyr_store_log(store, topic, (uint32_t)strtoul(dash + 1, NULL, 10), NULL, &log, reterr));
+    enum pyr_err err = pyr_log_repair(log, session->options, &repair, reterr);
+    pyr_log_close(log);
+
+    print_repair(name, &repair, session->is_json);
+    if (err == PYR_OK && !session->is_json) {
+        (void)printf("%s: all records can be read\n", name);
+    }
+    (void)fflush(stdout);
+    return err;
+}
+
+static enum pyr_err log_repair_run(struct cli_session *session, struct pyr_error *reterr)
+{
+    const char *path = session->args.operands[0];
+    struct log_names names = {0};
+    struct pyr_store *store = NULL;
+
+    enum pyr_err err = list_store_logs(path, &names, reterr);
+    if (err == PYR_OK) {
+        err = pyr_store_open(path, NULL, &store, reterr);
+    }
+    for (size_t index = 0; err == PYR_OK && index < names.count; index++) {
+        struct pyr_error error;
+        if (repair_store_log(session, store, names.rows[index], &error) != PYR_OK) {
+            session->status = args_fail(session->command, &error);
+        }
+    }
+    pyr_store_close(store);
+    free(names.rows);
+    return err;
+}
+
+static const struct args_option log_repair_table[] = {
+    {"backup", "DIR", NULL, "take damaged records from this backup of the store", ARGS_TEXT,
+     .field = offsetof(struct pyr_repair_options, backup)},
+    {"accept-loss", NULL, NULL, "drop the damaged records of which there is no copy", ARGS_FLAG,
+     .field = offsetof(struct pyr_repair_options, accept_loss)},
+    JSON_ROW("print a JSON object for each log"),
+};
+
+const struct args_command log_repair_command = {
+    .words = "pyralog log repair",
+    .summary = "repair the damaged records of an embedded store",
+    .usage = LINES("pyralog log repair [--backup=DIR] [--accept-loss] DIR"),
+    .about = LINES(
+        "Reads each log and table of the embedded store in DIR, which must not be in use. Damaged",
+        "records are taken from a backup, or dropped. All other records keep their offsets, and",
+        "the damaged bytes are moved to the log's quarantine directory. Without options, it lists",
+        "the first damaged offsets of each log. For a node, see pyralog topic accept-loss."),
+    OPTIONS(log_repair_table, struct pyr_repair_options),
+    .operand = "DIR",
+    .examples = LINES("pyralog log repair --backup=/mnt/backup ./data",
+                      "pyralog log repair --accept-loss ./data"),
+    .run = log_repair_run,
+};
