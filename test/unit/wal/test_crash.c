@@ -478,6 +478,12 @@ TEST(fault, never_trusts_a_sync_after_a_failed_one)
     }
     session.need = WAL_NEED_WRITTEN_BY;
     CHECK_INT(session_append(&session), PYR_OK);
+    /* The entry is written without a sync. Otherwise one durable write would do both. */
+    for (uint64_t written = wal_written_position(session.wal);
+         wal_written_position(session.wal) == written;) {
+        sim_advance(session.sim, NS_PER_MS);
+        session_poll(&session);
+    }
     sim_fault_add(session.sim, &(struct sim_fault){.kind = SIM_SYNC});
     uint64_t before = wal_durable_position(session.wal);
 
@@ -489,10 +495,9 @@ TEST(fault, never_trusts_a_sync_after_a_failed_one)
         session_poll(&session);
     }
 
-    /* A durable write needs no sync, in which case nothing fails. */
-    bool is_failed = wal_state(session.wal, NULL) == WAL_STATE_FAILED;
-    CHECK(is_failed || wal_durable_position(session.wal) >= position);
-    CHECK(!is_failed || wal_durable_position(session.wal) == before);
+    CHECK_INT(sim_fault_count(session.sim), 1);
+    CHECK_INT(wal_state(session.wal, NULL), WAL_STATE_FAILED);
+    CHECK(wal_durable_position(session.wal) == before && before < position);
     session_close(&session);
     sim_disk_destroy(disk);
 }
