@@ -142,12 +142,32 @@ struct client_link *links_next(struct client *client, uint32_t lane, uint64_t no
 
 /* -- Connecting -- */
 
+/* Return a node that has not refused the client, and so may only be slow to accept it, or NULL. */
+static const struct client_node *find_slow_node(const struct client *client)
+{
+    for (uint32_t index = 0; index < client->node_count; index++) {
+        const struct client_node *node = client->nodes[index];
+        if (node->connect_error.code != PYR_ERR_IO && !node->has_dropped_handshake) {
+            return node;
+        }
+    }
+    return NULL;
+}
+
 const struct pyr_error *links_last_error(struct client *client, const struct client_call *call)
 {
     const struct client_node *node =
         call->target == CLIENT_NODE ? node_find(client, call->node.value) : NULL;
 
-    return node && node->connect_error.code != PYR_OK ? &node->connect_error : &client->last_error;
+    if (node && node->connect_error.code != PYR_OK) {
+        return &node->connect_error;
+    }
+    /* One node that is down does not explain why a call that any node can take was not sent. */
+    if (call->target == CLIENT_ANY && client->last_error.code == PYR_ERR_IO) {
+        node = find_slow_node(client);
+        return node ? &node->connect_error : &client->last_error;
+    }
+    return &client->last_error;
 }
 
 /* A send fails if the node has closed the connection. `last_error` may hold the reason that it

@@ -219,7 +219,7 @@ static void call_expire(struct client *client, struct client_call *call)
     } else if (call->error.code == PYR_ERR_NOT_LEADER && call->target == CLIENT_CONTROLLER) {
         (void)err_set(&call->error, PYR_ERR_NOT_LEADER,
                       "no controller is available: are enough nodes up?");
-    } else if (call->error.code == PYR_OK && client->last_error.code != PYR_OK) {
+    } else if (call->error.code == PYR_OK && links_last_error(client, call)->code != PYR_OK) {
         call->error = *links_last_error(client, call);
     } else if (call->error.code == PYR_OK) {
         (void)err_set(&call->error, PYR_ERR_BUSY, "timed out before any node accepted the request");

@@ -9,6 +9,7 @@ import shutil
 import subprocess
 import tempfile
 import termios
+import threading
 import unittest
 from pathlib import Path
 
@@ -30,6 +31,7 @@ class Users(unittest.TestCase):
                                       "auth.admin_password_file": cls.write("admin.password", "admin's secret\n")}, with_proxy=False)
         cls.addClassCleanup(cluster.close)
         cluster.launch()
+        cls.cluster = cluster
         cls.anonymous = {"servers": str(cluster.nodes[1].client), "tls": {"ca_file": "ca.crt"}}
         cls.profile = cls.write("admin.json", json.dumps({**cls.anonymous, "user": "admin", "password_file": "admin.password"}))
         cls.env = {name: value for name, value in os.environ.items() if name != "PYRALOG_SERVER"} | {"PYRALOG_PROFILE": cls.profile}
@@ -236,6 +238,16 @@ class Users(unittest.TestCase):
                 self.fails(words, "permission denied", lines="x\n")
         if harness.has_sqlite():
             self.assertIn("v", self.ok(f"sql {reader}", lines='SELECT value FROM "app.kv";').split())
+
+    def test_slow_node(self):
+        """profiles: a command waits for a slow node, even if another one refuses its connection"""
+        self.cluster.pause(1)
+        resumption = threading.Timer(2.5, self.cluster.resume, [1])
+        resumption.start()
+        self.addCleanup(resumption.join)
+        closed = harness.Port()
+        self.addCleanup(closed.holder.close)
+        self.ok(f"user list --timeout=2m --server={closed},{self.cluster.nodes[1].client}")
 
     def test_sqlite_extension(self):
         """library: the SQLite extension passes a profile to pyr_client_open"""
