@@ -175,7 +175,7 @@ static enum pyr_err exchange_copies(struct fill *fill,
     return err;
 }
 
-static enum pyr_err fill_partition(struct fill *fill, struct pyr_error *reterr)
+static enum pyr_err fill_gaps_of_partition(struct fill *fill, struct pyr_error *reterr)
 {
     bool is_damaged = false;
 
@@ -188,7 +188,7 @@ static enum pyr_err fill_partition(struct fill *fill, struct pyr_error *reterr)
 }
 
 /* Fill the partitions of the manifest's entry @topic. Return whether they are all intact now. */
-static bool fill_topic(struct backup *backup, const cJSON *topic, struct client_topic *open)
+static bool fill_gaps_of_topic(struct backup *backup, const cJSON *topic, struct client_topic *open)
 {
     uint32_t partition_count = client_topic_partitions(backup->client, open);
     bool is_intact = true;
@@ -201,7 +201,7 @@ static bool fill_topic(struct backup *backup, const cJSON *topic, struct client_
         struct fill fill = {.backup = backup, .topic = topic, .partition = entry};
         struct pyr_error error;
         fill.route.partition = client_topic_partition(backup->client, open, (uint32_t)number);
-        if (fill_partition(&fill, &error) != PYR_OK) {
+        if (fill_gaps_of_partition(&fill, &error) != PYR_OK) {
             err_wrap(&error, "%s-%" PRId64, topic->string, number);
             backup_warn(backup, &error, true);
             is_intact = false;
@@ -228,7 +228,7 @@ enum pyr_err backup_fill(struct backup *backup, struct client *client, struct py
             continue;
         }
         TRY(err);
-        bool is_intact = fill_topic(backup, topic, open);
+        bool is_intact = fill_gaps_of_topic(backup, topic, open);
         client_topic_close(client, open);
         if (is_intact || backup->totals.records > 0) {
             backup_report(backup, BACKUP_FILLED, topic);
