@@ -33,6 +33,8 @@
 
 #define GRACE_NEVER_NS (UINT64_MAX / 4)
 
+#define WAL_LOST_WARNING_NS (NS_PER_S * 24 * 3600)
+
 /* See broker_stay_listed. This is the default of Kafka's broker.heartbeat.interval.ms. */
 #define STAY_LISTED_NS (2 * NS_PER_S)
 /* The time that the announcement of the shutdown then gets to reach the other nodes, and that the
@@ -259,6 +261,23 @@ static const struct broker_upcalls upcalls = {.receive_msg = broker_on_shard_msg
                                               .forget_metadata_log = manager_forget_log,
                                               .controller_state = manager_controller_state};
 
+static void report_wal_damage(struct broker_shard *broker, const struct shard_report *report)
+{
+    if (report->damage[0] != '\0') {
+        broker_log_warning(broker, "wal_repaired",
+                           "%s; recovery has continued past the damage, and %" PRIu32
+                           " logs without another replica have lost records. Check the disk",
+                           report->damage, report->logs_with_loss);
+    }
+    if (report->may_lack_node_state) {
+        broker_log_error(broker, "wal_lost",
+                         "%s; the last offset commits and transactions before the crash may be "
+                         "lost, so transactional producers are fenced and must restart",
+                         report->damage);
+        health_warn(broker, "wal_lost", report->damage, broker->now_ns + WAL_LOST_WARNING_NS);
+    }
+}
+
 enum pyr_err broker_open(struct io_loop *loop,
                          const struct broker_options *options,
                          struct broker_shard **ret_broker,
@@ -304,11 +323,8 @@ enum pyr_err broker_open(struct io_loop *loop,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening a shard");
     }
     enum pyr_err err = shard_open(loop, &shard, &broker->shard, ret_report, reterr);
-    if (err == PYR_OK && ret_report->damage[0] != '\0') {
-        broker_log_warning(broker, "wal_repaired",
-                           "%s; recovery has continued past the damage, and %" PRIu32
-                           " logs without another replica have lost records. Check the disk",
-                           ret_report->damage, ret_report->logs_with_loss);
+    if (err == PYR_OK) {
+        report_wal_damage(broker, ret_report);
     }
     if (err == PYR_OK && broker->index == 0) {
         err = manager_open(broker, reterr);

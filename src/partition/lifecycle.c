@@ -91,6 +91,7 @@ void shard_report_add(struct shard_report *sum, const struct shard_report *repor
     sum->indexes_rebuilt += report->indexes_rebuilt;
     sum->quarantined += report->quarantined;
     sum->logs_with_loss += report->logs_with_loss;
+    sum->may_lack_node_state |= report->may_lack_node_state;
     if (sum->damage[0] == '\0') {
         memcpy(sum->damage, report->damage, sizeof sum->damage);
     }

@@ -311,7 +311,7 @@ void batch_build_lost(const struct batch_lost *lost, uint8_t data[BATCH_HEADER_B
         .attributes = lost->is_internal ? BATCH_ATTRIBUTE_CONTROL : 0,
         .last_offset_delta = lost->offset_count - 1,
         .base_timestamp = lost->is_internal ? 1 : -1,
-        .max_timestamp = -1,
+        .max_timestamp = lost->timestamp_max,
         .producer_id = BATCH_PRODUCER_NONE,
         .producer_epoch = BATCH_PRODUCER_NONE,
         .base_sequence = BATCH_SEQUENCE_LOST,

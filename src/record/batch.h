@@ -246,6 +246,8 @@ struct batch_lost {
     int64_t offset;
     int32_t offset_count;
     int32_t epoch;
+    /* No lost record is likely to be newer, so a lookup by time stops here instead of passing. */
+    int64_t timestamp_max;
     bool is_internal; /* It stands for one internal batch, and takes no record offset. */
 };
 

@@ -24,6 +24,15 @@ int64_t aborted_offset_first(struct bytes batch)
     return is_marker && !marker.is_commit ? marker.first.raw : -1;
 }
 
+bool aborted_is_counted(struct bytes batch)
+{
+    if (batch.count == BATCH_HEADER_BYTES) {
+        const struct batch_header header = batch_header_of(batch);
+        return batch_is_lost(&header) && !batch_is_control(&header);
+    }
+    return aborted_offset_first(batch) >= 0;
+}
+
 static bool add_row(struct abort_search *search, const struct marker *marker, int64_t offset)
 {
     if (!IO_RESERVE(search->io, &search->rows, &search->capacity, search->count + 1)) {
@@ -48,6 +57,7 @@ bool abort_search_add(struct abort_search *search, struct bytes batches)
         if (!marker_read(iter.data, &iter.header, &marker)) {
             continue;
         }
+        search->skipped_from = 0; /* No earlier marker has a higher last stable offset. */
         bool is_wanted =
             !marker.is_commit && marker.first.raw >= 0 && marker.first.raw < search->range_end;
         if ((is_wanted && !add_row(search, &marker, iter.header.base_offset)) ||
@@ -77,11 +87,29 @@ static void drop_search_view(struct abort_search *search, struct segment_log *lo
     }
 }
 
+static void skip_to(struct abort_search *search, int64_t offset)
+{
+    if (offset <= search->offset) {
+        return;
+    }
+    if (search->skipped_from == 0) {
+        search->skipped_from = search->offset;
+    }
+    search->offset = offset;
+}
+
 bool abort_search_next(struct abort_search *search, struct segment_log *log)
 {
     if (search->error.code != PYR_OK && search->view.segment &&
         segment_view_is_stale(&search->view)) {
         (void)err_recode(&search->error, PYR_ERR_BUSY);
+    }
+    bool is_at_gap = search->error.code == PYR_ERR_CORRUPT && search->view.is_only_copy;
+    if (is_at_gap && search->skipped_from > 0) {
+        search->error = (struct pyr_error){0};
+        search->offset = search->skipped_from;
+        search->skipped_from = 0;
+        search->reads_all = true;
     }
     drop_search_view(search, log);
     if (search->offset < search->offset_end && log->is_installing) {
@@ -92,11 +120,12 @@ bool abort_search_next(struct abort_search *search, struct segment_log *log)
          index < log->count && search->offset < search->offset_end && search->error.code == PYR_OK;
          index++) {
         struct segment *segment = log->rows[index];
-        if (segment->info.end.abort_count > 0 && !MUTANT(abort_search_skips_segments)) {
+        bool must_read = segment->info.end.abort_count > 0 || search->reads_all;
+        if (must_read && !MUTANT(abort_search_skips_segments)) {
             segment_log_take_view(log, segment, &search->view);
             return true;
         }
-        search->offset = segment->info.end.offset;
+        skip_to(search, segment->info.end.offset);
     }
     if (search->count > 1) {
         qsort(search->rows, search->count, sizeof *search->rows, compare_rows);
@@ -116,12 +145,12 @@ static enum pyr_err seek_abort(struct abort_search *search)
                                        .info = &view->info};
     TRY(digest_index_floor(&index, SEGMENT_KEY_OFFSET, search->offset, &range, &search->error));
     if (range.before.abort_count == view->info.end.abort_count) {
-        search->offset = view->info.end.offset;
+        skip_to(search, view->info.end.offset);
         return PYR_OK;
     }
     TRY(digest_index_floor(&index, SEGMENT_KEY_ABORTS, range.before.abort_count, &range,
                            &search->error));
-    search->offset = MAX(search->offset, range.before.offset);
+    skip_to(search, range.before.offset);
     return PYR_OK;
 }
 
@@ -130,7 +159,7 @@ void abort_search_run(struct abort_search *search)
     int64_t end = MIN(search->view.info.end.offset, search->offset_end);
 
     for (int reads = 0; reads < READS_PER_RUN && search->offset < end; reads++) {
-        if (seek_abort(search) != PYR_OK || search->offset >= end) {
+        if (!search->reads_all && (seek_abort(search) != PYR_OK || search->offset >= end)) {
             return;
         }
         const struct segment_read want = {.offset = search->offset,

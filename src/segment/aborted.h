@@ -9,7 +9,10 @@
  * that file anyway, and therefore cannot lose an outcome.
  *
  * A search visits the abort markers from the start of the range on, until one shows that every
- * transaction in the range has ended. The log's owner drives it in bounded steps:
+ * transaction in the range has ended. If it meets a gap (gap.h), it also reads the commit markers
+ * that it has skipped, so that it fails only if an outcome may really be in the gap.
+ *
+ * The log's owner drives a search in bounded steps:
  *
  *   while (abort_search_next())   on the owner's thread
  *       abort_search_run()        on any thread
@@ -44,6 +47,8 @@ struct abort_search {
     /* Private. */
     size_t capacity;
     size_t segment_count; /* Rows that came from segments. */
+    int64_t skipped_from; /* Where the search first skipped ahead since its last marker, or 0. */
+    bool reads_all;       /* The search has met a gap, and no longer skips ahead. */
     struct segment_view view;
     struct bytes_mut buffer;
 };
@@ -51,6 +56,10 @@ struct abort_search {
 /** If @batch is a marker that aborts a transaction, return the raw offset at which that transaction
  * begins. Otherwise return -1. */
 int64_t aborted_offset_first(struct bytes batch);
+
+/** Return whether the index counts @batch as an abort marker. That includes a lost batch, which may
+ * stand for one, so that a search fails there. */
+bool aborted_is_counted(struct bytes batch);
 
 /** Search @batches, which the caller has in memory. Returns false if later batches need no search,
  * or if the search has failed. */

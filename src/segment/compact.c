@@ -6,6 +6,7 @@
  *   phase            next(), on the log's thread     run(), on any thread
  *   PHASE_ABORTS     references the next segment     lists its aborted transactions
  *   PHASE_BUILD_MAP  references the next segment     adds its keys to the key-to-offset map
+ *   PHASE_MARKERS    references the next segment     looks for lost markers, to drop gaps
  *   PHASE_OPEN       pins files, waits for readers   opens files, reads their stored hashes
  *   PHASE_WRITE      installs the new segment        filters, writes, syncs, swaps
  *   PHASE_FREE       claims the next group           frees the removed files in steps
@@ -18,74 +19,12 @@
 #include "base/mutant.h"
 #include "io/by_path.h"
 #include "io/grow.h"
-#include "segment/compact_filter.h"
+#include "segment/compact_internal.h"
 #include "segment/digest_index.h"
 #include "segment/internal.h"
 #include "segment/mirror.h"
 #include "segment/read.h"
 #include "segment/remove.h"
-#include "segment/writer.h"
-
-enum phase {
-    PHASE_ABORTS,
-    PHASE_BUILD_MAP,
-    PHASE_OPEN,
-    PHASE_WRITE,
-    PHASE_FREE,
-    PHASE_DONE,
-};
-
-/* Input segments that are merged into one output segment. */
-struct group {
-    struct segment_view views[SEGMENT_COMPACT_INPUTS_MAX];
-    struct segment *inputs[SEGMENT_COMPACT_INPUTS_MAX];
-    uint32_t count;
-    /* The merged segment. Allocated early, so that adding it to the log cannot fail. */
-    struct segment *output;
-    struct segment_info info;
-    struct segment_writer writer;
-    uint32_t input; /* Index of the input being read. */
-    int64_t offset; /* Next offset to read. */
-    struct segment_cursor cursor;
-    /* Number of records that compaction had dropped before this group of segments. */
-    uint64_t dropped_before;
-    bool is_done;      /* Compaction of this group of segments has finished. */
-    bool is_unchanged; /* The only input has nothing to drop, so it is not replaced. */
-    /* The renames that swap in the compacted segment have failed partway. */
-    bool is_swapping;
-};
-
-struct segment_compact {
-    struct segment_log *log;
-    struct io *io;
-    const char *dir;
-    struct segment_compact_options options;
-    enum phase phase;
-    struct segment_rewrite rewrite;
-    struct bytes_mut buffer;
-    struct segment_view view; /* The segment being read for the key-to-offset map, if any. */
-    struct segment_cursor cursor;
-    /* The key-to-offset map holds all keys from offset_clean up to this offset. */
-    int64_t mapped_end;
-    bool is_full;       /* The offset map, or the list of aborts, is full. */
-    uint64_t work_end;  /* The current step ends when rewrite.work_bytes reaches this. */
-    int64_t group_next; /* Base offset of the next group of segments to merge. */
-    struct group group;
-    int64_t step_bytes;
-    /* The removed .log files of the group whose blocks are not freed yet. */
-    struct io_file *shrinking[SEGMENT_COMPACT_INPUTS_MAX];
-    uint32_t shrinking_count;
-    struct digest_entry *history;
-    uint32_t history_count;
-    size_t history_capacity;
-    bool drops_gaps; /* The options had `drop`, of which this is a copy. */
-    struct segment_drop drop;
-    uint8_t *copies; /* Owns the memory of drop.copies, which shrinks as its batches are used. */
-    struct segment_gap_file gap_file;
-    struct segment_compact_report report;
-    enum pyr_err err;
-    struct pyr_error error;
-};
 
 static uint64_t dropped_count(const struct segment_compact *compact)
 {
@@ -301,107 +240,10 @@ static enum pyr_err filter_batch(struct segment_compact *compact,
                                  struct bytes batch,
                                  struct bytes *ret_kept)
 {
-    if (!compact->drops_gaps) {
-        return segment_rewrite_batch(&compact->rewrite, batch, ret_kept);
+    if (compact->drops_gaps) {
+        return compact_settle_batch(compact, batch, ret_kept);
     }
-    compact->rewrite.work_bytes += batch.count;
-    *ret_kept = batch;
-    return PYR_OK;
-}
-
-/* Put an empty batch in the place of the records of @gap before @end, and remove them from @gap. */
-static enum pyr_err drop_records(struct segment_compact *compact,
-                                 struct segment_gap *gap,
-                                 struct record_offset end)
-{
-    const struct segment_loss *accepted = &compact->drop.accepted;
-    struct segment_loss *lost = &compact->report.lost;
-    struct segment_gap part = *gap;
-    int64_t count = end.value - gap->record_offset.value;
-    if (count == 0) {
-        return PYR_OK;
-    }
-
-    part.record_end = end;
-    segment_loss_add(lost, &part, compact->drop.start);
-    if (lost->record_count > accepted->record_count ||
-        lost->abort_count > accepted->abort_count) { /* LOS-1 */
-        return err_set(&compact->error, PYR_ERR_CORRUPT,
-                       "more records of '%s' are damaged than were accepted", compact->dir);
-    }
-    gap->offset += count;
-    gap->record_offset = end;
-    gap->abort_count = 0;
-    return segment_writer_add_empty(&compact->group.writer, part.offset, count, &compact->error);
-}
-
-/* Write the copy at which @iter stands as the first records of @gap, and remove them from @gap. */
-static enum pyr_err write_copy(struct segment_compact *compact,
-                               struct segment_gap *gap,
-                               const struct batch_iter *iter)
-{
-    struct segment_writer *writer = &compact->group.writer;
-    const struct bytes_mut data = {compact->copies + (iter->data.data - compact->copies),
-                                   iter->data.count};
-    int64_t count = batch_offset_end(&iter->header) - iter->header.base_offset;
-    struct segment_batch batch;
-    const char *why = NULL;
-    ASSERT(iter->header.base_offset == gap->record_offset.value);
-
-    batch_set_offset_and_epoch(data, gap->offset, MAX(writer->info->end.epoch, 0));
-    enum pyr_err err = segment_writer_add(writer, iter->data, writer->info->end.clock_ms, &batch,
-                                          &why, &compact->error);
-    if (why) {
-        return err_set(&compact->error, err, "cannot fill a gap of '%s': %s", compact->dir, why);
-    }
-    gap->offset += count;
-    gap->record_offset.value += count;
-    compact->report.filled_count += count;
-    return err;
-}
-
-/* Write the records of @gap. Its internal entries are padded after them. */
-static enum pyr_err write_gap_records(struct segment_compact *compact, struct segment_gap gap)
-{
-    struct batch_iter iter = {.rest = compact->drop.copies};
-
-    TRY(segment_writer_pad(&compact->group.writer, gap.offset, gap.offset - gap.record_offset.value,
-                           &compact->error));
-    while (batch_iter_next(&iter) && batch_offset_end(&iter.header) <= gap.record_end.value) {
-        compact->drop.copies = iter.rest;
-        if (iter.header.base_offset >= gap.record_offset.value) {
-            TRY(drop_records(compact, &gap, (struct record_offset){iter.header.base_offset}));
-            TRY(write_copy(compact, &gap, &iter));
-        }
-    }
-    return drop_records(compact, &gap, gap.record_end);
-}
-
-/* Replace the gap at which a read of @view has failed. */
-static enum pyr_err drop_gap(struct segment_compact *compact, struct segment_view *view)
-{
-    struct segment_gap gap;
-
-    TRY(segment_gap_find(view, compact->group.offset, &gap, &compact->error));
-    if (gap.record_end.value > gap.record_offset.value) {
-        TRY(write_gap_records(compact, gap));
-    }
-    compact->rewrite.work_bytes += gap.position_end - gap.position;
-    compact->group.offset = gap.offset_end;
-    return segment_gap_save(view, &gap, &compact->gap_file, &compact->error);
-}
-
-/* Do what must be durable before a segment loses its gaps. */
-static enum pyr_err prepare_to_drop_gaps(struct segment_compact *compact)
-{
-    char path[PATH_BYTES_MAX];
-
-    /* A table's snapshot may refer to the lost records for its values. */
-    segment_path_join(path, compact->dir, SEGMENT_TABLE_FILE_NAME);
-    bool has_records = compact->report.lost.record_count > 0 || compact->report.filled_count > 0;
-    int errnum = has_records ? io_remove(compact->io, path) : 0;
-    TRY(err_check_errno(&compact->error, errnum == ENOENT ? 0 : errnum, "remove '%s'", path));
-    return segment_gap_sync(&compact->group.views[0], &compact->gap_file, &compact->error);
+    return segment_rewrite_batch(&compact->rewrite, batch, ret_kept);
 }
 
 static enum pyr_err write_output_run(struct segment_compact *compact, struct segment_run *run)
@@ -426,6 +268,8 @@ static enum pyr_err write_output_run(struct segment_compact *compact, struct seg
                                    &compact->error));
             int64_t clock_ms = group->views[group->input].info.end.clock_ms;
             err = segment_writer_add(&group->writer, kept, clock_ms, &batch, &why, &compact->error);
+        } else if (compact->drops_gaps) {
+            err = compact_drop_unmarked_batch(compact, one, run->internal_count);
         }
         if (why) { /* Batches that grew when they were recompressed can overflow the segment. */
             return err_set(&compact->error, PYR_ERR_TOO_LARGE, "cannot compact '%s': %s",
@@ -477,7 +321,7 @@ static enum pyr_err finish_output(struct segment_compact *compact)
     int64_t offset_base = group->info.identity.offset_base;
     group->is_done = true;
     group->is_unchanged = group->count == 1 && dropped_count(compact) == group->dropped_before &&
-                          !compact->drops_gaps;
+                          !compact_has_accepted_gaps(compact);
     if (group->is_unchanged) {
         segment_writer_close(&group->writer);
         keep_to_shrink(compact, offset_base, SEGMENT_SUFFIX_CLEANED);
@@ -518,8 +362,8 @@ static enum pyr_err write_inputs(struct segment_compact *compact, struct group *
         if (err == PYR_OK) {
             err = write_output_run(compact, &run);
             segment_handle_release(run.handle);
-        } else if (err == PYR_ERR_CORRUPT && compact->drops_gaps) {
-            err = drop_gap(compact, view);
+        } else if (err == PYR_ERR_CORRUPT && compact_has_accepted_gaps(compact)) {
+            err = compact_drop_gap(compact, view);
         }
         TRY(err);
     }
@@ -527,7 +371,7 @@ static enum pyr_err write_inputs(struct segment_compact *compact, struct group *
         return PYR_OK;
     }
     if (compact->drops_gaps) {
-        TRY(prepare_to_drop_gaps(compact));
+        TRY(compact_prepare_to_drop_gaps(compact));
     }
     return finish_output(compact);
 }
@@ -569,6 +413,8 @@ void segment_compact_run(struct segment_compact *compact, uint64_t bytes)
         abort_search_run(&rewrite->aborts);
     } else if (compact->phase == PHASE_BUILD_MAP) {
         compact->err = build_map(compact);
+    } else if (compact->phase == PHASE_MARKERS) {
+        rewrite->work_bytes += lost_markers_run(&compact->lost_markers, bytes);
     } else if (compact->phase == PHASE_OPEN) {
         compact->err = open_group(compact);
     } else if (compact->phase == PHASE_FREE) {
@@ -618,6 +464,27 @@ static bool next_aborts(struct segment_compact *compact)
     compact->err = aborts->error.code;
     if (segment_error_is_damage(compact->err) || compact->err == PYR_ERR_IO) {
         compact->report.offset_damaged = aborts->offset;
+    }
+    return false;
+}
+
+/* Prepare the next step of the search for lost markers. Returns false if it has ended. */
+static bool next_markers(struct segment_compact *compact)
+{
+    struct lost_markers *search = &compact->lost_markers;
+
+    if (lost_markers_next(search, compact->log)) {
+        return true;
+    }
+    compact->phase = PHASE_FREE; /* Continue by claiming the first segment. */
+    compact->error = search->error;
+    compact->err = search->error.code;
+    for (size_t index = 0; index < search->count; index++) {
+        const struct unmarked_txn *txn = &search->rows[index];
+        compact->group_next = MIN(compact->group_next, txn->raw_first);
+        if (txn->may_be_aborted) {
+            segment_aborts_add(&compact->report.aborts, 1, txn->first);
+        }
     }
     return false;
 }
@@ -689,7 +556,7 @@ static bool claim_group(struct segment_compact *compact)
         int64_t base = group->count ? group->inputs[0]->info.identity.offset_base : offset;
         bool fits =
             bytes <= (uint64_t)log->bytes_max && segment->info.end.offset - 1 - base <= INT32_MAX;
-        if (group->count > 0 && !fits) {
+        if (group->count > 0 && (!fits || compact->drops_gaps)) {
             break;
         }
         ASSERT(!segment->is_claimed);
@@ -772,6 +639,9 @@ enum segment_compact_step segment_compact_next(struct segment_compact *compact)
     if (compact->err == PYR_OK && compact->phase == PHASE_ABORTS && next_aborts(compact)) {
         return SEGMENT_COMPACT_RUN;
     }
+    if (compact->phase == PHASE_MARKERS && next_markers(compact)) {
+        return SEGMENT_COMPACT_RUN;
+    }
     if (compact->err != PYR_OK) {
         return SEGMENT_COMPACT_FAILED;
     }
@@ -791,6 +661,7 @@ enum segment_compact_step segment_compact_next(struct segment_compact *compact)
         install_output(compact);
         compact->phase = PHASE_FREE;
         break;
+    case PHASE_MARKERS:
     case PHASE_FREE:
         break;
     case PHASE_DONE:
@@ -855,7 +726,7 @@ static bool plan_compaction(struct segment_compact *compact)
                                                                           : compact->mapped_end);
 }
 
-/* Prepare @compact to rewrite only the segment of @drop. Return false if that is not eligible. */
+/* Prepare @compact to rewrite the segment of @drop. Return false if that is not eligible. */
 static bool plan_drop(struct segment_compact *compact, const struct segment_drop *drop)
 {
     const struct segment *segment = eligible_segment(compact, drop->offset);
@@ -867,6 +738,10 @@ static bool plan_drop(struct segment_compact *compact, const struct segment_drop
     compact->group_next = segment->info.identity.offset_base;
     compact->mapped_end = segment->info.end.offset;
     compact->phase = PHASE_FREE; /* No keys are needed, so continue by claiming the segment. */
+    if (drop->settles_transactions) {
+        lost_markers_init(&compact->lost_markers, compact->log, &segment->info);
+        compact->phase = PHASE_MARKERS;
+    }
     return true;
 }
 
@@ -946,6 +821,7 @@ void segment_compact_destroy(struct segment_compact *compact)
     segment_destroy(compact->io, compact->group.output);
     io_close(compact->io, compact->gap_file.file);
     abort_search_deinit(&compact->rewrite.aborts, log);
+    lost_markers_deinit(&compact->lost_markers, log);
     segment_rewrite_deinit(&compact->rewrite);
     io_free(compact->io, compact->buffer.data);
     io_free(compact->io, compact->history);

@@ -22,6 +22,10 @@
  * The same steps remove the damage from a log that has no other copy (gap.h). They then rewrite one
  * segment, keep all of its intact batches, and fill each gap with batches from a backup or with an
  * empty batch. The damaged bytes are saved in the log's quarantine directory.
+ *
+ * A transaction whose marker was in a gap is settled as in a compaction (lost_markers.h): its
+ * batches are dropped too, or stop being transactional. Earlier segments with such batches are
+ * rewritten first, so the gap still guards the others if the work is interrupted.
  */
 #pragma once
 
@@ -71,6 +75,7 @@ struct segment_compact_report {
     bool is_index_damaged;        /* The damage is in that segment's .digest file. */
     struct segment_loss lost;     /* The records of the gaps that no copy has filled. */
     int64_t filled_count;         /* The records of the gaps that copies have filled. */
+    struct segment_aborts aborts; /* When gaps are dropped. */
 };
 
 /* The caller's next action. */

@@ -317,6 +317,20 @@ static enum pyr_err filter_records(struct segment_rewrite *rewrite,
     return seal_batch(rewrite, &header, &builder, ret_data);
 }
 
+enum pyr_err segment_rewrite_as_committed(struct segment_rewrite *rewrite,
+                                          struct bytes data,
+                                          struct bytes *ret_data)
+{
+    struct batch_header header = batch_header_of(data);
+
+    TRY(ensure_scratch(rewrite, &rewrite->plain, data.count));
+    memcpy(rewrite->plain.data, data.data, data.count);
+    header.attributes &= (uint16_t)~BATCH_ATTRIBUTE_TRANSACTIONAL;
+    batch_seal((struct bytes_mut){rewrite->plain.data, data.count}, &header);
+    *ret_data = (struct bytes){rewrite->plain.data, data.count};
+    return PYR_OK;
+}
+
 enum pyr_err segment_rewrite_batch(struct segment_rewrite *rewrite,
                                    struct bytes data,
                                    struct bytes *ret_data)
@@ -338,9 +352,6 @@ enum pyr_err segment_rewrite_batch(struct segment_rewrite *rewrite,
         *ret_data = (struct bytes){0};
         return PYR_OK;
     }
-    TRY(ensure_scratch(rewrite, &rewrite->plain, data.count));
-    memcpy(rewrite->plain.data, data.data, data.count);
-    header.attributes &= (uint16_t)~BATCH_ATTRIBUTE_TRANSACTIONAL;
-    batch_seal((struct bytes_mut){rewrite->plain.data, data.count}, &header);
-    return filter_records(rewrite, (struct bytes){rewrite->plain.data, data.count}, ret_data);
+    TRY(segment_rewrite_as_committed(rewrite, data, &data));
+    return filter_records(rewrite, data, ret_data);
 }

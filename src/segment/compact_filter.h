@@ -65,3 +65,9 @@ MUST_CHECK enum pyr_err segment_rewrite_batch(struct segment_rewrite *rewrite,
 
 /** Free the key-to-offset map and the buffers of @rewrite, which may be all zeros. */
 void segment_rewrite_deinit(struct segment_rewrite *rewrite);
+
+/** Copy the transactional batch @data without that flag. *@ret_data is valid until the next call
+ * with @rewrite. Fails only with PYR_ERR_NO_MEMORY. */
+MUST_CHECK enum pyr_err segment_rewrite_as_committed(struct segment_rewrite *rewrite,
+                                                     struct bytes data,
+                                                     struct bytes *ret_data);

@@ -279,25 +279,6 @@ static uint32_t count_aborts(const struct interval *interval,
     return count;
 }
 
-/* Return whether the gap of @interval has a lost batch, which may stand for an abort marker that
- * the index has never counted. */
-static bool has_lost_records(const struct interval *interval)
-{
-    struct digest_entry point = interval->gap_start;
-
-    while (point.position < interval->gap_end.position) {
-        const struct bytes batch = step_batch(interval, &point);
-        struct batch_header header;
-        if (batch.count == 0 || batch_header_read(batch, &header, NULL) != PYR_OK) {
-            return false;
-        }
-        if (batch_is_lost(&header) && !batch_is_control(&header)) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static struct segment_gap interval_gap(const struct interval *interval)
 {
     const struct digest_entry *start = &interval->gap_start;
@@ -313,7 +294,7 @@ static struct segment_gap interval_gap(const struct interval *interval)
         .record_end = record_offset_of(end->offset, end->internal_count),
         .position = start->position,
         .position_end = end->position,
-        .abort_count = abort_count - MIN(intact_count, abort_count) + has_lost_records(interval),
+        .abort_count = abort_count - MIN(intact_count, abort_count),
     };
 }
 
@@ -592,6 +573,18 @@ enum pyr_err segment_gap_save(struct segment_view *view,
     return err_check_errno(reterr, errnum, "save the damaged bytes of '%s'", view->dir);
 }
 
+enum pyr_err segment_gap_save_batch(const struct segment_view *view,
+                                    struct bytes batch,
+                                    struct record_offset offset,
+                                    struct segment_gap_file *saved,
+                                    struct pyr_error *reterr)
+{
+    const struct segment_gap place = {.record_offset = offset};
+
+    return err_check_errno(reterr, append_gap_bytes(view, &place, batch, saved),
+                           "save an aborted batch of '%s'", view->dir);
+}
+
 enum pyr_err segment_gap_sync(const struct segment_view *view,
                               const struct segment_gap_file *saved,
                               struct pyr_error *reterr)
@@ -604,6 +597,14 @@ enum pyr_err segment_gap_sync(const struct segment_view *view,
     TRY(err_check_errno(reterr, io_sync(view->io, saved->file), "sync a file in '%s'", dir));
     TRY(io_dir_sync(view->io, dir, reterr));
     return io_dir_sync(view->io, view->dir, reterr);
+}
+
+void segment_aborts_add(struct segment_aborts *aborts, uint32_t count, struct record_offset first)
+{
+    if (count > 0 && (aborts->count == 0 || first.value < aborts->first.value)) {
+        aborts->first = first;
+    }
+    aborts->count += count;
 }
 
 void segment_loss_add(struct segment_loss *loss,

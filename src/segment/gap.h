@@ -53,6 +53,12 @@ struct segment_loss_ranges {
     } rows[SEGMENT_LOSS_RANGES_MAX];
 };
 
+/* The transactions that were aborted because their outcomes were lost. */
+struct segment_aborts {
+    uint32_t count;
+    struct record_offset first; /* Where the earliest one begins. */
+};
+
 /* The permission to drop the gaps of a segment. */
 struct segment_drop {
     int64_t offset;             /* Any raw offset in the segment. */
@@ -61,6 +67,9 @@ struct segment_drop {
     /* Verified batches from a backup, in the order of their record offsets. Those that lie within a
      * gap take its place, and their records are not lost. */
     struct bytes copies;
+    /* Also settle the transactions whose markers are in the gaps. lost_markers_init() says what the
+     * caller must wait for. */
+    bool settles_transactions;
 };
 
 /** Read like segment_view_read(), but end before a gap. Returns PYR_ERR_CORRUPT if the wanted
@@ -105,10 +114,20 @@ MUST_CHECK enum pyr_err segment_gap_save(struct segment_view *view,
                                          struct segment_gap_file *saved,
                                          struct pyr_error *reterr);
 
+/** Add to @saved the intact @batch at @offset, which is dropped because its outcome is lost. */
+MUST_CHECK enum pyr_err segment_gap_save_batch(const struct segment_view *view,
+                                               struct bytes batch,
+                                               struct record_offset offset,
+                                               struct segment_gap_file *saved,
+                                               struct pyr_error *reterr);
+
 /** Make @saved durable. @view is of the same segment. */
 MUST_CHECK enum pyr_err segment_gap_sync(const struct segment_view *view,
                                          const struct segment_gap_file *saved,
                                          struct pyr_error *reterr);
+
+/** Add @count transactions to @aborts. The earliest of them begins at @first. */
+void segment_aborts_add(struct segment_aborts *aborts, uint32_t count, struct record_offset first);
 
 /** Add to @loss the part of @gap that is not below @start, the log's first record. */
 void segment_loss_add(struct segment_loss *loss,

@@ -61,6 +61,14 @@ static bool raise_epoch(struct txn_decision *decision,
     return true;
 }
 
+void txn_retire_producer(struct txn *txn)
+{
+    if (txn->epoch < EPOCH_LAST) {
+        txn->epoch = EPOCH_LAST;
+        txn->last_epoch = -1;
+    }
+}
+
 static bool is_older(struct txn_connection left, struct txn_connection right)
 {
     return left.coordinator_epoch != right.coordinator_epoch

@@ -117,3 +117,6 @@ struct txn_decision txn_decide(const struct txn *txn, const struct txn_request *
 
 /** Return whether the open transaction @txn includes @log. */
 bool txn_has_partition(const struct txn *txn, const struct log_id *log);
+
+/** Use up the epochs of @txn. That fences its producer, whose successor gets a new producer id. */
+void txn_retire_producer(struct txn *txn);

@@ -355,6 +355,7 @@ static enum pyr_err load_files(struct wal *wal, struct pyr_error *reterr)
     TRY(err);
     wal->run = run.run;
     wal->resume = checkpoint.resume;
+    wal->link = checkpoint.resume; /* Until replay has found the end. */
     wal->checkpoint.number = checkpoint.number;
     wal->identity.file_bytes = checkpoint.file_bytes;
     wal->options.file_bytes = checkpoint.file_bytes;

@@ -51,6 +51,13 @@ class WalDamage(unittest.TestCase):
         self.produce(ROUNDS)
         self.assertEqual(self.consume()[0], [(round_, value_of(round_)) for round_ in range(ROUNDS + 1)])
 
+    def check_possible_loss(self):
+        self.produce(ROUNDS)
+        harness.wait_for("the finding", lambda: "accept-loss orders-0" in self.cluster.type("why").stdout)
+        self.assertEqual(self.cluster.type("topic", "accept-loss", "orders-0").returncode, 0)
+        harness.wait_for("reads pass the gap", lambda: len(self.consume()[0]) == ROUNDS + 1)
+        self.assertGreater(self.consume()[0][-1][0], ROUNDS)
+
     def crash_after_flush(self, node):
         harness.wait_for("the flush", lambda: any(value_of(ROUNDS - 1).encode() in path.read_bytes() for path in segments_of(node)))
         self.cluster.kill(node.number)
@@ -83,7 +90,7 @@ class WalDamage(unittest.TestCase):
         self.assertEqual(len(list(node.data.glob("wal/*/*.damaged"))), 1)
 
     def test_zeros_up_to_the_end(self):
-        """WAL damage: a single node keeps the records in its segment although zeros hide the WAL's end"""
+        """WAL damage: a single node keeps the records in its segment although zeros hide the WAL's end, and reports what may follow"""
         self.start(1)
         node = self.cluster.nodes[1]
         self.crash_after_flush(node)
@@ -91,7 +98,7 @@ class WalDamage(unittest.TestCase):
 
         self.cluster.start()
 
-        self.check_complete()
+        self.check_possible_loss()
 
     def test_only_copy(self):
         """WAL damage: without another copy, readers get an error at the lost record, and the others keep their offsets"""
@@ -122,7 +129,7 @@ class WalDamage(unittest.TestCase):
         self.produce(ROUNDS)
         self.cluster.kill(1)
         for path in node.data.glob("__meta-0/*.log*"):
-            if b"payments" in (data := path.read_bytes()):  # A power failure could cut off the newest batches.
+            if b"payments" in (data := path.read_bytes()):  # On a full disk, the change would be only in the WAL.
                 path.write_bytes(data.replace(b"payments", bytes(8)))
         zero_wal(node, "payments")
 
@@ -134,14 +141,12 @@ class WalDamage(unittest.TestCase):
         """WAL damage: without the WAL of a crash, a single node keeps its segments and reports a possible loss"""
         self.start(1)
         node = self.cluster.nodes[1]
+        self.assertEqual(self.cluster.type("consume", "--group=readers", "--count=1", "orders").returncode, 0)
         self.crash_after_flush(node)
         for path in node.data.glob("wal/*/*.wal"):
             path.unlink()
 
         self.cluster.start()
 
-        self.produce(ROUNDS)
-        harness.wait_for("the finding", lambda: "accept-loss orders-0" in self.cluster.type("why").stdout)
-        self.assertEqual(self.cluster.type("topic", "accept-loss", "orders-0").returncode, 0)
-        harness.wait_for("reads pass the gap", lambda: len(self.consume()[0]) == ROUNDS + 1)
-        self.assertGreater(self.consume()[0][-1][0], ROUNDS)
+        self.check_possible_loss()
+        self.assertIn("may have lost the last offset commits", " ".join(self.cluster.type("why").stdout.split()))

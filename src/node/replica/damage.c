@@ -143,8 +143,11 @@ static void report_unrepaired(struct hosted_partition *hosted)
             "has an intact copy, or the disk did not store it; retrying");
         return;
     }
-    (void)err_set(&problem, PYR_ERR_CORRUPT, "cannot read %s, and there is no other copy",
-                  describe_loss(loss).text);
+    (void)err_set(&problem, PYR_ERR_CORRUPT, "cannot read %s, and there is no other copy%s",
+                  describe_loss(loss).text,
+                  replica_loss_may_abort(hosted->replica)
+                      ? "; accepting the loss also aborts any transaction whose outcome is there"
+                      : "");
     if (err == PYR_ERR_UNSUPPORTED) {
         err_wrap(&obstacle, "%s", problem.message);
         record_problem(hosted, CAUSE_UNKNOWN, obstacle.message);
@@ -178,6 +181,13 @@ static void report_repair(struct hosted_partition *hosted, const struct logged_e
                      "log '%s': dropped %s, because the loss was accepted; any damaged bytes that "
                      "could be read are in the log's quarantine directory",
                      hosted->name, describe_loss(&counts->last_loss).text);
+    if (counts->last_aborts.count > 0) {
+        broker_log_error(broker, "transactions_lost",
+                         "log '%s': aborted %s whose outcome may have been among the lost records, "
+                         "from offset %" PRId64 " on; other partitions may have committed them",
+                         hosted->name, plural(counts->last_aborts.count, "transaction").text,
+                         counts->last_aborts.first.value);
+    }
 }
 
 void damage_report(struct hosted_partition *hosted, struct logged_events *logged)

@@ -41,6 +41,9 @@ static enum pyr_err adopt_batch(struct partition *partition,
     enum pyr_err err = err_check_errno(reterr, io_error_is_damage(errnum) ? 0 : errnum,
                                        "log '%s': cannot read a segment", partition->name);
     if (errnum == 0 && batch_read_verified(batch, &verified, NULL) == PYR_OK) {
+        /* A batch that bypasses the WAL is in its segment before its entry is durable. */
+        uint64_t bypass_bytes = partition->shard->options.bypass_bytes;
+        partition->holes.has_flushed_batch |= bypass_bytes == 0 || header->bytes < bypass_bytes;
         partition->epoch = MAX(header->epoch, partition->epoch);
         err = recovery_append(partition, batch, reterr);
     }
@@ -176,6 +179,7 @@ enum pyr_err holes_append_lost(struct partition *partition,
     const int32_t epoch_first = epoch_of(1, (struct node_id){1});
     struct batch_lost lost = {.epoch = MAX(MAX(end->epoch, partition->epoch_last), epoch_first),
                               .is_internal = true,
+                              .timestamp_max = -1,
                               .offset_count = 1};
 
     /* The order within the gap is unknown. Only the counts matter for later record offsets. */
@@ -184,6 +188,7 @@ enum pyr_err holes_append_lost(struct partition *partition,
         TRY(append_lost_batch(partition, lost, reterr));
     }
     lost.is_internal = false;
+    lost.timestamp_max = io_now_wall_ms(partition->shard->io);
     while (partition->offset_end < end->offset) {
         lost.offset_count =
             (int32_t)MIN(end->offset - partition->offset_end, LOST_BATCH_OFFSETS_MAX);
@@ -213,7 +218,10 @@ static enum pyr_err settle_unknown_end(struct partition *partition,
 
     TRY(adopt_all_flushed(partition, reterr));
     if (partition_holds_node_state(partition)) {
-        return PYR_OK; /* A mere suspicion must not take the whole node out of service. */
+        /* The segments have all metadata (FLU-1). The coordinators can go on from an earlier
+         * state, and a gap would take them out of service. */
+        partition->holes.may_lack_changes = !partition->is_metadata;
+        return PYR_OK;
     }
     const struct wal_log_end end = {.offset = partition->offset_end + (int64_t)hole_bytes,
                                     .epoch = partition->epoch,
@@ -286,6 +294,33 @@ enum pyr_err holes_bridge(struct partition *partition,
     return holes_append_lost(partition, &end, reterr);
 }
 
+enum pyr_err holes_check_wal_end(struct shard *shard,
+                                 struct wal_replay_report *found,
+                                 struct pyr_error *reterr)
+{
+    if (found->was_clean) {
+        return PYR_OK;
+    }
+    bool is_end_lost = false;
+    for (struct partition *at = shard->partitions; at; at = at->next) {
+        struct partition_holes *holes = &at->holes;
+        bool is_end_known = !holes->has_gap && !holes->needs_peers && !at->is_bypass_missing &&
+                            holes->entry_position >= found->unknown_end;
+        if (at->is_replicated && holes_is_only_copy(at) && is_end_known) {
+            holes->has_flushed_batch = false;
+            TRY(adopt_all_flushed(at, reterr));
+            is_end_lost |= holes->has_flushed_batch;
+        }
+    }
+    if (is_end_lost) {
+        struct wal_usage usage;
+        wal_usage(shard->wal, &usage);
+        found->unknown_end = UINT64_MAX;
+        found->unknown_bytes += usage.file_bytes;
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err settle_log(struct partition *partition,
                                const struct wal_replay_report *found,
                                struct pyr_error *reterr)
@@ -305,10 +340,6 @@ static enum pyr_err settle_log(struct partition *partition,
     } else if (is_end_unknown || holes->needs_peers) {
         holes->needs_peers = false;
         TRY(settle_unknown_end(partition, MAX(found->unknown_bytes, (uint64_t)MIB), reterr));
-    } else if (partition->is_replicated && !found->was_clean) {
-        /* Zeros over the last flushes look like the end of the WAL. But a sole replica flushes only
-         * what the WAL has made durable, so its segments can hold more only after such damage. */
-        TRY(adopt_all_flushed(partition, reterr));
     }
     partition->is_bypass_missing = false;
     if (holes->needs_peers && !MUTANT(hole_ignored_by_replica)) {
@@ -327,6 +358,25 @@ static enum pyr_err settle_log(struct partition *partition,
     return PYR_OK;
 }
 
+/* Put the metadata that replay has appended back into synced segments (FLU-1). Opening the logs has
+ * cut those back to the checkpoint. */
+static enum pyr_err sync_metadata(struct shard *shard, struct pyr_error *reterr)
+{
+    for (struct partition *at = shard->partitions; at; at = at->next) {
+        if (!flush_is_immediate(at)) {
+            continue;
+        }
+        enum pyr_err err = flush_now(shard, at, reterr);
+        if (err == PYR_OK) {
+            err = flush_sync_now(shard, at, reterr);
+        }
+        if (err != PYR_ERR_DISK_FULL) { /* The node must start before it can free space. */
+            TRY(err);
+        }
+    }
+    return PYR_OK;
+}
+
 enum pyr_err holes_finish(struct shard *shard,
                           const struct wal_replay_report *found,
                           struct shard_report *report,
@@ -341,6 +391,7 @@ enum pyr_err holes_finish(struct shard *shard,
         if (at->holes.lost_count > 0) {
             report->logs_with_loss++;
         }
+        report->may_lack_node_state |= at->holes.may_lack_changes;
     }
     if (wal_is_damaged(shard->wal)) {
         (void)snprintf(report->damage, sizeof report->damage, "%s", found->damage);
@@ -350,7 +401,7 @@ enum pyr_err holes_finish(struct shard *shard,
             "log '%.100s': the WAL has lost its end, or a batch that bypassed the WAL is damaged",
             changed->name);
     } else {
-        return PYR_OK;
+        return sync_metadata(shard, reterr);
     }
     TRY_WRAP(checkpoint_renew_wal(shard, reterr), reterr, "%s, and the repair failed",
              report->damage);

@@ -43,6 +43,13 @@ MUST_CHECK enum pyr_err holes_append_lost(struct partition *partition,
                                           const struct wal_log_end *end,
                                           struct pyr_error *reterr);
 
+/** Check whether replay has taken zeros for the end of the WAL, and if so add an unknown hole to
+ * its results @found. A sole replica flushes only what the WAL has made durable, so its segments
+ * hold more than the WAL only after such damage. Blocks. */
+MUST_CHECK enum pyr_err holes_check_wal_end(struct shard *shard,
+                                            struct wal_replay_report *found,
+                                            struct pyr_error *reterr);
+
 /** After the replay with the results @found, settle the logs of @shard that may have lost their
  * last entries. Then renew the WAL if it is damaged or a log was changed. Blocks. */
 MUST_CHECK enum pyr_err holes_finish(struct shard *shard,

@@ -151,6 +151,7 @@ static struct partition *partition_alloc(struct shard *shard, const struct log_s
     memcpy(partition->name, state->name, sizeof partition->name);
     partition->options = (struct partition_options){.is_cached = true};
     partition->is_replicated = state->is_replicated;
+    partition->is_metadata = flush_log_is_metadata(shard, state->name);
     partition->epoch = state->promised_epoch;
     partition->epoch_durable = state->promised_epoch;
     partition->entry_number = state->entry_number;

@@ -559,6 +559,7 @@ static enum pyr_err recover_wal(struct shard *shard,
     for (struct deleted *at = shard->deleted; at; at = at->next) {
         at->position = shard->position_end; /* DEL-2 */
     }
+    TRY(holes_check_wal_end(shard, &found, reterr));
     if (found.unknown_end > 0) {
         TRY(orphans_add_rest(shard, report, reterr));
     }

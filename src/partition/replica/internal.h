@@ -172,6 +172,7 @@ struct replica {
     struct replica_mirror mirror; /* Owner: mirror.c. */
     struct replica_repair *repair;
     struct replica_loss *loss; /* Damage that no replica can repair, or NULL; see loss.c. */
+    struct segment_aborts unreported_aborts; /* For the next loss that is dropped. */
     /* Local log reads for peers that asked for batches to repair their logs, and for
      * observers; one per peer. */
     struct peer_read *repair_sources;
@@ -629,6 +630,14 @@ bool loss_is_busy(const struct replica *replica);
 
 /** Continue to measure or to drop the loss of @replica, if it has one. */
 void loss_step(struct replica *replica);
+
+/** Return whether a loss of records has been accepted, and its gaps are not being dropped yet. */
+bool loss_is_accepted(const struct replica *replica);
+
+/** Fail with PYR_ERR_CORRUPT if the last transaction of @producer_id may have ended in a gap. */
+MUST_CHECK enum pyr_err loss_check_producer(const struct replica *replica,
+                                            int64_t producer_id,
+                                            struct pyr_error *reterr);
 
 /** Return when loss_step() must run next, or UINT64_MAX. */
 uint64_t loss_due_ns(const struct replica *replica);

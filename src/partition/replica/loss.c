@@ -16,9 +16,16 @@
  * copy in the WAL, the object store or the page cache. Nothing here survives a restart: the damage
  * is then found again, unless the new segment is already in place.
  *
+ * A gap may hold the marker of a transaction. If the producer state knows that the transaction has
+ * ended, compaction settles its batches (segment/lost_markers.h). But if the state was built around
+ * the gap, and no later marker tells, the transaction seems open. It stays so, which keeps readers
+ * from it, until the gap is repaired or the loss is accepted. In the second case it is aborted.
+ *
  * Invariants:
  *   LOS-1  a segment is rewritten only if that drops no more records than were accepted
  *   LOS-2  the marker of an aborted transaction is never dropped while its batches remain
+ *   LOS-3  while a transaction may have ended in a gap, its producer appends nothing, because the
+ *          next transaction would merge with it. No snapshot is saved, which would hide the doubt.
  */
 #include <inttypes.h>
 
@@ -28,6 +35,7 @@
 #include "partition/log/loss_scan.h"
 #include "partition/replica/internal.h"
 #include "partition/replica/tier.h"
+#include "partition/replica/transactions.h"
 
 enum { MEASURE_STEP_BYTES = 8 * MIB };
 
@@ -52,6 +60,8 @@ struct replica_loss {
     struct loss_drop drop;   /* From ACCEPTED on. */
     struct bytes_mut copies; /* The batches from a backup that `drop` refers to. */
     struct pyr_error error;  /* Why the last measurement or rewrite has failed. */
+    /* All transactions of the damaged segment have ended below this offset; 0 if not yet known. */
+    int64_t markers_end;
     uint64_t due_ns;
 };
 
@@ -170,7 +180,8 @@ static void evict_step(struct replica *replica)
         return;
     }
     const struct record_offset uploaded_end = replica_uploaded_end(replica);
-    if (uploaded_end.value > found->first.value) {
+    bool can_trim = !producers_may_lack_markers(&replica->state.producers); /* LOS-3 */
+    if (uploaded_end.value > found->first.value && can_trim) {
         replica_tier_evict(replica,
                            (struct record_offset){MIN(uploaded_end.value, found->end.value)});
         return;
@@ -218,14 +229,6 @@ enum pyr_err replica_check_loss(const struct replica *replica, struct pyr_error 
     if (loss->error.code != PYR_OK) {
         return err_set(reterr, PYR_ERR_FAILED, "cannot drop the damaged records of log '%s': %s",
                        name, loss->error.message);
-    }
-    if (loss->scan.found.abort_count > 0 &&
-        replica->state.producers.header.txns.is_used) { /* LOS-2 */
-        return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "the damage in log '%s' may include the marker of an aborted transaction, "
-                       "whose records would become visible; restore the topic from a backup, or "
-                       "run 'pyralog topic trim --before=%" PRId64 " %s'",
-                       name, loss->scan.found.end.value, name);
     }
     return PYR_OK;
 }
@@ -280,6 +283,12 @@ enum pyr_err replica_fill_loss(struct replica *replica,
                        partition->name);
     }
     TRY(loss_check_fill(partition, loss->offset, reterr));
+    if (lost_max == 0 && producers_may_lack_markers(&replica->state.producers)) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "the damage in log '%s' may include the outcome of a transaction, which a "
+                       "backup cannot bring back; accept the loss, which aborts that transaction",
+                       partition->name);
+    }
     TRY(check_copies(batches, reterr));
     uint8_t *data = io_alloc_raw(io, batches.count, 1);
     if (!data) {
@@ -292,7 +301,103 @@ enum pyr_err replica_fill_loss(struct replica *replica,
     return PYR_OK;
 }
 
+bool loss_is_accepted(const struct replica *replica)
+{
+    const struct replica_loss *loss = replica->loss;
+
+    return loss && loss->state == LOSS_ACCEPTED && loss->drop.permission.accepted.record_count > 0;
+}
+
+/* -- Transactions -- */
+
+bool replica_loss_may_abort(const struct replica *replica)
+{
+    const struct segment_loss *found = replica_loss(replica);
+
+    return found && replica_may_have_transactions(replica) &&
+           (found->abort_count > 0 || producers_may_lack_markers(&replica->state.producers));
+}
+
+enum pyr_err loss_check_producer(const struct replica *replica,
+                                 int64_t producer_id,
+                                 struct pyr_error *reterr)
+{
+    const struct producers *producers = &replica->state.producers;
+    if (producers->gap_end == 0 || producer_id == PRODUCER_NO_ID) {
+        return PYR_OK;
+    }
+    const struct producer_row row = producers_find(producers, producer_id);
+    if (producers_may_lack_marker(producers, &row)) { /* LOS-3 */
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "log '%s': the outcome of the transaction of producer %" PRId64
+                       " at offset %" PRId64 " may be among the damaged records; run 'pyralog why'",
+                       replica->partition->name, producer_id, row.txn.first.record.value);
+    }
+    return PYR_OK;
+}
+
+/* Abort the transactions that seem open, but may have ended in a gap. If the log takes no marker
+ * now, the next step tries again. */
+static void abort_unmarked_transactions(struct replica *replica)
+{
+    const struct producers *producers = &replica->state.producers;
+    struct producer_row row = producers_oldest_open(producers);
+
+    while (producers_may_lack_marker(producers, &row)) {
+        const struct marker marker = {.producer_id = row.id,
+                                      .producer_epoch = row.epoch,
+                                      .coordinator_epoch = row.txn.coordinator_epoch};
+        struct replica_response response;
+        if (replica_append_marker(replica, &marker, row.account, &response, NULL) != PYR_OK ||
+            response.result != REPLICA_APPENDED) {
+            return;
+        }
+        segment_aborts_add(&replica->unreported_aborts, 1, row.txn.first.record);
+        row = producers_oldest_open(producers);
+    }
+}
+
+/* Work toward the end of every transaction that begins below @end. Return whether they have all
+ * ended, with their markers in a segment or in a gap. */
+static bool end_transactions(struct replica *replica, int64_t end)
+{
+    struct replica_loss *loss = replica->loss;
+    const struct partition *partition = replica->partition;
+    struct offset_pair stable;
+
+    abort_unmarked_transactions(replica);
+    if (loss->markers_end == 0 && replica_stable_offset(replica, &stable) && stable.raw >= end) {
+        loss->markers_end = partition->offset_committed;
+    }
+    return loss->markers_end > 0 && partition->offset_written >= loss->markers_end;
+}
+
 /* -- Dropping -- */
+
+/* Leave the current loss for later, and have the repair examine the damage at @offset. */
+static void turn_to_damage(struct replica *replica, int64_t offset)
+{
+    loss_free(replica);
+    replica->damage = -1;
+    partition_report_damage(replica->partition, offset);
+}
+
+/* Handle a loss of no records, while a transaction may have ended in the gap at @offset. No
+ * snapshot can cover the segment until that is resolved (LOS-3). */
+static void turn_to_gap(struct replica *replica, int64_t offset)
+{
+    const struct segment_log *segments = replica->partition->segments;
+
+    if (segment_log_segment_of(segments, offset) !=
+        segment_log_segment_of(segments, replica->loss->offset)) {
+        turn_to_damage(replica, offset);
+        return;
+    }
+    /* That gap is readable again, so the state must be built again. */
+    loss_free(replica);
+    partition_state_clear(&replica->state);
+    replica->state_retry_ns = 0;
+}
 
 /* Make a newer segment follow the damaged one, which ends at @end. The batch that does so also
  * records the loss in the log. */
@@ -323,13 +428,26 @@ static bool prepare_drop(struct replica *replica)
         append_gap_record(replica, end);
         return false;
     }
-    return replica_snapshot_covers(replica, end); /* CMP-4 */
+    if (loss_is_accepted(replica) && replica_may_have_transactions(replica)) { /* LOS-2 */
+        replica->loss->drop.permission.settles_transactions = true;
+        if (!end_transactions(replica, end)) {
+            return false;
+        }
+    }
+    return replica->state.is_known && replica_snapshot_covers(replica, end); /* CMP-4 */
 }
 
 static void finish_drop(struct replica *replica)
 {
     struct replica_loss *loss = replica->loss;
+    const struct segment_compact_report *report = &loss->drop.report;
+    int64_t base = segment_log_segment_of(replica->partition->segments, loss->offset);
 
+    if (report->offset_damaged >= 0 && report->offset_damaged < base) {
+        /* A transaction reaches back to a segment whose loss has not been accepted. */
+        turn_to_damage(replica, report->offset_damaged);
+        return;
+    }
     if (loss->drop.error.code != PYR_OK) {
         free_copies(loss);
         loss->error = loss->drop.error;
@@ -337,9 +455,12 @@ static void finish_drop(struct replica *replica)
         repair_record_failure(replica);
         return;
     }
-    if (loss->drop.report.lost.record_count > 0) {
+    if (report->lost.record_count > 0) {
+        segment_aborts_add(&replica->unreported_aborts, report->aborts.count, report->aborts.first);
         replica->counts.losses++;
-        replica->counts.last_loss = loss->drop.report.lost;
+        replica->counts.last_loss = report->lost;
+        replica->counts.last_aborts = replica->unreported_aborts;
+        replica->unreported_aborts = (struct segment_aborts){0};
     }
     loss_free(replica);
     repair_on_rewrite(replica);
@@ -382,6 +503,12 @@ void loss_step(struct replica *replica)
     }
     if (loss->state == LOSS_EVICTING) {
         evict_step(replica);
+    }
+    const struct producers *producers = &replica->state.producers;
+    bool drops_nothing = loss->state == LOSS_ACCEPTED && !loss_is_accepted(replica);
+    if (drops_nothing && producers_may_lack_markers(producers)) {
+        turn_to_gap(replica, producers->gap_end - 1);
+        return;
     }
     if (loss->state == LOSS_ACCEPTED && prepare_drop(replica)) {
         loss->state = LOSS_DROPPING;

@@ -186,6 +186,9 @@ enum replica_commit_status replica_commit_status(const struct replica *replica,
         enum replica_commit_status over = is_gone ? COMMIT_STATUS_UNKNOWN : COMMIT_STATUS_LOST;
         return is_overtaken ? over : COMMIT_STATUS_PENDING;
     }
+    if (proposal->offset_end > flush_acknowledgeable_end(replica->partition)) { /* FLU-1 */
+        return COMMIT_STATUS_PENDING;
+    }
     if (committed >= proposal->offset_end) {
         return COMMIT_STATUS_COMMITTED;
     }

@@ -137,8 +137,9 @@ struct replica_counts {
     uint64_t repairs; /* Damaged ranges repaired. */
     uint64_t losses;  /* How often damaged records were dropped. These count as repairs too. */
     struct segment_loss last_loss;
-    uint64_t configs_recovered; /* Configurations recovered from a peer's snapshot. */
-    uint64_t repairs_failed;    /* Repair attempts that failed. */
+    struct segment_aborts last_aborts; /* The transactions that were aborted with `last_loss`. */
+    uint64_t configs_recovered;        /* Configurations recovered from a peer's snapshot. */
+    uint64_t repairs_failed;           /* Repair attempts that failed. */
     /* Times that the derived state was rebuilt, including at open. */
     uint64_t state_builds;
     /* Times that state such as producer state was rebuilt from a snapshot, not the whole log. */
@@ -630,6 +631,9 @@ MUST_CHECK enum pyr_err replica_check_loss(const struct replica *replica, struct
 
 /** Start to drop the records of replica_loss(), unless that has begun. Errors as above. */
 MUST_CHECK enum pyr_err replica_accept_loss(struct replica *replica, struct pyr_error *reterr);
+
+/** Return whether accepting the loss of @replica may abort transactions. */
+bool replica_loss_may_abort(const struct replica *replica);
 
 /** Return the offsets of replica_loss(), or NULL unless it waits to be accepted or filled. */
 const struct segment_loss_ranges *replica_loss_ranges(const struct replica *replica);

@@ -140,6 +140,8 @@ void replica_notify_owner(struct replica *replica)
                                         .committed = replica->partition->offset_committed,
                                         .start = replica->partition->record_start,
                                         .acknowledged = propose_acknowledged_end(replica)};
+    observed.acknowledged =
+        MIN(observed.acknowledged, flush_acknowledgeable_end(replica->partition));
     observed.leads = replica_leads(replica, &observed.epoch);
     observed.leader = observed.follows ? replica->consensus.leader : QUORUM_NO_MEMBER;
     const struct replica_observed *last = &replica->observed;

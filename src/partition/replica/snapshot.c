@@ -495,7 +495,8 @@ static bool save_is_due(const struct replica *replica, uint64_t bytes)
     bool is_durable =
         partition->offset_durable >= partition->offset_committed || MUTANT(snapshot_ahead_of_log);
     return is_healthy && is_durable && replica->state.is_known && !replica->saving &&
-           !partition->is_inline;
+           !partition->is_inline &&
+           !producers_may_lack_markers(&replica->state.producers); /* LOS-3 */
 }
 
 static uint64_t save_bytes(const struct replica *replica)
@@ -506,6 +507,12 @@ static uint64_t save_bytes(const struct replica *replica)
     return bytes > 0 ? bytes : MAX(STATE_SAVE_BYTES, producer_count * STATE_SAVE_PRODUCER_BYTES);
 }
 
+/* Return whether the state was built around a gap that has since been repaired or dropped. */
+static bool has_outlived_gap(const struct replica *replica)
+{
+    return replica->state.producers.gap_end > 0 && replica->damage < 0;
+}
+
 uint64_t replica_state_due_ns(const struct replica *replica)
 {
     ASSERT(replica->failure.code == PYR_OK);
@@ -513,7 +520,7 @@ uint64_t replica_state_due_ns(const struct replica *replica)
     if (!replica->state.is_known) {
         return has_reached_snapshot(replica) ? replica->state_retry_ns : UINT64_MAX;
     }
-    return save_is_due(replica, save_bytes(replica)) ? 0 : UINT64_MAX;
+    return save_is_due(replica, save_bytes(replica)) || has_outlived_gap(replica) ? 0 : UINT64_MAX;
 }
 
 void replica_state_step(struct replica *replica)
@@ -527,6 +534,10 @@ void replica_state_step(struct replica *replica)
         replica->snapshot_offset = is_newer ? replica->saving->offset : replica->snapshot_offset;
         save_free(io, replica->saving);
         replica->saving = NULL;
+    }
+    if (has_outlived_gap(replica)) {
+        partition_state_clear(&replica->state);
+        replica->state_retry_ns = 0;
     }
     bool is_due = !replica->state.is_known && !replica_has_deferred(replica) &&
                   has_reached_snapshot(replica) && io_now_mono_ns(io) >= replica->state_retry_ns;
@@ -554,7 +565,7 @@ bool replica_snapshot_covers(struct replica *replica, int64_t offset)
     bool may_save = partition_require_dir(replica->partition, NULL) == PYR_OK && !replica->saving &&
                     partition->shard->failure.code == PYR_OK && !partition->is_deleting &&
                     partition->offset_durable >= partition->offset_committed;
-    if (may_save) {
+    if (may_save && !producers_may_lack_markers(&replica->state.producers)) { /* LOS-3 */
         save_start(replica);
     }
     return false;

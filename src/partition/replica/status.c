@@ -28,6 +28,11 @@ bool replica_is_damaged(const struct replica *replica)
     return replica->damage_notice_ns > 0;
 }
 
+bool replica_may_lack_changes(const struct replica *replica)
+{
+    return replica->partition->holes.may_lack_changes;
+}
+
 bool replica_is_recovering(const struct replica *replica)
 {
     return consensus_is_recovering(&replica->consensus);

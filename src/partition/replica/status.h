@@ -110,6 +110,10 @@ bool replica_peer_is_damaged(const struct replica *replica, int32_t index);
 /** Return whether @replica has damaged data that is not yet repaired. */
 bool replica_is_damaged(const struct replica *replica);
 
+/** Return whether @replica, the only copy of a coordinator's log, may have lost its last changes
+ * with the WAL before this start. */
+bool replica_may_lack_changes(const struct replica *replica);
+
 /** Return `is_recovering` of replica_elections(), at a lower cost. */
 bool replica_is_recovering(const struct replica *replica);
 

@@ -186,6 +186,7 @@ static enum pyr_err validate_batch(struct replica *replica,
                        "log '%s': the fencing token and expected end offset must be at least -1",
                        replica->partition->name);
     }
+    TRY(loss_check_producer(replica, batch->id, reterr));
     TRY(reserve_undos(replica, reterr));
     const struct condition_request asked = {.token = request->token,
                                             .expected_end = request->expected_end};
@@ -260,6 +261,10 @@ static enum pyr_err append_marker(struct replica *replica,
     struct replica_proposal proposal;
 
     TRY(replica_check_serving(replica, reterr));
+    bool is_own_abort = marker.number == 0 && !marker.is_commit;
+    if (!is_own_abort || !loss_is_accepted(replica)) {
+        TRY(loss_check_producer(replica, marker.producer_id, reterr));
+    }
     TRY(reserve_undos(replica, reterr));
     struct condition_response result = {.producer =
                                             producers_check_marker(&state->producers, &marker)};

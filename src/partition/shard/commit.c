@@ -207,8 +207,12 @@ void commit_write_entry(struct partition *partition)
         .commit_lag = wal_commit_lag(partition->offset_end, partition->offset_committed)};
     /* No caller waits for this WAL entry, which records the commit offset. The next WAL write or a
      * timer syncs it. */
-    const struct wal_need need = {WAL_NEED_DURABLE_BY,
-                                  io_now_mono_ns(shard->io) + shard->options.buffer_time_ns};
+    struct wal_need need = {WAL_NEED_DURABLE_BY,
+                            io_now_mono_ns(shard->io) + shard->options.buffer_time_ns};
+    if (flush_is_immediate(partition)) {
+        /* Recovery keeps in the segments only what it knows to be committed. */
+        need = (struct wal_need){.kind = WAL_NEED_DURABLE_NOW};
+    }
     /* A failure does no harm: a later entry records the commit offset. */
     (void)!partition_wal_append(partition, &entry, need, NULL);
 }

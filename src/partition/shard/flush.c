@@ -13,6 +13,14 @@
  * the flush. The same timer retries it if memory or file descriptors have run out. An
  * unreadable block at the end of a file is rewritten (SEG-19). Any other I/O error fails the
  * shard (SEG-6).
+ *
+ * A gap in a node's metadata could bring back a removed permission, so no operator may accept one.
+ * The only copy of such a log is therefore flushed and synced at once, and recovery finds its
+ * batches in the segments if the WAL is lost (recovery/holes.h).
+ *
+ * Invariants:
+ *   FLU-1  A change to the only copy of a node's metadata is acknowledged only when it is in a
+ *          synced segment, unless no segment can be written.
  */
 #include <stdio.h>
 
@@ -95,11 +103,43 @@ static void shard_flush_timer(struct shard *shard)
     io_timer_start(shard->loop, &shard->flush.timer, deadline_ns);
 }
 
+/* -- Immediate flushes -- */
+
+bool flush_log_is_metadata(const struct shard *shard, const char *name)
+{
+    return shard->dir->is_node &&
+           (strcmp(name, "__meta-0") == 0 || strcmp(name, "__schemas-0") == 0);
+}
+
+int64_t flush_acknowledgeable_end(const struct partition *partition)
+{
+    if (!flush_is_immediate(partition)) {
+        return INT64_MAX;
+    }
+    /* The operator may have to delete a topic before any flush can succeed. */
+    const struct shard *shard = partition->shard;
+    bool cannot_flush = shard->is_disk_full || shard->flush.shortage_count > 0;
+    if (cannot_flush || partition->is_inline) {
+        return INT64_MAX;
+    }
+    return partition->offset_synced;
+}
+
+/* Wake the replicas whose appends may be waiting for a flush, which has become impossible. */
+static void wake_metadata_logs(const struct shard *shard)
+{
+    for (const struct partition *at = shard->partitions; at; at = at->next) {
+        if (at->is_metadata) {
+            shard_wake_replica(at);
+        }
+    }
+}
+
 /* -- The dirty list -- */
 
 /* The dirty list is ordered oldest first, except that a log with FLUSH_BYTES_TARGET unflushed bytes
- * moves to the front. An unreplicated log becomes dirty on append, and a replicated log on commit
- * (PAR-9). */
+ * moves to the front. A log with immediate flushes counts as such a large one. An unreplicated log
+ * becomes dirty on append, and a replicated log on commit (PAR-9). */
 
 static void dirty_unlink(struct partition *partition)
 {
@@ -152,7 +192,7 @@ void shard_dirty(struct shard *shard, struct partition *partition)
         }
     }
     bool is_large = partition->cached.bytes_unwritten >= FLUSH_BYTES_TARGET;
-    if (is_large && !partition->flush.is_large) {
+    if ((is_large && !partition->flush.is_large) || flush_is_immediate(partition)) {
         partition->flush.is_large = true;
         dirty_unlink(partition);
         dirty_link(partition, true);
@@ -294,6 +334,7 @@ static void record_shortage(struct shard *shard, enum pyr_err err)
         return;
     }
     shard->flush.shortage_count++;
+    wake_metadata_logs(shard);
     shard->flush.shortage_retry_ns = io_now_mono_ns(shard->io) + DISK_FULL_RETRY_NS;
     file_cache_shrink_if_needed(&shard->files);
     shard_flush_timer(shard);
@@ -353,7 +394,8 @@ static void append_apply(struct shard *shard, struct work *work)
         partition->flush.clock_written_ms = work->as.append.clock_ms;
     }
     ASSERT(partition->offset_written <= flush_end(partition)); /* PAR-1, PAR-9 */
-    partition->flush.is_large = partition->cached.bytes_unwritten >= FLUSH_BYTES_TARGET;
+    partition->flush.is_large =
+        partition->cached.bytes_unwritten >= FLUSH_BYTES_TARGET || flush_is_immediate(partition);
     partition->flush.continues = false;
     dirty_unlink(partition);
     if (partition->offset_written < flush_end(partition)) {
@@ -488,6 +530,9 @@ static void sync_apply(struct shard *shard, struct work *work)
     partition->offset_synced = segment_log_synced(partition->segments).offset;
     partition->flush.clock_synced_ms = work->parts.clock_ms;
     ASSERT(partition->offset_synced <= partition->offset_written);
+    if (flush_is_immediate(partition)) {
+        shard_wake_replica(partition);
+    }
     if (work->as.sync.has_rewritten) {
         partition->has_rewritten_block = true;
         shard_wake_replica(partition);
@@ -537,7 +582,10 @@ static void prepare_apply(struct shard *shard, struct work *work)
 
 void shard_disk_full(struct shard *shard, const struct pyr_error *error)
 {
-    shard->disk_full_ns = shard->is_disk_full ? shard->disk_full_ns : io_now_mono_ns(shard->io);
+    if (!shard->is_disk_full) {
+        shard->disk_full_ns = io_now_mono_ns(shard->io);
+        wake_metadata_logs(shard);
+    }
     shard->is_disk_full = true;
     /* Stop creating and growing WAL files. Freed disk space should go to segment writes, which let
      * WAL files be recycled. */
@@ -677,7 +725,7 @@ static void flush_start_follow_up(struct shard *shard, struct partition *partiti
 {
     struct work *work = shard_work_free(shard);
     bool wants_sync = (!partition->options.is_cached && partition->options.sync_on_write) ||
-                      has_unsynced_roll(partition);
+                      has_unsynced_roll(partition) || flush_is_immediate(partition);
     if (work && wants_sync && flush_plan_sync(partition, work)) {
         work_start(work, shard);
         work = shard_work_free(shard);

@@ -268,6 +268,20 @@ uint64_t shard_waiting_ns(const struct shard *shard);
 /** Add @partition to the shard's list of logs with unflushed data. */
 void shard_dirty(struct shard *shard, struct partition *partition);
 
+/** Return whether the log @name holds a node's topics, users, ACLs or schemas. */
+bool flush_log_is_metadata(const struct shard *shard, const char *name);
+
+/** Return whether each committed batch of @partition is flushed and synced at once, so that it does
+ * not depend on the WAL alone. */
+static inline bool flush_is_immediate(const struct partition *partition)
+{
+    return partition->is_metadata && segment_log_is_only_copy(partition->segments);
+}
+
+/** Return the offset up to which appends to @partition may be acknowledged, once they are
+ * committed. It is INT64_MAX unless they must wait for an immediate flush (FLU-1). */
+int64_t flush_acknowledgeable_end(const struct partition *partition);
+
 /** Return the first log in the dirty list, or NULL. */
 struct partition *dirty_first(const struct shard *shard);
 

@@ -167,6 +167,9 @@ static uint32_t own_backlog(const struct work *work, uint64_t now_ns)
                 log->offset_end < log->offset_awaited)) {
         return BACKLOG_FULL;
     }
+    if (log && flush_acknowledgeable_end(log) < log->offset_committed) { /* A client waits. */
+        return BACKLOG_FULL;
+    }
     if (log && work->kind == WORK_COMPACT) {
         return backlog_of(now_ns - log->compaction.start_ns, COMPACT_SPREAD_NS);
     }

@@ -213,6 +213,8 @@ struct partition_holes {
     bool has_gap;            /* Entries are lost, and no later one has said where the log ended. */
     bool needs_peers;        /* Entries are lost, and other replicas can make up for them. */
     bool is_patched;         /* The log's batches differ from those that the WAL describes. */
+    bool may_lack_changes;   /* A node's own log may have lost its end, but has no lost batch. */
+    bool has_flushed_batch;  /* Recovery has adopted a batch that cannot have bypassed the WAL. */
 };
 
 /* The only calls from the storage layers up to a replica. replica_open installs them. */
@@ -235,6 +237,7 @@ struct partition {
     struct partition_options options;
     struct segment_log *segments;
     bool is_replicated;        /* Fixed at creation. */
+    bool is_metadata;          /* See flush_log_is_metadata(). */
     bool is_open;              /* A caller holds an open handle to this log. */
     bool is_metadata_repaired; /* Opening the log rewrote a damaged partition.metadata. */
 

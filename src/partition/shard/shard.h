@@ -87,6 +87,9 @@ struct shard_report {
     char truncate_reason[160];
     char damage[200];        /* The first damage that WAL replay has repaired, or empty. */
     uint32_t logs_with_loss; /* Logs without another copy that have lost records in it. */
+    /* Nothing says what a lost part of the WAL held, and the shard has the only copy of some offset
+     * commits or transaction states. */
+    bool may_lack_node_state;
 };
 
 /* Scrub statistics since the shard was opened, summed over its logs. */

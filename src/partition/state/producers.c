@@ -51,6 +51,7 @@ void producers_reset(struct producers *producers, int64_t offset_start)
     producers->undo_count = 0;
     producers->undo_start = offset_start;
     producers->expiry_end = 0;
+    producers->gap_end = 0;
     producers->header = (struct producers_header){.offset_end = offset_start,
                                                   .evicted.id = PRODUCER_NO_ID,
                                                   .clock.stamp_ms = -1,
@@ -255,6 +256,15 @@ const struct producer_txns *producers_committed_txns(const struct producers *pro
                                      : &producers->header.txns;
 }
 
+bool producers_may_lack_markers(const struct producers *producers)
+{
+    if (producers->gap_end == 0) {
+        return false;
+    }
+    const struct producer_txns *txns = producers_committed_txns(producers);
+    return !txns || (txns->open_count > 0 && txns->oldest.raw < producers->gap_end);
+}
+
 /* -- Applying batches -- */
 
 const struct producer_undo *producers_undo_after(const struct producers *producers, int64_t offset)
@@ -392,6 +402,31 @@ bool producers_append(struct producers *producers, const struct batch_sequence *
     return producer_table_put(&producers->table, &row, &entry, slot, older_id);
 }
 
+/* Close the transactions that seem open, but lie below the last stable offset @stable of a marker.
+ * They have ended in a gap. */
+static bool close_ended_in_gap(struct producers *producers, int64_t stable)
+{
+    struct producer_table *table = &producers->table;
+
+    for (uint32_t index = producer_table_oldest_open(table); index != 0;) {
+        struct producer_row row = producer_table_row(table, index);
+        if (!producers_may_lack_marker(producers, &row)) {
+            break;
+        }
+        if (row.offset_end > stable) {
+            index = producer_table_newer(table, index);
+            continue;
+        }
+        row.txn.is_open = false;
+        producers->header.txns.open_count--;
+        if (!producer_table_put(table, &row, NULL, 0, PRODUCER_AFTER_ALL)) {
+            return false;
+        }
+        index = producer_table_oldest_open(table);
+    }
+    return true;
+}
+
 bool producers_apply_marker(struct producers *producers,
                             const struct marker *marker,
                             int64_t offset_end)
@@ -406,6 +441,11 @@ bool producers_apply_marker(struct producers *producers,
     row.txn.number = MAX(marker->number, row.txn.number);
     row.txn.coordinator_epoch = marker->coordinator_epoch;
     if (!producer_table_put(&producers->table, &row, NULL, 0, PRODUCER_AFTER_ALL)) {
+        return false;
+    }
+    bool is_committed = offset_end <= producers->committed; /* No undo record could reopen them. */
+    if (producers->gap_end > 0 && is_committed &&
+        !close_ended_in_gap(producers, marker->stable.raw)) {
         return false;
     }
     producers_update_oldest(producers);

@@ -147,7 +147,21 @@ struct producers {
     int64_t undo_start; /* The undo records do not reach below this offset. */
     int64_t expiry_end; /* End offset of the last expiry record, which cannot be undone. */
     int64_t committed;
+    /* The end of the last gap that was skipped while the log was applied, or 0. Snapshots do not
+     * store it. */
+    int64_t gap_end;
 };
+
+/** Return whether the producer of @row seems to have an open transaction, but that may have ended
+ * in a gap. */
+static inline bool producers_may_lack_marker(const struct producers *producers,
+                                             const struct producer_row *row)
+{
+    return row->txn.is_open && row->txn.first.raw < producers->gap_end;
+}
+
+/** Return whether producers_may_lack_marker() holds for any producer, as of the commit offset. */
+bool producers_may_lack_markers(const struct producers *producers);
 
 /** Convert the log's clock to the time in a producer's row. */
 static inline uint32_t producer_stamp_of(int64_t clock_ms)

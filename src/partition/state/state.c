@@ -246,6 +246,11 @@ void partition_state_skip(struct partition_state *state, int64_t offset_end, int
     ASSERT(state->is_known);
     ASSERT(offset_end > conditions->offset_end && offset_end <= conditions->committed);
 
+    bool has_records =
+        offset_end - internal_count > conditions->offset_end - conditions->internal_count;
+    if (has_records) {
+        state->producers.gap_end = offset_end;
+    }
     conditions_append(conditions, &(struct condition_batch){.token = CONDITION_NONE,
                                                             .start = CONDITION_NONE,
                                                             .offset_end = offset_end});

@@ -37,7 +37,12 @@ static enum task_result keep_producer(struct task *task)
         return task_fail(task, "cannot get a producer id for a transaction: %s",
                          response->op.message);
     }
-    txn_host_of(task->hosted)->spare_producer = response->result.producer_id_response.producer;
+    struct txn_host *txns = txn_host_of(task->hosted);
+
+    txns->spare_producer = response->result.producer_id_response.producer;
+    if (txns->first_producer == 0) {
+        txns->first_producer = txns->spare_producer;
+    }
     hosted_wake(task->hosted);
     return TASK_DONE;
 }
@@ -166,6 +171,16 @@ static bool awaits_remainder(const struct txn_host *txns,
     return is_owed;
 }
 
+/* Return whether the producer of @txn may have gone on in records that the WAL has lost. Partitions
+ * would then know its next epochs and transaction numbers already, and a new commit could include
+ * the batches of a forgotten abort. */
+static bool must_retire_producer(const struct txn_host *txns, const struct txn *txn)
+{
+    bool is_old = txns->first_producer == 0 || txn->producer < txns->first_producer;
+
+    return replica_may_lack_changes(txns->host.hosted->replica) && txn->producer >= 0 && is_old;
+}
+
 /* Carry out @request. STATUS_BUSY means that nothing has happened yet. */
 static enum status run_request(struct txn_host *txns,
                                struct txn_request *request,
@@ -178,7 +193,10 @@ static enum status run_request(struct txn_host *txns,
     if (!txn_table_is_current(&txns->table)) {
         return STATUS_BUSY;
     }
-    const struct txn txn = txn_table_latest(&txns->table, request->args.id);
+    struct txn txn = txn_table_latest(&txns->table, request->args.id);
+    if (must_retire_producer(txns, &txn)) {
+        txn_retire_producer(&txn);
+    }
     if (awaits_remainder(txns, &txn, request)) { /* TXC-4 */
         return STATUS_TXN_CONCURRENT;
     }
@@ -278,6 +296,31 @@ static void sweep_idle_ids(struct txn_host *txns)
         txns->sweep_ns = now_ns + (expired_count > 0 ? TXN_RETRY_NS : TXN_SWEEP_NS);
     }
     hosted_wake_at(hosted, txns->sweep_ns);
+}
+
+/* Rewrite the ids whose producers must retire, so that this outlasts a restart. A prepared
+ * transaction is rewritten anyway when it completes. */
+static void save_retired_producers(struct txn_host *txns)
+{
+    struct hosted_partition *hosted = txns->host.hosted;
+    struct txn_cursor cursor = {.order = TXN_ORDER_ALL, .position = txns->retire_position};
+
+    for (int count = 0;
+         replica_may_lack_changes(hosted->replica) && txn_table_next(&txns->table, &cursor) &&
+         must_retire_producer(txns, &cursor.txn);
+         count++) {
+        if (count == TXN_DUE_MAX || !txn_table_is_current(&txns->table)) {
+            hosted_wake_at(hosted, hosted->broker->now_ns + TXN_RETRY_NS);
+            return;
+        }
+        const struct txn latest = txn_table_latest(&txns->table, cursor.txn.id);
+        bool is_due = must_retire_producer(txns, &latest) && !txn_state_is_prepared(latest.state);
+        if (is_due && !txn_host_run(txns, TXN_ACTION_SAVE_CLOCK, latest.id)) {
+            hosted_wake_at(hosted, hosted->broker->now_ns + TXN_RETRY_NS);
+            return;
+        }
+        txns->retire_position = cursor.position + 1;
+    }
 }
 
 /* Rewrite the next transaction to time out if its record is older than TXN_CLOCK_SAVE_MS. */
@@ -587,6 +630,7 @@ static void begin_txn_step(struct coordinator_host *host)
     run_due(txns, TXN_ORDER_TIMEOUT, TXN_ACTION_TIME_OUT);
     run_due(txns, TXN_ORDER_EXPIRY, TXN_ACTION_DELETE);
     sweep_idle_ids(txns);
+    save_retired_producers(txns);
     save_clock(txns);
 }
 

@@ -36,6 +36,9 @@ struct txn_host {
     /* Where in TXN_ORDER_EXPIRY, and when, the search for ids that expire early continues. */
     int64_t sweep_position;
     uint64_t sweep_ns;
+    /* The first producer id that this coordinator got, or 0. All lower ones are older. */
+    int64_t first_producer;
+    int64_t retire_position; /* Where in TXN_ORDER_ALL the retiring of producers continues. */
 };
 
 extern const struct coordinator_kind txn_coordinator;

@@ -29,8 +29,13 @@ static void interrupt_move(struct cluster_sim *cluster,
                            bool is_crash)
 {
     struct shard *shard = cluster_sim_broker(cluster, 0, 0)->shard;
+    struct wire_message request = {.kind = kind,
+                                   .as.topic_selector = {.request = {{(uint8_t)kind}},
+                                                         .name = ask_text(ASK_TOPIC),
+                                                         .timeout_ms = 5000}};
     cluster_sim_slow_disk(cluster, 0, 50 * NS_PER_MS);
-    CHECK_INT(ask_delete_or_restore(cluster, 1, kind, ASK_TOPIC, (uint8_t)kind), PYR_OK);
+    /* The move may be over before the response, which waits for an fsync of the metadata. */
+    CHECK(!cluster_sim_request(cluster, 0, &request, 0, &(struct wire_message){0}));
     uint64_t end_ns = cluster_sim_now_ns(cluster) + 10 * NS_PER_S;
     while (!shard->moves) {
         CHECK(cluster_sim_step(cluster, end_ns));

@@ -2,13 +2,16 @@
 /*
  * Tests what a single node does about damaged records, of which it has no other copy.
  *
- * Covers partition/replica/loss.c, partition/log/loss_scan.c and node/replica/damage.c.
+ * Covers partition/replica/loss.c, partition/log/loss_scan.c, segment/lost_markers.c and
+ * node/replica/damage.c.
  */
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/time_units.h"
 #include "lib/case.h"
 #include "node/internal.h"
+#include "node/service/access_ops.h"
 #include "node/shard/hosted_partition.h"
 #include "partition/replica/internal.h"
 #include "sim/cluster/client.h"
@@ -26,7 +29,10 @@ struct fixture {
     struct cluster_sim *cluster;
     struct log_id log;
     int64_t end;
+    int64_t start_ms;  /* The wall clock before the first record. */
     char message[512]; /* The last one about damage in the node's log. */
+    bool has_aborted;  /* The node has logged that it aborted transactions. */
+    bool has_lost_wal;
 };
 
 /* What a consumer gets when it fetches each offset. */
@@ -41,6 +47,8 @@ static void on_log(void *ctx, int32_t number, const char *event, const char *tex
     struct fixture *fixture = ctx;
     (void)number;
 
+    fixture->has_aborted |= strcmp(event, "transactions_lost") == 0;
+    fixture->has_lost_wal |= strcmp(event, "wal_lost") == 0;
     if (strcmp(event, "log_damaged") == 0 || strcmp(event, "records_lost") == 0) {
         (void)snprintf(fixture->message, sizeof fixture->message, "%s", text);
     }
@@ -70,15 +78,18 @@ static void start(struct fixture *fixture, const char *topic, struct sim_setting
     settings.segment_bytes = SEGMENT_BYTES;
     sim_put_settings(&create, settings);
     *fixture = (struct fixture){0};
-    fixture->cluster = cluster_sim_create(&(struct cluster_sim_options){.nodes = 1,
-                                                                        .seed = case_seed(7),
-                                                                        .on_log = on_log,
-                                                                        .ctx = fixture});
+    fixture->cluster = cluster_sim_create(
+        &(struct cluster_sim_options){.nodes = 1,
+                                      .seed = case_seed(7),
+                                      .is_verbose = getenv("PYRALOG_SIM_VERBOSE") != NULL,
+                                      .on_log = on_log,
+                                      .ctx = fixture});
     cluster_sim_start(fixture->cluster, 0);
     run_s(fixture, 3);
     CHECK_INT(ask_topic_change(fixture->cluster, 1, &create), PYR_OK);
     run_s(fixture, 2);
     CHECK(ask_partition(fixture->cluster, 0, topic, &fixture->log, &leader));
+    fixture->start_ms = io_now_wall_ms(cluster_sim_broker(fixture->cluster, 0, 0)->io);
 }
 
 static void stop(struct fixture *fixture)
@@ -512,59 +523,422 @@ TEST(loss, a_table_has_an_older_value_only_after_the_loss_is_accepted)
     cluster_sim_destroy(fixture.cluster);
 }
 
-/* Send @request, which must succeed after a few retries. */
-static void ask_kafka(struct fixture *fixture,
-                      struct txn_client *client,
-                      struct sim_txn_request request)
+/* -- The WAL -- */
+
+/* Crash the node, delete its WAL files, and start it again. */
+static void lose_wal(struct fixture *fixture)
 {
-    for (int attempt = 0; attempt == 0 || client->response.error != 0; attempt++) {
-        CHECK(attempt < 10);
-        txn_client_send(client, &request);
-        do {
-            cluster_sim_run(fixture->cluster, 200 * NS_PER_MS);
-            txn_client_poll(client);
-        } while (client->is_busy);
+    char path[PATH_BYTES_MAX];
+
+    cluster_sim_crash(fixture->cluster, 0);
+    struct sim_disk *disk = cluster_sim_disk(fixture->cluster, 0);
+    for (size_t index = sim_disk_file_count(disk); index-- > 0;) {
+        (void)sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
+        if (strstr(path, ".wal")) {
+            inflict(fixture, path, DAMAGE_DELETED, 0);
+        }
+    }
+    resume(fixture);
+}
+
+/* Add or delete an ACL, and return how many there were before. */
+static uint32_t change_acl(struct fixture *fixture, bool is_deletion)
+{
+    struct wire_access acl = {.kind = ACCESS_ACL,
+                              .is_deletion = is_deletion,
+                              .user = ask_text("ann"),
+                              .type = ACL_TOPIC,
+                              .name = ask_text(ASK_TOPIC),
+                              .pattern = ACL_LITERAL,
+                              .operation = ACL_READ,
+                              .permission = ACL_ALLOW,
+                              .host = ask_text(ACCESS_ANY)};
+    const struct wire_message alter = {.kind = WIRE_ACCESS_ALTER,
+                                       .as.access_alter = {{{7, is_deletion}}, 5000, &acl, 1}};
+    const struct wire_message list = {.kind = WIRE_ACCESS_LIST};
+
+    uint32_t count = ask(fixture, list).as.access_response.row_count;
+    CHECK_INT(ask(fixture, alter).as.outcome.error, PYR_OK);
+    return count;
+}
+
+/* FLU-1 */
+TEST(loss, a_removed_permission_does_not_return_with_the_loss_of_the_wal)
+{
+    for (int restarts = 0; restarts < 2; restarts++) {
+        struct fixture fixture;
+        start(&fixture, ASK_TOPIC, (struct sim_settings){0});
+        CHECK_INT(change_acl(&fixture, false), 0);
+        stop(&fixture);
+        resume(&fixture);
+        CHECK_INT(change_acl(&fixture, true), 1);
+        if (restarts > 0) { /* Recovery cuts the segments back to the checkpoint. */
+            cluster_sim_run(fixture.cluster, NS_PER_MS);
+            cluster_sim_crash(fixture.cluster, 0);
+            cluster_sim_start(fixture.cluster, 0);
+        }
+
+        lose_wal(&fixture);
+
+        const struct wire_message list = {.kind = WIRE_ACCESS_LIST};
+        const struct wire_access_response found = ask(&fixture, list).as.access_response;
+        CHECK_INT(found.error, PYR_OK);
+        CHECK_INT(found.row_count, 0);
+        cluster_sim_destroy(fixture.cluster);
     }
 }
 
-/* LOS-2 */
-TEST(loss, the_marker_of_an_aborted_transaction_is_never_dropped)
+TEST(loss, a_lookup_by_time_does_not_pass_records_that_the_wal_has_lost)
 {
     struct fixture fixture;
-    start(&fixture, txn_client_topic(SIM_TXN_LEFT), (struct sim_settings){0});
-    CHECK_INT(ask_create(fixture.cluster, 1, TXN_TOPIC, 2), PYR_OK);
-    run_s(&fixture, 2);
-    struct txn_client client = {.cluster = fixture.cluster, .nodes = 1};
-    client.prng = prng_of(1, 0);
-    struct sim_txn_request request = {.api = KAFKA_API_InitProducerId,
-                                      .id = "id",
-                                      .producer = -1,
-                                      .epoch = -1,
-                                      .is_v2 = true,
-                                      .timeout_ms = 600000,
-                                      .record_count = 1};
-    ask_kafka(&fixture, &client, request);
-    request.producer = client.response.producer;
-    request.epoch = client.response.epoch;
-    request.api = KAFKA_API_Produce;
-    ask_kafka(&fixture, &client, request);
-    fixture.end = 1;
-    produce(&fixture, 10);
-    request.api = KAFKA_API_EndTxn;
-    ask_kafka(&fixture, &client, request);
-    run_s(&fixture, 2);
-    fixture.end++;
-    produce(&fixture, RECORDS);
+    struct segment_view view;
+    int64_t offset = -1;
+    start(&fixture, ASK_TOPIC, (struct sim_settings){0});
+    produce(&fixture, 1);
+    lose_wal(&fixture);
+    struct segment_log *segments = partition_of(&fixture)->segments;
 
-    damage_while_stopped(&fixture, 0, DAMAGE_ZEROS, 2 * (int64_t)BLOCK_BYTES);
-    (void)ask(&fixture, (struct wire_message){.kind = WIRE_FETCH,
-                                              .as.fetch = {.log = fixture.log, .offset = 11}});
-    run_s(&fixture, 20);
+    CHECK_INT(segment_log_view_time(segments, fixture.start_ms, &view, NULL), PYR_OK);
+    CHECK_INT(segment_view_find_time(&view, fixture.start_ms, &offset, NULL), PYR_ERR_CORRUPT);
 
-    const struct wire_message accept = {.kind = WIRE_ACCEPT_LOSS,
-                                        .as.accept_loss.log = fixture.log};
-    CHECK_INT(ask(&fixture, accept).as.accept_loss_response.error, PYR_ERR_UNSUPPORTED);
-    CHECK(strstr(fixture.message, "marker of an aborted transaction"));
-    txn_client_deinit(&client);
+    segment_log_view_release(segments, &view);
     cluster_sim_destroy(fixture.cluster);
+}
+
+/* -- Transactions -- */
+
+enum { WRITERS = 3, TXN_STEPS = 450, TXN_RECORDS_MAX = 2 * TXN_STEPS };
+
+struct writer {
+    struct sim_txn_request request;
+    uint32_t first; /* The number of the first record of its open transaction, or 0. */
+    bool has_failed;
+};
+
+struct written {
+    int64_t offset;
+    uint32_t first; /* As in struct writer. */
+    bool is_committed;
+};
+
+/* Producers whose transactions overlap in one log. */
+struct workload {
+    struct fixture fixture;
+    struct txn_client client;
+    struct prng prng;
+    struct writer writers[WRITERS];
+    struct written records[TXN_RECORDS_MAX]; /* By number, from 1 on. */
+    uint32_t count;
+    uint32_t damaged_count; /* `count` when the loss was accepted. */
+};
+
+/* Send @request, with a few retries. Return whether it has succeeded. */
+static bool ask_kafka(struct workload *load, const struct sim_txn_request *request, int attempts)
+{
+    struct txn_client *client = &load->client;
+
+    for (int attempt = 0; attempt < attempts; attempt++) {
+        cluster_sim_run(load->fixture.cluster, attempt > 0 ? 100 * NS_PER_MS : 0);
+        txn_client_send(client, request);
+        while (client->is_busy) {
+            cluster_sim_run(load->fixture.cluster, NS_PER_MS);
+            txn_client_poll(client);
+        }
+        if (client->response.error == KAFKA_NONE) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Send a request of @writer that starts a new producer epoch. */
+static bool renew_writer(struct workload *load, struct writer *writer, int16_t api)
+{
+    writer->request.api = api;
+    if (!ask_kafka(load, &writer->request, 30)) {
+        return false;
+    }
+    writer->request.producer = load->client.response.producer;
+    writer->request.epoch = load->client.response.epoch;
+    writer->request.sequence = 0;
+    return true;
+}
+
+static void init_writer(struct workload *load, uint32_t index)
+{
+    static const char *const ids[WRITERS] = {"a", "b", "c"};
+    struct writer *writer = &load->writers[index];
+
+    *writer = (struct writer){.request = {.id = ids[index],
+                                          .producer = -1,
+                                          .epoch = -1,
+                                          .is_v2 = true,
+                                          .timeout_ms = 600000,
+                                          .record_count = 1}};
+    CHECK(renew_writer(load, writer, KAFKA_API_InitProducerId));
+}
+
+static void write_record(struct workload *load, struct writer *writer)
+{
+    uint32_t number = ++load->count;
+    CHECK(number < TXN_RECORDS_MAX);
+
+    writer->first = writer->first > 0 ? writer->first : number;
+    writer->request.api = KAFKA_API_Produce;
+    writer->request.records[0] = (struct sim_txn_record){.number = number};
+    writer->has_failed = !ask_kafka(load, &writer->request, 10);
+    writer->request.sequence++;
+    load->records[number].first = writer->first;
+}
+
+static void end_transaction(struct workload *load, struct writer *writer, bool is_commit)
+{
+    writer->request.is_commit = is_commit;
+    CHECK(renew_writer(load, writer, KAFKA_API_EndTxn));
+    for (uint32_t number = writer->first; number <= load->count; number++) {
+        if (load->records[number].first == writer->first) {
+            load->records[number].is_committed = is_commit;
+        }
+    }
+    writer->first = 0;
+}
+
+/* Take @steps, in which @abort_percent of the transactions abort. The last writer is slow, so that
+ * its transactions span segments. */
+static void run_writers(struct workload *load, int steps, uint64_t abort_percent)
+{
+    for (int step = 0; step < steps; step++) {
+        uint64_t index = prng_below(&load->prng, 40) == 0 ? WRITERS - 1 : (uint64_t)step % 2;
+        struct writer *writer = &load->writers[index];
+        if (writer->has_failed) {
+            continue;
+        }
+        if (writer->first > 0 && prng_below(&load->prng, 3) == 0) {
+            end_transaction(load, writer, prng_below(&load->prng, 100) >= abort_percent);
+        } else {
+            write_record(load, writer);
+        }
+    }
+}
+
+/* Read committed records from @offset on, and set their offsets in the workload. Return the offset
+ * at which a fetch has failed, or -1. */
+static int64_t read_committed(struct workload *load, int64_t offset, int32_t bytes_max)
+{
+    const struct sim_txn_response *read = &load->client.response;
+    struct sim_txn_request fetch = {.api = KAFKA_API_Fetch, .offset = -1, .bytes_max = bytes_max};
+
+    for (; offset > fetch.offset; offset = read->offset) {
+        fetch.offset = offset;
+        if (!ask_kafka(load, &fetch, 1)) {
+            return offset;
+        }
+        for (uint32_t index = 0; index < read->record_count; index++) {
+            if (read->records[index].number == 0) {
+                continue; /* It is not from a transaction. */
+            }
+            struct written *record = &load->records[read->records[index].number];
+            CHECK(record->is_committed); /* LOS-2 */
+            record->offset = read->records[index].offset;
+        }
+    }
+    return -1;
+}
+
+/* Read the whole log, and return how many committed records it lacks. Those that were written after
+ * the loss was accepted must all be there. */
+static uint32_t count_missing(struct workload *load)
+{
+    uint32_t count = 0;
+
+    for (uint32_t number = 1; number <= load->count; number++) {
+        load->records[number].offset = -1;
+    }
+    CHECK_INT(read_committed(load, 0, 2 * BLOCK_BYTES), -1);
+    CHECK_INT(load->client.response.stable, load->client.response.high_watermark);
+    for (uint32_t number = 1; number <= load->count; number++) {
+        bool is_missing = load->records[number].is_committed && load->records[number].offset < 0;
+        CHECK(!is_missing || number <= load->damaged_count);
+        count += is_missing;
+    }
+    return count;
+}
+
+static void workload_start(struct workload *load, uint64_t seed)
+{
+    *load = (struct workload){.prng = prng_of(seed, 0)};
+    start(&load->fixture, txn_client_topic(SIM_TXN_LEFT), (struct sim_settings){0});
+    CHECK_INT(ask_create(load->fixture.cluster, 1, TXN_TOPIC, 2), PYR_OK);
+    run_s(&load->fixture, 2);
+    load->client =
+        (struct txn_client){.cluster = load->fixture.cluster, .nodes = 1, .prng = prng_of(1, 0)};
+    for (uint32_t index = 0; index < WRITERS; index++) {
+        init_writer(load, index);
+    }
+}
+
+/* Let the producers go on, accept all losses, and check what a consumer gets throughout. */
+static void workload_finish(struct workload *load, uint64_t abort_percent)
+{
+    struct fixture *fixture = &load->fixture;
+    int64_t lost_count = 0;
+
+    run_writers(load, 12, abort_percent);
+    for (int64_t failed = read_committed(load, 0, 1); failed >= 0 && failed < TXN_STEPS;) {
+        failed = read_committed(load, failed + 1, 1);
+    }
+    for (uint32_t index = 0; index < WRITERS; index++) {
+        if (load->writers[index].first > 0 && !load->writers[index].has_failed) {
+            end_transaction(load, &load->writers[index], true);
+        }
+    }
+    for (int turn = 0; turn < 3; turn++) { /* A read finds the next damaged segment. */
+        (void)read_committed(load, 0, MIB);
+        lost_count += accept_loss(fixture);
+    }
+    load->damaged_count = load->count;
+    for (uint32_t index = 0; index < WRITERS; index++) {
+        init_writer(load, index);
+        for (int turn = 0; turn < 2; turn++) {
+            write_record(load, &load->writers[index]);
+            end_transaction(load, &load->writers[index], turn == 1);
+        }
+    }
+    run_s(fixture, 1);
+    uint32_t missing_count = count_missing(load);
+    CHECK(missing_count <= lost_count || fixture->has_aborted);
+    cluster_sim_crash(fixture->cluster, 0);
+    resume(fixture);
+    CHECK_INT(count_missing(load), missing_count);
+    txn_client_deinit(&load->client);
+    cluster_sim_destroy(fixture->cluster);
+}
+
+static void damage_anywhere(struct workload *load, const char *path)
+{
+    struct sim_disk *disk = cluster_sim_disk(load->fixture.cluster, 0);
+    uint32_t number = 0;
+
+    CHECK_INT(disk_find(disk, path, &number), 0);
+    int64_t bytes = disk_bytes(disk, number);
+    int64_t position = (int64_t)prng_below(&load->prng, (uint64_t)MAX(bytes - BLOCK_BYTES, 1));
+    enum damage damage = (enum damage)prng_below(&load->prng, DAMAGE_DELETED);
+    if (bytes >= BLOCK_BYTES) {
+        inflict(&load->fixture, path, damage, position);
+    }
+}
+
+/* LOS-2, LOS-3 */
+TEST(loss, a_gap_among_transactions_can_be_accepted_and_reveals_no_aborted_record)
+{
+    static struct workload load;
+    uint32_t aborted_count = 0;
+
+    for (uint64_t turn = 0; turn < (uint64_t)case_scale(60); turn++) {
+        char paths[2][PATH_BYTES_MAX];
+        uint64_t abort_percent = turn % 3 == 2 ? 0 : 40;
+        bool is_running = turn % 4 == 3;
+        workload_start(&load, case_seed(turn));
+        run_writers(&load, TXN_STEPS, abort_percent);
+        run_s(&load.fixture, 2);
+        for (size_t index = 0; index < COUNT_OF(paths); index++) {
+            int64_t offset = (int64_t)prng_below(&load.prng, TXN_STEPS - 50);
+            find_segment(&load.fixture, offset, paths[index]);
+        }
+        stop(&load.fixture);
+        if (is_running) {
+            resume(&load.fixture);
+        }
+
+        for (size_t index = 0; index <= turn % 2; index++) {
+            damage_anywhere(&load, paths[index]);
+        }
+        if (!is_running) {
+            resume(&load.fixture);
+        }
+
+        workload_finish(&load, abort_percent);
+        /* The index and the producer state show that every lost marker was a commit. */
+        CHECK(abort_percent > 0 || !is_running || !load.fixture.has_aborted);
+        aborted_count += load.fixture.has_aborted;
+    }
+    CHECK_REACHED(aborted_count > 0);
+}
+
+/* Return the position of the first marker in the segment at @path. */
+static int64_t find_marker(struct fixture *fixture, const char *path)
+{
+    struct sim_disk *disk = cluster_sim_disk(fixture->cluster, 0);
+    uint8_t block[BLOCK_BYTES];
+    uint32_t number = 0;
+
+    CHECK_INT(disk_find(disk, path, &number), 0);
+    size_t count = disk_read(disk, number, 0, (struct bytes_mut){block, sizeof block});
+    for (struct batch_iter iter = {.rest = {block, count}}; batch_iter_next(&iter);) {
+        if (batch_kind(&iter.header) == BATCH_MARKER) {
+            return iter.data.data - block;
+        }
+    }
+    fail_msg("'%s' has no marker", path);
+    return -1;
+}
+
+/* LOS-3: nothing after the gap says that the transaction has ended. */
+TEST(loss, a_transaction_whose_last_marker_is_lost_does_not_merge_with_the_next)
+{
+    static struct workload load;
+    char path[PATH_BYTES_MAX];
+
+    for (int is_transient = 0; is_transient < 2; is_transient++) {
+        struct writer *writer = &load.writers[0];
+        workload_start(&load, 1);
+        write_record(&load, writer);
+        end_transaction(&load, writer, false);
+        run_s(&load.fixture, 2);
+        find_segment(&load.fixture, 0, path);
+        int64_t position = find_marker(&load.fixture, path) + BATCH_HEADER_BYTES;
+        load.fixture.end = 2;
+        produce(&load.fixture, BLOCK_RECORDS); /* The checkpoint has a copy of the last block. */
+        damage_while_stopped(&load.fixture, 0, DAMAGE_BIT, position);
+
+        write_record(&load, writer);
+        CHECK(writer->has_failed);
+        run_s(&load.fixture, 20);
+        CHECK(strstr(load.fixture.message, "also aborts any transaction"));
+        if (is_transient) {
+            inflict(&load.fixture, path, DAMAGE_BIT, position);
+            run_s(&load.fixture, 20);
+        }
+
+        workload_finish(&load, 0);
+        CHECK_INT(load.fixture.has_aborted, !is_transient);
+    }
+}
+
+TEST(loss, a_gap_from_the_wal_among_transactions_can_be_accepted)
+{
+    static struct workload load;
+
+    for (uint64_t turn = 0; turn < (uint64_t)case_scale(20) + 1; turn++) {
+        workload_start(&load, case_seed(turn));
+        run_writers(&load, 40, 40);
+        stop(&load.fixture);
+        resume(&load.fixture);
+        run_writers(&load, 40, 40);
+        cluster_sim_run(load.fixture.cluster, turn % 2 * 2 * NS_PER_S);
+
+        lose_wal(&load.fixture);
+
+        CHECK(load.fixture.has_lost_wal);
+        if (turn % 3 == 0) {
+            stop(&load.fixture);
+            resume(&load.fixture);
+        }
+        int64_t producer = load.writers[0].request.producer;
+        for (uint32_t index = 0; index < WRITERS; index++) {
+            load.writers[index].has_failed = true; /* They restart after the loss is accepted. */
+        }
+        workload_finish(&load, 40);
+        CHECK(load.writers[0].request.producer > producer);
+    }
 }

@@ -1,0 +1,152 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Writes what takes the place of a gap, when a compaction removes the damage from a segment.
+ */
+#include <errno.h>
+
+#include "base/assert.h"
+#include "io/by_path.h"
+#include "segment/compact_internal.h"
+
+enum pyr_err compact_settle_batch(struct segment_compact *compact,
+                                  struct bytes batch,
+                                  struct bytes *ret_kept)
+{
+    const struct batch_header header = batch_header_of(batch);
+    const struct unmarked_txn *txn = lost_markers_find(&compact->lost_markers, &header);
+
+    compact->rewrite.work_bytes += batch.count;
+    *ret_kept = batch;
+    if (!txn) {
+        return PYR_OK;
+    }
+    compact->rewrite.batches_settled++;
+    if (txn->may_be_aborted) {
+        *ret_kept = (struct bytes){0};
+        return PYR_OK;
+    }
+    return segment_rewrite_as_committed(&compact->rewrite, batch, ret_kept);
+}
+
+bool compact_has_accepted_gaps(const struct segment_compact *compact)
+{
+    const struct segment_info *info = &compact->group.views[0].info;
+
+    return compact->drops_gaps && compact->drop.offset < info->end.offset;
+}
+
+enum pyr_err compact_drop_unmarked_batch(struct segment_compact *compact,
+                                         struct bytes batch,
+                                         int64_t internal_count)
+{
+    struct group *group = &compact->group;
+    const struct batch_header header = batch_header_of(batch);
+    int64_t offset = header.base_offset;
+
+    TRY(segment_gap_save_batch(&group->views[0], batch, record_offset_of(offset, internal_count),
+                               &compact->gap_file, &compact->error));
+    TRY(segment_writer_pad(&group->writer, offset, internal_count, &compact->error));
+    return segment_writer_add_empty(&group->writer, offset, batch_offset_end(&header) - offset,
+                                    &compact->error);
+}
+
+/* Put an empty batch in the place of the records of @gap before @end, and remove them from @gap. */
+static enum pyr_err drop_records(struct segment_compact *compact,
+                                 struct segment_gap *gap,
+                                 struct record_offset end)
+{
+    const struct segment_loss *accepted = &compact->drop.accepted;
+    struct segment_loss *lost = &compact->report.lost;
+    struct segment_gap part = *gap;
+    int64_t count = end.value - gap->record_offset.value;
+    if (count == 0) {
+        return PYR_OK;
+    }
+
+    part.record_end = end;
+    segment_loss_add(lost, &part, compact->drop.start);
+    if (lost->record_count > accepted->record_count ||
+        lost->abort_count > accepted->abort_count) { /* LOS-1 */
+        return err_set(&compact->error, PYR_ERR_CORRUPT,
+                       "more records of '%s' are damaged than were accepted", compact->dir);
+    }
+    gap->offset += count;
+    gap->record_offset = end;
+    gap->abort_count = 0;
+    return segment_writer_add_empty(&compact->group.writer, part.offset, count, &compact->error);
+}
+
+/* Write the copy at which @iter stands as the first records of @gap, and remove them from @gap. */
+static enum pyr_err write_copy(struct segment_compact *compact,
+                               struct segment_gap *gap,
+                               const struct batch_iter *iter)
+{
+    struct segment_writer *writer = &compact->group.writer;
+    const struct bytes_mut data = {compact->copies + (iter->data.data - compact->copies),
+                                   iter->data.count};
+    int64_t count = batch_offset_end(&iter->header) - iter->header.base_offset;
+    struct segment_batch batch;
+    const char *why = NULL;
+    ASSERT(iter->header.base_offset == gap->record_offset.value);
+
+    if (compact->drop.settles_transactions) {
+        /* A backup has only committed batches, and the marker of this one may be lost. */
+        struct batch_header header = iter->header;
+        header.attributes &= (uint16_t)~BATCH_ATTRIBUTE_TRANSACTIONAL;
+        batch_seal(data, &header);
+    }
+    batch_set_offset_and_epoch(data, gap->offset, MAX(writer->info->end.epoch, 0));
+    enum pyr_err err = segment_writer_add(writer, iter->data, writer->info->end.clock_ms, &batch,
+                                          &why, &compact->error);
+    if (why) {
+        return err_set(&compact->error, err, "cannot fill a gap of '%s': %s", compact->dir, why);
+    }
+    gap->offset += count;
+    gap->record_offset.value += count;
+    compact->report.filled_count += count;
+    return err;
+}
+
+/* Write the records of @gap. Its internal entries are padded after them. */
+static enum pyr_err write_gap_records(struct segment_compact *compact, struct segment_gap gap)
+{
+    struct batch_iter iter = {.rest = compact->drop.copies};
+
+    TRY(segment_writer_pad(&compact->group.writer, gap.offset, gap.offset - gap.record_offset.value,
+                           &compact->error));
+    while (batch_iter_next(&iter) && batch_offset_end(&iter.header) <= gap.record_end.value) {
+        compact->drop.copies = iter.rest;
+        if (iter.header.base_offset >= gap.record_offset.value) {
+            TRY(drop_records(compact, &gap, (struct record_offset){iter.header.base_offset}));
+            TRY(write_copy(compact, &gap, &iter));
+        }
+    }
+    return drop_records(compact, &gap, gap.record_end);
+}
+
+enum pyr_err compact_drop_gap(struct segment_compact *compact, struct segment_view *view)
+{
+    struct segment_gap gap;
+
+    TRY(segment_gap_find(view, compact->group.offset, &gap, &compact->error));
+    if (gap.record_end.value > gap.record_offset.value) {
+        TRY(write_gap_records(compact, gap));
+    }
+    compact->rewrite.work_bytes += gap.position_end - gap.position;
+    compact->group.offset = gap.offset_end;
+    return segment_gap_save(view, &gap, &compact->gap_file, &compact->error);
+}
+
+enum pyr_err compact_prepare_to_drop_gaps(struct segment_compact *compact)
+{
+    char path[PATH_BYTES_MAX];
+
+    /* A table's snapshot may refer to the lost records for its values. */
+    segment_path_join(path, compact->dir, SEGMENT_TABLE_FILE_NAME);
+    const struct segment_compact_report *report = &compact->report;
+    bool has_records =
+        report->lost.record_count > 0 || report->filled_count > 0 || report->aborts.count > 0;
+    int errnum = has_records ? io_remove(compact->io, path) : 0;
+    TRY(err_check_errno(&compact->error, errnum == ENOENT ? 0 : errnum, "remove '%s'", path));
+    return segment_gap_sync(&compact->group.views[0], &compact->gap_file, &compact->error);
+}

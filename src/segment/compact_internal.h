@@ -1,0 +1,97 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The state of a compaction, which compact.c and compact_gaps.c share.
+ */
+#pragma once
+
+#include "segment/compact.h"
+#include "segment/compact_filter.h"
+#include "segment/internal.h"
+#include "segment/lost_markers.h"
+#include "segment/writer.h"
+
+enum phase {
+    PHASE_ABORTS,
+    PHASE_BUILD_MAP,
+    PHASE_MARKERS,
+    PHASE_OPEN,
+    PHASE_WRITE,
+    PHASE_FREE,
+    PHASE_DONE,
+};
+
+/* Input segments that are merged into one output segment. */
+struct group {
+    struct segment_view views[SEGMENT_COMPACT_INPUTS_MAX];
+    struct segment *inputs[SEGMENT_COMPACT_INPUTS_MAX];
+    uint32_t count;
+    /* The merged segment. Allocated early, so that adding it to the log cannot fail. */
+    struct segment *output;
+    struct segment_info info;
+    struct segment_writer writer;
+    uint32_t input; /* Index of the input being read. */
+    int64_t offset; /* Next offset to read. */
+    struct segment_cursor cursor;
+    /* Number of records that compaction had dropped before this group of segments. */
+    uint64_t dropped_before;
+    bool is_done;      /* Compaction of this group of segments has finished. */
+    bool is_unchanged; /* The only input has nothing to drop, so it is not replaced. */
+    /* The renames that swap in the compacted segment have failed partway. */
+    bool is_swapping;
+};
+
+struct segment_compact {
+    struct segment_log *log;
+    struct io *io;
+    const char *dir;
+    struct segment_compact_options options;
+    enum phase phase;
+    struct segment_rewrite rewrite;
+    struct bytes_mut buffer;
+    struct segment_view view; /* The segment being read for the key-to-offset map, if any. */
+    struct segment_cursor cursor;
+    /* The key-to-offset map holds all keys from offset_clean up to this offset. */
+    int64_t mapped_end;
+    bool is_full;       /* The offset map, or the list of aborts, is full. */
+    uint64_t work_end;  /* The current step ends when rewrite.work_bytes reaches this. */
+    int64_t group_next; /* Base offset of the next group of segments to merge. */
+    struct group group;
+    int64_t step_bytes;
+    /* The removed .log files of the group whose blocks are not freed yet. */
+    struct io_file *shrinking[SEGMENT_COMPACT_INPUTS_MAX];
+    uint32_t shrinking_count;
+    struct digest_entry *history;
+    uint32_t history_count;
+    size_t history_capacity;
+    bool drops_gaps; /* The options had `drop`, of which this is a copy. */
+    struct segment_drop drop;
+    uint8_t *copies; /* Owns the memory of drop.copies, which shrinks as its batches are used. */
+    struct lost_markers lost_markers;
+    struct segment_gap_file gap_file;
+    struct segment_compact_report report;
+    enum pyr_err err;
+    struct pyr_error error;
+};
+
+/* -- compact_gaps.c, for a compaction that drops gaps. Any thread. -- */
+
+/** Return whether the current group is the segment whose gaps are to be dropped. */
+bool compact_has_accepted_gaps(const struct segment_compact *compact);
+
+/** Set *@ret_kept to the intact @batch as the output must have it. That is no bytes if its
+ * transaction has lost its outcome. Fails only with PYR_ERR_NO_MEMORY. */
+MUST_CHECK enum pyr_err compact_settle_batch(struct segment_compact *compact,
+                                             struct bytes batch,
+                                             struct bytes *ret_kept);
+
+/** Put an empty batch in the place of @batch, whose transaction has lost its outcome. */
+MUST_CHECK enum pyr_err compact_drop_unmarked_batch(struct segment_compact *compact,
+                                                    struct bytes batch,
+                                                    int64_t internal_count);
+
+/** Replace the gap at which a read of @view has failed. */
+MUST_CHECK enum pyr_err compact_drop_gap(struct segment_compact *compact,
+                                         struct segment_view *view);
+
+/** Do what must be durable before a segment loses its gaps. */
+MUST_CHECK enum pyr_err compact_prepare_to_drop_gaps(struct segment_compact *compact);
