@@ -10,6 +10,7 @@ modules = {
   'attach': [],
   'auth': ['WithTls.test_certificate', 'WithTls.test_kcat'],
   'backup': ['Backup.test_damage', 'Backup.test_point_in_time'],
+  'bad_sectors': [],
   'catch_up': [],
   'compaction': [],
   'config_effects': [],
@@ -73,7 +74,7 @@ if dep_sqlite.found()
 endif
 
 needs_real_disk = ['catch_up', 'disk_replace', 'protocol']
-is_randomized = ['http_api', 'http_auth', 'protocol', 'requests', 'sql', 'tls'] # These call harness.seed().
+is_randomized = ['bad_sectors', 'http_api', 'http_auth', 'protocol', 'requests', 'sql', 'tls'] # These call harness.seed().
 helpers = {
   'object_store': [objstore_tests],
   'sql': [sql_extension],
