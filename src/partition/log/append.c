@@ -125,6 +125,9 @@ enum pyr_err append_to_wal(struct partition *partition,
     }
     if (err == PYR_OK) {
         pending_push(partition, offset_end);
+        if (partition->is_inline && batch_kind(first) != BATCH_INTERNAL) {
+            inline_on_records(partition);
+        }
     } else if (err == PYR_ERR_BUSY) {
         partition->appends_waited++;
     }

@@ -36,6 +36,16 @@ bool inline_entry_decode(const struct wal_entry *entry, struct log_state *ret_st
     return true;
 }
 
+void inline_on_records(struct partition *partition)
+{
+    ASSERT(partition->is_inline);
+
+    bool is_covered = partition->entry_checkpointed > 0 || partition->checkpoint.entry_number > 0;
+    if (!is_covered && segment_log_is_only_copy(partition->segments)) {
+        checkpoint_request_paced(partition->shard);
+    }
+}
+
 /* -- Creating the directory -- */
 
 enum pyr_err log_create_dir(const struct shard *shard,

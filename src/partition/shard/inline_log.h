@@ -45,6 +45,10 @@ MUST_CHECK enum pyr_err log_create_dir(const struct shard *shard,
 MUST_CHECK enum pyr_err inline_create_dir(const struct partition *partition,
                                           struct pyr_error *reterr);
 
+/** Note that the inline @partition has got records. If they have no other replica, a checkpoint
+ * must name the log soon. Otherwise the log would vanish with the WAL, and start again as new. */
+void inline_on_records(struct partition *partition);
+
 /** Start creating the directory of @partition, if it is inline. */
 void inline_request_dir(struct partition *partition);
 

@@ -67,7 +67,11 @@ static struct wire_message ask(struct fixture *fixture, struct wire_message requ
     return response;
 }
 
-static void start(struct fixture *fixture, const char *topic, struct sim_settings settings)
+/* Start a node whose logs are inline from the @inline_from-th on, and create @topic. */
+static void start_node(struct fixture *fixture,
+                       const char *topic,
+                       struct sim_settings settings,
+                       uint32_t inline_from)
 {
     int32_t leader = -1;
     struct wire_message create = {.kind = WIRE_TOPIC_CREATE,
@@ -81,6 +85,7 @@ static void start(struct fixture *fixture, const char *topic, struct sim_setting
     fixture->cluster = cluster_sim_create(
         &(struct cluster_sim_options){.nodes = 1,
                                       .seed = case_seed(7),
+                                      .inline_from = inline_from,
                                       .is_verbose = getenv("PYRALOG_SIM_VERBOSE") != NULL,
                                       .on_log = on_log,
                                       .ctx = fixture});
@@ -90,6 +95,11 @@ static void start(struct fixture *fixture, const char *topic, struct sim_setting
     run_s(fixture, 2);
     CHECK(ask_partition(fixture->cluster, 0, topic, &fixture->log, &leader));
     fixture->start_ms = io_now_wall_ms(cluster_sim_broker(fixture->cluster, 0, 0)->io);
+}
+
+static void start(struct fixture *fixture, const char *topic, struct sim_settings settings)
+{
+    start_node(fixture, topic, settings, 0);
 }
 
 static void stop(struct fixture *fixture)
@@ -586,6 +596,21 @@ TEST(loss, a_removed_permission_does_not_return_with_the_loss_of_the_wal)
         CHECK_INT(found.row_count, 0);
         cluster_sim_destroy(fixture.cluster);
     }
+}
+
+TEST(loss, an_inline_log_does_not_vanish_with_the_wal)
+{
+    struct fixture fixture;
+    start_node(&fixture, ASK_TOPIC, (struct sim_settings){0}, 1);
+    produce(&fixture, 1);
+    run_s(&fixture, 1);
+    CHECK(partition_of(&fixture)->is_inline);
+
+    lose_wal(&fixture);
+
+    CHECK_INT(survey(&fixture).skipped_count, 0);
+    CHECK(accept_loss(&fixture) > 0);
+    cluster_sim_destroy(fixture.cluster);
 }
 
 TEST(loss, a_lookup_by_time_does_not_pass_records_that_the_wal_has_lost)
