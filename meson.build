@@ -29,7 +29,9 @@ is_for_users = not has_sanitizer and get_option('optimization') not in ['0', 'g'
 has_slow_assertions = get_option('assert_slow').disable_auto_if(is_for_users).allowed()
 is_hardened = get_option('hardening').disable_auto_if(not is_for_users or get_option('buildtype') == 'plain').allowed()
 if is_for_users
-  add_project_arguments(cc.get_supported_arguments('-Wframe-larger-than=8192'), language: 'c')
+  # Each frame on s390x also has space for the registers of the functions that it calls.
+  frame_bytes_max = host_machine.cpu_family() == 's390x' ? '9216' : '8192'
+  add_project_arguments(cc.get_supported_arguments('-Wframe-larger-than=' + frame_bytes_max), language: 'c')
 endif
 
 # The default build should finish soon. Its debug information has only functions and lines, which compiles a fifth faster
