@@ -185,14 +185,7 @@ static enum pyr_err copy_history(struct segment_compact *compact, const struct s
 static enum pyr_err open_input(struct segment_compact *compact, struct segment_view *view)
 {
     TRY(segment_view_open(view, &compact->error));
-    enum pyr_err err = PYR_OK;
-    if (view->info.is_cleaned) {
-        err = copy_history(compact, view);
-    } else {
-        err = collect_history(compact, view);
-    }
-    compact->report.is_index_damaged = err == PYR_ERR_CORRUPT;
-    return err;
+    return view->info.is_cleaned ? copy_history(compact, view) : collect_history(compact, view);
 }
 
 /* Open the input segments, collect their running hashes, and initialize the output's metadata. */

@@ -72,7 +72,6 @@ struct segment_compact_report {
     uint64_t tombstones_dropped;
     uint64_t batches_undecodable; /* Kept unchanged; see compact_filter.h. */
     int64_t offset_damaged;       /* Where the compaction found damaged or missing input, or -1. */
-    bool is_index_damaged;        /* The damage is in that segment's .digest file. */
     struct segment_loss lost;     /* The records of the gaps that no copy has filled. */
     int64_t filled_count;         /* The records of the gaps that copies have filled. */
     struct segment_aborts aborts; /* When gaps are dropped. */

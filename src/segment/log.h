@@ -66,6 +66,14 @@ struct segment_log_options {
     const struct segment_guard *guard;
 };
 
+/* The segment boundaries that a checkpoint records, because damaged indexes could lose them. */
+enum segment_boundary {
+    BOUNDARY_FIRST,       /* The start of the segment that holds the log start offset. */
+    BOUNDARY_UNCOMPACTED, /* The start of the segment that follows the last compacted one. */
+    BOUNDARY_END,         /* The recovery point. */
+    BOUNDARY_COUNT,
+};
+
 /* The input to a log's recovery: the offset range that the checkpoint or WAL says is durable, and
  * options. */
 struct recovery_point {
@@ -87,11 +95,16 @@ struct recovery_point {
     /* If a sealed segment's .log file is short or missing, extend it to its expected size, so that
      * it can be repaired from another replica. */
     bool may_repair;
-    /* No replica could supply a segment again, so keep one that is damaged. That needs the size of
-     * the .log file at offset_end, and the base offset of that segment. */
+    /* The log's state at some boundaries. Those that are unknown have the offset 0. */
+    struct digest_entry boundaries[BOUNDARY_COUNT];
+    /* No replica could supply a segment again, so keep one that is damaged, and reconstruct one
+     * that is missing. That needs the size of the .log file at offset_end, the base offset of that
+     * segment, and the log's epochs. */
     bool is_only_copy;
     uint32_t position;
     int64_t segment_base;
+    const struct segment_epoch *epochs;
+    size_t epoch_count;
     /* Quarantine segments past the recovery point instead of deleting them. */
     bool quarantines_tail;
     /* Leave the bytes past the recovery point in the file, because WAL replay may need them
@@ -255,6 +268,9 @@ int64_t segment_log_segment_of(const struct segment_log *log, int64_t offset);
 /** Return the offset, the leader epoch and the running hash of all earlier batches, as of the start
  * of the segment that holds or will hold @offset. */
 struct segment_end segment_log_base(const struct segment_log *log, int64_t offset);
+
+/** Return the log's state at the start of the segment that holds or will hold @offset. */
+struct digest_entry segment_log_boundary(const struct segment_log *log, int64_t offset);
 
 /** Convert the raw @offset to the offset that users see. Raw offsets count control entries, such as
  * leader changes, as well as records. partition_record_offset() calls this for offsets that are not

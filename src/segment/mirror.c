@@ -10,6 +10,7 @@
 #include "segment/internal.h"
 #include "segment/mirror_file.h"
 #include "segment/rebuild_index.h"
+#include "segment/reconstruct.h"
 #include "segment/remove.h"
 
 /* Open the copy of the .log at @offset_base for writing, and create it if necessary. */
@@ -146,25 +147,54 @@ bool segment_mirror_is_wanted(const struct segment_log *log)
 void segment_mirror_request_check(struct segment_log *log, int64_t offset, int64_t offset_end)
 {
     struct segment_mirror *mirror = &log->mirror;
+    bool is_pending = mirror->check_offset < mirror->check_end;
 
-    if (mirror->is_wanted) {
-        bool is_pending = mirror->check_offset < mirror->check_end;
-        mirror->check_offset = is_pending ? MIN(offset, mirror->check_offset) : offset;
-        mirror->check_end = is_pending ? MAX(offset_end, mirror->check_end) : offset_end;
-    }
+    mirror->check_offset = is_pending ? MIN(offset, mirror->check_offset) : offset;
+    mirror->check_end = is_pending ? MAX(offset_end, mirror->check_end) : offset_end;
+}
+
+static bool mirror_has_unwanted_copies(const struct segment_mirror *mirror)
+{
+    return mirror->is_decided && mirror->is_on && !mirror->is_wanted;
 }
 
 bool segment_mirror_is_due(const struct segment_log *log)
 {
     const struct segment_mirror *mirror = &log->mirror;
 
-    if (mirror->is_wanted) {
-        return mirror->is_running || mirror->check_offset < mirror->check_end;
-    }
-    return mirror->is_decided && mirror->is_on;
+    return mirror->is_running || mirror->check_offset < mirror->check_end ||
+           mirror_has_unwanted_copies(mirror);
 }
 
 /* -- The job -- */
+
+/* Make @job check the next segment that awaits it. Returns false if there is none, or no memory. */
+static bool mirror_plan_check(struct segment_log *log, struct segment_mirror_job *job)
+{
+    struct segment_mirror *mirror = &log->mirror;
+
+    size_t index = segment_log_index_of(log, mirror->check_offset);
+    if (index == log->count) {
+        mirror->check_end = 0;
+        mirror->has_new_copies &= !mirror->is_wanted;
+        return false;
+    }
+    job->epochs = io_alloc(log->io, (log->epoch_count + 1) * sizeof *job->epochs,
+                           _Alignof(struct segment_epoch));
+    if (!job->epochs) {
+        return false;
+    }
+    for (; job->epoch_count < log->epoch_count; job->epoch_count++) {
+        job->epochs[job->epoch_count] = log->epochs[job->epoch_count];
+    }
+    const struct segment *segment = log->rows[index];
+    job->info = segment->info;
+    job->is_sealed = segment->state != SEGMENT_STATE_OPEN && segment->state != SEGMENT_STATE_FULL;
+    job->is_last = segment->info.end.offset >= log->synced.offset;
+    job->may_replace_missing = log->is_only_copy && !segment->handle;
+    mirror->check_offset = segment->info.end.offset;
+    return true;
+}
 
 bool segment_mirror_plan(struct segment_log *log, struct segment_mirror_job *job)
 {
@@ -174,26 +204,14 @@ bool segment_mirror_plan(struct segment_log *log, struct segment_mirror_job *job
     if (is_busy || log->has_failed || !segment_mirror_is_due(log)) {
         return false;
     }
-    mirror->is_on = true;
+    mirror->is_on |= mirror->is_wanted;
     *job = (struct segment_mirror_job){.io = log->io,
                                        .dir = log->dir,
-                                       .removes_copies = !mirror->is_wanted,
+                                       .removes_copies = mirror_has_unwanted_copies(mirror),
+                                       .is_mirrored = mirror->is_wanted,
                                        .is_copy_new = mirror->has_new_copies};
-    if (!job->removes_copies) {
-        size_t index = segment_log_index_of(log, mirror->check_offset);
-        if (index == log->count) {
-            mirror->check_end = 0;
-            mirror->has_new_copies = false;
-            return false;
-        }
-        const struct segment *segment = log->rows[index];
-        job->info = segment->info;
-        job->is_sealed =
-            segment->state != SEGMENT_STATE_OPEN && segment->state != SEGMENT_STATE_FULL;
-        mirror->check_offset = segment->info.end.offset;
-    }
-    mirror->is_running = true;
-    return true;
+    mirror->is_running = job->removes_copies || mirror_plan_check(log, job);
+    return mirror->is_running;
 }
 
 /* Verify both copies of the file @kind, and restore one that is damaged. Clears job->is_intact if
@@ -223,25 +241,42 @@ static enum pyr_err mirror_check_pair(struct segment_mirror_job *job, enum segme
     return err;
 }
 
-/* Remove the index files up to @kind_last, because their bad sectors could fail a rebuild. */
-static void mirror_remove_indexes(struct segment_mirror_job *job, enum segment_kind kind_last)
+/* Remove the index files, because their bad sectors could fail a rebuild. */
+static void mirror_remove_indexes(struct segment_mirror_job *job)
 {
-    for (enum segment_kind kind = SEGMENT_KIND_INDEX; kind <= kind_last; kind++) {
+    for (enum segment_kind kind = SEGMENT_KIND_INDEX; kind < SEGMENT_KIND_COUNT; kind++) {
         char path[PATH_BYTES_MAX];
         segment_path(path, job->dir, job->info.identity.offset_base, kind, SEGMENT_SUFFIX_NONE);
         (void)!io_remove(job->io, path);
     }
 }
 
-/* Verify the .digest of an uncompacted segment, and rebuild it from the .log if it is damaged. */
-static enum pyr_err mirror_check_digest(struct segment_mirror_job *job)
+static struct segment_outline mirror_outline(const struct segment_mirror_job *job)
+{
+    struct segment_outline outline = {.io = job->io,
+                                      .dir = job->dir,
+                                      .log = job->info.identity.log,
+                                      .start = job->info.start,
+                                      .end = job->info.end,
+                                      .epochs = job->epochs,
+                                      .epoch_count = job->epoch_count};
+
+    outline.end.digest = job->info.history_digest;
+    return outline;
+}
+
+/* Rebuild the damaged .digest from the .log, which has been verified. */
+static enum pyr_err mirror_rebuild_digest(struct segment_mirror_job *job)
 {
     const struct segment_info *info = &job->info;
     const struct mirror_file digest = {job->io, job->dir, info, SEGMENT_KIND_DIGEST};
 
-    enum pyr_err err = mirror_file_verify(&digest, SEGMENT_SUFFIX_NONE, &job->error);
-    if (err != PYR_ERR_CORRUPT) {
-        return err;
+    job->has_replaced_files = true;
+    if (info->is_cleaned) {
+        const struct segment_outline outline = mirror_outline(job);
+        TRY(segment_reconstruct_index(&outline, &job->info, &job->error));
+        job->has_repaired = true;
+        return PYR_OK;
     }
     struct segment_rebuild rebuild = {
         .io = job->io,
@@ -251,8 +286,7 @@ static enum pyr_err mirror_check_digest(struct segment_mirror_job *job)
         .offset_end = info->end.offset,
         .is_sealed = job->is_sealed,
     };
-    job->has_replaced_files = true;
-    mirror_remove_indexes(job, SEGMENT_KIND_DIGEST);
+    mirror_remove_indexes(job);
     TRY(segment_rebuild(&rebuild, &job->error));
     job->has_repaired = true;
     return mirror_file_verify(&digest, SEGMENT_SUFFIX_NONE, &job->error);
@@ -268,21 +302,97 @@ static enum pyr_err mirror_check_indexes(struct segment_mirror_job *job)
     if (wrong == 0 && err != PYR_ERR_IO) {
         return err;
     }
-    mirror_remove_indexes(job, SEGMENT_KIND_TIMEINDEX);
     TRY(segment_rebuild_index(job->io, job->dir, &job->info, false, &wrong, &job->error));
     job->has_repaired = true;
     return PYR_OK;
 }
 
+static enum pyr_err mirror_check_copies(struct segment_mirror_job *job)
+{
+    const struct mirror_file digest = {job->io, job->dir, &job->info, SEGMENT_KIND_DIGEST};
+
+    TRY(mirror_check_pair(job, SEGMENT_KIND_LOG));
+    if (!job->is_intact) {
+        return PYR_OK;
+    }
+    if (job->info.is_cleaned) {
+        return mirror_check_pair(job, SEGMENT_KIND_DIGEST);
+    }
+    enum pyr_err err = mirror_file_verify(&digest, SEGMENT_SUFFIX_NONE, &job->error);
+    return err == PYR_ERR_CORRUPT ? mirror_rebuild_digest(job) : err;
+}
+
+static bool mirror_is_missing(const struct segment_mirror_job *job, enum segment_kind kind)
+{
+    char path[PATH_BYTES_MAX];
+    struct io_stat stat;
+
+    segment_path(path, job->dir, job->info.identity.offset_base, kind, SEGMENT_SUFFIX_NONE);
+    return io_stat(job->io, path, &stat) == ENOENT;
+}
+
+/* Replace the missing files of a segment that has no other copy, as the next start would. Its
+ * records then form a gap, which can be measured and accepted (gap.h). */
+static enum pyr_err mirror_replace_missing(struct segment_mirror_job *job)
+{
+    const struct segment_file_name name = {job->dir, job->info.identity.offset_base,
+                                           SEGMENT_KIND_LOG};
+    struct io_file *file = NULL;
+
+    /* The next checkpoint needs the size and the last block of the last segment. */
+    if (mirror_is_missing(job, SEGMENT_KIND_DIGEST) && !job->is_last) {
+        const struct segment_outline outline = mirror_outline(job);
+        job->has_replaced_files = true;
+        return segment_reconstruct_lost(&outline, &job->info, &job->error);
+    }
+    if (!mirror_is_missing(job, SEGMENT_KIND_LOG)) {
+        return PYR_OK;
+    }
+    job->has_replaced_files = true;
+    TRY(segment_file_open(job->io, &name, IO_OPEN_WRITE | IO_OPEN_CREATE, &file, &job->error));
+    int errnum = io_truncate(job->io, file, job->info.end.position);
+    io_close(job->io, file);
+    return err_check_errno(&job->error, errnum, "cannot lengthen a segment of '%s'", job->dir);
+}
+
+/* Check a segment that has no second copy. The .log is read only if the .digest is damaged. */
+static enum pyr_err mirror_check_single(struct segment_mirror_job *job, bool *ret_has_digest)
+{
+    const struct mirror_file log = {job->io, job->dir, &job->info, SEGMENT_KIND_LOG};
+    const struct mirror_file digest = {job->io, job->dir, &job->info, SEGMENT_KIND_DIGEST};
+
+    enum pyr_err err = mirror_file_verify(&digest, SEGMENT_SUFFIX_NONE, &job->error);
+    *ret_has_digest = err == PYR_OK;
+    if (err != PYR_ERR_CORRUPT) {
+        return err;
+    }
+    err = mirror_file_verify(&log, SEGMENT_SUFFIX_NONE, &job->error);
+    if (err != PYR_OK) {
+        return err == PYR_ERR_CORRUPT ? PYR_OK : err;
+    }
+    job->is_intact = true;
+    return mirror_rebuild_digest(job);
+}
+
 static enum pyr_err mirror_check_segment(struct segment_mirror_job *job)
 {
-    TRY(mirror_check_pair(job, SEGMENT_KIND_LOG));
-    if (job->is_intact && job->info.is_cleaned) {
-        TRY(mirror_check_pair(job, SEGMENT_KIND_DIGEST));
-    } else if (job->is_intact) {
-        TRY(mirror_check_digest(job));
+    struct io_stat stat;
+    bool has_digest = false;
+
+    job->has_lost_dir = io_stat(job->io, job->dir, &stat) == ENOENT;
+    if (job->has_lost_dir) {
+        return err_set(&job->error, PYR_ERR_IO,
+                       "directory '%s' is gone; the next start creates it again", job->dir);
     }
-    return job->is_intact && job->is_sealed ? mirror_check_indexes(job) : PYR_OK;
+    job->is_intact = job->is_mirrored;
+    TRY(job->is_mirrored ? mirror_check_copies(job) : mirror_check_single(job, &has_digest));
+    if (!job->is_sealed) {
+        return PYR_OK;
+    }
+    if (!job->is_intact && job->may_replace_missing) {
+        TRY(mirror_replace_missing(job));
+    }
+    return job->is_intact || has_digest ? mirror_check_indexes(job) : PYR_OK;
 }
 
 static enum pyr_err mirror_remove_all(struct segment_mirror_job *job)
@@ -304,7 +414,6 @@ static enum pyr_err mirror_remove_all(struct segment_mirror_job *job)
 
 void segment_mirror_run(struct segment_mirror_job *job)
 {
-    job->is_intact = !job->removes_copies;
     job->err = job->removes_copies ? mirror_remove_all(job) : mirror_check_segment(job);
     job->is_intact &= job->err == PYR_OK;
 }
@@ -317,13 +426,18 @@ enum pyr_err segment_mirror_apply(struct segment_log *log,
     ASSERT(log->mirror.is_running);
 
     log->mirror.is_running = false;
+    io_free(log->io, job->epochs);
     log->has_failed |= job->has_failed_sync; /* SEG-6 */
     if (job->has_replaced_files) {
         struct segment *segment = log->rows[segment_log_index_of(log, base)];
         ASSERT(segment->info.identity.offset_base == base);
         file_cache_evict(log->files, segment);
         segment->serial = ++log->serial_last; /* No reader may cache a handle of the old files. */
+        segment->info = job->info;
         segment->info.bytes_allocated = segment->info.end.position;
+        if (segment_is_lost(&segment->info)) {
+            segment->state = SEGMENT_STATE_SEALED; /* Even if the original was compacted. */
+        }
         log->dir_dirty = true;
     }
     if (job->err != PYR_OK) {

@@ -10,6 +10,9 @@
  * opened. While the log is open, a check verifies both copies of one segment at a time, and
  * restores the damaged one. The same check creates the copies when mirroring is turned on.
  *
+ * A log that is not mirrored runs the same job after damage was found in a segment. It then
+ * restores only what follows from the other files and from memory (reconstruct.h).
+ *
  * Invariants:
  *   SEG-20  A segment file is replaced with a copy only after that copy has been verified, in its
  *           new place, against the segment's metadata in memory or, at startup, against the other
@@ -50,7 +53,7 @@ void segment_mirror_set(struct segment_log *log, bool is_wanted);
 /** Return whether @log should be mirrored. */
 bool segment_mirror_is_wanted(const struct segment_log *log);
 
-/** Request a check of the segments that overlap [@offset, @offset_end), if @log is mirrored. */
+/** Request a check of the segments that overlap [@offset, @offset_end). */
 void segment_mirror_request_check(struct segment_log *log, int64_t offset, int64_t offset_end);
 
 /** Return whether a job is running or segment_mirror_plan() has work to do. */
@@ -63,14 +66,21 @@ struct segment_mirror_job {
     struct io *io;
     const char *dir; /* Owned by the log. */
     bool removes_copies;
+    bool is_mirrored;
+    /* The log has no other replica, and no open descriptor can still read a deleted file. */
+    bool may_replace_missing;
+    bool is_last;
+    struct segment_epoch *epochs; /* Owned: a copy of the log's epochs. */
+    size_t epoch_count;
     struct segment_info info;
     bool is_sealed;
     bool is_copy_new;        /* A missing or outdated copy is expected, and is not damage. */
-    bool has_replaced_files; /* Files were replaced, so open descriptors are stale. */
+    bool has_replaced_files; /* Result: files were replaced, so open descriptors are stale. */
     bool has_failed_sync;
     enum pyr_err err;
     struct pyr_error error;
     bool has_repaired; /* Result: a damaged file was restored. */
+    bool has_lost_dir; /* Result: the log's directory is gone. */
     bool is_intact;    /* Result: all files of the segment `info` are intact now. */
 };
 

@@ -195,12 +195,12 @@ static enum pyr_err check_entries(struct index_check *check,
     return index_finish(&check->times, reterr);
 }
 
-enum pyr_err segment_rebuild_index(struct io *io,
-                                   const char *dir,
-                                   const struct segment_info *info,
-                                   bool is_dry_run,
-                                   uint32_t *ret_rebuilt,
-                                   struct pyr_error *reterr)
+static enum pyr_err check_indexes(struct io *io,
+                                  const char *dir,
+                                  const struct segment_info *info,
+                                  bool is_dry_run,
+                                  uint32_t *ret_rebuilt,
+                                  struct pyr_error *reterr)
 {
     struct index_check *check = io_alloc(io, sizeof *check, _Alignof(struct index_check));
     if (!check) {
@@ -220,6 +220,26 @@ enum pyr_err segment_rebuild_index(struct io *io,
     io_close(io, check->times.file);
     io_free(io, check);
     return err;
+}
+
+enum pyr_err segment_rebuild_index(struct io *io,
+                                   const char *dir,
+                                   const struct segment_info *info,
+                                   bool is_dry_run,
+                                   uint32_t *ret_rebuilt,
+                                   struct pyr_error *reterr)
+{
+    enum pyr_err err = check_indexes(io, dir, info, is_dry_run, ret_rebuilt, reterr);
+    if (err != PYR_ERR_IO || is_dry_run) {
+        return err;
+    }
+    /* New files avoid a bad sector. */
+    for (enum segment_kind kind = SEGMENT_KIND_INDEX; kind <= SEGMENT_KIND_TIMEINDEX; kind++) {
+        char path[PATH_BYTES_MAX];
+        segment_path(path, dir, info->identity.offset_base, kind, SEGMENT_SUFFIX_NONE);
+        (void)!io_remove(io, path);
+    }
+    return check_indexes(io, dir, info, false, ret_rebuilt, reterr);
 }
 
 /* -- Scanning the .log -- */
@@ -544,12 +564,12 @@ static enum pyr_err scan_and_index(struct segment_rebuild *rebuild,
     return finish(rebuild, &walk->writer, reterr);
 }
 
-/* Open and scan the segment. The caller releases what @walk holds, even after an error. */
-static enum pyr_err scan_segment(struct walk *walk, bool *ret_is_new, struct pyr_error *reterr)
+/* Open the .log. The caller releases what @walk holds, even after an error. */
+static enum pyr_err walk_open(struct walk *walk, struct pyr_error *reterr)
 {
     struct segment_rebuild *rebuild = walk->rebuild;
-    struct segment_file_name name = {rebuild->dir, rebuild->info.identity.offset_base,
-                                     SEGMENT_KIND_LOG};
+    const struct segment_file_name name = {rebuild->dir, rebuild->info.identity.offset_base,
+                                           SEGMENT_KIND_LOG};
     TRY(segment_file_open(rebuild->io, &name, IO_OPEN_READ, &walk->log, reterr));
     if (!walk->log) {
         return err_set(reterr, PYR_ERR_CORRUPT, "'%s/%020" PRId64 ".log' is missing", name.dir,
@@ -557,8 +577,15 @@ static enum pyr_err scan_segment(struct walk *walk, bool *ret_is_new, struct pyr
     }
     int errnum = io_bytes(rebuild->io, walk->log, &walk->log_bytes);
     TRY(err_check_errno(reterr, errnum, "cannot get the size of a segment of '%s'", name.dir));
-    TRY(scan_grow(walk, (size_t)MIN(walk->log_bytes + 1, SCAN_BYTES), reterr));
-    name.kind = SEGMENT_KIND_DIGEST;
+    return scan_grow(walk, (size_t)MIN(walk->log_bytes + 1, SCAN_BYTES), reterr);
+}
+
+static enum pyr_err scan_segment(struct walk *walk, bool *ret_is_new, struct pyr_error *reterr)
+{
+    struct segment_rebuild *rebuild = walk->rebuild;
+    const struct segment_file_name name = {rebuild->dir, rebuild->info.identity.offset_base,
+                                           SEGMENT_KIND_DIGEST};
+    TRY(walk_open(walk, reterr));
     TRY(segment_file_open(rebuild->io, &name, IO_OPEN_READ, &walk->digest, reterr));
     if (rebuild->is_dry_run) {
         return scan_batches(walk, reterr);
@@ -592,6 +619,50 @@ enum pyr_err segment_rebuild(struct segment_rebuild *rebuild, struct pyr_error *
         rebuild->rebuilt += is_new ? 0 : rebuilt;
     }
     return PYR_OK;
+}
+
+static enum pyr_err scan_whole_log(struct walk *walk,
+                                   struct segment_writer *writer,
+                                   struct pyr_error *reterr)
+{
+    struct segment_rebuild *rebuild = walk->rebuild;
+    struct segment_info *info = &rebuild->info;
+
+    TRY(walk_open(walk, reterr));
+    while (info->end.position < walk->log_bytes) {
+        struct segment_batch batch = {0};
+        struct bytes data = {0};
+        struct digest_entry entry;
+        const char *why = NULL;
+
+        TRY(scan_next(walk, &data, &batch, reterr));
+        if (rebuild->why[0] != '\0') {
+            return err_set(reterr, PYR_ERR_CORRUPT,
+                           "'%s/%020" PRId64 ".log' at position %" PRIu32 ": %s", rebuild->dir,
+                           info->identity.offset_base, info->end.position, rebuild->why);
+        }
+        rebuild->has_holes |= batch.offset_end - info->end.offset != batch.record_count;
+        int64_t clock_ms = segment_clock_after(data, MAX(info->end.clock_ms, rebuild->clock_ms));
+        if (writer) {
+            TRY(segment_writer_add(writer, data, clock_ms, &batch, &why, reterr));
+        } else {
+            TRY(segment_info_add_batch(info, data, clock_ms, &entry, &batch, &why));
+        }
+    }
+    return PYR_OK;
+}
+
+enum pyr_err segment_scan(struct segment_rebuild *rebuild,
+                          struct segment_writer *writer,
+                          struct pyr_error *reterr)
+{
+    ASSERT(!writer || writer->info == &rebuild->info);
+
+    struct walk walk = {.rebuild = rebuild};
+    enum pyr_err err = scan_whole_log(&walk, writer, reterr);
+    io_free(rebuild->io, walk.buffer.data);
+    io_close(rebuild->io, walk.log);
+    return err;
 }
 
 /* -- Quick check -- */

@@ -39,7 +39,9 @@ struct segment_rebuild {
     /* Out: bytes after the last valid batch; 0 if they are only preallocated space. */
     uint64_t bytes_trailing;
     uint32_t rebuilt; /* Out: index files that were missing or wrong. */
-    char why[96];     /* Out: why the scan stopped early, or empty. */
+    /* Out, from segment_scan(): some offsets have no record, as after a compaction. */
+    bool has_holes;
+    char why[96]; /* Out: why the scan stopped early, or empty. */
 };
 
 /**
@@ -49,6 +51,14 @@ struct segment_rebuild {
  * offset_end is inside a batch.
  */
 MUST_CHECK enum pyr_err segment_rebuild(struct segment_rebuild *rebuild, struct pyr_error *reterr);
+
+struct segment_writer;
+
+/** Verify the whole .log, without its index, and add each batch to rebuild->info. If @writer is not
+ * NULL, it does the adding. Returns PYR_ERR_CORRUPT unless valid batches fill the file. */
+MUST_CHECK enum pyr_err segment_scan(struct segment_rebuild *rebuild,
+                                     struct segment_writer *writer,
+                                     struct pyr_error *reterr);
 
 /* Result of a quick check of a segment's files. */
 enum segment_status {

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Creates a log directory, and recovers a log at startup.
+ * Recovers a log at startup.
  *
  * Recovery first cleans up interrupted operations, then verifies the files up to the recovery point
  * (the end of the synced data), and only then truncates what lies beyond. Closed segments
  * get only a quick check. In the last segment, recovery uses the sparse index (.digest file) to
  * skip ahead, and reads batches from the last valid index entry before the recovery point. If the
- * valid data ends before the recovery point, recovery returns PYR_ERR_CORRUPT. See
- * docs/internals/segment.md.
+ * valid data ends before the recovery point, recovery returns PYR_ERR_CORRUPT, unless the log has
+ * no other replica: what is missing then becomes a gap. See docs/internals/segment.md.
  *
  * Invariants:
  *   SEG-10  Recovery keeps every batch below the recovery point, which is the end of the synced
@@ -24,83 +24,10 @@
 #include "segment/internal.h"
 #include "segment/read.h"
 #include "segment/rebuild_index.h"
+#include "segment/reconstruct.h"
 #include "segment/remove.h"
 #include "segment/tail.h"
 #include "segment/writer.h"
-
-/* -- The log directory -- */
-
-enum pyr_err segment_log_create(struct io *io,
-                                const char *dir,
-                                const struct segment_metadata *metadata,
-                                struct pyr_error *reterr)
-{
-    char text[SEGMENT_METADATA_BYTES_MAX];
-    struct io_stat stat;
-    char path[PATH_BYTES_MAX];
-
-    segment_path_join(path, dir, SEGMENT_METADATA_FILE_NAME);
-    if (io_stat(io, path, &stat) == 0) {
-        return err_set(reterr, PYR_ERR_EXISTS, "'%s' already contains a log", dir);
-    }
-    int errnum = io_create_dir(io, dir);
-    if (errnum != 0 && errnum != EEXIST) {
-        return err_set_errno(reterr, errnum, "create directory '%s'", dir);
-    }
-    size_t count = segment_metadata_put(text, metadata);
-    return segment_file_replace(io, dir, SEGMENT_METADATA_FILE_NAME,
-                                (struct bytes){.data = (const uint8_t *)text, .count = count},
-                                reterr);
-}
-
-enum pyr_err segment_log_identify(struct io *io,
-                                  const char *dir,
-                                  struct segment_metadata *ret_metadata,
-                                  struct pyr_error *reterr)
-{
-    char path[PATH_BYTES_MAX];
-    uint8_t text[SEGMENT_METADATA_BYTES_MAX];
-    size_t count = 0;
-    segment_path_join(path, dir, SEGMENT_METADATA_FILE_NAME);
-    int errnum = io_path_read(io, path, (struct bytes_mut){text, sizeof text}, 0, &count);
-    if (errnum == ENOENT) {
-        return err_set(reterr, PYR_ERR_NOT_FOUND, "'%s' is not a log directory: it has no %s", dir,
-                       SEGMENT_METADATA_FILE_NAME);
-    }
-    TRY(err_check_errno(reterr, errnum, "read '%s'", path));
-    enum pyr_err err =
-        segment_metadata_get((struct bytes){.data = text, .count = count}, ret_metadata);
-    if (err != PYR_OK) {
-        return err_set(reterr, err, "'%s': %s", path, err_text(err));
-    }
-    return PYR_OK;
-}
-
-bool segment_log_repair_metadata(struct io *io,
-                                 const char *dir,
-                                 const struct segment_metadata *expected)
-{
-    char text[SEGMENT_METADATA_BYTES_MAX];
-    char path[PATH_BYTES_MAX];
-    struct io_stat stat;
-    struct segment_metadata found = {0};
-    const struct bytes data = {(const uint8_t *)text, segment_metadata_put(text, expected)};
-
-    enum pyr_err err = segment_log_identify(io, dir, &found, NULL);
-    bool is_damaged = segment_error_is_damage(err);
-    if (err == PYR_ERR_VERSION) { /* A newer format would not have exactly the same size. */
-        segment_path_join(path, dir, SEGMENT_METADATA_FILE_NAME);
-        is_damaged = io_stat(io, path, &stat) == 0 && (size_t)stat.bytes == data.count;
-    } else if (err == PYR_OK && log_id_equal(&found.topic, &expected->topic)) {
-        /* The log id has no checksum, and the file is also valid without its last line. */
-        is_damaged = !log_id_equal(&found.log, &expected->log) ||
-                     (found.assignment_epoch == 0 && expected->assignment_epoch > 0);
-    } else if (err == PYR_OK) {
-        is_damaged = log_id_equal(&found.log, &expected->log);
-    }
-    return is_damaged &&
-           segment_file_replace(io, dir, SEGMENT_METADATA_FILE_NAME, data, NULL) == PYR_OK;
-}
 
 /* -- Recovery state -- */
 
@@ -122,6 +49,13 @@ static enum pyr_err no_memory(struct recovery *recovery)
                    recovery->log->dir);
 }
 
+static void note_damage(struct recovery *recovery, int64_t offset)
+{
+    if (recovery->report->offset_damaged < 0) {
+        recovery->report->offset_damaged = offset;
+    }
+}
+
 static enum pyr_err add_segment(struct recovery *recovery,
                                 const struct segment_info *info,
                                 enum segment_state state)
@@ -137,6 +71,9 @@ static enum pyr_err add_segment(struct recovery *recovery,
     segment_log_push(log, segment);
     recovery->end = segment_log_end_entry(log);
     recovery->report->segments++;
+    if (segment_is_lost(info)) {
+        note_damage(recovery, info->start.offset);
+    }
     return PYR_OK;
 }
 
@@ -168,25 +105,17 @@ static enum pyr_err check_contiguous(struct recovery *recovery, const struct seg
         recovery->log->dir, seen->identity.offset_base, recovery->end.offset);
 }
 
-/* Get the log's running hash (digest) and leader epoch at a segment's start. They come from the
- * previous segment's end, or from the START entry of this segment's index (.digest file). */
+/* Get the log's running hash (digest) and leader epoch at a segment's start. */
 static enum pyr_err start_of(struct recovery *recovery,
                              int64_t offset_base,
-                             const struct segment_info *seen,
                              struct digest_entry *ret_start)
 {
     if (recovery->log->count > 0) {
         *ret_start = recovery->end;
-    } else if (seen->start.kind & DIGEST_ENTRY_START) {
-        *ret_start = seen->start;
-    } else if (offset_base == 0) {
-        *ret_start = (struct digest_entry){.digest = SEGMENT_DIGEST_FIRST, .epoch = -1};
     } else {
-        return err_set(
-            recovery->reterr, PYR_ERR_CORRUPT,
-            "'%s/%020" PRId64
-            ".digest' is missing or damaged, and there is no previous segment to rebuild it from",
-            recovery->log->dir, offset_base);
+        enum pyr_err err = segment_find_boundary(recovery->log, recovery->recovery_point,
+                                                 offset_base, ret_start, recovery->reterr);
+        TRY(err == PYR_ERR_NOT_FOUND ? err_recode(recovery->reterr, PYR_ERR_CORRUPT) : err);
     }
     if (ret_start->offset != offset_base) {
         return err_set(recovery->reterr, PYR_ERR_CORRUPT, "'%s': no segment holds offset %" PRId64,
@@ -214,7 +143,7 @@ static enum pyr_err rebuild_sealed(struct recovery *recovery,
                        "'%s/%020" PRId64 ".digest' is missing or damaged and cannot be rebuilt",
                        log->dir, offset_base);
     }
-    TRY(start_of(recovery, offset_base, seen, &start));
+    TRY(start_of(recovery, offset_base, &start));
     struct segment_rebuild rebuild = {
         .io = log->io,
         .dir = log->dir,
@@ -255,6 +184,7 @@ static enum pyr_err extend_short_log(struct recovery *recovery,
     int errnum = io_bytes(io, file, &bytes);
     if (errnum == 0 && bytes < info->end.position) {
         errnum = io_truncate(io, file, info->end.position);
+        note_damage(recovery, identity->offset_base);
     }
     io_close(io, file);
     return err_check_errno(recovery->reterr, errnum, "cannot lengthen a segment of '%s'",
@@ -284,12 +214,16 @@ static enum pyr_err recover_sealed(struct recovery *recovery,
     TRY(check_contiguous(recovery, &info));
     bool is_whole = (status == SEGMENT_STATUS_GOOD || status == SEGMENT_STATUS_INDEX_BAD) &&
                     info.end.offset == offset_next;
+    if (is_whole && status == SEGMENT_STATUS_INDEX_BAD) {
+        uint32_t rebuilt = 0;
+        enum pyr_err err =
+            segment_rebuild_index(log->io, log->dir, &info, false, &rebuilt, recovery->reterr);
+        TRY(err == PYR_ERR_CORRUPT ? PYR_OK : err);
+        is_whole = err == PYR_OK;
+        recovery->report->indexes_rebuilt += rebuilt;
+    }
     if (!is_whole) {
         TRY(rebuild_sealed(recovery, offset_base, offset_next, &info, &info));
-    } else if (status == SEGMENT_STATUS_INDEX_BAD) {
-        uint32_t rebuilt = 0;
-        TRY(segment_rebuild_index(log->io, log->dir, &info, false, &rebuilt, recovery->reterr));
-        recovery->report->indexes_rebuilt += rebuilt;
     }
     ASSERT(info.end.offset == offset_next);
     return add_segment(recovery, &info,
@@ -399,7 +333,7 @@ static enum pyr_err rebuild_only_tail(struct recovery *recovery, struct segment_
         rebuild->known_end = &end;
         rebuild->passes_damage = true;
         if (segment_rebuild(rebuild, &ignored) == PYR_OK) {
-            recovery->report->offset_damaged = rebuild->offset_damaged;
+            note_damage(recovery, rebuild->offset_damaged);
             err = PYR_OK;
         }
     }
@@ -416,7 +350,7 @@ static enum pyr_err recover_tail(struct recovery *recovery, int64_t offset_base)
     struct segment_info seen = {0};
     struct digest_entry start = {0};
     TRY(segment_probe(log->io, log->dir, &identity, &status, &seen, recovery->reterr));
-    TRY(start_of(recovery, offset_base, &seen, &start));
+    TRY(start_of(recovery, offset_base, &start));
     if (offset_base < recovery_point->offset_end) {
         TRY(check_contiguous(recovery, &seen));
     }
@@ -545,10 +479,86 @@ static enum pyr_err drop_beyond(struct recovery *recovery)
     return PYR_OK;
 }
 
+/* -- The only copy -- */
+
+/* Add lost segments for the offsets that are missing before @offset_end. Returns PYR_ERR_CORRUPT
+ * if the log's state at either end of them is unknown. */
+static enum pyr_err add_lost_segments(struct recovery *recovery, int64_t offset_end)
+{
+    const struct recovery_point *point = recovery->recovery_point;
+    struct segment_log *log = recovery->log;
+    struct segment_outline outline = {.io = log->io,
+                                      .dir = log->dir,
+                                      .log = log->log,
+                                      .epochs = point->epochs,
+                                      .epoch_count = point->epoch_count};
+    struct segment_info info;
+
+    int64_t offset = recovery->end.offset;
+    if (log->count == 0) {
+        offset = point->boundaries[BOUNDARY_FIRST].offset;
+    }
+    if (offset >= offset_end || (log->count == 0 && offset_end <= point->offset_start)) {
+        return PYR_OK;
+    }
+    enum pyr_err err =
+        segment_find_boundary(log, point, offset_end, &outline.end, recovery->reterr);
+    TRY(err == PYR_ERR_NOT_FOUND ? err_recode(recovery->reterr, PYR_ERR_CORRUPT) : err);
+    for (; offset < offset_end; offset = recovery->end.offset) {
+        TRY(start_of(recovery, offset, &outline.start));
+        TRY(segment_reconstruct_lost(&outline, &info, recovery->reterr));
+        TRY(add_segment(recovery, &info, SEGMENT_STATE_SEALED));
+    }
+    return PYR_OK;
+}
+
+/* Recover the segment at @base, which the one at index `next` follows. */
+static enum pyr_err recover_only_segment(struct recovery *recovery, int64_t base)
+{
+    const struct recovery_point *point = recovery->recovery_point;
+    struct digest_entry start;
+
+    TRY(add_lost_segments(recovery, base));
+    if (base >= point->segment_base) {
+        bool is_sealed = base < point->offset_end && is_sealed_end(recovery, base);
+        return is_sealed ? recover_sealed(recovery, base, point->offset_end)
+                         : recover_tail(recovery, base);
+    }
+    int64_t offset_end = point->segment_base;
+    if (recovery->next < recovery->bases.count) {
+        offset_end = MIN(recovery->bases.rows[recovery->next], offset_end);
+    }
+    TRY(start_of(recovery, base, &start));
+    TRY(segment_reconstruct_sealed(recovery->log, point, &start, &offset_end, recovery->reterr));
+    return recover_sealed(recovery, base, offset_end);
+}
+
+/* Like recover_segments(), but reach the recovery point whatever is missing. A segment is given up
+ * only if both its .log and its index are damaged, or if it does not belong to this log. */
+static enum pyr_err recover_only_copy(struct recovery *recovery)
+{
+    const struct recovery_point *point = recovery->recovery_point;
+    const struct segment_bases *bases = &recovery->bases;
+    int64_t base_end = point->offset_end + point->has_empty_segment;
+
+    while (recovery->next < bases->count && bases->rows[recovery->next] < base_end) {
+        int64_t base = bases->rows[recovery->next++];
+        enum pyr_err err = recover_only_segment(recovery, base);
+        if (err == PYR_ERR_CORRUPT) {
+            recovery->report->quarantine_total++;
+            err = segment_set_aside(recovery->log->io, recovery->log->dir, base, recovery->reterr);
+        }
+        TRY(err);
+    }
+    return add_lost_segments(recovery, point->offset_end);
+}
+
+/* -- Any other log -- */
+
 static enum pyr_err recover_segments(struct recovery *recovery)
 {
     const struct recovery_point *recovery_point = recovery->recovery_point;
-    TRY(drop_below_start(recovery));
+
     while (recovery->next < recovery->bases.count) {
         int64_t base = recovery->bases.rows[recovery->next];
         bool is_beyond = base >= recovery_point->offset_end + recovery_point->has_empty_segment;
@@ -595,6 +605,7 @@ static enum pyr_err check_ends(struct recovery *recovery)
             recovery_point->offset_end);
     }
     if (log->rows[0]->info.identity.offset_base > recovery_point->offset_start) {
+        recovery->report->offset_intact = 0;
         return err_set(recovery->reterr, PYR_ERR_CORRUPT,
                        "'%s' begins at offset %" PRId64 ", but must include offset %" PRId64,
                        log->dir, log->rows[0]->info.identity.offset_base,
@@ -740,6 +751,27 @@ static enum pyr_err epochs_of_segment(struct segment_log *log,
     return epochs->err;
 }
 
+/* Take the epochs of the segment @info, whose index is damaged, from the checkpoint instead. */
+static enum pyr_err epochs_of_checkpoint(struct recovery *recovery,
+                                         const struct segment_info *info,
+                                         struct epoch_visit *epochs)
+{
+    const struct recovery_point *point = recovery->recovery_point;
+
+    note_damage(recovery, info->identity.offset_base);
+    for (size_t index = 0; index < point->epoch_count; index++) {
+        const struct segment_epoch *row = &point->epochs[index];
+        const struct digest_entry entry = {.offset = row->offset_start,
+                                           .internal_count = row->internal_count,
+                                           .batch_epoch = row->epoch,
+                                           .kind = DIGEST_ENTRY_EPOCH};
+        if (row->epoch <= info->end.epoch) {
+            visit_epoch(&epochs->visit, &entry);
+        }
+    }
+    return epochs->err;
+}
+
 /* Return whether the epoch file matches the in-memory table. An empty table needs no file. */
 static bool is_epoch_file_good(struct segment_log *log)
 {
@@ -781,6 +813,9 @@ static enum pyr_err recover_epochs(struct recovery *recovery)
     for (size_t index = 0; index < log->count && epochs.err == PYR_OK; index++) {
         enum pyr_err err =
             epochs_of_segment(log, &log->rows[index]->info, &epochs, recovery->reterr);
+        if (err == PYR_ERR_CORRUPT && recovery->recovery_point->epoch_count > 0) {
+            err = epochs_of_checkpoint(recovery, &log->rows[index]->info, &epochs);
+        }
         if (err != PYR_OK) {
             recovery->report->offset_intact = log->rows[index]->info.identity.offset_base;
             return err_set(recovery->reterr, err, "cannot read the leader epochs of '%s': %s",
@@ -861,7 +896,10 @@ static enum pyr_err recover(struct recovery *recovery)
     struct segment_log *log = recovery->log;
     TRY(segment_dir_cleanup(log, recovery->recovery_point, recovery->report, &recovery->bases,
                             recovery->reterr));
-    TRY(recover_segments(recovery));
+    TRY(drop_below_start(recovery));
+    bool has_boundaries = recovery->recovery_point->boundaries[BOUNDARY_END].offset > 0;
+    TRY(log->is_only_copy && has_boundaries ? recover_only_copy(recovery)
+                                            : recover_segments(recovery));
     TRY(check_ends(recovery));
     TRY(drop_beyond(recovery));
     return recover_epochs(recovery);

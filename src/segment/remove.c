@@ -297,9 +297,19 @@ static bool has_log_file(const struct io_entries *entries, size_t place, int64_t
     return false;
 }
 
+/* Return whether the log that @point describes has records in a segment at @offset_base. */
+static bool is_needed(const struct recovery_point *point, int64_t offset_base)
+{
+    const struct digest_entry *first = &point->boundaries[BOUNDARY_FIRST];
+    bool holds_start = point->boundaries[BOUNDARY_END].offset > 0 && offset_base == first->offset &&
+                       point->offset_start < point->offset_end;
+
+    return holds_start || (offset_base >= point->offset_start && offset_base < point->offset_end);
+}
+
 /* Recreate lost .log files as empty files, so that they can be repaired from another replica. A
- * .log is lost if it is missing although its index (.digest file) exists and the segment starts
- * between the log start offset and the recovery point (the end of the synced data). */
+ * .log is lost if it is missing although its index (.digest file) exists and the segment has
+ * offsets between the log start offset and the recovery point (the end of the synced data). */
 static enum pyr_err recreate_missing_logs(struct io *io,
                                           const char *dir,
                                           const struct recovery_point *point,
@@ -311,9 +321,7 @@ static enum pyr_err recreate_missing_logs(struct io *io,
             segment_name_base(entries->rows[index].name, SEGMENT_KIND_DIGEST, SEGMENT_SUFFIX_NONE);
         char path[PATH_BYTES_MAX];
         struct io_file *file = NULL;
-        bool is_gone = base >= point->offset_start && base < point->offset_end &&
-                       !has_log_file(entries, index, base);
-        if (!is_gone) {
+        if (!is_needed(point, base) || has_log_file(entries, index, base)) {
             continue;
         }
         segment_log_path(path, dir, base);
@@ -324,7 +332,9 @@ static enum pyr_err recreate_missing_logs(struct io *io,
     return PYR_OK;
 }
 
-static enum action choose_action(const struct io_entries *entries, size_t place)
+static enum action choose_action(const struct recovery_point *point,
+                                 const struct io_entries *entries,
+                                 size_t place)
 {
     const struct io_entry *entry = &entries->rows[place];
     int64_t base = 0;
@@ -346,9 +356,15 @@ static enum action choose_action(const struct io_entries *entries, size_t place)
     if (!segment_name_parse(entry->name, &base, &kind, &suffix)) {
         return ACTION_QUARANTINE;
     }
-    bool is_kept = (suffix == SEGMENT_SUFFIX_NONE || suffix == SEGMENT_SUFFIX_COPY) &&
-                   has_log_file(entries, place, base);
-    return is_kept ? ACTION_KEEP : ACTION_REMOVE;
+    if (suffix != SEGMENT_SUFFIX_NONE && suffix != SEGMENT_SUFFIX_COPY) {
+        return ACTION_REMOVE;
+    }
+    if (has_log_file(entries, place, base)) {
+        return ACTION_KEEP;
+    }
+    /* Nothing is left to verify this copy against (SEG-20), but it may have the only records. */
+    bool is_last_copy = suffix == SEGMENT_SUFFIX_COPY && is_needed(point, base);
+    return is_last_copy ? ACTION_QUARANTINE : ACTION_REMOVE;
 }
 
 static enum pyr_err apply_action(struct io *io,
@@ -426,7 +442,8 @@ enum pyr_err segment_dir_cleanup(const struct segment_log *log,
     TRY(io_dir_list(io, dir, &entries, reterr));
     for (size_t index = 0; index < entries.count && err == PYR_OK; index++) {
         const struct io_entry *entry = &entries.rows[index];
-        err = apply_action(io, dir, entry, choose_action(&entries, index), report, reterr);
+        err = apply_action(io, dir, entry, choose_action(recovery_point, &entries, index), report,
+                           reterr);
     }
     if (err == PYR_OK) {
         err = collect_bases(io, &entries, ret_bases, reterr);

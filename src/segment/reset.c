@@ -10,20 +10,26 @@
 #include "segment/internal.h"
 #include "segment/remove.h"
 
-struct segment_end segment_log_base(const struct segment_log *log, int64_t offset)
+struct digest_entry segment_log_boundary(const struct segment_log *log, int64_t offset)
 {
     ASSERT(offset >= 0);
 
+    if (log->count == 0) {
+        return log->first;
+    }
     size_t index = segment_log_index_of(log, offset);
-    index = index == log->count && log->count > 0 ? index - 1 : index;
-    const struct digest_entry *start =
-        index < log->count ? &log->rows[index]->info.start : &log->first;
-    ASSERT(index == log->count || start->offset == log->rows[index]->info.identity.offset_base);
-    return (struct segment_end){.segment = start->offset,
-                                .offset = start->offset,
-                                .digest = start->digest,
-                                .epoch = start->epoch,
-                                .internal_count = start->internal_count};
+    return log->rows[MIN(index, log->count - 1)]->info.start;
+}
+
+struct segment_end segment_log_base(const struct segment_log *log, int64_t offset)
+{
+    const struct digest_entry start = segment_log_boundary(log, offset);
+
+    return (struct segment_end){.segment = start.offset,
+                                .offset = start.offset,
+                                .digest = start.digest,
+                                .epoch = start.epoch,
+                                .internal_count = start.internal_count};
 }
 
 enum pyr_err segment_log_reset_check(struct segment_log *log, struct pyr_error *reterr)

@@ -98,11 +98,10 @@ static enum pyr_err truncate_file(struct segment_writer *writer,
     return check_file_op(writer, kind, errnum, "truncate", reterr);
 }
 
-/* Write @entry to @slot of the .digest file, without buffering. */
-static enum pyr_err write_entry(struct segment_writer *writer,
-                                uint32_t slot,
-                                const struct digest_entry *entry,
-                                struct pyr_error *reterr)
+enum pyr_err segment_writer_entry(struct segment_writer *writer,
+                                  uint32_t slot,
+                                  const struct digest_entry *entry,
+                                  struct pyr_error *reterr)
 {
     uint8_t data[DIGEST_ENTRY_BYTES];
     digest_entry_put(data, &writer->info->identity, slot, entry);
@@ -338,7 +337,7 @@ enum pyr_err segment_writer_create_files(struct segment_writer *writer, struct p
     segment_digest_header_put(head, &header);
     TRY(write_at(writer, SEGMENT_KIND_DIGEST,
                  (struct bytes){.data = head, .count = SEGMENT_DIGEST_HEADER_BYTES}, 0, reterr));
-    return write_entry(writer, info->history_count, &info->start, reterr);
+    return segment_writer_entry(writer, info->history_count, &info->start, reterr);
 }
 
 enum pyr_err segment_writer_history(struct segment_writer *writer,
@@ -350,7 +349,7 @@ enum pyr_err segment_writer_history(struct segment_writer *writer,
     ASSERT(count == writer->info->history_count);
     ASSERT(writer->info->is_cleaned);
     for (uint32_t slot = 0; slot < count; slot++) {
-        TRY(write_entry(writer, slot, &entries[slot], reterr));
+        TRY(segment_writer_entry(writer, slot, &entries[slot], reterr));
     }
     return PYR_OK;
 }
@@ -450,7 +449,7 @@ enum pyr_err segment_writer_seal(struct segment_writer *writer, struct pyr_error
     TRY(segment_writer_flush(writer, reterr));
     uint8_t data[SEGMENT_TIME_ENTRY_BYTES];
     struct digest_entry end = segment_info_end_entry(info);
-    TRY(write_entry(writer, info->entry_count, &end, reterr));
+    TRY(segment_writer_entry(writer, info->entry_count, &end, reterr));
     info->entry_count++;
     if (end.timestamp_max > info->time_last) {
         segment_time_entry_put(data, &end);

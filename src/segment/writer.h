@@ -72,6 +72,12 @@ MUST_CHECK enum pyr_err segment_writer_history(struct segment_writer *writer,
                                                uint32_t count,
                                                struct pyr_error *reterr);
 
+/** Write @entry to @slot of the .digest file, without buffering. */
+MUST_CHECK enum pyr_err segment_writer_entry(struct segment_writer *writer,
+                                             uint32_t slot,
+                                             const struct digest_entry *entry,
+                                             struct pyr_error *reterr);
+
 /** Add the first batch in @data. Returns PYR_ERR_CORRUPT, with the reason in *@ret_why, if it is
  * not a valid successor to the previous batch. */
 MUST_CHECK enum pyr_err segment_writer_add(struct segment_writer *writer,

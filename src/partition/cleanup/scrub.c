@@ -114,7 +114,9 @@ static void scrub_enter_log(struct shard *shard, int64_t offset)
     segment_scrub_start(&shard->scrub.inner, partition->segments, offset);
     save_position(shard);
     partition->wants_snapshot_check = true;
-    segment_mirror_request_check(partition->segments, offset, INT64_MAX);
+    if (segment_mirror_is_wanted(partition->segments)) {
+        segment_mirror_request_check(partition->segments, offset, INT64_MAX);
+    }
     shard_wake_replica(partition);
 }
 

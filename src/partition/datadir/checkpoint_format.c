@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/endian.h"
+#include "record/control.h"
 
 enum {
     STATE_VERSION = 5,
@@ -23,8 +24,15 @@ enum {
     ROW_RETAINING_BYTES = 16,
     ROW_INLINE_BYTES = 12,
     ROW_EPOCH_BYTES = 12,
+    ROW_COUNTED_EPOCH_BYTES = 20, /* With the number of internal entries. */
     ROW_EPOCHS_POSITION = 92,
+    ROW_BOUNDARY_BYTES = 36,
+    ROW_BOUNDARIES_BYTES = (2 * ROW_BOUNDARY_BYTES) + 8, /* With the damaged offset. */
 };
+
+/* Flags in the epoch count. */
+#define ROW_HAS_BOUNDARIES (UINT32_C(1) << 31)
+#define ROW_HAS_TIER_MARK  (UINT32_C(1) << 30)
 
 static const uint8_t state_magic[4] = {'P', 'S', 'T', 'A'};
 
@@ -38,11 +46,25 @@ static bool has_marker_spans(const struct log_state *state)
     return state->purged_marker_span > 0 || state->retaining_marker_span > 0;
 }
 
+/* Return the size of the epochs, and of the boundaries that follow them. */
+static size_t history_bytes(const struct log_state *state)
+{
+    if (!state->has_boundaries) {
+        return (size_t)ROW_EPOCH_BYTES * state->epoch_count;
+    }
+    return ((size_t)ROW_COUNTED_EPOCH_BYTES * state->epoch_count) + ROW_BOUNDARIES_BYTES;
+}
+
+static size_t tier_mark_bytes(const struct log_state *state)
+{
+    return state->tier_mark.phase > 0 ? CONTROL_TIER_BYTES : 0;
+}
+
 size_t checkpoint_entry_bytes(const struct log_state *state)
 {
     size_t name_bytes = strlen(state->name);
     ASSERT(name_bytes < LOG_NAME_BYTES_MAX);
-    return ROW_FIXED_BYTES + (size_t)ROW_EPOCH_BYTES * state->epoch_count + name_bytes +
+    return ROW_FIXED_BYTES + history_bytes(state) + tier_mark_bytes(state) + name_bytes +
            state->tail.count + ROW_END_BYTES + (state->retaining_to > 0 ? ROW_RETAINING_BYTES : 0) +
            (has_marker_spans(state) ? ROW_MARKERS_BYTES : 0) +
            (state->is_inline ? ROW_INLINE_BYTES : 0) + state->peer_acks.count +
@@ -94,6 +116,33 @@ static uint8_t *put_optional_fields(uint8_t *cursor, const struct log_state *sta
     return cursor;
 }
 
+static void boundary_put(uint8_t *data, const struct digest_entry *boundary)
+{
+    put_le64(data, (uint64_t)boundary->offset);
+    put_le64(data + 8, boundary->digest);
+    put_le64(data + 16, (uint64_t)boundary->clock_ms);
+    put_le64(data + 24, (uint64_t)boundary->internal_count);
+    put_le32(data + 32, (uint32_t)boundary->epoch);
+}
+
+static void history_put(uint8_t *cursor, const struct log_state *state)
+{
+    for (uint32_t index = 0; index < state->epoch_count; index++) {
+        put_le32(cursor, (uint32_t)state->epochs[index].epoch);
+        put_le64(cursor + 4, (uint64_t)state->epochs[index].offset_start);
+        if (state->has_boundaries) {
+            put_le64(cursor + ROW_EPOCH_BYTES, (uint64_t)state->epochs[index].internal_count);
+        }
+        cursor += state->has_boundaries ? ROW_COUNTED_EPOCH_BYTES : ROW_EPOCH_BYTES;
+    }
+    if (state->has_boundaries) {
+        boundary_put(cursor, &state->first);
+        cursor += ROW_BOUNDARY_BYTES;
+        boundary_put(cursor, &state->uncompacted);
+        put_le64(cursor + ROW_BOUNDARY_BYTES, (uint64_t)state->damage_offset);
+    }
+}
+
 size_t checkpoint_entry_encode(uint8_t *data, const struct log_state *state)
 {
     size_t bytes = checkpoint_entry_bytes(state);
@@ -112,12 +161,13 @@ size_t checkpoint_entry_encode(uint8_t *data, const struct log_state *state)
     put_le64(data + 64, state->entry_number);
     put_le64(data + 72, (uint64_t)state->clock_ms);
     put_le64(data + 80, (uint64_t)state->cleaned_to);
-    put_le32(data + 88, state->epoch_count);
-    uint8_t *cursor = data + ROW_EPOCHS_POSITION;
-    for (uint32_t index = 0; index < state->epoch_count; index++) {
-        put_le32(cursor, (uint32_t)state->epochs[index].epoch);
-        put_le64(cursor + 4, (uint64_t)state->epochs[index].offset_start);
-        cursor += ROW_EPOCH_BYTES;
+    put_le32(data + 88, state->epoch_count | (state->has_boundaries ? ROW_HAS_BOUNDARIES : 0) |
+                            (state->tier_mark.phase > 0 ? ROW_HAS_TIER_MARK : 0));
+    history_put(data + ROW_EPOCHS_POSITION, state);
+    uint8_t *cursor = data + ROW_EPOCHS_POSITION + history_bytes(state);
+    if (state->tier_mark.phase > 0) {
+        control_put_tier(cursor, &state->tier_mark);
+        cursor += CONTROL_TIER_BYTES;
     }
     put_le16(cursor, (uint16_t)name_bytes);
     memcpy(cursor + 2, state->name, name_bytes);
@@ -183,7 +233,42 @@ static void row_fixed_get(const uint8_t *data, struct log_state *state)
     state->entry_number = get_le64(data + 64);
     state->clock_ms = (int64_t)get_le64(data + 72);
     state->cleaned_to = (int64_t)get_le64(data + 80);
-    state->epoch_count = get_le32(data + 88);
+    state->epoch_count = get_le32(data + 88) & ~(ROW_HAS_BOUNDARIES | ROW_HAS_TIER_MARK);
+    state->has_boundaries = (get_le32(data + 88) & ROW_HAS_BOUNDARIES) != 0;
+}
+
+static bool boundary_get(const uint8_t *data, struct digest_entry *ret_boundary)
+{
+    *ret_boundary = (struct digest_entry){.offset = (int64_t)get_le64(data),
+                                          .digest = get_le64(data + 8),
+                                          .clock_ms = (int64_t)get_le64(data + 16),
+                                          .internal_count = (int64_t)get_le64(data + 24),
+                                          .epoch = (int32_t)get_le32(data + 32)};
+    return ret_boundary->internal_count >= 0 &&
+           ret_boundary->internal_count <= ret_boundary->offset && ret_boundary->epoch >= -1;
+}
+
+static bool history_get(const uint8_t *data, struct log_state *state)
+{
+    if (!state->has_boundaries) {
+        return true;
+    }
+    const uint8_t *first = data + history_bytes(state) - ROW_BOUNDARIES_BYTES;
+    const uint8_t *uncompacted = first + ROW_BOUNDARY_BYTES;
+
+    state->epoch_rows = data;
+    state->damage_offset = (int64_t)get_le64(uncompacted + ROW_BOUNDARY_BYTES);
+    return boundary_get(first, &state->first) && boundary_get(uncompacted, &state->uncompacted);
+}
+
+struct segment_epoch checkpoint_entry_epoch(const struct log_state *state, uint32_t index)
+{
+    ASSERT(state->has_boundaries && index < state->epoch_count);
+
+    const uint8_t *row = state->epoch_rows + ((size_t)ROW_COUNTED_EPOCH_BYTES * index);
+    return (struct segment_epoch){.epoch = (int32_t)get_le32(row),
+                                  .offset_start = (int64_t)get_le64(row + 4),
+                                  .internal_count = (int64_t)get_le64(row + ROW_EPOCH_BYTES)};
 }
 
 /* Decode @end, the part of a checkpoint entry from the flags field on; see checkpoint_format.h. */
@@ -253,7 +338,8 @@ enum pyr_err checkpoint_entry_decode(struct bytes body,
     }
     struct log_state state = {0};
     row_fixed_get(data, &state);
-    size_t epoch_bytes = (size_t)ROW_EPOCH_BYTES * state.epoch_count;
+    bool has_mark = (get_le32(data + 88) & ROW_HAS_TIER_MARK) != 0;
+    size_t epoch_bytes = history_bytes(&state) + (has_mark ? CONTROL_TIER_BYTES : 0);
     if (epoch_bytes > bytes - ROW_FIXED_BYTES) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "the checkpoint entry at byte %zu is too short for the number of epochs "
@@ -279,6 +365,8 @@ enum pyr_err checkpoint_entry_decode(struct bytes body,
     memcpy(state.name, name + 2, name_bytes);
     state.tail = (struct bytes){name + 2 + name_bytes + 2, tail_bytes};
     bool is_bounded =
+        history_get(data + ROW_EPOCHS_POSITION, &state) &&
+        (!has_mark || control_get_tier(name - CONTROL_TIER_BYTES, &state.tier_mark)) &&
         state.offset_start >= 0 && state.offset_start <= state.offset_end &&
         state.segment_base >= 0 && state.segment_position >= tail_bytes &&
         (!state.is_inline || (state.is_replicated && state.offset_end == 0 && tail_bytes == 0));

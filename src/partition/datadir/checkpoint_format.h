@@ -19,6 +19,12 @@
  *   72   8  newest wall-clock time recorded in the log, in milliseconds
  *   80   8  offset up to which the log is compacted
  *   88   4  epoch count, then for each: epoch (4), start offset (8)
+ *           If bit 31 of the count is set, each epoch also has the number of internal entries
+ *           before it (8), and the next two fields exist
+ *    .  72  two segment boundaries (segment/log.h): offset (8), running hash (8), clock (8),
+ *           internal entries before it (8), epoch of the previous batch (4)
+ *    .   8  an offset at which the segments are known to be damaged, or -1
+ *    .  48  only if bit 30 of the epoch count is set: the committed tier mark (record/control.h)
  *    .   2  name size, then the name
  *    .   2  tail size, then the tail (see below)
  *    .   4  flags: 1 replicated, 2 may acknowledge before fsync (partition/replica/relaxed_ack.c),
@@ -57,7 +63,8 @@
 #include "base/log_id.h"
 #include "quorum/log_position.h"
 #include "record/offset.h"
-#include "segment/format.h"
+#include "record/tier_mark.h"
+#include "segment/log.h"
 
 /* The checkpoint entry of one log. */
 struct log_state {
@@ -84,6 +91,13 @@ struct log_state {
     int64_t retaining_marker_span;
     const struct segment_epoch *epochs; /* Borrowed for encoding; NULL after decoding. */
     uint32_t epoch_count;
+    /* The next four fields are valid. An empty log and version 0.3.0 do not store them. */
+    bool has_boundaries;
+    const uint8_t *epoch_rows;       /* After decoding: see checkpoint_entry_epoch(). */
+    struct digest_entry first;       /* BOUNDARY_FIRST in segment/log.h. */
+    struct digest_entry uncompacted; /* BOUNDARY_UNCOMPACTED. */
+    int64_t damage_offset;           /* An offset at which the segments are damaged, or -1. */
+    struct tier_mark tier_mark;      /* Its phase is 0 if the log has none. */
     /* Copy of the segment's partial last disk block, up to segment_position. Borrowed. */
     struct bytes tail;
     /* The replica may have acknowledged writes before fsync, so a crash can lose acknowledged
@@ -138,3 +152,6 @@ MUST_CHECK enum pyr_err checkpoint_entry_decode(struct bytes body,
                                                 size_t *position,
                                                 struct log_state *ret_state,
                                                 struct pyr_error *reterr);
+
+/** Return epoch number @index of the decoded @state, which must have `has_boundaries`. */
+struct segment_epoch checkpoint_entry_epoch(const struct log_state *state, uint32_t index);

@@ -49,7 +49,6 @@ void cleaned_on_end(struct partition *partition,
         partition->cleaned.end = MAX(report->offset_end, partition->cleaned.end);
     } else {
         partition->cleaned.failed_ms = partition_now_ms(partition);
-        partition->cleaned.is_index_damaged = report->is_index_damaged;
     }
 }
 
@@ -79,7 +78,6 @@ void loss_on_drop(struct partition *partition,
 void cleaned_on_repair(struct partition *partition)
 {
     partition->cleaned.failed_ms = 0;
-    partition->cleaned.is_index_damaged = false;
     partition->shard->needs_check = true;
 }
 

@@ -14,6 +14,8 @@
 #include "partition/shard/flushed_config.h"
 #include "segment/install.h"
 #include "segment/mirror.h"
+#include "segment/rebuild_index.h"
+#include "segment/reconstruct.h"
 #include "segment/repair.h"
 #include "segment/salvage.h"
 #include "segment/state_file.h"
@@ -29,9 +31,29 @@ static void report_add(struct shard_report *report, const struct segment_report 
     report->quarantined += found->quarantined;
 }
 
+/* Return whether the .log at the recovery point must keep a last block that differs from the copy
+ * in @state. It was then repaired from a peer after the checkpoint, or replaced as lost. */
+static bool tail_is_newer(struct io *io,
+                          const char *dir,
+                          const struct log_state *state,
+                          bool is_whole)
+{
+    const struct segment_identity identity = {.log = state->id, .offset_base = state->segment_base};
+    const struct digest_entry end = {.offset = state->offset_end,
+                                     .position = state->segment_position,
+                                     .digest = state->digest};
+    enum segment_status status;
+    struct segment_info info;
+
+    if (is_whole && segment_tail_is_intact(io, dir, &identity, &end)) {
+        return true;
+    }
+    return segment_probe(io, dir, &identity, &status, &info, NULL) == PYR_OK &&
+           segment_is_lost(&info);
+}
+
 /* Restore the segment's partly filled last disk block, which a later append may have torn, from the
- * copy in the checkpoint file. In a replicated log, keep a block that differs from the copy but
- * passes its checksums: it was repaired from a peer after the checkpoint. */
+ * copy in the checkpoint file. */
 static enum pyr_err partition_tail_restore(struct partition *partition,
                                            const struct log_state *state,
                                            struct pyr_error *reterr)
@@ -49,7 +71,11 @@ static enum pyr_err partition_tail_restore(struct partition *partition,
     dir_path(partition->shard->dir, partition->name, dir);
     segment_log_path(path, dir, state->segment_base);
     struct io_file *file = NULL;
-    int error = io_open(io, path, IO_OPEN_READ | IO_OPEN_WRITE, &file);
+    uint32_t flags = IO_OPEN_READ | IO_OPEN_WRITE;
+    if (state->tail.count == state->segment_position && state->offset_start < state->offset_end) {
+        flags |= IO_OPEN_CREATE; /* The checkpoint has the whole file. */
+    }
+    int error = io_open(io, path, flags, &file);
     if (error == ENOENT) {
         return PYR_OK; /* segment_log_open() reports the missing file. */
     }
@@ -61,12 +87,8 @@ static enum pyr_err partition_tail_restore(struct partition *partition,
         error = io_read_whole(io, file, span, position, &count);
     }
     bool is_torn = error == 0 && !bytes_equal(state->tail, (struct bytes){found, count});
-    const struct segment_identity identity = {.log = state->id, .offset_base = state->segment_base};
-    const struct digest_entry end = {.offset = state->offset_end,
-                                     .position = state->segment_position,
-                                     .digest = state->digest};
-    if (is_torn && state->is_replicated && count == state->tail.count &&
-        segment_tail_is_intact(io, dir, &identity, &end)) {
+    if (is_torn && state->is_replicated &&
+        tail_is_newer(io, dir, state, count == state->tail.count)) {
         memcpy(partition->flush.tail, found, count);
         is_torn = false;
     }
@@ -79,6 +101,48 @@ static enum pyr_err partition_tail_restore(struct partition *partition,
     io_close(io, file);
     return err_check_errno(reterr, error, "log '%s': cannot check or repair the end of '%s'",
                            partition->name, path);
+}
+
+/* Return whether no other replica could supply the segments of the log @state. */
+static bool is_only_copy(const struct shard *shard, const struct log_state *state)
+{
+    return state->is_only_copy || !state->is_replicated || shard->dir->is_only_node;
+}
+
+/* Add to @claim what recovery needs to rebuild lost files. The caller must free *@ret_epochs.
+ * Returns false if out of memory. */
+static bool add_boundaries(struct io *io,
+                           const struct log_state *state,
+                           struct recovery_point *claim,
+                           struct segment_epoch **ret_epochs)
+{
+    if (!state->has_boundaries) {
+        return true;
+    }
+    claim->boundaries[BOUNDARY_FIRST] = state->first;
+    claim->boundaries[BOUNDARY_UNCOMPACTED] = state->uncompacted;
+    if (claim->has_end_digest) {
+        claim->boundaries[BOUNDARY_END] =
+            (struct digest_entry){.offset = state->offset_end,
+                                  .digest = state->digest,
+                                  .clock_ms = state->clock_ms,
+                                  .internal_count = state->internal_count,
+                                  .epoch = state->epoch_last};
+    }
+    if (!claim->is_only_copy) {
+        return true;
+    }
+    struct segment_epoch *epochs = io_alloc(io, ((size_t)state->epoch_count + 1) * sizeof *epochs,
+                                            _Alignof(struct segment_epoch));
+    if (!epochs) {
+        return false;
+    }
+    for (uint32_t index = 0; index < state->epoch_count; index++) {
+        epochs[index] = checkpoint_entry_epoch(state, index);
+    }
+    claim->epochs = *ret_epochs = epochs;
+    claim->epoch_count = state->epoch_count;
+    return true;
 }
 
 /* Open the segments of @partition up to the recovery point in @state. If the newest segment is
@@ -106,13 +170,13 @@ static enum pyr_err partition_segments_open(struct partition *partition,
     bool is_restarted = state->is_replicated && state->offset_end > 0 &&
                         state->offset_start == state->offset_end &&
                         state->segment_base == state->offset_end && state->segment_position == 0;
-    const struct recovery_point claim = {
+    struct recovery_point claim = {
         .offset_start = state->offset_start,
         .offset_end = state->offset_end,
         .is_reset = is_restarted,
         .has_end_digest = state->offset_end > 0 && !partition->lost_tail,
         .may_repair = true,
-        .is_only_copy = state->is_only_copy || !state->is_replicated,
+        .is_only_copy = is_only_copy(shard, state),
         .position = state->segment_position,
         .segment_base = state->segment_base,
         .has_no_dir = partition->is_inline,
@@ -125,8 +189,14 @@ static enum pyr_err partition_segments_open(struct partition *partition,
         .has_empty_segment = !state->is_replicated && state->offset_end > 0 &&
                              state->segment_base == state->offset_end,
     };
-    TRY_WRAP(segment_log_open(&options, &claim, ret_found, &partition->segments, reterr), reterr,
-             "log '%s'", partition->name);
+    struct segment_epoch *epochs = NULL;
+    if (!add_boundaries(shard->io, state, &claim, &epochs)) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening log '%s'",
+                       partition->name);
+    }
+    enum pyr_err err = segment_log_open(&options, &claim, ret_found, &partition->segments, reterr);
+    io_free(shard->io, epochs);
+    TRY_WRAP(err, reterr, "log '%s'", partition->name);
     return PYR_OK;
 }
 
@@ -174,6 +244,7 @@ static struct partition *partition_alloc(struct shard *shard, const struct log_s
     partition->checkpoint.durable = partition->checkpoint.written;
     peer_acks_store(partition, state->peer_acks);
     partition->previous_log_end = state->previous_log_end;
+    partition->tier_mark = state->tier_mark;
     partition->checkpoint.relaxed_ack =
         (struct partition_relaxed_ack){.is_wanted = state->has_relaxed_acks,
                                        .is_written = state->has_relaxed_acks,
@@ -318,6 +389,27 @@ static enum pyr_err inline_recover(struct log_load *load)
     return PYR_OK;
 }
 
+/* Create a replica's directory again if it is gone, and return whether that happened. Its files
+ * are then repaired like any other missing ones. */
+static bool dir_recreate(const struct log_load *load)
+{
+    const struct dir *data_dir = load->shard->dir;
+    struct io *io = load->shard->io;
+    char dir[PATH_BYTES_MAX];
+    struct io_stat stat;
+
+    /* Without any cluster metadata, the node could serve nothing. The start then fails. */
+    if (strcmp(load->state.name, "__meta-0") == 0 && is_only_copy(load->shard, &load->state)) {
+        return false;
+    }
+    dir_path(data_dir, load->state.name, dir);
+    if (!load->state.has_assignment_epoch || load->state.is_inline ||
+        io_stat(io, dir, &stat) != ENOENT) {
+        return false;
+    }
+    return io_create_dir(io, dir) == 0 && io_dir_sync(io, data_dir->path, NULL) == PYR_OK;
+}
+
 /* Repair a replica's partition.metadata from the checkpoint. Return whether it was damaged. */
 static bool metadata_repair(const struct log_load *load)
 {
@@ -408,10 +500,54 @@ static void partition_free(struct partition *partition)
     io_free(io, partition);
 }
 
+/* Open the segments of @partition. A replica leaves out those that it must get from its peers. */
+static enum pyr_err load_segments(struct partition *partition, struct log_load *load)
+{
+    const struct log_state *state = &load->state;
+
+    TRY(partition_tail_restore(partition, state, &load->error));
+    enum pyr_err err = partition_segments_open(partition, state, &load->found, &load->error);
+    if (err == PYR_OK) {
+        /* If retention has deleted the last segment, or if that is lost, the checkpoint's copy of
+         * its last disk block is obsolete. */
+        const struct segment_end end = segment_log_synced(partition->segments);
+        bool is_same = end.segment == state->segment_base && end.bytes == state->segment_position;
+        return is_same ? PYR_OK : partition_tail_read(partition, &load->error);
+    }
+    if (err != PYR_ERR_CORRUPT || is_only_copy(load->shard, state)) {
+        return err;
+    }
+    if (state->segment_base < state->offset_end) {
+        err = partition_open_without_tail(partition, state, state->segment_base, &load->found,
+                                          &load->error);
+    }
+    /* An earlier segment is missing, or is compacted and has lost its index. */
+    if (err == PYR_ERR_CORRUPT && !partition->segments) {
+        err = partition_open_without_tail(partition, state, load->found.offset_intact, &load->found,
+                                          &load->error);
+    }
+    return err;
+}
+
+/* Return the offset of damage that recovery has found or that the checkpoint remembers, or -1. */
+static int64_t known_damage(const struct partition *partition, const struct log_load *load)
+{
+    const struct log_state *state = &load->state;
+
+    if (load->found.offset_damaged >= 0) {
+        return load->found.offset_damaged;
+    }
+    /* WAL replay replaces everything past the recovery point. */
+    bool remains = state->has_boundaries && state->damage_offset >= 0 &&
+                   state->damage_offset < partition->offset_end;
+    return remains ? state->damage_offset : -1;
+}
+
 static enum pyr_err load_partition(struct log_load *load)
 {
     const struct log_state *state = &load->state;
     bool has_install_file = false;
+    bool has_lost_dir = dir_recreate(load);
     bool is_repaired = metadata_repair(load);
     if (state->is_inline && !MUTANT(inline_dir_ignored)) {
         TRY(inline_recover(load));
@@ -425,32 +561,14 @@ static enum pyr_err load_partition(struct log_load *load)
                        state->name);
     }
     partition->is_metadata_repaired = is_repaired;
+    partition->has_lost_dir = has_lost_dir;
     partition->has_restored_file = snapshot_repair(load);
     partition->has_install_file = has_install_file;
     partition->is_compaction_paused = has_install_file;
     bool has_copies = false;
     enum pyr_err err = mirror_recover(partition, load, &has_copies);
     if (err == PYR_OK) {
-        err = partition_tail_restore(partition, state, &load->error);
-    }
-    if (err == PYR_OK) {
-        err = partition_segments_open(partition, state, &load->found, &load->error);
-    }
-    if (err == PYR_ERR_CORRUPT && state->is_replicated && state->segment_base < state->offset_end) {
-        err = partition_open_without_tail(partition, state, state->segment_base, &load->found,
-                                          &load->error);
-    } else if (err == PYR_OK &&
-               segment_log_synced(partition->segments).segment != state->segment_base) {
-        /* The checkpoint holds a copy of the last disk block of a segment that retention has since
-         * deleted. Ignore that copy, and read the log's current last block from disk. */
-        err = partition_tail_read(partition, &load->error);
-    }
-    /* The .digest file (running hashes) of a compacted segment cannot be rebuilt. If it is corrupt,
-     * drop that segment and all later ones. */
-    if (err == PYR_ERR_CORRUPT && state->is_replicated && state->cleaned_to > 0 &&
-        !partition->segments) {
-        err = partition_open_without_tail(partition, state, load->found.offset_intact, &load->found,
-                                          &load->error);
+        err = load_segments(partition, load);
     }
     if (err == PYR_OK) {
         partition_set_ends(partition);
@@ -466,7 +584,7 @@ static enum pyr_err load_partition(struct log_load *load)
     }
     partition->assignment_epoch =
         state->is_inline ? state->assignment_epoch : load->found.assignment_epoch;
-    partition->damage_offset = load->found.offset_damaged;
+    partition->damage_offset = known_damage(partition, load);
     partition->quarantined = load->found.quarantine_total;
     load->partition = partition;
     return PYR_OK;

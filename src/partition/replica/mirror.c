@@ -45,9 +45,15 @@ static void mirror_check_done(struct io_job *job)
 
     bool has_failed = segment_mirror_apply(partition->segments, &check->files, &error) != PYR_OK;
     mirror->next_ns = replica_now_ns(replica) + (has_failed ? MIRROR_RETRY_NS : MIRROR_PAUSE_NS);
-    shard_report_job(partition->shard, partition, "checking the second copy",
+    shard_report_job(partition->shard, partition, "checking segment files",
                      has_failed ? error.message : NULL);
     partition->has_restored_file |= files->has_repaired;
+    if (files->has_lost_dir) {
+        shard_fail(partition->shard, &error); /* Only recovery can rebuild all of its files. */
+    }
+    if (files->has_replaced_files) {
+        replica->repair_ns = 0;
+    }
     if (files->is_intact) {
         repair_on_intact_segment(replica, &files->info, files->has_repaired);
     }
@@ -65,10 +71,10 @@ void mirror_step(struct replica *replica)
 {
     struct partition *partition = replica->partition;
     struct replica_mirror *mirror = &replica->mirror;
-    if (!mirror_covers_log(partition->name)) {
-        return;
+
+    if (mirror_covers_log(partition->name)) {
+        segment_mirror_set(partition->segments, replica->consensus.set.member_count == 1);
     }
-    segment_mirror_set(partition->segments, replica->consensus.set.member_count == 1);
     if (replica_now_ns(replica) < mirror_due_ns(replica)) {
         return;
     }

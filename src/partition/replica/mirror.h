@@ -5,7 +5,8 @@
  * back a removed permission or an aborted transaction.
  *
  * Both copies are checked when the replica opens, in each pass of the scrub, and before any other
- * repair of damage that a read has found.
+ * repair of damage that a read has found. In any other log, a check follows each attempt at a
+ * repair, and rebuilds the segment's damaged indexes.
  *
  * Threads: the shard's thread; jobs run on the thread pool.
  */

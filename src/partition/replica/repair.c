@@ -44,6 +44,7 @@
 #include "partition/replica/internal.h"
 #include "partition/replica/peer_read.h"
 #include "quorum/commit.h"
+#include "segment/mirror.h"
 #include "segment/read.h"
 
 enum {
@@ -193,6 +194,7 @@ void partition_clear_scrub_damage(struct partition *partition)
 {
     partition->damage_segment = -1;
     partition->damage_offset = -1;
+    partition->is_damage_saved = false;
 }
 
 void partition_check_read(struct partition *partition, struct log_read *read)
@@ -208,6 +210,16 @@ void partition_check_read(struct partition *partition, struct log_read *read)
         read->err = err_recode(&read->error, PYR_ERR_CORRUPT);
     }
     partition_report_damage(partition, MAX(offset, base));
+}
+
+/* Make the confirmed damage at @offset survive a restart. */
+static void remember_damage(struct partition *partition, int64_t offset)
+{
+    if (partition->damage_offset != offset || !partition->is_damage_saved) {
+        partition->damage_offset = offset;
+        partition->is_damage_saved = true;
+        shard_checkpoint_request(partition->shard);
+    }
 }
 
 static void repair_run(struct io_job *job)
@@ -269,6 +281,7 @@ static void repair_release_buffers(struct replica *replica)
 
 void repair_record_failure(struct replica *replica)
 {
+    remember_damage(replica->partition, replica->damage);
     replica->counts.repairs_failed++;
     if (replica->options.changed) {
         replica->options.changed(replica->options.ctx);
@@ -301,7 +314,7 @@ static void repair_give_up(struct replica *replica)
  * files avoid it, provided that there is another replica to copy from. */
 static void repair_give_up_after(struct replica *replica, enum pyr_err err)
 {
-    bool is_lasting = err == PYR_ERR_IO || err == PYR_ERR_CORRUPT;
+    bool is_lasting = err == PYR_ERR_IO || segment_error_is_damage(err);
 
     replica->repair->must_replace |= is_lasting && replica->consensus.peer_count > 1;
     repair_give_up(replica);
@@ -313,6 +326,7 @@ static void repair_finish(struct replica *replica)
     ASSERT(replica->damage >= 0);
     replica->damage = -1;
     replica->damage_notice_ns = 0;
+    partition_clear_scrub_damage(replica->partition);
     repair_release_buffers(replica);
     loss_free(replica);
 }
@@ -403,7 +417,7 @@ void repair_on_intact_segment(struct replica *replica,
         replica->damage_notice_ns = 0;
         loss_free(replica);
     }
-    if (partition->damage_segment == info->identity.offset_base) {
+    if (partition->damage_segment == info->identity.offset_base || replica->damage < 0) {
         partition_clear_scrub_damage(partition);
     }
     if (was_repaired) {
@@ -447,14 +461,7 @@ static void repair_on_seek_done(struct replica *replica)
         repair_seek(replica, replica->damage);
         return;
     }
-    if (!is_found && replica->partition->cleaned.is_index_damaged) {
-        /* Compaction cannot wait for a restart to rebuild the index, so replace the segment. */
-        repair->offset = replica->damage;
-        repair->must_replace = true;
-        repair_give_up(replica);
-        return;
-    }
-    /* No damaged batch was found. If only index files are damaged, the next open rebuilds them. */
+    /* No damaged batch was found. If only index files are damaged, mirror.c rebuilds them. */
     if (!is_found ||
         segment_log_view_retained(segments, repair->offset, &repair->view, NULL) != PYR_OK) {
         repair_finish(replica);
@@ -583,6 +590,11 @@ static void repair_start(struct replica *replica)
     }
     repair->replica = replica;
     replica->repair = repair;
+    if (!segment_mirror_is_wanted(partition->segments)) {
+        /* The scrub reports a damaged index at the end of its segment. */
+        segment_mirror_request_check(partition->segments, MAX(replica->damage - 1, 0),
+                                     replica->damage + 1);
+    }
     if (replica->lacks_snapshot) {
         repair_request_snapshot(replica, replica->damage);
     } else {
@@ -605,7 +617,8 @@ static void repair_on_find_done(struct replica *replica)
         repair_request_snapshot(replica, repair->offset);
     } else {
         /* Opening the files can fail for reasons that have nothing to do with the disk. */
-        repair_give_up_after(replica, repair->view.handle ? repair->err : PYR_OK);
+        bool is_disk_fault = repair->view.handle || repair->err == PYR_ERR_NOT_FOUND;
+        repair_give_up_after(replica, is_disk_fault ? repair->err : PYR_OK);
     }
 }
 

@@ -101,6 +101,30 @@ static enum pyr_err snapshot_await(struct replica *replica, struct bytes data)
     return PYR_ERR_BUSY;
 }
 
+/* Return whether the log has lost its snapshot together with its first records, and has no other
+ * replica. Nothing could bring either back. */
+static bool has_lost_beginning(const struct partition *partition)
+{
+    const struct digest_entry first =
+        segment_log_boundary(partition->segments, partition->offset_start);
+
+    return segment_log_is_only_copy(partition->segments) &&
+           (partition->has_lost_dir || (first.kind & DIGEST_ENTRY_LOST));
+}
+
+/* Start at the log start offset, with only what the checkpoint knows about the batches before. */
+static void start_from_checkpoint(struct replica *replica)
+{
+    const struct partition *partition = replica->partition;
+    struct partition_state *state = &replica->state;
+
+    partition_state_start(state, partition->offset_start, partition->offset_committed);
+    state->conditions.internal_count = partition->offset_start - partition->record_start.value;
+    state->conditions.record_start = partition->record_start;
+    state->tier.committed = partition->tier_mark;
+    state->bytes_since_snapshot = INT64_MAX; /* Save a new snapshot at once. */
+}
+
 /* Start from the snapshot if the log contains its position, or else from offset 0 if the log can be
  * replayed from there. Failing both, wait until the log reaches the snapshot. */
 static enum pyr_err snapshot_load(struct replica *replica, struct bytes data)
@@ -123,6 +147,9 @@ static enum pyr_err snapshot_load(struct replica *replica, struct bytes data)
     if (err == PYR_OK) {
         replica->snapshot_offset = replica->state.conditions.offset_end;
         replica->counts.snapshots_loaded++;
+    } else if (!data.data && has_lost_beginning(partition)) {
+        start_from_checkpoint(replica);
+        err = PYR_OK;
     } else if (replica_replay_start(replica) == 0) {
         partition_state_start(&replica->state, 0, partition->offset_committed);
         err = PYR_OK;
@@ -593,6 +620,9 @@ void replica_state_free(struct replica *replica)
 
     save_free(replica->partition->shard->io, replica->saving);
     replica->saving = NULL;
+    if (replica->state.is_known) {
+        replica->partition->tier_mark = replica->state.tier.committed;
+    }
     partition_state_clear(&replica->state);
 }
 

@@ -16,6 +16,7 @@
 #include "base/time_units.h"
 #include "partition/shard/flushed_config.h"
 #include "partition/shard/internal.h"
+#include "partition/state/state.h"
 
 void shard_checkpoint_on_wal_full(struct shard *shard, enum pyr_err err)
 {
@@ -340,6 +341,15 @@ void checkpoint_entry_fill(const struct partition *partition, struct log_state *
     size_t epoch_count = 0;
     state->epochs = segment_log_epochs(partition->segments, &epoch_count);
     state->epoch_count = (uint32_t)epoch_count;
+
+    state->has_boundaries = end.offset > 0;
+    state->first = segment_log_boundary(partition->segments, state->offset_start);
+    state->uncompacted =
+        segment_log_boundary(partition->segments, segment_log_cleaned_end(partition->segments));
+    bool has_state = partition->state && partition->state->is_known;
+    state->tier_mark = has_state ? partition->state->tier.committed : partition->tier_mark;
+    /* Only a replica finds out when damage is gone. */
+    state->damage_offset = partition->is_replicated ? partition->damage_offset : -1;
 }
 
 /* Encode the entries of all logs. The caller must free ret_body->data with io_free(). */

@@ -16,6 +16,7 @@
 #include "partition/shard/jobs.h"
 #include "quorum/log_position.h"
 #include "record/batch.h"
+#include "record/tier_mark.h"
 #include "segment/gap.h"
 
 struct flushed_config;
@@ -178,7 +179,6 @@ struct partition_cleaned {
     int64_t keyless_end;    /* See partition_drop_keyless(). */
     int64_t keyless_done;   /* The last compaction dropped keyless records below this offset. */
     int64_t failed_ms;      /* When a compaction last failed, by the log's clock, or 0. */
-    bool is_index_damaged;  /* That compaction found a damaged .digest file. */
     struct loss_drop *drop; /* The damage that the next compaction must drop, or NULL; borrowed. */
 
     /* The same for tombstones alone. They are lower only in a log that has had markers. */
@@ -240,6 +240,7 @@ struct partition {
     bool is_metadata;          /* See flush_log_is_metadata(). */
     bool is_open;              /* A caller holds an open handle to this log. */
     bool is_metadata_repaired; /* Opening the log rewrote a damaged partition.metadata. */
+    bool has_lost_dir;         /* Opening the log created its missing directory again. */
 
     /* Owner: shard/commit.c. See the diagram in log/partition.h. */
     int64_t offset_start;
@@ -315,13 +316,19 @@ struct partition {
     /* Owner: replica/snapshot.c. Signal: the scrub has reached this log. */
     bool wants_snapshot_check;
 
+    /* Owner: replica/snapshot.c. The committed tier mark while `state` is not known. Checkpoints
+     * save it, because nothing else could find the log's objects if its directory were lost. */
+    struct tier_mark tier_mark;
+
     /* Owner: replica/peer_acks.c. What the peers have acknowledged, encoded for the WAL. */
     uint8_t *peer_acks;
     uint32_t peer_acks_bytes;
 
-    /* Owner: replica/repair.c. The first unrepaired damage that the scrub has found, or -1. */
+    /* Owner: replica/repair.c. The first unrepaired damage that the scrub has found, or -1. A
+     * replica also sets the offset to any damage that it has confirmed, and checkpoints save it. */
     int64_t damage_segment;
     int64_t damage_offset;
+    bool is_damage_saved;     /* A checkpoint was requested for `damage_offset`. */
     bool has_rewritten_block; /* Signal: a job has rewritten an unreadable block (SEG-19). */
     bool has_restored_file;   /* Signal: a damaged file was restored from its second copy. */
     bool has_unreadable_tail; /* Signal: a sync could not read the last block of its data. */

@@ -76,6 +76,32 @@ TEST(checkpoint_entry, round_trips)
     CHECK_INT(got.epoch_count, put.epoch_count);
 }
 
+TEST(checkpoint_entry, stores_what_lost_files_would_take_with_them)
+{
+    static const struct segment_epoch counted[] = {{1025, 0, 0}, {2049, 700, 2}};
+    uint8_t body[BODY_BYTES];
+    struct log_state put = state_sample();
+    struct log_state got;
+    size_t position = checkpoint_header_bytes();
+    put.epochs = counted;
+    put.has_boundaries = true;
+    put.first = (struct digest_entry){.offset = 7, .digest = 8, .internal_count = 1, .epoch = 1025};
+    put.uncompacted = (struct digest_entry){.offset = 700, .clock_ms = 9};
+    put.damage_offset = 12;
+    put.tier_mark = (struct tier_mark){.phase = 1, .end = 5};
+    size_t bytes = body_build(body, &put);
+
+    CHECK_INT(checkpoint_entry_decode((struct bytes){body, bytes}, &position, &got, NULL), PYR_OK);
+
+    CHECK_TEXT(got.name, "orders-7");
+    CHECK_INT(got.epoch_count, 2);
+    CHECK_INT(checkpoint_entry_epoch(&got, 1).internal_count, 2);
+    CHECK(got.first.offset == 7 && got.first.digest == 8 && got.first.epoch == 1025);
+    CHECK(got.uncompacted.offset == 700 && got.uncompacted.clock_ms == 9);
+    CHECK_INT(got.damage_offset, 12);
+    CHECK_INT(got.tier_mark.end, 5);
+}
+
 /* The spans take no space in a log without markers. */
 TEST(checkpoint_entry, stores_marker_spans_only_if_needed)
 {

@@ -155,10 +155,13 @@ TEST(inline_log, is_not_confused_with_a_lost_directory)
         CHECK_INT(io_rename(life.io, PATH, "/lost"), 0);
         shard_case_crash(&life);
 
-        CHECK_INT(life_open(disk, 1), PYR_ERR_CORRUPT);
-        CHECK_INT(io_rename(life.io, "/lost", PATH), 0);
-        shard_case_end(&life);
+        if (round == 1) {
+            CHECK_INT(life_open(disk, 1), PYR_ERR_CORRUPT);
+            CHECK_INT(io_rename(life.io, "/lost", PATH), 0);
+            shard_case_end(&life);
+        }
         CHECK_INT(life_open(disk, 1), PYR_OK);
+        CHECK(!replica->is_inline && replica->has_lost_dir == (round == 0));
         CHECK_INT(replica->offset_end, round == 0 ? 1 : head.offset);
         end(disk);
     }

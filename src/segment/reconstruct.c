@@ -1,0 +1,381 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "segment/reconstruct.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/assert.h"
+#include "io/by_path.h"
+#include "record/batch.h"
+#include "segment/internal.h"
+#include "segment/rebuild_index.h"
+#include "segment/remove.h"
+#include "segment/writer.h"
+
+/* -- Writing the files -- */
+
+/* Return whether the epoch @row starts in the segment, and if so get its index entry. */
+static bool epoch_entry(const struct segment_outline *outline,
+                        size_t row,
+                        struct digest_entry *ret_entry)
+{
+    const struct segment_epoch *epoch = &outline->epochs[row];
+    if (epoch->epoch <= outline->start.epoch || epoch->epoch > outline->end.epoch) {
+        return false;
+    }
+    /* The running hash there is unknown, and stays 0. */
+    *ret_entry = (struct digest_entry){.offset = MAX(epoch->offset_start, outline->start.offset),
+                                       .timestamp_max = INT64_MIN,
+                                       .clock_ms = outline->start.clock_ms,
+                                       .internal_count = epoch->internal_count,
+                                       .epoch = outline->start.epoch,
+                                       .batch_epoch = epoch->epoch,
+                                       .kind = DIGEST_ENTRY_EPOCH};
+    if (row > 0) {
+        ret_entry->epoch = MAX(outline->epochs[row - 1].epoch, outline->start.epoch);
+    }
+    return true;
+}
+
+/* Write the entries of the epochs that start in the segment from @slot on, and return the next slot
+ * in *@slot. Without @writer, only count them. */
+static enum pyr_err write_epochs(const struct segment_outline *outline,
+                                 struct segment_writer *writer,
+                                 uint32_t *slot,
+                                 struct pyr_error *reterr)
+{
+    for (size_t row = 0; row < outline->epoch_count; row++) {
+        struct digest_entry entry;
+        if (!epoch_entry(outline, row, &entry)) {
+            continue;
+        }
+        if (writer) {
+            TRY(segment_writer_entry(writer, *slot, &entry, reterr));
+        }
+        (*slot)++;
+    }
+    return PYR_OK;
+}
+
+/* Close @writer, whose work has ended with @err, and rename its files into place. */
+static enum pyr_err commit_files(struct segment_writer *writer,
+                                 enum pyr_err err,
+                                 struct pyr_error *reterr)
+{
+    int64_t base = writer->info->identity.offset_base;
+
+    if (err == PYR_OK) {
+        err = segment_writer_seal(writer, reterr);
+    }
+    if (err == PYR_OK) {
+        err = segment_writer_sync(writer, reterr);
+    }
+    segment_writer_close(writer);
+    if (err != PYR_OK) {
+        (void)!segment_files_remove(writer->io, writer->dir, base, SEGMENT_SUFFIX_CLEANED, NULL);
+        return err;
+    }
+    /* After a crash between the renames, recovery finds the old damage and starts over. */
+    TRY(segment_files_rename(writer->io, writer->dir, base, SEGMENT_SUFFIX_CLEANED,
+                             SEGMENT_SUFFIX_NONE, reterr));
+    return io_dir_sync(writer->io, writer->dir, reterr);
+}
+
+/* -- The index of a compacted segment -- */
+
+/* Prepare a scan from outline->start on, which allows holes in the offsets. */
+static struct segment_rebuild scan_of(const struct segment_outline *outline)
+{
+    struct segment_rebuild scan = {
+        .io = outline->io,
+        .dir = outline->dir,
+        .info = segment_info_after(&outline->log, &outline->start, outline->start.clock_ms)};
+
+    scan.info.is_cleaned = true;
+    return scan;
+}
+
+static enum pyr_err write_compacted_index(const struct segment_outline *outline,
+                                          struct segment_rebuild *scan,
+                                          struct segment_writer *writer,
+                                          struct pyr_error *reterr)
+{
+    struct digest_entry *end = &scan->info.end;
+    struct digest_entry history_end = outline->end;
+    uint32_t slot = 0;
+
+    history_end.kind = DIGEST_ENTRY_END;
+    history_end.position = 0;
+    TRY(segment_writer_create_files(writer, reterr));
+    TRY(write_epochs(outline, writer, &slot, reterr));
+    TRY(segment_writer_entry(writer, slot, &history_end, reterr));
+    TRY(segment_scan(scan, writer, reterr));
+
+    /* Compaction keeps the number of internal entries, so a different one shows missing batches. */
+    if (end->offset > outline->end.offset || end->epoch > outline->end.epoch ||
+        end->internal_count != outline->end.internal_count) { /* SEG-21 */
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "'%s/%020" PRId64 ".log' does not end where the next segment begins",
+                       outline->dir, outline->start.offset);
+    }
+    end->offset = outline->end.offset;
+    end->epoch = outline->end.epoch;
+    end->clock_ms = outline->end.clock_ms;
+    return PYR_OK;
+}
+
+enum pyr_err segment_reconstruct_index(const struct segment_outline *outline,
+                                       struct segment_info *ret_info,
+                                       struct pyr_error *reterr)
+{
+    ASSERT(outline->end.offset > outline->start.offset);
+
+    const struct segment_file_name name = {outline->dir, outline->start.offset, SEGMENT_KIND_LOG};
+    struct segment_rebuild scan = scan_of(outline);
+    struct segment_writer writer = {0};
+    struct io_file *log = NULL;
+
+    scan.clock_ms = outline->end.clock_ms;
+    scan.info.history_digest = outline->end.digest;
+    scan.info.history_count = 1;
+    TRY(write_epochs(outline, NULL, &scan.info.history_count, reterr));
+    scan.info.entry_count = scan.info.history_count + 1;
+
+    TRY(segment_file_open(outline->io, &name, IO_OPEN_READ | IO_OPEN_WRITE, &log, reterr));
+    enum pyr_err err = segment_writer_open(&writer, outline->io, outline->dir,
+                                           SEGMENT_SUFFIX_CLEANED, &scan.info, reterr);
+    if (err == PYR_OK) {
+        segment_writer_set_file(&writer, SEGMENT_KIND_LOG, log);
+        err = write_compacted_index(outline, &scan, &writer, reterr);
+        err = commit_files(&writer, err, reterr);
+    }
+    io_close(outline->io, log);
+    TRY(err);
+    *ret_info = scan.info;
+    return PYR_OK;
+}
+
+/* -- Lost segments -- */
+
+enum pyr_err segment_set_aside(struct io *io,
+                               const char *dir,
+                               int64_t offset_base,
+                               struct pyr_error *reterr)
+{
+    char path[PATH_BYTES_MAX];
+    struct io_stat stat;
+
+    segment_log_path(path, dir, offset_base);
+    if (io_stat(io, path, &stat) != ENOENT) {
+        TRY(segment_quarantine(io, dir, strrchr(path, '/') + 1, reterr));
+    }
+    for (enum segment_kind kind = SEGMENT_KIND_INDEX; kind < SEGMENT_KIND_COUNT; kind++) {
+        segment_path(path, dir, offset_base, kind, SEGMENT_SUFFIX_NONE);
+        int errnum = io_remove(io, path);
+        TRY(err_check_errno(reterr, errnum == ENOENT ? 0 : errnum, "remove '%s'", path));
+    }
+    return PYR_OK;
+}
+
+/* Shorten @outline to the offsets that fit into one segment. */
+static void limit_to_one_segment(struct segment_outline *outline)
+{
+    const struct digest_entry *start = &outline->start;
+    struct digest_entry *end = &outline->end;
+
+    if (end->offset - start->offset <= INT32_MAX) {
+        return;
+    }
+    /* Where the internal entries were is unknown. Only their number matters for later offsets. */
+    end->offset = start->offset + INT32_MAX;
+    end->internal_count = MIN(end->internal_count, start->internal_count + INT32_MAX);
+    end->epoch = start->epoch;
+    for (size_t row = 0; row < outline->epoch_count; row++) {
+        if (outline->epochs[row].offset_start < end->offset) {
+            end->epoch = MAX(outline->epochs[row].epoch, end->epoch);
+        }
+    }
+}
+
+enum pyr_err segment_reconstruct_lost(const struct segment_outline *outline,
+                                      struct segment_info *ret_info,
+                                      struct pyr_error *reterr)
+{
+    ASSERT(outline->end.offset > outline->start.offset);
+
+    struct segment_outline lost = *outline;
+    struct segment_info info = segment_info_after(&lost.log, &lost.start, lost.start.clock_ms);
+    struct segment_writer writer = {0};
+
+    limit_to_one_segment(&lost);
+    info.start.kind |= DIGEST_ENTRY_LOST;
+    info.history_digest = lost.end.digest;
+    info.end = (struct digest_entry){
+        .offset = lost.end.offset,
+        .digest = lost.end.digest,
+        .timestamp_max = lost.end.clock_ms, /* A lookup by time must not pass the gap. */
+        .clock_ms = lost.end.clock_ms,
+        .internal_count = lost.end.internal_count,
+        .position = BATCH_HEADER_BYTES,
+        .epoch = lost.end.epoch,
+        .abort_count = 1, /* The segment may have had an abort marker, which no search may miss. */
+    };
+    TRY(segment_set_aside(lost.io, lost.dir, lost.start.offset, reterr));
+    TRY(segment_writer_open(&writer, lost.io, lost.dir, SEGMENT_SUFFIX_CLEANED, &info, reterr));
+    writer.writes_log = true;
+    enum pyr_err err = segment_writer_create_files(&writer, reterr);
+    if (err == PYR_OK) {
+        err = write_epochs(&lost, &writer, &info.entry_count, reterr);
+    }
+    writer.entry_first = info.entry_count;
+    TRY(commit_files(&writer, err, reterr));
+    *ret_info = info;
+    return PYR_OK;
+}
+
+/* -- Recovery -- */
+
+enum pyr_err segment_find_boundary(const struct segment_log *log,
+                                   const struct recovery_point *point,
+                                   int64_t offset,
+                                   struct digest_entry *ret_boundary,
+                                   struct pyr_error *reterr)
+{
+    const struct segment_identity identity = {log->log, offset};
+    enum segment_status status;
+    struct segment_info info;
+
+    if (offset == 0) {
+        *ret_boundary = (struct digest_entry){.digest = SEGMENT_DIGEST_FIRST, .epoch = -1};
+        return PYR_OK;
+    }
+    for (size_t index = 0; index < COUNT_OF(point->boundaries); index++) {
+        if (point->boundaries[index].offset == offset) {
+            *ret_boundary = point->boundaries[index];
+            return PYR_OK;
+        }
+    }
+    TRY(segment_probe(log->io, log->dir, &identity, &status, &info, reterr));
+    if (!(info.start.kind & DIGEST_ENTRY_START)) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND,
+                       "'%s/%020" PRId64 ".digest' is missing or damaged, and there is no previous "
+                       "segment to rebuild it from",
+                       log->dir, offset);
+    }
+    *ret_boundary = info.start;
+    return PYR_OK;
+}
+
+/* Check all entries of the index of @info. Returns PYR_ERR_CORRUPT if one is damaged. */
+static enum pyr_err check_entries(const struct segment_log *log,
+                                  const struct segment_info *info,
+                                  struct pyr_error *reterr)
+{
+    const struct segment_file_name name = {log->dir, info->identity.offset_base,
+                                           SEGMENT_KIND_DIGEST};
+    struct io_file *file = NULL;
+    struct digest_entry entry;
+
+    TRY(segment_file_open(log->io, &name, IO_OPEN_READ, &file, reterr));
+    int errnum = file ? 0 : ENOMSG;
+    for (uint32_t slot = 0; slot < info->entry_count && errnum == 0; slot++) {
+        errnum = digest_entry_read(log->io, file, &info->identity, slot, &entry);
+    }
+    io_close(log->io, file);
+    if (errnum == ENOMSG) {
+        return PYR_ERR_CORRUPT;
+    }
+    return err_check_errno(reterr, errnum, "cannot read a .digest file in '%s'", log->dir);
+}
+
+/* Check what opening the segment @info needs from its index, for which segment_probe() has returned
+ * @status. Returns PYR_ERR_CORRUPT if any of that is damaged. */
+static enum pyr_err check_index(const struct segment_log *log,
+                                const struct segment_info *info,
+                                enum segment_status status,
+                                struct pyr_error *reterr)
+{
+    if (!(info->end.kind & DIGEST_ENTRY_END)) {
+        return PYR_ERR_CORRUPT;
+    }
+    /* An uncompacted segment is rebuilt from its batches whenever that turns out to be needed. */
+    if (!info->is_cleaned || status == SEGMENT_STATUS_GOOD) {
+        return PYR_OK;
+    }
+    return check_entries(log, info, reterr);
+}
+
+/* Complete @outline, which has only the offset of its end, from the results of @scan. Rebuild the
+ * segment's index, unless the batches are the original ones: the caller does that as usual. */
+static enum pyr_err reconstruct_scanned(const struct segment_log *log,
+                                        const struct recovery_point *point,
+                                        struct segment_outline *outline,
+                                        const struct segment_rebuild *scan,
+                                        bool was_compacted,
+                                        struct pyr_error *reterr)
+{
+    const struct digest_entry *found = &scan->info.end;
+    int64_t offset_next = outline->end.offset;
+    struct segment_info info;
+
+    if (found->offset < offset_next && !was_compacted) {
+        outline->end.offset = found->offset; /* The records up to the next segment are missing. */
+        return PYR_OK;
+    }
+    enum pyr_err err = segment_find_boundary(log, point, offset_next, &outline->end, reterr);
+    if (err == PYR_ERR_NOT_FOUND) {
+        /* The next index is damaged too, and will be rebuilt to continue this one. */
+        outline->end = *found;
+        outline->end.offset = offset_next;
+    } else {
+        TRY(err);
+    }
+    if (!was_compacted && found->digest == outline->end.digest) {
+        return PYR_OK;
+    }
+    return segment_reconstruct_index(outline, &info, reterr);
+}
+
+enum pyr_err segment_reconstruct_sealed(const struct segment_log *log,
+                                        const struct recovery_point *point,
+                                        const struct digest_entry *start,
+                                        int64_t *offset_end,
+                                        struct pyr_error *reterr)
+{
+    const struct segment_identity identity = {log->log, start->offset};
+    enum segment_status status;
+    struct segment_info seen;
+    ASSERT(*offset_end > start->offset);
+
+    TRY(segment_probe(log->io, log->dir, &identity, &status, &seen, reterr));
+    if (seen.end.kind & DIGEST_ENTRY_END) {
+        *offset_end = MIN(seen.end.offset, point->offset_end);
+    }
+    enum pyr_err err = check_index(log, &seen, status, reterr);
+    if (err != PYR_ERR_CORRUPT) {
+        return err;
+    }
+
+    struct segment_outline outline = {.io = log->io,
+                                      .dir = log->dir,
+                                      .log = log->log,
+                                      .start = *start,
+                                      .end.offset = *offset_end,
+                                      .epochs = point->epochs,
+                                      .epoch_count = point->epoch_count};
+    struct segment_rebuild scan = scan_of(&outline);
+    err = segment_scan(&scan, NULL, reterr);
+    if (err != PYR_OK) {
+        return err == PYR_ERR_CORRUPT ? PYR_OK : err;
+    }
+    /* Compaction can remove the last batches of a segment and leave no other trace. */
+    bool ends_early = scan.info.end.offset < *offset_end &&
+                      start->offset < point->boundaries[BOUNDARY_UNCOMPACTED].offset;
+    bool was_compacted = seen.is_cleaned || scan.has_holes || ends_early;
+    TRY(reconstruct_scanned(log, point, &outline, &scan, was_compacted, reterr));
+    if (outline.end.offset > start->offset) {
+        *offset_end = outline.end.offset;
+    }
+    return PYR_OK;
+}

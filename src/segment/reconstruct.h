@@ -1,0 +1,78 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Reconstructs a segment's files from what is known without them. The neighboring segments and the
+ * checkpoint, or the open log, give the segment's two boundaries and its leader epochs.
+ *
+ *   - The index of a compacted segment is rebuilt from its .log. The running hashes from before the
+ *     compaction are then known only at the two boundaries, as in a segment that was copied from
+ *     other replicas.
+ *   - A segment whose files are gone is replaced with a lost segment. Its index has the true
+ *     boundaries, and its .log holds only zeros. To all other code, that is a damaged segment whose
+ *     gap covers all of its offsets (gap.h). The original files can be put back in its place.
+ *
+ * Recovery does this only for a log without another replica. All calls block.
+ *
+ * Invariants:
+ *   SEG-21  A reconstructed segment has the offsets and the record offsets of the original.
+ */
+#pragma once
+
+#include "segment/log.h"
+
+/* What is known about a segment apart from its own files. */
+struct segment_outline {
+    struct io *io;
+    const char *dir;
+    struct log_id log;
+    struct digest_entry start;
+    struct digest_entry end;            /* With the running hash from before any compaction. */
+    const struct segment_epoch *epochs; /* Those of the whole log. */
+    size_t epoch_count;
+};
+
+/** Durably rebuild the index files of a compacted segment, and describe it in @ret_info. Returns
+ * PYR_ERR_CORRUPT, and changes nothing, if its .log is damaged or does not fit @outline. */
+MUST_CHECK enum pyr_err segment_reconstruct_index(const struct segment_outline *outline,
+                                                  struct segment_info *ret_info,
+                                                  struct pyr_error *reterr);
+
+/** Durably create a lost segment, and describe it in @ret_info. It ends before outline->end if one
+ * segment cannot have that many offsets. A .log in its place is moved to quarantine/. */
+MUST_CHECK enum pyr_err segment_reconstruct_lost(const struct segment_outline *outline,
+                                                 struct segment_info *ret_info,
+                                                 struct pyr_error *reterr);
+
+/** Move the .log of the segment at @offset_base to quarantine/, and remove its index files. */
+MUST_CHECK enum pyr_err segment_set_aside(struct io *io,
+                                          const char *dir,
+                                          int64_t offset_base,
+                                          struct pyr_error *reterr);
+
+/** Return whether @info describes a lost segment. */
+static inline bool segment_is_lost(const struct segment_info *info)
+{
+    return (info->start.kind & DIGEST_ENTRY_LOST) != 0;
+}
+
+/* -- Recovery -- */
+
+/** Find the state of @log at the segment boundary @offset, in the index of the segment that starts
+ * there or in @point. Returns PYR_ERR_NOT_FOUND if neither has it. */
+MUST_CHECK enum pyr_err segment_find_boundary(const struct segment_log *log,
+                                              const struct recovery_point *point,
+                                              int64_t offset,
+                                              struct digest_entry *ret_boundary,
+                                              struct pyr_error *reterr);
+
+/**
+ * Find out where the sealed segment that begins at @start ends, and rebuild its index if that is
+ * damaged and the segment is compacted.
+ *
+ * *@offset_end is the base of the next segment that exists, and receives the end of this one. Any
+ * other damage is left to the caller, which meets it when it opens the segment.
+ */
+MUST_CHECK enum pyr_err segment_reconstruct_sealed(const struct segment_log *log,
+                                                   const struct recovery_point *point,
+                                                   const struct digest_entry *start,
+                                                   int64_t *offset_end,
+                                                   struct pyr_error *reterr);
