@@ -6,8 +6,10 @@
 
 #include "base/assert.h"
 #include "io/by_path.h"
+#include "segment/mirror_file.h"
 #include "segment/read.h"
 #include "segment/rebuild_index.h"
+#include "segment/reconstruct.h"
 
 /* State of one verification. */
 struct pass {
@@ -20,6 +22,9 @@ struct pass {
      * there, as they were before any compaction. */
     struct digest_entry end;
     bool has_end;
+    /* The part of that segment which lies before the recovery point. Valid with `has_end`. */
+    struct segment_info synced;
+    bool is_mirrored; /* The directory has second copies of segments (mirror.h). */
     struct bytes_mut buffer;
     const struct recovery_point *expected;
     bool is_interrupted; /* A crash interrupted an install or the swap of a compacted segment. */
@@ -65,6 +70,7 @@ static void classify_file(struct pass *pass, const char *name)
                   segment_name_is_log_wide(name, "") || strcmp(name, SEGMENT_QUARANTINE_NAME) == 0;
     pass->is_interrupted |=
         suffix == SEGMENT_SUFFIX_SWAP || strcmp(name, SEGMENT_INSTALL_FILE_NAME) == 0;
+    pass->is_mirrored |= suffix == SEGMENT_SUFFIX_COPY;
     if (is_segment && suffix == SEGMENT_SUFFIX_NONE) {
         if (kind == SEGMENT_KIND_LOG) {
             /* Names are sorted, so this drops the segments that lie below the log start. */
@@ -97,6 +103,16 @@ static enum pyr_err verify_batches(struct pass *pass, struct segment_view *view)
     struct pyr_error error = {0};
     struct segment_cursor cursor = {0};
     int64_t offset = view->info.identity.offset_base;
+
+    if (segment_is_lost(&view->info)) {
+        (void)err_set(&error, PYR_ERR_CORRUPT,
+                      "the records at offsets %" PRId64 " to %" PRId64
+                      " are lost, because the files of their segment were missing",
+                      digest_entry_record_offset(&view->info.start),
+                      digest_entry_record_offset(&view->info.end) - 1);
+        add_file_finding(pass, false, offset, ".log", error.message);
+        return PYR_OK;
+    }
     while (offset < view->info.end.offset) {
         struct segment_run run = {0};
         struct segment_read want = {
@@ -155,6 +171,7 @@ static enum pyr_err verify_sealed(struct pass *pass, const struct segment_info *
                          "an index file is missing or wrong (opening the log rebuilds it)");
     }
     pass->result->cleaned += info->is_cleaned;
+    pass->synced = *info;
     pass->end = info->end;
     pass->end.digest = info->history_digest;
     pass->has_end = true;
@@ -204,6 +221,7 @@ static enum pyr_err verify_open(struct pass *pass, const struct segment_info *se
     if (!is_last && must_be_sealed) {
         add_file_finding(pass, true, offset_base, ".digest", "it is missing or damaged");
     }
+    pass->synced = rebuild.info;
     pass->end = rebuild.info.end;
     pass->has_end = true;
     return PYR_OK;
@@ -233,12 +251,28 @@ static enum pyr_err check_end_digest(struct pass *pass,
         if (err_is_shortage(err) || err == PYR_ERR_IO) {
             return err;
         }
+        pass->synced = rebuild.info;
         digest = rebuild.info.end.digest;
     }
     if (digest != pass->expected->digest) {
         add_file_finding(pass, false, start->offset, ".log",
                          "the hash of the batches differs from the checkpoint's hash");
     }
+    return PYR_OK;
+}
+
+/* Check the second copy of the file @kind of the segment that was just verified. */
+static enum pyr_err verify_copy(struct pass *pass, enum segment_kind kind, struct pyr_error *reterr)
+{
+    const struct mirror_file file = {pass->io, pass->dir, &pass->synced, kind};
+
+    enum pyr_err err = mirror_file_verify(&file, SEGMENT_SUFFIX_COPY, reterr);
+    if (err != PYR_ERR_CORRUPT) {
+        return err;
+    }
+    add_file_finding(pass, true, pass->synced.identity.offset_base,
+                     kind == SEGMENT_KIND_LOG ? ".log.copy" : ".digest.copy",
+                     "this second copy is missing or damaged (a running node restores it)");
     return PYR_OK;
 }
 
@@ -259,7 +293,12 @@ static enum pyr_err verify_segment(struct pass *pass, size_t index, struct pyr_e
     } else {
         TRY(verify_open(pass, &info, index + 1 == pass->count));
     }
-    return check_end_digest(pass, &start, info.is_cleaned, reterr);
+    TRY(check_end_digest(pass, &start, info.is_cleaned, reterr));
+    if (!pass->is_mirrored || !pass->has_end) {
+        return PYR_OK;
+    }
+    TRY(verify_copy(pass, SEGMENT_KIND_LOG, reterr));
+    return info.is_cleaned ? verify_copy(pass, SEGMENT_KIND_DIGEST, reterr) : PYR_OK;
 }
 
 /* Check that the log covers the expected range. */

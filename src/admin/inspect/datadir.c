@@ -9,6 +9,7 @@
 #include "base/assert.h"
 #include "io/by_path.h"
 #include "io/grow.h"
+#include "io/mirror.h"
 #include "partition/cleanup/trash.h"
 #include "partition/recovery/recovery.h"
 #include "partition/shard/inline_log.h"
@@ -328,6 +329,15 @@ static enum pyr_err offline_read(struct offline *offline, struct pyr_error *rete
     return PYR_OK;
 }
 
+static bool has_file(const struct offline *offline, const char *name)
+{
+    char path[PATH_BYTES_MAX];
+    struct io_stat stat;
+
+    dir_path(&offline->dir, name, path);
+    return io_stat(offline->io, path, &stat) == 0;
+}
+
 static enum pyr_err lock_and_read(struct offline *offline,
                                   const char *path,
                                   struct pyr_error *reterr)
@@ -344,6 +354,8 @@ static enum pyr_err lock_and_read(struct offline *offline,
                                         .is_read_only = true,
                                         .shards = 1};
     TRY(dir_open(offline->loop, &options, &offline->dir, reterr));
+    offline->dir.is_node =
+        has_file(offline, DIR_NODE_NAME) || has_file(offline, DIR_NODE_NAME IO_MIRROR_SUFFIX);
     return offline_read(offline, reterr);
 }
 

@@ -1,12 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "admin/inspect/verify.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "base/assert.h"
+#include "io/by_path.h"
+#include "io/mirror.h"
 #include "segment/verify.h"
 
 struct verification {
@@ -32,6 +35,39 @@ static void report(struct verification *verification, const char *log, const cha
                                          .as.finding = text};
     reporter_result(&verification->reporter, &result);
     verification->totals->findings++;
+}
+
+/* Report the file @name in @dir, which belongs to @log, if its two copies differ (io/mirror.h). */
+static void copies_verify(struct verification *verification,
+                          const char *log,
+                          const char *dir,
+                          const char *name)
+{
+    static const char *const suffixes[] = {"", IO_MIRROR_SUFFIX};
+    struct io *io = verification->offline->io;
+    struct bytes_mut copies[2] = {0};
+    int errors[2];
+    char path[2 * PATH_BYTES_MAX];
+    struct io_stat stat;
+
+    for (size_t index = 0; index < COUNT_OF(suffixes); index++) {
+        (void)snprintf(path, sizeof path, "%s/%s%s", dir, name, suffixes[index]);
+        errors[index] = io_path_load(io, path, INT32_MAX, &copies[index]);
+    }
+    bool is_same =
+        errors[0] == errors[1] && bytes_equal((struct bytes){copies[0].data, copies[0].count},
+                                              (struct bytes){copies[1].data, copies[1].count});
+    io_free(io, copies[0].data);
+    io_free(io, copies[1].data);
+
+    /* An embedded store of 0.3.0 has no second copies, and a crash can interrupt a write. */
+    bool is_old_store = errors[1] == ENOENT && !verification->offline->dir.is_node;
+    (void)snprintf(path, sizeof path, "%s/%s" IO_MIRROR_SUFFIX SEGMENT_NEW_SUFFIX, dir, name);
+    if (!is_same && !is_old_store && io_stat(io, path, &stat) != 0) {
+        report(verification, log,
+               "'%s/%s': one of its two copies is missing or damaged; recovery will use the other",
+               dir, name);
+    }
 }
 
 static void wals_verify(struct verification *verification)
@@ -98,6 +134,11 @@ static enum pyr_err log_verify(struct verification *verification,
         report(verification, log->name, "its directory contains a different log");
         return PYR_OK;
     }
+    char dir[PATH_BYTES_MAX];
+    dir_path(&verification->offline->dir, log->name, dir);
+    copies_verify(verification, log->name, dir, SEGMENT_STATE_FILE_NAME);
+    copies_verify(verification, log->name, dir, SEGMENT_DELETED_FILE_NAME);
+
     uint64_t reported = MIN(verdict->finding_count, SEGMENT_FINDINGS_MAX);
     for (uint64_t index = 0; index < reported; index++) {
         report(verification, log->name, "%s", verdict->findings[index].text);
@@ -135,6 +176,9 @@ enum pyr_err offline_verify(const struct offline *offline,
     for (size_t index = 0; index < offline->log_count; index++) {
         totals->wal_batches += offline->logs[index].wal_batches;
     }
+    copies_verify(&verification, NULL, offline->dir.path, DIR_MARKER_NAME);
+    copies_verify(&verification, NULL, offline->dir.path, DIR_NODE_NAME);
+    copies_verify(&verification, NULL, offline->dir.path, DIR_PEERS_NAME);
     wals_verify(&verification);
     for (size_t index = 0; index < offline->log_count && err == PYR_OK; index++) {
         err = log_verify(&verification, &offline->logs[index], reterr);
