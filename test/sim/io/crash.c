@@ -292,7 +292,10 @@ struct sim_disk *sim_disk_crash(const struct sim_disk *disk, enum sim_crash how,
         struct node *node = disk->nodes[index];
         if (node && !node->is_dir) {
             image->nodes[index] = crash_file(&crash, node);
-            image->nodes[index]->bad_block_end = node->bad_block_end;
+            /* A file that the crash has shortened no longer has the block. */
+            if (content_bytes(image->nodes[index]->cached) > node->bad_block_end - BLOCK_BYTES) {
+                image->nodes[index]->bad_block_end = node->bad_block_end;
+            }
         } else if (node) {
             node->refs++;
             image->nodes[index] = node;

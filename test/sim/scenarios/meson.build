@@ -50,7 +50,7 @@ slow_scenarios = {
 scenario_programs = []
 foreach name, sources : scenarios
   program = executable('test_' + name, sources, implicit_include_directories: false,
-    dependencies: [cluster_clients_dep, cluster_fuzz_dep, case_dep])
+    dependencies: [cluster_clients_dep, cluster_fuzz_dep, case_dep, inspect_dep])
   test(name, program, kwargs: sim_test + (name in slow_scenarios ? {'suite': slow_scenarios[name]} : {}))
   scenario_programs += program
 endforeach

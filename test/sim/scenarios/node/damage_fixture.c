@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "admin/inspect/verify.h"
 #include "base/time_units.h"
 #include "lib/case.h"
 #include "node/internal.h"
@@ -11,6 +12,8 @@
 #include "partition/shard/internal.h"
 #include "table/host/table.h"
 #include "wire/txn.h"
+
+#define TIERED_TOPIC "tiered"
 
 enum {
     ATTEMPTS_MAX = 100,
@@ -55,6 +58,25 @@ static bool ask_kafka(struct damage_fixture *fixture, const struct sim_txn_reque
         while (client->is_busy) {
             run_ms(fixture, 1);
             txn_client_poll(client);
+        }
+        if (!txn_client_is_retriable(client->response.error)) {
+            break;
+        }
+        run_ms(fixture, 100);
+    }
+    return client->response.error == KAFKA_NONE;
+}
+
+/* Like ask_kafka(), for the share group. */
+static bool ask_workers(struct damage_fixture *fixture, const struct sim_member_request *request)
+{
+    struct member_client *client = &fixture->workers;
+
+    for (int attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+        member_client_send(client, request);
+        while (client->is_busy) {
+            run_ms(fixture, 1);
+            member_client_poll(client);
         }
         if (!txn_client_is_retriable(client->response.error)) {
             break;
@@ -136,6 +158,15 @@ static const char *commit_offset(struct damage_fixture *fixture)
     return ask_any(fixture, &request, &response) == PYR_OK ? NULL : "cannot commit an offset";
 }
 
+static const char *move_share_group(struct damage_fixture *fixture)
+{
+    const struct sim_member_request request = {.api = KAFKA_API_AlterShareGroupOffsets,
+                                               .partition = SIM_TXN_COMPACTED,
+                                               .offset = fixture->round};
+
+    return ask_workers(fixture, &request) ? NULL : "cannot move a share group";
+}
+
 /* Write a record whose timestamp is the round to @topic. */
 static const char *put_round(struct damage_fixture *fixture, const char *topic)
 {
@@ -213,6 +244,8 @@ const char *damage_fixture_write(struct damage_fixture *fixture)
     TRY_TEXT(put_round(fixture, REGISTRY_TOPIC));
     TRY_TEXT(transact(fixture, true));
     TRY_TEXT(transact(fixture, false));
+    TRY_TEXT(put_round(fixture, TIERED_TOPIC));
+    TRY_TEXT(move_share_group(fixture));
     run_ms(fixture, 100); /* For the markers. */
     return NULL;
 }
@@ -234,8 +267,9 @@ static const char *check_acl(struct damage_fixture *fixture)
     return is_right ? NULL : "an ACL is lost, or a removed one has returned";
 }
 
-/* Return the timestamp of the last record of @topic, or -1 if a read fails. */
-static int64_t last_round(struct damage_fixture *fixture, const char *topic)
+/* Return the timestamp of the last record of @topic, or -1 if a read fails. Add the number of its
+ * records to *@count. */
+static int64_t last_round(struct damage_fixture *fixture, const char *topic, int64_t *count)
 {
     struct log_id log;
     struct wire_message response;
@@ -250,6 +284,7 @@ static int64_t last_round(struct damage_fixture *fixture, const char *topic)
         }
         for (struct batch_iter iter = {.rest = response.payload}; batch_iter_next(&iter);) {
             round = iter.header.record_count > 0 ? iter.header.max_timestamp : round;
+            *count += iter.header.record_count;
         }
         request.as.fetch.offset = response.as.fetch_response.offset_next;
     }
@@ -283,8 +318,9 @@ static const char *check_records(struct damage_fixture *fixture,
         count += read->record_count;
         has_advanced = read->offset > request.offset;
     }
-    bool is_complete =
-        newest_count == KEYS && (log != SIM_TXN_LEFT || count == fixture->record_count);
+    bool has_all =
+        count <= fixture->record_count && count + fixture->lost_count >= fixture->record_count;
+    bool is_complete = newest_count == KEYS && (log != SIM_TXN_LEFT || has_all);
     return is_complete ? NULL : "records are silently missing";
 }
 
@@ -309,18 +345,105 @@ static const char *check_table(struct damage_fixture *fixture, bool may_fail)
     return newest_count == KEYS ? NULL : "the table serves old values";
 }
 
+/* Check @topic, which has got one record in each of @rounds. */
+static const char *check_rounds(struct damage_fixture *fixture,
+                                const char *topic,
+                                int64_t rounds,
+                                bool may_fail)
+{
+    int64_t count = 0;
+
+    if (last_round(fixture, topic, &count) < 0) {
+        return may_fail ? NULL : "cannot read a restored or tiered topic";
+    }
+    return count + fixture->lost_count >= rounds ? NULL
+                                                 : "a restored or tiered topic lacks records";
+}
+
+static const char *check_share_group(struct damage_fixture *fixture)
+{
+    const struct sim_member_request request = {.api = KAFKA_API_DescribeShareGroupOffsets};
+
+    if (!ask_workers(fixture, &request)) {
+        return "cannot describe a share group";
+    }
+    bool is_right = fixture->workers.response.starts[SIM_TXN_COMPACTED] == fixture->round;
+    return is_right ? NULL : "the offset of a share group is lost";
+}
+
 const char *damage_fixture_check(struct damage_fixture *fixture, bool may_lack_records)
 {
     TRY_TEXT(check_acl(fixture));
     if (readers_offset(&fixture->readers, 0) != fixture->round) {
         return "a committed offset is lost";
     }
-    if (last_round(fixture, REGISTRY_TOPIC) != fixture->round) {
+    if (last_round(fixture, REGISTRY_TOPIC, &(int64_t){0}) != fixture->round) {
         return "a schema is lost";
     }
     TRY_TEXT(check_records(fixture, SIM_TXN_LEFT, may_lack_records));
     TRY_TEXT(check_records(fixture, SIM_TXN_COMPACTED, may_lack_records));
+    TRY_TEXT(check_share_group(fixture));
+    TRY_TEXT(check_rounds(fixture, TIERED_TOPIC, fixture->round, may_lack_records));
+    if (fixture->is_restored) {
+        TRY_TEXT(check_rounds(fixture, ASK_TOPIC, ROUNDS, may_lack_records));
+    }
     return check_table(fixture, may_lack_records);
+}
+
+static const char *accept_loss(struct damage_fixture *fixture, const char *topic)
+{
+    struct log_id log;
+    struct wire_message response;
+    struct wire_message request = request_for(fixture, WIRE_ACCEPT_LOSS, topic, &log);
+    const struct wire_accept_loss_response *loss = &response.as.accept_loss_response;
+    int64_t end = -1;
+
+    request.as.accept_loss.log = log;
+    for (int attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+        if (ask_any(fixture, &request, &response) != PYR_OK) {
+            return "the loss cannot be accepted";
+        }
+        if (!loss->is_damaged) {
+            return NULL;
+        }
+        if (loss->record_count > 0 && loss->end != end) {
+            end = loss->end;
+            fixture->lost_count += loss->record_count;
+        }
+        run_ms(fixture, 200);
+    }
+    return "the damage remains after its loss was accepted";
+}
+
+const char *damage_fixture_accept_losses(struct damage_fixture *fixture)
+{
+    for (uint32_t log = 0; log < SIM_TXN_LOGS; log++) {
+        TRY_TEXT(accept_loss(fixture, txn_client_topic(log)));
+    }
+    TRY_TEXT(accept_loss(fixture, TIERED_TOPIC));
+    TRY_TEXT(fixture->is_restored ? accept_loss(fixture, ASK_TOPIC) : NULL);
+    if (fixture->lost_count > 0 && fixture->damage_count == 0) {
+        return "the node has not reported its loss";
+    }
+    return NULL;
+}
+
+bool damage_fixture_fails_verify(struct damage_fixture *fixture, int32_t number)
+{
+    struct sim_disk *disk = sim_disk_copy(cluster_sim_disk(fixture->cluster, number));
+    struct sim *sim = sim_create(&(struct sim_options){.disk = disk});
+    struct offline offline;
+    struct verify_totals totals = {0};
+    struct pyr_error error;
+
+    enum pyr_err err = offline_open_in(sim_io(sim), "/data", &offline, &error);
+    if (err == PYR_OK) {
+        err = offline_verify(&offline, (struct reporter){0}, &totals, &error);
+        offline_close(&offline);
+    }
+    sim_destroy(sim);
+    sim_disk_destroy(disk);
+    return err != PYR_OK || totals.findings > 0;
 }
 
 const char *damage_fixture_restore_topic(struct damage_fixture *fixture)
@@ -329,7 +452,8 @@ const char *damage_fixture_restore_topic(struct damage_fixture *fixture)
                               202) != PYR_OK) {
         return "cannot restore the deleted topic";
     }
-    return last_round(fixture, ASK_TOPIC) == ROUNDS ? NULL : "the restored topic lacks records";
+    fixture->is_restored = true;
+    return NULL;
 }
 
 /* -- The cluster -- */
@@ -357,15 +481,39 @@ void damage_fixture_shut_down(struct damage_fixture *fixture, int32_t number)
 
 static void on_log(void *ctx, int32_t number, const char *event, const char *text)
 {
+    struct damage_fixture *fixture = ctx;
     (void)number;
     (void)text;
-    ((struct damage_fixture *)ctx)->repair_count += strcmp(event, "log_repaired") == 0;
+
+    fixture->repair_count += strcmp(event, "log_repaired") == 0;
+    fixture->damage_count += strcmp(event, "log_damaged") == 0;
+    if (strcmp(event, "wal_lost") == 0) {
+        fixture->producer = -1; /* The coordinator retires every producer id. */
+    }
 }
 
 static void on_exit_of_node(void *ctx, int32_t number, const struct pyr_error *error)
 {
     (void)printf("# node %d has exited: %s\n", (int)number + 1, error->message);
     ((struct damage_fixture *)ctx)->exit_count++;
+}
+
+/* Some of its records are only in the object store, some only on disk, and some in both. */
+static void create_tiered_topic(struct damage_fixture *fixture)
+{
+    const struct wire_config_change settings[] = {
+        {.name = bytes_of_text("remote.storage.enable"), .value = bytes_of_text("true")},
+        {.name = bytes_of_text("local.retention.bytes"), .value = bytes_of_text("8192")},
+        {.name = bytes_of_text("segment.bytes"), .value = bytes_of_text("4096")}};
+    struct wire_message request = {.kind = WIRE_TOPIC_CREATE,
+                                   .as.topic_create = {.request = {{6}},
+                                                       .name = bytes_of_text(TIERED_TOPIC),
+                                                       .partition_count = 1,
+                                                       .timeout_ms = 5000,
+                                                       .configs = settings,
+                                                       .config_count = COUNT_OF(settings)}};
+
+    CHECK_INT(ask_topic_change(fixture->cluster, fixture->nodes, &request), PYR_OK);
 }
 
 static void create_topics(struct damage_fixture *fixture)
@@ -387,6 +535,7 @@ static void create_topics(struct damage_fixture *fixture)
                                                          .timeout_ms = 5000};
     CHECK_INT(ask_topic_change(fixture->cluster, fixture->nodes, &request), PYR_OK);
     CHECK_INT(ask_create(fixture->cluster, fixture->nodes, ASK_TOPIC, 201), PYR_OK);
+    create_tiered_topic(fixture);
     readers_begin(&fixture->readers, fixture->cluster, fixture->nodes, "readers");
 }
 
@@ -423,6 +572,7 @@ static void check_ok(const char *failure)
 
 void damage_fixture_start(struct damage_fixture *fixture, int32_t nodes)
 {
+    struct sim_store *store = sim_store_create(76);
     const struct cluster_sim_options options = {.nodes = nodes,
                                                 .seed = 76,
                                                 .link_ns = NS_PER_MS / 10,
@@ -430,6 +580,11 @@ void damage_fixture_start(struct damage_fixture *fixture, int32_t nodes)
                                                 .disk_bytes = 1024 * MIB,
                                                 .metadata_segment_bytes = 4 * KIB,
                                                 .inline_from = 1,
+                                                .tier = {.store = &store->base,
+                                                         .object_bytes = 4 * KIB,
+                                                         .shard_memory_bytes = 128 * KIB,
+                                                         .interval_ns = NS_PER_S,
+                                                         .fanout = 3},
                                                 .scrub_interval_ns = 4 * NS_PER_S,
                                                 .is_verbose = getenv("PYRALOG_SIM_VERBOSE") != NULL,
                                                 .on_log = on_log,
@@ -438,7 +593,10 @@ void damage_fixture_start(struct damage_fixture *fixture, int32_t nodes)
 
     *fixture = (struct damage_fixture){.cluster = cluster_sim_create(&options),
                                        .nodes = nodes,
+                                       .store = store,
                                        .producer = -1};
+    fixture->workers =
+        (struct member_client){.cluster = fixture->cluster, .nodes = nodes, .prng = prng_of(1, 2)};
     fixture->client =
         (struct txn_client){.cluster = fixture->cluster, .nodes = nodes, .prng = prng_of(1, 1)};
     cluster_sim_start_nodes(fixture->cluster, nodes);
@@ -457,6 +615,7 @@ void damage_fixture_start(struct damage_fixture *fixture, int32_t nodes)
     run_ms(fixture, 10000);
     for (int32_t number = 0; number < nodes; number++) {
         damage_fixture_shut_down(fixture, number);
+        CHECK(!damage_fixture_fails_verify(fixture, number));
     }
     cluster_sim_start_nodes(fixture->cluster, nodes);
     run_ms(fixture, 10000);
@@ -468,4 +627,6 @@ void damage_fixture_stop(struct damage_fixture *fixture)
 {
     cluster_sim_destroy(fixture->cluster);
     txn_client_deinit(&fixture->client);
+    kafka_client_deinit(&fixture->workers.kafka);
+    sim_store_destroy(fixture->store);
 }

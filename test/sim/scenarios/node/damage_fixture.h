@@ -9,7 +9,9 @@
 
 #include "sim/cluster/client.h"
 #include "sim/cluster/group_clients.h"
+#include "sim/cluster/member_client.h"
 #include "sim/cluster/txn_client.h"
+#include "sim/io/object_store.h"
 
 /* Return the text of @call if it has failed. */
 #define TRY_TEXT(call)              \
@@ -25,16 +27,21 @@ struct damage_fixture {
     int32_t nodes;
     struct txn_client client;
     struct readers readers;
+    struct member_client workers; /* For the share group. */
+    struct sim_store *store;
     uint32_t exit_count;   /* Times that a node has stopped itself. */
     uint32_t repair_count; /* Repairs that the nodes have logged. */
+    uint32_t damage_count; /* Times that they have logged damage which they cannot repair. */
     bool spares_table;     /* Writes leave out the table. */
 
     /* What clients must find. */
     uint32_t table_round;  /* The last round that has written to the table. */
-    uint32_t round;        /* Rounds of writes so far. It is also the group's committed offset. */
+    uint32_t round;        /* Rounds of writes so far. It is also both groups' offset. */
     int64_t producer;      /* The producer id of the transactional id. */
     uint32_t record_count; /* Committed records in SIM_TXN_LEFT, from `offset_start` on. */
     int64_t offset_start;
+    int64_t lost_count; /* Records whose loss was accepted. */
+    bool is_restored;   /* The deleted topic is back. */
 };
 
 /** Form a cluster of @nodes, and run the workload until logs are compacted and trimmed. Free it
@@ -44,14 +51,21 @@ void damage_fixture_start(struct damage_fixture *fixture, int32_t nodes);
 /** Free the cluster. */
 void damage_fixture_stop(struct damage_fixture *fixture);
 
-/** Write to every log: replace an ACL, commit an offset, and commit and abort a transaction. */
+/** Write to every log: replace an ACL, move the offsets of a consumer group and a share group, and
+ * commit and abort a transaction. */
 const char *damage_fixture_write(struct damage_fixture *fixture);
 
 /** Check the topics, ACLs, offsets, schemas and transactions. With @may_lack_records, a reader of a
  * user's topic may get an error, but never a wrong result. */
 const char *damage_fixture_check(struct damage_fixture *fixture, bool may_lack_records);
 
-/** Restore the topic that the workload has deleted, and check its records. */
+/** Do what `pyralog topic accept-loss` does for each topic of a single node. */
+const char *damage_fixture_accept_losses(struct damage_fixture *fixture);
+
+/** Return whether `pyralog log verify` would find fault with the stopped node @number. */
+bool damage_fixture_fails_verify(struct damage_fixture *fixture, int32_t number);
+
+/** Restore the topic that the workload has deleted. The check includes it from then on. */
 const char *damage_fixture_restore_topic(struct damage_fixture *fixture);
 
 /** Complete a checkpoint on every running node. */

@@ -2,15 +2,16 @@
 /*
  * Damages one file of a node, for every combination of the kind of file, the kind of damage, the
  * moment and the size of the cluster. Nothing may be lost while a copy exists, and no person may be
- * needed.
+ * needed. Otherwise the node must name the loss, and serve everything else once that is accepted.
  *
  * The files are those that the workload of damage_fixture.c leaves, and a file of an unknown kind
  * fails the test. Each cell runs in a forked copy of the cluster. PYRALOG_CELLS=PATTERN runs all
  * cells whose name matches, such as '1 own .log *', and prints each result.
  *
- * Covers segment/mirror.c, segment/mirror_file.c, segment/state_file.c and
+ * Covers segment/reconstruct.c, segment/mirror.c, segment/mirror_file.c, segment/state_file.c and
  * partition/replica/mirror.c.
  */
+#include <errno.h>
 #include <fnmatch.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -58,11 +59,13 @@ static const struct file_kind kinds[] = {
     {"deleted metadata", "*-deleted/partition.metadata", 0},
     {"deleted other", "*-deleted/*", 0},
     {"trimmed .log", "topic_left-0/*.log", KIND_HAS_RECORDS | KIND_IS_SERIES},
-    {"trimmed .digest", "topic_left-0/*.digest", KIND_HAS_RECORDS | KIND_IS_SERIES},
+    {"trimmed .digest", "topic_left-0/*.digest", KIND_IS_SERIES},
     {"compacted .log", "topic_compacted-0/*.log", KIND_HAS_RECORDS | KIND_IS_SERIES},
-    {"compacted .digest", "topic_compacted-0/*.digest", KIND_HAS_RECORDS | KIND_IS_SERIES},
+    {"compacted .digest", "topic_compacted-0/*.digest", KIND_IS_SERIES},
     {"table .log", "topic_table-0/*.log", KIND_HAS_RECORDS | KIND_IS_SERIES},
-    {"table .digest", "topic_table-0/*.digest", KIND_HAS_RECORDS | KIND_IS_SERIES},
+    {"table .digest", "topic_table-0/*.digest", KIND_IS_SERIES},
+    {"tiered .log", "tiered-0/*.log", KIND_HAS_RECORDS | KIND_IS_SERIES},
+    {"tiered .digest", "tiered-0/*.digest", KIND_IS_SERIES},
     {"topic index", "*/*.*index", 0},
     {"replica.state", "*/replica.state", KIND_IS_PAIRED},
     {"replica.state.copy", "*/replica.state.copy", KIND_IS_PAIRED},
@@ -83,34 +86,17 @@ static const struct file_kind kinds[] = {
     {"ballast", "ballast", KIND_IS_OPTIONAL},
 };
 
-enum damage { FLIP, BAD_SECTOR, ZEROS, TRUNCATION, DELETION, DAMAGES };
+/* The last two delete all files of the segment, and of the log. They apply only to a .log. */
+enum damage { FLIP, BAD_SECTOR, ZEROS, TRUNCATION, DELETION, SEGMENT_LOSS, DIR_LOSS, DAMAGES };
 
-static const char *const damage_names[DAMAGES] = {"flip", "eio", "zeros", "truncate", "delete"};
+static const char *const damage_names[DAMAGES] = {"flip",   "eio",     "zeros",    "truncate",
+                                                  "delete", "segment", "directory"};
 
 /* A clean stop always takes a checkpoint. */
 enum moment { RUNNING_BEFORE, CRASHED_BEFORE, RUNNING_AFTER, CRASHED_AFTER, STOPPED, MOMENTS };
 
 static const char *const moment_names[MOMENTS] = {"running-before", "crashed-before",
                                                   "running-after", "crashed-after", "stopped"};
-
-/* Patterns for the names of the cells that fail today. Each is a known defect, and a run of all
- * cells fails once such a cell passes. */
-static const char *const expected_failures[] = {
-    /* Nothing proves that the segments have all records, so a possible loss must be accepted. */
-    "1 wal delete *-after",
-    /* The node does not start. */
-    "? trimmed .digest @(flip|eio|zeros|truncate) @(*-after|stopped)",
-    "? trimmed .@(log|digest) delete @(crashed-after|stopped)",
-    /* The only replica drops the segment, and then never leads. */
-    "1 compacted .digest * @(crashed-after|stopped)",
-    /* A running replica does not repair a file that is gone. */
-    "3 trimmed .digest delete running-*",
-    "3 own .digest delete running-before",
-    "3 trimmed .log delete running-after",
-    /* The deleted topic is not restored with its records. */
-    "1 deleted other eio running-*",
-    "3 deleted .log delete running-before",
-};
 
 struct cell {
     const struct file_kind *kind;
@@ -203,13 +189,38 @@ static void delete_file(struct sim_disk *disk, const char *path)
     }
 }
 
+/* Delete every file whose path starts with the first @count bytes of @path. */
+static void delete_files(struct sim_disk *disk, const char *path, size_t count)
+{
+    char other[PATH_BYTES_MAX];
+
+    for (size_t index = sim_disk_file_count(disk); index > 0; index--) {
+        (void)sim_disk_file(disk, index - 1, (struct bytes_mut){(uint8_t *)other, sizeof other});
+        if (strncmp(other, path, count) == 0) {
+            delete_file(disk, other);
+        }
+    }
+}
+
+static void delete_parent(struct sim_disk *disk, const char *path)
+{
+    char dir[PATH_BYTES_MAX];
+    int count = (int)(strrchr(path, '/') - path);
+
+    delete_files(disk, path, (size_t)count + 1);
+    (void)snprintf(dir, sizeof dir, "%.*s", count, path);
+    delete_file(disk, dir);
+    CHECK_INT(disk_find(disk, dir, &(uint32_t){0}), ENOENT);
+}
+
 static void apply_damage(const struct cell *cell)
 {
     static const uint8_t zeros[SECTOR_BYTES];
     struct sim_disk *disk = cluster_sim_disk(fixture.cluster, cell->victim);
     int64_t bytes = used_bytes(disk, cell->path);
     /* The middle of a small .digest is unused, so take its first entry. */
-    int64_t position = strstr(cell->path, ".digest") ? SEGMENT_DIGEST_HEADER_BYTES : bytes / 2;
+    bool has_entry = strstr(cell->path, ".digest") && bytes > SEGMENT_DIGEST_HEADER_BYTES;
+    int64_t position = has_entry ? SEGMENT_DIGEST_HEADER_BYTES : bytes / 2;
 
     if (cell->damage == FLIP) {
         CHECK(sim_disk_flip(disk, cell->path, position, 3));
@@ -221,6 +232,10 @@ static void apply_damage(const struct cell *cell)
         CHECK(sim_disk_poke(disk, cell->path, position, span));
     } else if (cell->damage == TRUNCATION) {
         CHECK(sim_disk_truncate(disk, cell->path, position));
+    } else if (cell->damage == SEGMENT_LOSS) {
+        delete_files(disk, cell->path, strlen(cell->path) - strlen("log"));
+    } else if (cell->damage == DIR_LOSS) {
+        delete_parent(disk, cell->path);
     } else {
         delete_file(disk, cell->path);
     }
@@ -263,6 +278,20 @@ static bool is_healed(const struct cell *cell, bool is_strict)
     return shard->partition_count > 0;
 }
 
+static bool reports_loss(const struct cell *cell)
+{
+    const struct shard *shard =
+        broker_storage_shard(cluster_sim_broker(fixture.cluster, cell->victim, 0));
+
+    for (const struct partition *log = shard->partitions; log; log = log->next) {
+        const struct segment_loss *loss = replica_loss(log->replica);
+        if (loss && loss->record_count > 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Let @seconds pass, and wait for the victim to heal. Like a supervisor, restart it if it exits. */
 static const char *await_healing(const struct cell *cell, int seconds, bool is_strict)
 {
@@ -284,7 +313,13 @@ static const char *await_healing(const struct cell *cell, int seconds, bool is_s
 /* Apply the damage, and return once the victim has had the time to find it. */
 static const char *strike(struct cell *cell, bool may_lose)
 {
+    bool must_fail_verify =
+        cell->moment == STOPPED && (cell->kind->flags & (KIND_IS_PAIRED | KIND_HAS_RECORDS));
+
     apply_damage(cell);
+    if (must_fail_verify && !damage_fixture_fails_verify(&fixture, cell->victim)) {
+        return "'log verify' finds nothing";
+    }
     TRY_TEXT(cluster_sim_is_up(fixture.cluster, cell->victim) ? NULL : start_victim(cell));
     /* In one of the two moments of a running node, writes meet the damage before the scrub does. */
     int seconds = cell->moment == RUNNING_AFTER ? SCRUB_S : 1;
@@ -294,9 +329,39 @@ static const char *strike(struct cell *cell, bool may_lose)
     return await_healing(cell, SCRUB_S, !may_lose);
 }
 
+/* Return whether @cell cuts off the WAL of a single node. Even if its segments have all records,
+ * the node may then have to report a possible loss. */
+static bool raises_suspicion(const struct cell *cell)
+{
+    bool is_cut = cell->damage == TRUNCATION || cell->damage == DELETION;
+
+    return fixture.nodes == 1 && strcmp(cell->kind->name, "wal") == 0 && is_cut &&
+           cell->moment != STOPPED;
+}
+
+/* Accept the losses that readers have met. Nothing else may be missing or damaged afterward. */
+static const char *accept_losses(const struct cell *cell)
+{
+    TRY_TEXT(await_healing(cell, SCRUB_S, false));
+    TRY_TEXT(damage_fixture_accept_losses(&fixture));
+    if (raises_suspicion(cell) && cell->moment != CRASHED_BEFORE) {
+        fixture.lost_count = 0; /* A checkpoint has covered every record. */
+    }
+    fixture.spares_table = false;
+    TRY_TEXT(damage_fixture_write(&fixture));
+    TRY_TEXT(await_healing(cell, SCRUB_S, true));
+    TRY_TEXT(damage_fixture_check(&fixture, false));
+
+    cluster_sim_crash(fixture.cluster, cell->victim);
+    TRY_TEXT(start_victim(cell));
+    TRY_TEXT(await_healing(cell, 1, true));
+    return damage_fixture_check(&fixture, false);
+}
+
 static const char *run_cell(struct cell *cell)
 {
-    bool may_lose = (cell->kind->flags & KIND_HAS_RECORDS) && fixture.nodes == 1;
+    bool is_only_copy = (cell->kind->flags & KIND_HAS_RECORDS) && fixture.nodes == 1;
+    bool may_lose = is_only_copy || raises_suspicion(cell);
     bool is_paired = (cell->kind->flags & KIND_IS_PAIRED) && fixture.nodes == 1;
 
     if (cell->moment == STOPPED) {
@@ -307,8 +372,9 @@ static const char *run_cell(struct cell *cell)
     if (!choose_file(cell)) {
         return (cell->kind->flags & KIND_IS_OPTIONAL) ? NULL : "the workload left no such file";
     }
-    /* A table with a gap refuses writes until the loss is accepted; test_loss.c covers that. */
-    fixture.spares_table = may_lose && strstr(cell->path, txn_client_topic(SIM_TXN_TABLE));
+    /* A table with a gap refuses writes until the loss is accepted. */
+    fixture.spares_table = raises_suspicion(cell) ||
+                           (is_only_copy && strstr(cell->path, txn_client_topic(SIM_TXN_TABLE)));
     TRY_TEXT(strike(cell, may_lose));
     TRY_TEXT(damage_fixture_check(&fixture, may_lose));
     if (is_paired && fixture.exit_count > 0) {
@@ -318,19 +384,29 @@ static const char *run_cell(struct cell *cell)
     if (is_paired && fixture.repair_count == 0 && cell->moment >= RUNNING_AFTER) {
         return "no repair was logged";
     }
+    TRY_TEXT(await_healing(cell, 1, false));
+    bool had_loss = reports_loss(cell);
     cluster_sim_crash(fixture.cluster, cell->victim);
     if (is_paired) {
         delete_other_copy(cell);
     }
     TRY_TEXT(start_victim(cell));
     TRY_TEXT(await_healing(cell, 1, !may_lose));
+    /* The scrub has not run yet. Recovery may have repaired the damage, however. */
+    if (had_loss && !reports_loss(cell) && damage_fixture_check(&fixture, false)) {
+        return "the restart has made the node forget the damage";
+    }
     TRY_TEXT(damage_fixture_check(&fixture, may_lose));
-    return strstr(cell->path, "-deleted/") && !may_lose ? damage_fixture_restore_topic(&fixture)
-                                                        : NULL;
+    if (strstr(cell->path, "-deleted/")) {
+        TRY_TEXT(damage_fixture_restore_topic(&fixture));
+        TRY_TEXT(await_healing(cell, SCRUB_S, !may_lose));
+        TRY_TEXT(damage_fixture_check(&fixture, may_lose));
+    }
+    return may_lose ? accept_losses(cell) : NULL;
 }
 
 /* Run @cell in a child process, and return whether it has passed. */
-static bool cell_passes(struct cell *cell, bool is_quiet)
+static bool cell_passes(struct cell *cell, bool is_verbose)
 {
     int status = 0;
 
@@ -340,47 +416,43 @@ static bool cell_passes(struct cell *cell, bool is_quiet)
     if (child == 0) {
         (void)setenv("CMOCKA_TEST_ABORT", "1", 1); /* A failed check must end this process. */
         const char *failure = run_cell(cell);
-        if (failure && !is_quiet) {
+        if (failure) {
             (void)printf("# %s: %s: %s\n", cell->name, cell->path, failure);
         }
         (void)fflush(stdout);
         _exit(failure ? EXIT_FAILURE : EXIT_SUCCESS);
     }
     CHECK_INT(waitpid(child, &status, 0), child);
-    return WIFEXITED(status) && WEXITSTATUS(status) == EXIT_SUCCESS;
+    bool has_passed = WIFEXITED(status) && WEXITSTATUS(status) == EXIT_SUCCESS;
+    if (!has_passed || is_verbose) {
+        (void)printf("# %s: %s\n", cell->name, has_passed ? "passed" : "failed");
+    }
+    return has_passed;
 }
 
 /* -- The matrix -- */
 
-static bool is_known_to_fail(const struct cell *cell)
+static bool is_applicable(const struct cell *cell)
 {
-    for (size_t index = 0; index < COUNT_OF(expected_failures); index++) {
-        if (fnmatch(expected_failures[index], cell->name, FNM_EXTMATCH) == 0) {
-            return true;
-        }
+    if (cell->damage < SEGMENT_LOSS) {
+        return true;
     }
-    return false;
+    /* A deleted log's directory is the only record of it. A single node keeps both copies of its
+     * own state in one directory. */
+    if (strcmp(cell->kind->name, "deleted .log") == 0) {
+        return cell->damage == SEGMENT_LOSS;
+    }
+    return fnmatch("*.log", cell->kind->name, 0) == 0 &&
+           (fixture.nodes > 1 || !(cell->kind->flags & KIND_IS_PAIRED));
 }
 
-/* Run @cell, and return whether its result is the expected one. */
-static bool is_as_expected(struct cell *cell, bool is_verbose)
-{
-    bool must_fail = is_known_to_fail(cell);
-    bool has_passed = cell_passes(cell, must_fail && !is_verbose);
-    if (has_passed == must_fail || is_verbose) {
-        (void)printf("# %s: %s%s\n", cell->name, has_passed ? "passed" : "failed",
-                     has_passed == must_fail ? ", against `expected_failures`" : "");
-    }
-    return has_passed != must_fail;
-}
-
-/* Run the cells of @moment, or a sample of them. Return how many had an unexpected result. */
+/* Run the cells of @moment, or a sample of them. Return how many have failed. */
 static uint32_t run_moment(enum moment moment)
 {
     const char *pattern = getenv("PYRALOG_CELLS");
     size_t count = COUNT_OF(kinds) * DAMAGES;
     bool is_sample = !pattern && case_step() > 1;
-    uint32_t surprises = 0;
+    uint32_t failures = 0;
 
     for (size_t index = 0; index < count; index++) {
         struct cell cell = {.kind = &kinds[index / DAMAGES],
@@ -389,20 +461,22 @@ static uint32_t run_moment(enum moment moment)
                             .victim = (int32_t)(index % DAMAGES + moment) % fixture.nodes};
         (void)snprintf(cell.name, sizeof cell.name, "%d %s %s %s", (int)fixture.nodes,
                        cell.kind->name, damage_names[cell.damage], moment_names[moment]);
-        /* A failing cell takes long, because its clients keep retrying. */
-        if (is_sample && ((moment * count + index) % SAMPLE_STEP != 0 || is_known_to_fail(&cell))) {
+        if (!is_applicable(&cell)) {
+            continue;
+        }
+        if (is_sample && (moment * count + index) % SAMPLE_STEP != 0) {
             continue;
         }
         if (!pattern || fnmatch(pattern, cell.name, FNM_EXTMATCH) == 0) {
-            surprises += !is_as_expected(&cell, pattern != NULL);
+            failures += !cell_passes(&cell, pattern != NULL);
         }
     }
-    return surprises;
+    return failures;
 }
 
 static void run_matrix(int32_t nodes)
 {
-    uint32_t surprises = 0;
+    uint32_t failures = 0;
 
     damage_fixture_start(&fixture, nodes);
     CHECK(!damage_fixture_write(&fixture));
@@ -411,13 +485,13 @@ static void run_matrix(int32_t nodes)
         if (moment == RUNNING_AFTER) {
             damage_fixture_checkpoint(&fixture);
         }
-        surprises += run_moment(moment);
+        failures += run_moment(moment);
     }
     damage_fixture_stop(&fixture);
-    CHECK_INT(surprises, 0);
+    CHECK_INT(failures, 0);
 }
 
-/* SEG-20 */
+/* SEG-20, SEG-21 */
 TEST(damage_matrix, one_node)
 {
     run_matrix(1);
