@@ -25,7 +25,7 @@ from pathlib import Path
 import images
 from chroot import NATIVE_ARCH, interop, run, wait_for
 
-SECONDS_MAX = 3600  # Only for hangs. The longest script, a weak user, runs for about 20 minutes.
+SECONDS_MAX = 1800  # Only for hangs. The longest scripts are those of the weak user.
 POLL_SECONDS = 2
 # These save CPU time, and keep the kernel from treating a busy host as faulty hardware. Without random addresses,
 # the emulator can reuse the code that it has translated for an earlier process.

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Run the weak user of test/cluster/test_memory.py under control groups v2, which also count socket buffers.
 
-Every case there whose name starts with test_weak_user runs here, with the host's build. Each fails if the kernel kills a process.
+The cases there whose names start with test_weak_user run here, with the host's build. Each fails if the kernel kills a process.
 """
 import os
 import shlex
@@ -11,6 +11,9 @@ import unittest
 import test_memory
 from guest import Guest
 from shared import BUILD, ROOT
+
+# Under emulation these would take about an hour each. They run in `tools/test.sh --nightly=margins`, on the host's control groups.
+TOO_SLOW = {"test_weak_user_with_schemas", "test_weak_user_with_settings"}
 
 
 class Memory(unittest.TestCase):
@@ -40,5 +43,5 @@ def add_case(name):
 
 
 for case_name in dir(test_memory.Memory):
-    if case_name.startswith("test_weak_user"):
+    if case_name.startswith("test_weak_user") and case_name not in TOO_SLOW:
         add_case(case_name)
