@@ -204,6 +204,8 @@ bool segment_mirror_plan(struct segment_log *log, struct segment_mirror_job *job
     if (is_busy || log->has_failed || !segment_mirror_is_due(log)) {
         return false;
     }
+    /* A log without segments has no copies to remove, and may not even have a directory. */
+    mirror->is_on &= log->count > 0;
     mirror->is_on |= mirror->is_wanted;
     *job = (struct segment_mirror_job){.io = log->io,
                                        .dir = log->dir,

@@ -3,6 +3,7 @@
  * Damages one file of a node, for every combination of the kind of file, the kind of damage, the
  * moment and the size of the cluster. Nothing may be lost while a copy exists, and no person may be
  * needed. Otherwise the node must name the loss, and serve everything else once that is accepted.
+ * The nodes report a problem while clients fail, and none once they are all served.
  *
  * The files are those that the workload of damage_fixture.c leaves, and a file of an unknown kind
  * fails the test. Each cell runs in a forked copy of the cluster. PYRALOG_CELLS=PATTERN runs all
@@ -292,6 +293,29 @@ static bool reports_loss(const struct cell *cell)
     return false;
 }
 
+/* Return whether any node reports a problem, which `pyralog why` would list. */
+static bool reports_problem(void)
+{
+    for (int32_t number = 0; number < fixture.nodes; number++) {
+        const struct broker_shard *broker = cluster_sim_broker(fixture.cluster, number, 0);
+        if (health_problem_count(broker, true) + health_problem_count(broker, false) > 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static const char *await_health(void)
+{
+    for (int second = 0; reports_problem(); second++) {
+        if (second == HEALING_S_MAX) {
+            return "all clients are served, but a node still reports a problem";
+        }
+        cluster_sim_run(fixture.cluster, NS_PER_S);
+    }
+    return NULL;
+}
+
 /* Let @seconds pass, and wait for the victim to heal. Like a supervisor, restart it if it exits. */
 static const char *await_healing(const struct cell *cell, int seconds, bool is_strict)
 {
@@ -343,6 +367,9 @@ static bool raises_suspicion(const struct cell *cell)
 static const char *accept_losses(const struct cell *cell)
 {
     TRY_TEXT(await_healing(cell, SCRUB_S, false));
+    if (!reports_problem() && damage_fixture_check(&fixture, false)) {
+        return "clients fail, but the node reports no problem";
+    }
     TRY_TEXT(damage_fixture_accept_losses(&fixture));
     if (raises_suspicion(cell) && cell->moment != CRASHED_BEFORE) {
         fixture.lost_count = 0; /* A checkpoint has covered every record. */
@@ -351,6 +378,7 @@ static const char *accept_losses(const struct cell *cell)
     TRY_TEXT(damage_fixture_write(&fixture));
     TRY_TEXT(await_healing(cell, SCRUB_S, true));
     TRY_TEXT(damage_fixture_check(&fixture, false));
+    TRY_TEXT(await_health());
 
     cluster_sim_crash(fixture.cluster, cell->victim);
     TRY_TEXT(start_victim(cell));
@@ -377,6 +405,7 @@ static const char *run_cell(struct cell *cell)
                            (is_only_copy && strstr(cell->path, txn_client_topic(SIM_TXN_TABLE)));
     TRY_TEXT(strike(cell, may_lose));
     TRY_TEXT(damage_fixture_check(&fixture, may_lose));
+    TRY_TEXT(may_lose ? NULL : await_health());
     if (is_paired && fixture.exit_count > 0) {
         return "the node has exited";
     }
