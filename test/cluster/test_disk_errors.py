@@ -210,6 +210,33 @@ class DiskErrors(unittest.TestCase):
         self.assertEqual(cluster.type("consume", "orders").stdout, "first\n" + "".join(lines))
         harness.wait_for("health", lambda: cluster.type("why").returncode == 0)
 
+    def test_lost_files_of_sole_replica(self):
+        """disk errors: `why` names the records of a lost segment or directory, and its advice restores service"""
+        cluster = harness.Cluster(1, SMALL)
+        directory = cluster.nodes[1].data / "sole-0"
+        self.start(cluster)
+        self.assertEqual(cluster.type("topic", "create", "--segment-bytes=32KiB", "sole").stderr, "")
+        lines = [character * 40000 + "\n" for character in "xyz"]
+        for line in lines:
+            self.assertEqual(cluster.type("produce", "--compression=none", "sole", lines=line).stderr, "")
+
+        def lose_segment():
+            first, = (path for path in directory.glob("*.log") if b"x" * 100 in path.read_bytes())
+            for path in directory.glob(first.stem + ".*"):
+                path.unlink()
+
+        for lose, lost, left in ((lose_segment, "the record at offset 0", "".join(lines[1:])),
+                                 (lambda: shutil.rmtree(directory), "the records at offsets 0 to 3", "")):
+            cluster.stop()
+            lose()
+            cluster.start()
+            self.assertEqual(cluster.type("produce", "sole", lines="new\n").stderr, "")
+            advice = harness.wait_for("a finding", lambda lost=lost: re.search(
+                lost + r".*`pyralog (topic accept-loss \S+)`", " ".join(cluster.type("why").stdout.split())))
+            cluster.type(*advice[1].split()).check_returncode()
+            self.assertEqual(cluster.type("consume", "sole").stdout, left + "new\n")
+            harness.wait_for("health", lambda: cluster.type("why").returncode == 0)
+
     def test_damaged_metadata_of_one_node(self):
         """disk errors: a single node restores either copy of its metadata log, and keeps its topics"""
         cluster = harness.Cluster(1)
