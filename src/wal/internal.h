@@ -137,6 +137,7 @@ struct wal {
     uint64_t prepare_slot_ns; /* When the disk scheduler allows the next chunk of zeros. */
     struct io_job prepare_job;
     struct wal_prepare prepare;
+    struct wal_run run_file; /* The contents of `run`. The job that creates a file updates them. */
     /* wal_zero_bytes() of zeros for filling new files, then one block for file headers. */
     uint8_t *zeros;
     struct wal_growth growth;

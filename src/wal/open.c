@@ -627,6 +627,7 @@ enum pyr_err wal_start(struct wal *wal, struct pyr_error *reterr)
     };
     TRY(wal_run_write(wal->io, wal->dir, &wal->identity, &run, reterr));
     wal->run = run.run; /* WAL-7 */
+    wal->run_file = run;
     wal->tail_end = wal->replay.good_end;
     wal->entries_end = wal->tail_end;
     wal->written_position = wal->tail_end;

@@ -41,9 +41,32 @@ static int64_t fill_target(const struct wal *wal)
                                : align_down(used + used / 2, BLOCK_BYTES));
 }
 
+/* Count the file that has just been created in `run`, before anything is written to it. Otherwise
+ * its deletion would look like the end of the WAL. */
+static void count_new_file(struct wal *wal)
+{
+    struct wal_prepare *prepare = &wal->prepare;
+
+    wal->run_file.files++;
+    enum pyr_err err = wal_run_write(prepare->io, prepare->dir, &prepare->header.identity,
+                                     &wal->run_file, &prepare->reason);
+    /* Appends may be waiting for the file. The next file, or the next start, corrects the count. */
+    bool may_skip = err == PYR_ERR_DISK_FULL || err_is_shortage(err);
+    if (err != PYR_OK && !may_skip) {
+        prepare->err = err;
+        io_close(prepare->io, prepare->file);
+        prepare->file = NULL;
+    }
+}
+
 static void prepare_run(struct io_job *job)
 {
-    wal_prepare_run(job->ctx);
+    struct wal_prepare *prepare = job->ctx;
+
+    wal_prepare_run(prepare);
+    if (prepare->err == PYR_OK && !prepare->is_recycling && !wal_prepare_is_partial(prepare)) {
+        count_new_file(container_of(prepare, struct wal, prepare));
+    }
 }
 
 static void prepare_done(struct io_job *job)

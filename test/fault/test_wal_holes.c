@@ -8,7 +8,7 @@
 #include "fault/shard_case.h"
 #include "lib/case.h"
 #include "partition/shard/internal.h"
-#include "wal/format.h"
+#include "wal/internal.h"
 
 enum { BATCH_RECORDS = 3, ROUNDS = 5, LOGS = 3, IDLE_TURNS = 60, WAL_FILE_BYTES = 256 << 10 };
 
@@ -167,6 +167,38 @@ TEST(wal_holes, at_the_end_keep_the_segments_and_are_reported)
 
         CHECK_INT(count_lost(&store, store.disk, false) == 0, is_flushed);
     }
+}
+
+/* Return whether the WAL has gone on to its highest-numbered file since the last checkpoint. No gap
+ * in the numbers shows the loss of that file. */
+static bool is_in_last_file(const struct wal *wal)
+{
+    uint64_t resume_generation = wal_generation_of(&wal->identity, wal->resume.position);
+
+    return wal->active->slot + 1 == wal->files.count && !wal->is_preparing &&
+           wal->active->generation > resume_generation;
+}
+
+TEST(wal_holes, from_a_deleted_file_that_the_same_run_created_are_reported)
+{
+    char path[PATH_BYTES_MAX];
+    struct sim_disk *disk = sim_disk_create();
+    CHECK_INT(open_store(disk, UINT64_C(3600000000000)), PYR_OK);
+    const struct wal *wal = fixture.shard->wal;
+    for (int turn = 0; !is_in_last_file(wal); turn++) {
+        CHECK(turn < 200);
+        append_rounds();
+    }
+    wal_files_path(&wal->files, wal->active->slot, path);
+    struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_ALL, 1);
+    shard_case_crash(&fixture);
+    sim_disk_destroy(disk);
+
+    CHECK_INT(disk_remove(image, path), 0);
+
+    CHECK_INT(open_store(image, 0), PYR_OK);
+    CHECK_INT(fixture.report.logs_with_loss, LOGS);
+    shard_case_destroy(&fixture);
 }
 
 TEST(wal_holes, do_not_arise_from_unused_space_or_after_a_clean_stop)
