@@ -268,9 +268,9 @@ enum pyr_err segment_find_boundary(const struct segment_log *log,
 }
 
 /* Check all entries of the index of @info. Returns PYR_ERR_CORRUPT if one is damaged. */
-static enum pyr_err check_entries(const struct segment_log *log,
-                                  const struct segment_info *info,
-                                  struct pyr_error *reterr)
+static enum pyr_err check_digest_entries(const struct segment_log *log,
+                                         const struct segment_info *info,
+                                         struct pyr_error *reterr)
 {
     const struct segment_file_name name = {log->dir, info->identity.offset_base,
                                            SEGMENT_KIND_DIGEST};
@@ -303,7 +303,7 @@ static enum pyr_err check_index(const struct segment_log *log,
     if (!info->is_cleaned || status == SEGMENT_STATUS_GOOD) {
         return PYR_OK;
     }
-    return check_entries(log, info, reterr);
+    return check_digest_entries(log, info, reterr);
 }
 
 /* Complete @outline, which has only the offset of its end, from the results of @scan. Rebuild the
