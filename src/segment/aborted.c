@@ -60,8 +60,14 @@ bool abort_search_add(struct abort_search *search, struct bytes batches)
         search->skipped_from = 0; /* No earlier marker has a higher last stable offset. */
         bool is_wanted =
             !marker.is_commit && marker.first.raw >= 0 && marker.first.raw < search->range_end;
-        if ((is_wanted && !add_row(search, &marker, iter.header.base_offset)) ||
-            marker.stable.raw >= search->range_end) {
+        if (is_wanted && !add_row(search, &marker, iter.header.base_offset)) {
+            return false;
+        }
+        /* The cache is searched before the segments that precede it. */
+        if (search->view.segment || iter.header.base_offset < search->offset) {
+            search->settled_end = MAX(marker.stable.raw, search->settled_end);
+        }
+        if (marker.stable.raw >= search->range_end) {
             return false;
         }
     }

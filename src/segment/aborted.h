@@ -43,6 +43,8 @@ struct abort_search {
     struct aborted_txn *rows; /* Sorted by producer and offset when the search has ended. */
     size_t count;
     struct pyr_error error; /* If set, the search has failed at `offset`. */
+    /* Even after a failure, `rows` has every aborted transaction that begins below this offset. */
+    int64_t settled_end;
 
     /* Private. */
     size_t capacity;

@@ -281,6 +281,27 @@ static void outcomes_read(struct io_job *job)
     abort_search_run(&((struct outcome_lookup *)job->ctx)->search);
 }
 
+/* Shorten @run to end before its first transactional batch at or after the raw offset @end. Return
+ * whether any record offset remains. */
+static bool keep_settled_batches(struct segment_run *run, int64_t end)
+{
+    struct batch_iter iter = {.rest = run->data};
+    bool has_records = false;
+
+    while (batch_iter_next(&iter)) {
+        enum batch_kind kind = batch_kind(&iter.header);
+        if (kind == BATCH_DATA && batch_is_transactional(&iter.header) &&
+            iter.header.base_offset >= end) {
+            run->data.count = iter.position;
+            run->offset_next = iter.header.base_offset;
+            run->record_next = 0; /* The result then ends with its last batch. */
+            break;
+        }
+        has_records |= kind != BATCH_INTERNAL;
+    }
+    return has_records;
+}
+
 static void outcomes_continue(struct io_job *job)
 {
     struct outcome_lookup *lookup = job->ctx;
@@ -304,7 +325,8 @@ static void outcomes_continue(struct io_job *job)
         read->err = PYR_ERR_BUSY; /* A marker may have been removed since the batches were read. */
     } else if (segment_error_is_damage(read->err) || read->err == PYR_ERR_IO) {
         partition_report_damage(partition, lookup->search.offset);
-        read->err = err_recode(&read->error, PYR_ERR_CORRUPT);
+        bool has_rest = keep_settled_batches(&read->reader.run, lookup->search.settled_end);
+        read->err = has_rest ? PYR_OK : err_recode(&read->error, PYR_ERR_CORRUPT);
     }
     hosted_unpin(hosted);
     hosted->broker->reads.count--;

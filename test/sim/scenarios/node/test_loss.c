@@ -940,6 +940,37 @@ TEST(loss, a_transaction_whose_last_marker_is_lost_does_not_merge_with_the_next)
     }
 }
 
+TEST(loss, records_before_a_transaction_without_an_outcome_can_be_read)
+{
+    static struct workload load;
+    struct writer *writer = &load.writers[0];
+    char path[PATH_BYTES_MAX];
+
+    workload_start(&load, 1);
+    produce(&load.fixture, 1);
+    write_record(&load, writer);
+    end_transaction(&load, writer, false);
+    run_s(&load.fixture, 2);
+    find_segment(&load.fixture, 0, path);
+    int64_t position = find_marker(&load.fixture, path) + BATCH_HEADER_BYTES;
+    load.fixture.end = 3;
+    produce(&load.fixture, BLOCK_RECORDS);
+    write_record(&load, writer); /* Its marker shows that the first transaction has ended. */
+    end_transaction(&load, writer, true);
+
+    damage_while_stopped(&load.fixture, 0, DAMAGE_BIT, position);
+
+    struct wire_message fetch = {.kind = WIRE_FETCH,
+                                 .as.fetch = {.log = load.fixture.log, .bytes_max = 1 << 20}};
+    const struct wire_message first = ask(&load.fixture, fetch);
+    CHECK_INT(first.as.fetch_response.error, PYR_OK);
+    CHECK(has_record(first.payload, 0));
+    CHECK_INT(batch_header_of(first.payload).bytes, first.payload.count);
+    fetch.as.fetch.offset = 1;
+    CHECK_INT(ask(&load.fixture, fetch).as.fetch_response.error, PYR_ERR_CORRUPT);
+    workload_finish(&load, 0);
+}
+
 TEST(loss, a_gap_from_the_wal_among_transactions_can_be_accepted)
 {
     static struct workload load;
