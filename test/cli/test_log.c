@@ -370,7 +370,9 @@ TEST(log_verify, detects_missing_log)
 {
     store_make();
     CHECK_INT(unlink("store/load-0/partition.metadata"), 0);
-    check_refused("load-0: 'store/load-0' is not a log directory", 3, "has no partition.metadata");
+    check_contains(PROGRAM("pyralog", "log", "verify", "store")->out, "is not a log directory");
+    check_end(PROGRAM("pyralog", "log", "repair", "store"), 0, "");
+    check_end(PROGRAM("pyralog", "log", "verify", "store"), 0, "");
     CHECK_INT(rename("store/load-0", "elsewhere"), 0);
     check_refused("load-0: 'store/load-0' is not a log directory", 3, "has no partition.metadata");
 }

@@ -410,7 +410,7 @@ static bool dir_recreate(const struct log_load *load)
     return io_create_dir(io, dir) == 0 && io_dir_sync(io, data_dir->path, NULL) == PYR_OK;
 }
 
-/* Repair a replica's partition.metadata from the checkpoint. Return whether it was damaged. */
+/* Repair a log's partition.metadata from the checkpoint. Return whether it was damaged. */
 static bool metadata_repair(const struct log_load *load)
 {
     const struct log_state *state = &load->state;
@@ -419,7 +419,7 @@ static bool metadata_repair(const struct log_load *load)
     char dir[PATH_BYTES_MAX];
 
     dir_path(load->shard->dir, state->name, dir);
-    if (!state->has_assignment_epoch ||
+    if ((state->is_replicated && !state->has_assignment_epoch) ||
         (state->is_inline && segment_log_identify(io, dir, &metadata, NULL) == PYR_ERR_NOT_FOUND)) {
         return false;
     }
