@@ -7,6 +7,7 @@
  * log SOURCES_LOG of the backup store has the name and ID of each log that was copied, so that a
  * different log of the same name is never appended to an old copy.
  */
+#include <errno.h>
 #include <inttypes.h>
 #include <string.h>
 
@@ -203,7 +204,15 @@ enum pyr_err log_open_backup(const struct pyr_log *log,
 {
     struct pyr_store_options options;
     struct pyr_store *store = NULL;
+    char sources[PATH_BYTES_MAX];
+    struct io_stat stat;
 
+    /* Opening another store would change it. */
+    (void)snprintf(sources, sizeof sources, "%s/" SOURCES_LOG "-0", path);
+    if (io_stat(log->store->io, sources, &stat) == ENOENT) {
+        return err_set(reterr, PYR_ERR_FOREIGN, "'%s' is not a backup made by pyr_log_backup",
+                       path);
+    }
     pyr_store_options_init(&options);
     options.must_exist = true;
     TRY(pyr_store_open(path, &options, &store, reterr));

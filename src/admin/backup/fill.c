@@ -119,13 +119,15 @@ static enum pyr_err prepare_copies(struct fill *fill,
     if (fill->copied_count == 0) {
         return err_set(reterr, PYR_ERR_NOT_FOUND,
                        "the backup has none of the damaged records at offsets %" PRId64
-                       " to %" PRId64 "; use another backup, or run 'pyralog topic accept-loss'",
+                       " to %" PRId64 " (it omits transaction markers and aborted records); "
+                       "use a newer backup, or run 'pyralog topic accept-loss'",
                        first, end - 1);
     }
     if (fill->lost_count > 0 && !fill->backup->options.accepts_loss) {
         return err_set(reterr, PYR_ERR_NOT_FOUND,
                        "the backup lacks %" PRId64 " of the damaged offsets from %" PRId64
-                       " to %" PRId64 "; to drop those, add --accept-loss",
+                       " to %" PRId64 " (it omits transaction markers and aborted records); "
+                       "to drop those, add --accept-loss",
                        fill->lost_count, first, end - 1);
     }
     return PYR_OK;

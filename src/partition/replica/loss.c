@@ -219,8 +219,8 @@ enum pyr_err replica_check_loss(const struct replica *replica, struct pyr_error 
     }
     if (!segment_log_is_only_copy(replica->partition->segments)) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "log '%s' has other replicas, which repair its damage; start those that "
-                       "are down",
+                       "log '%s' has other replicas, which repair its damage; start any that are "
+                       "down, or restore the topic from a backup if none has an intact copy",
                        name);
     }
     if (!loss || loss->state < LOSS_FOUND || !replica->state.is_known) {

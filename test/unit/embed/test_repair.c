@@ -135,6 +135,9 @@ TEST(repair, the_backup_of_another_log_is_refused)
     log = embed_open(dir, NULL);
     CHECK_ERR(pyr_log_repair(log, &(struct pyr_repair_options){.backup = backup}, NULL, &error),
               PYR_ERR_FOREIGN, error);
+    const struct pyr_repair_options no_backup = {.backup = embed_path(case_dir(), "other")};
+    CHECK_ERR(pyr_log_repair(log, &no_backup, NULL, &error), PYR_ERR_FOREIGN, error);
+    CHECK(access(embed_path(no_backup.backup, "__backup_sources-0"), F_OK) != 0);
     pyr_log_close(log);
 }
 
