@@ -483,6 +483,7 @@ static bool overlay_copies(struct interval *interval, segment_source_fn source, 
 {
     struct digest_entry point = interval->before;
     bool has_copies = false;
+    ASSERT(interval->data.data);
 
     while (point.position < interval->after.position) {
         const struct bytes copy = source(ctx, point.offset);

@@ -283,6 +283,14 @@ struct sim_disk *sim_disk_copy(const struct sim_disk *disk)
     return copy;
 }
 
+/* Give @image the bad block of @original, unless the crash has cut that block off. */
+static void keep_bad_block(struct node *image, const struct node *original)
+{
+    if (content_bytes(image->cached) > original->bad_block_end - BLOCK_BYTES) {
+        image->bad_block_end = original->bad_block_end;
+    }
+}
+
 struct sim_disk *sim_disk_crash(const struct sim_disk *disk, enum sim_crash how, uint64_t seed)
 {
     struct crash crash = crash_begin(how, seed);
@@ -292,10 +300,7 @@ struct sim_disk *sim_disk_crash(const struct sim_disk *disk, enum sim_crash how,
         struct node *node = disk->nodes[index];
         if (node && !node->is_dir) {
             image->nodes[index] = crash_file(&crash, node);
-            /* A file that the crash has shortened no longer has the block. */
-            if (content_bytes(image->nodes[index]->cached) > node->bad_block_end - BLOCK_BYTES) {
-                image->nodes[index]->bad_block_end = node->bad_block_end;
-            }
+            keep_bad_block(image->nodes[index], node);
         } else if (node) {
             node->refs++;
             image->nodes[index] = node;

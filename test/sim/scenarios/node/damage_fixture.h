@@ -14,13 +14,7 @@
 #include "sim/io/object_store.h"
 
 /* Return the text of @call if it has failed. */
-#define TRY_TEXT(call)              \
-    do {                            \
-        const char *failure = call; \
-        if (failure) {              \
-            return failure;         \
-        }                           \
-    } while (0)
+#define TRY_TEXT(call) RETURN_IF(const char *failure = (call), failure, failure)
 
 struct damage_fixture {
     struct cluster_sim *cluster;

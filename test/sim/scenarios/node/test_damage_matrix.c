@@ -386,6 +386,24 @@ static const char *accept_losses(const struct cell *cell)
     return damage_fixture_check(&fixture, false);
 }
 
+/* Check that the repair, or else the knowledge of the damage, survives a crash. */
+static const char *crash_after_repair(const struct cell *cell, bool is_paired, bool may_lose)
+{
+    TRY_TEXT(await_healing(cell, 1, false));
+    bool had_loss = reports_loss(cell);
+    cluster_sim_crash(fixture.cluster, cell->victim);
+    if (is_paired) {
+        delete_other_copy(cell);
+    }
+    TRY_TEXT(start_victim(cell));
+    TRY_TEXT(await_healing(cell, 1, !may_lose));
+    /* The scrub has not run yet. Recovery may have repaired the damage, however. */
+    if (had_loss && !reports_loss(cell) && damage_fixture_check(&fixture, false)) {
+        return "the restart has made the node forget the damage";
+    }
+    return damage_fixture_check(&fixture, may_lose);
+}
+
 static const char *run_cell(struct cell *cell)
 {
     bool is_only_copy = (cell->kind->flags & KIND_HAS_RECORDS) && fixture.nodes == 1;
@@ -413,19 +431,7 @@ static const char *run_cell(struct cell *cell)
     if (is_paired && fixture.repair_count == 0 && cell->moment >= RUNNING_AFTER) {
         return "no repair was logged";
     }
-    TRY_TEXT(await_healing(cell, 1, false));
-    bool had_loss = reports_loss(cell);
-    cluster_sim_crash(fixture.cluster, cell->victim);
-    if (is_paired) {
-        delete_other_copy(cell);
-    }
-    TRY_TEXT(start_victim(cell));
-    TRY_TEXT(await_healing(cell, 1, !may_lose));
-    /* The scrub has not run yet. Recovery may have repaired the damage, however. */
-    if (had_loss && !reports_loss(cell) && damage_fixture_check(&fixture, false)) {
-        return "the restart has made the node forget the damage";
-    }
-    TRY_TEXT(damage_fixture_check(&fixture, may_lose));
+    TRY_TEXT(crash_after_repair(cell, is_paired, may_lose));
     if (strstr(cell->path, "-deleted/")) {
         TRY_TEXT(damage_fixture_restore_topic(&fixture));
         TRY_TEXT(await_healing(cell, SCRUB_S, !may_lose));

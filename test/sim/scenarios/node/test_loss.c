@@ -746,6 +746,18 @@ static void run_writers(struct workload *load, int steps, uint64_t abort_percent
     }
 }
 
+static void note_read_records(struct workload *load, const struct sim_txn_response *read)
+{
+    for (uint32_t index = 0; index < read->record_count; index++) {
+        if (read->records[index].number == 0) {
+            continue; /* It is not from a transaction. */
+        }
+        struct written *record = &load->records[read->records[index].number];
+        CHECK(record->is_committed); /* LOS-2 */
+        record->offset = read->records[index].offset;
+    }
+}
+
 /* Read committed records from @offset on, and set their offsets in the workload. Return the offset
  * at which a fetch has failed, or -1. */
 static int64_t read_committed(struct workload *load, int64_t offset, int32_t bytes_max)
@@ -758,14 +770,7 @@ static int64_t read_committed(struct workload *load, int64_t offset, int32_t byt
         if (!ask_kafka(load, &fetch, 1)) {
             return offset;
         }
-        for (uint32_t index = 0; index < read->record_count; index++) {
-            if (read->records[index].number == 0) {
-                continue; /* It is not from a transaction. */
-            }
-            struct written *record = &load->records[read->records[index].number];
-            CHECK(record->is_committed); /* LOS-2 */
-            record->offset = read->records[index].offset;
-        }
+        note_read_records(load, read);
     }
     return -1;
 }
