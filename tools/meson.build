@@ -31,6 +31,7 @@ platform_test = {'depends': programs, 'is_parallel': false}
 foreach name : ['filesystems', 'foreign']
   test(name, python, args: files(name + '.py'), protocol: 'tap', suite: name, kwargs: platform_test)
 endforeach
-foreach name, arguments : {'debian_12': ['bookworm'], 'debian_13': ['trixie'], 'debian_12_bare': ['--without-optional', 'bookworm']}
+# The gate already runs both commands on Debian 12 with the optional packages.
+foreach name, arguments : {'debian_12': ['--without-optional', 'bookworm'], 'debian_13': ['trixie']}
   test(name, find_program('debian.sh'), args: arguments, suite: 'debian', kwargs: platform_test)
 endforeach
