@@ -514,7 +514,8 @@ static enum pyr_err load_segments(struct partition *partition, struct log_load *
         bool is_same = end.segment == state->segment_base && end.bytes == state->segment_position;
         return is_same ? PYR_OK : partition_tail_read(partition, &load->error);
     }
-    if (err != PYR_ERR_CORRUPT || is_only_copy(load->shard, state)) {
+    bool has_tail_to_drop = state->offset_end > 0 && !is_only_copy(load->shard, state);
+    if (err != PYR_ERR_CORRUPT || !has_tail_to_drop) {
         return err;
     }
     if (state->segment_base < state->offset_end) {
