@@ -12,6 +12,7 @@
 #include "io/full_io.h"
 #include "lib/case.h"
 #include "partition/recovery/load.h"
+#include "segment/writer.h"
 
 enum {
     MANY = 3 * SHARD_LOADS_MAX + 5,
@@ -70,13 +71,16 @@ static void logs_check(struct shard_fixture *life, const struct log_id *ids)
     CHECK(shard_case_check(life, 0, false));
 }
 
-static void remove_metadata(struct shard_fixture *life, const char *log)
+/* Make the directory of @log look like that of another log, which recovery must not repair. */
+static void replace_metadata(struct shard_fixture *life, const char *log)
 {
+    const struct segment_metadata other = {.log = {{1}}, .topic = {{1}}};
     char dir[PATH_BYTES_MAX];
-    char path[PATH_BYTES_MAX];
+    char text[SEGMENT_METADATA_BYTES_MAX];
+    const struct bytes data = {(const uint8_t *)text, segment_metadata_put(text, &other)};
+
     dir_path(&life->dir, log, dir);
-    segment_path_join(path, dir, SEGMENT_METADATA_FILE_NAME);
-    CHECK_INT(io_remove(life->io, path), 0);
+    CHECK_INT(segment_file_replace(life->io, dir, SEGMENT_METADATA_FILE_NAME, data, NULL), PYR_OK);
 }
 
 /* -- Startup -- */
@@ -158,14 +162,14 @@ TEST(startup, reports_the_first_error)
     life_open(&life, disk, 1);
     CHECK_INT(shard_case_open(&life), PYR_OK);
     logs_create(&life, ids);
-    remove_metadata(&life, "many-7");
-    remove_metadata(&life, "many-11");
+    replace_metadata(&life, "many-7");
+    replace_metadata(&life, "many-11");
     shard_case_end(&life);
 
     struct pyr_error first = {.code = PYR_OK};
     for (uint64_t seed = 2; seed < 2 + SEEDS; seed++) {
         life_open(&life, disk, seed);
-        CHECK_INT(shard_case_open(&life), PYR_ERR_CORRUPT);
+        CHECK_INT(shard_case_open(&life), PYR_ERR_FOREIGN);
         first = first.code == PYR_OK ? life.error : first;
         CHECK_TEXT(life.error.message, first.message);
         CHECK(strstr(first.message, "log 'many-11'"));
