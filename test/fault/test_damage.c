@@ -240,7 +240,7 @@ static void damage_all(struct victim made)
                  victim->text, victim->tally.cases, victim->tally.refused, victim->tally.detected,
                  victim->tally.harmless, victim->tally.wrong);
     CHECK_INT(victim->tally.wrong, 0);
-    CHECK(victim->tally.refused > 0);
+    CHECK(victim->tally.detected > 0); /* Otherwise the damage has missed the records. */
     sim_disk_destroy(victim->disk);
 }
 

@@ -895,18 +895,24 @@ TEST(loss, a_gap_among_transactions_can_be_accepted_and_reveals_no_aborted_recor
     CHECK_REACHED(aborted_count > 0);
 }
 
-/* Return the position of the first marker in the segment at @path. */
-static int64_t find_marker(struct fixture *fixture, const char *path)
+/* Abort a transaction of one record. Return a position within its marker, in the file @path. */
+static int64_t write_abort(struct workload *load, char path[PATH_BYTES_MAX])
 {
-    struct sim_disk *disk = cluster_sim_disk(fixture->cluster, 0);
+    struct sim_disk *disk = cluster_sim_disk(load->fixture.cluster, 0);
     uint8_t block[BLOCK_BYTES];
     uint32_t number = 0;
 
+    write_record(load, &load->writers[0]);
+    end_transaction(load, &load->writers[0], false);
+    load->fixture.end += 2;
+    run_s(&load->fixture, 2);
+
+    find_segment(&load->fixture, 0, path);
     CHECK_INT(disk_find(disk, path, &number), 0);
     size_t count = disk_read(disk, number, 0, (struct bytes_mut){block, sizeof block});
     for (struct batch_iter iter = {.rest = {block, count}}; batch_iter_next(&iter);) {
         if (batch_kind(&iter.header) == BATCH_MARKER) {
-            return iter.data.data - block;
+            return iter.data.data - block + BATCH_HEADER_BYTES;
         }
     }
     fail_msg("'%s' has no marker", path);
@@ -922,12 +928,7 @@ TEST(loss, a_transaction_whose_last_marker_is_lost_does_not_merge_with_the_next)
     for (int is_transient = 0; is_transient < 2; is_transient++) {
         struct writer *writer = &load.writers[0];
         workload_start(&load, 1);
-        write_record(&load, writer);
-        end_transaction(&load, writer, false);
-        run_s(&load.fixture, 2);
-        find_segment(&load.fixture, 0, path);
-        int64_t position = find_marker(&load.fixture, path) + BATCH_HEADER_BYTES;
-        load.fixture.end = 2;
+        int64_t position = write_abort(&load, path);
         produce(&load.fixture, BLOCK_RECORDS); /* The checkpoint has a copy of the last block. */
         damage_while_stopped(&load.fixture, 0, DAMAGE_BIT, position);
 
@@ -948,20 +949,14 @@ TEST(loss, a_transaction_whose_last_marker_is_lost_does_not_merge_with_the_next)
 TEST(loss, records_before_a_transaction_without_an_outcome_can_be_read)
 {
     static struct workload load;
-    struct writer *writer = &load.writers[0];
     char path[PATH_BYTES_MAX];
 
     workload_start(&load, 1);
     produce(&load.fixture, 1);
-    write_record(&load, writer);
-    end_transaction(&load, writer, false);
-    run_s(&load.fixture, 2);
-    find_segment(&load.fixture, 0, path);
-    int64_t position = find_marker(&load.fixture, path) + BATCH_HEADER_BYTES;
-    load.fixture.end = 3;
+    int64_t position = write_abort(&load, path);
     produce(&load.fixture, BLOCK_RECORDS);
-    write_record(&load, writer); /* Its marker shows that the first transaction has ended. */
-    end_transaction(&load, writer, true);
+    write_record(&load, &load.writers[0]); /* Its marker shows that the first one has ended. */
+    end_transaction(&load, &load.writers[0], true);
 
     damage_while_stopped(&load.fixture, 0, DAMAGE_BIT, position);
 
