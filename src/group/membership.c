@@ -171,12 +171,32 @@ static void schedule_member(struct membership *group, const struct membership_me
     group->all->due_ns = MIN(group->all->due_ns, group->due_ns);
 }
 
+/* Apply a shorter session timeout to the members that have been silent since the group was loaded.
+ * A restarted node may load a group before its metadata has the group's settings. */
+static void shorten_loaded_sessions(struct membership *group, uint64_t session_ns)
+{
+    LIST_FOREACH (node, &group->members) {
+        struct membership_member *member = container_of(node, struct membership_member, node);
+        if (member->resolved_end < 0 && !member_is_classic(&member->record)) {
+            member->session_ns = MIN(member->session_ns, session_ns);
+            schedule_member(group, member);
+        }
+    }
+}
+
 void membership_touch(struct membership *group,
                       struct membership_member *member,
                       uint32_t session_ms,
                       uint64_t now_ns)
 {
-    session_ms = member_is_classic(&member->record) ? member->record.session_ms : session_ms;
+    if (member_is_classic(&member->record)) {
+        session_ms = member->record.session_ms;
+    } else {
+        if (session_ms < group->session_ms) {
+            shorten_loaded_sessions(group, now_ns + (uint64_t)(session_ms * NS_PER_MS));
+        }
+        group->session_ms = session_ms;
+    }
     member->session_ns = now_ns + (uint64_t)(session_ms * NS_PER_MS);
     schedule_member(group, member);
 }

@@ -75,6 +75,7 @@ struct membership {
     size_t stored_bytes;   /* What `bytes` was for the records that are applied. */
     size_t charged_bytes;  /* The memory that is not charged with those records. */
     uint64_t due_ns;       /* No member expires earlier. */
+    uint32_t session_ms;   /* The session timeout that a member of this protocol last got. */
 
     bool needs_target;
     bool is_target_partial;  /* Memory ran out while the target was being stored. */
