@@ -252,7 +252,7 @@ TEST(bypass, power_loss_at_any_point_loses_nothing_durable)
             random_step(&rig, &prng);
         }
         sim_record_stop(disk);
-        CHECK(bypassed(&rig) > 50 * KIB);
+        CHECK_REACHED(bypassed(&rig) > 50 * KIB);
         shard_case_crash(&rig.fixture);
         CHECK_INT(rig.fixture.allocations_live, 0);
         size_t events = sim_record_count(disk);
