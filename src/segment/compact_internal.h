@@ -65,7 +65,7 @@ struct segment_compact {
     size_t history_capacity;
     bool drops_gaps; /* The options had `drop`, of which this is a copy. */
     struct segment_drop drop;
-    uint8_t *copies; /* Owns the memory of drop.copies, which shrinks as its batches are used. */
+    uint8_t *copies; /* The buffer into which drop.copies points. */
     struct lost_markers lost_markers;
     struct segment_gap_file gap_file;
     struct segment_compact_report report;

@@ -92,7 +92,9 @@ static enum pyr_err read_copies(struct fill *fill,
             io_free(fill->backup->io, data.data);
             TRY(err);
         }
-        first = has_end ? end : first;
+        if (has_end) {
+            first = end;
+        }
     }
     return PYR_OK;
 }

@@ -534,7 +534,7 @@ static uint64_t save_bytes(const struct replica *replica)
     return bytes > 0 ? bytes : MAX(STATE_SAVE_BYTES, producer_count * STATE_SAVE_PRODUCER_BYTES);
 }
 
-/* Return whether the state was built around a gap that has since been repaired or dropped. */
+/* Return whether replay skipped damaged batches that have since been repaired or dropped. */
 static bool has_outlived_gap(const struct replica *replica)
 {
     return replica->state.producers.gap_end > 0 && replica->damage < 0;

@@ -240,7 +240,7 @@ struct partition {
     bool is_metadata;          /* See flush_log_is_metadata(). */
     bool is_open;              /* A caller holds an open handle to this log. */
     bool is_metadata_repaired; /* Opening the log rewrote a damaged partition.metadata. */
-    bool has_lost_dir;         /* Opening the log created its missing directory again. */
+    bool has_lost_dir;         /* The directory was missing, and startup recreated it. */
 
     /* Owner: shard/commit.c. See the diagram in log/partition.h. */
     int64_t offset_start;
