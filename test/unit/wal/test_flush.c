@@ -260,9 +260,7 @@ TEST(handover, submits_flushes_queued_after_an_open_flush)
     uint64_t position = append_need(&c, "behind", durable);
     (void)append_need(&c, "last", at_once);
 
-    for (int turn = 0; turn < 1000 && wal_durable_position(c.wal) < position; turn++) {
-        wal_case_poll(&c, NS_PER_MS);
-    }
+    wal_case_wait(&c, position);
 
     CHECK(wal_durable_position(c.wal) >= position);
     wal_case_stop(&c);

@@ -90,15 +90,19 @@ TEST(wal, rolls_over_files_and_replays_them_all)
     wal_case_deinit(&c);
 }
 
-/* Retry an append of 30000 bytes for up to 50 loop iterations, and return the last result. */
+/* Append 30000 bytes, and retry for as long as the WAL may still create a file. */
 static enum pyr_err try_for_space(struct wal_case *c, uint64_t *ret_position)
 {
-    enum pyr_err err = PYR_ERR_BUSY;
-    for (int turn = 0; turn < 50 && err == PYR_ERR_BUSY; turn++) {
+    for (;;) {
+        enum pyr_err err = wal_case_try_append(c, "x", 30000, ret_position);
+        struct wal_usage usage;
+        wal_usage(c->wal, &usage);
+        bool has_all_files = usage.files_used >= usage.files_max && usage.files_ready >= 2;
+        if (err != PYR_ERR_BUSY || has_all_files) {
+            return err;
+        }
         wal_case_poll(c, NS_PER_MS);
-        err = wal_case_try_append(c, "x", 30000, ret_position);
     }
-    return err;
 }
 
 /* A full WAL rejects data but accepts state entries, and a checkpoint frees it again (WAL-8). */
