@@ -39,16 +39,16 @@
 #define STATE_UNDOS_KEPT  32U
 
 /* A log's derived state (such as producer sequences) is snapshotted every STATE_SAVE_BYTES of
- * appends, which bounds replay at startup. At shutdown, the threshold is divided by
- * STATE_SAVE_STOP_SHARE. A log with many producers waits for STATE_SAVE_PRODUCER_BYTES per
+ * appends, which bounds replay at startup. At a checkpoint or a shutdown, the threshold is divided by
+ * STATE_SAVE_CHECKPOINT_SHARE. A log with many producers waits for STATE_SAVE_PRODUCER_BYTES per
  * producer, so that snapshots stay small compared with the appends. A rebuild of the state reads
  * STATE_READ_BYTES at a time, and backs off exponentially if it fails. */
-#define STATE_SAVE_BYTES          ((uint64_t)(16 * MIB))
-#define STATE_SAVE_STOP_SHARE     16
-#define STATE_SAVE_PRODUCER_BYTES 256U
-#define STATE_READ_BYTES          ((size_t)(256 * KIB))
-#define STATE_RETRY_NS            UINT64_C(1000000000)
-#define STATE_RETRY_DOUBLINGS     10
+#define STATE_SAVE_BYTES            ((uint64_t)(16 * MIB))
+#define STATE_SAVE_CHECKPOINT_SHARE 16
+#define STATE_SAVE_PRODUCER_BYTES   256U
+#define STATE_READ_BYTES            ((size_t)(256 * KIB))
+#define STATE_RETRY_NS              UINT64_C(1000000000)
+#define STATE_RETRY_DOUBLINGS       10
 
 /* A checkpoint is due once this many bytes went through the WAL only for lack of one (PAR-12). */
 #define BYPASS_CHECKPOINT_BYTES (16 * MIB)

@@ -682,8 +682,9 @@ void replica_state_step(struct replica *replica);
 /** Return when replica_state_step() is next due. The time may be in the past. */
 uint64_t replica_state_due_ns(const struct replica *replica);
 
-/** At shutdown, save a snapshot of the state derived from the log, if enough has changed. */
-void replica_state_stop(struct replica *replica);
+/** For a checkpoint or a shutdown, start saving a snapshot of the state derived from the log, if
+ * enough has changed. */
+void replica_state_save(struct replica *replica);
 
 /** Return whether no snapshot is being written. */
 bool replica_snapshot_is_idle(const struct replica *replica);

@@ -215,6 +215,8 @@ static bool replica_allocate(struct replica *replica,
 static const struct partition_hooks replica_hooks = {
     .wake = replica_schedule,
     .collect_peer_acks = peer_acks_collect,
+    .save_state = replica_state_save,
+    .is_snapshot_idle = replica_snapshot_is_idle,
 };
 
 enum pyr_err replica_open_start(struct partition *partition,
@@ -303,7 +305,7 @@ void replica_stop(struct replica *replica)
 {
     if (!replica->is_stopping) {
         relaxed_ack_update(replica, true);
-        replica_state_stop(replica);
+        replica_state_save(replica);
         replica_halt(replica);
         install_stop(replica);
     }

@@ -13,6 +13,10 @@
  * the committed data is locally durable. If the log still has every batch from offset 0, the
  * replica ignores such a snapshot and replays the whole log (FOL-2).
  *
+ * A checkpoint waits for a snapshot too, so that a restart replays little more than the WAL. It
+ * does so after a single transactional batch. Otherwise one bad sector could hide the first batch
+ * or the marker of a transaction from the build, and so change the transaction's outcome.
+ *
  * Once the log start has advanced (log_start.c) or the log is compacted (compaction_limit.c), the
  * snapshot is the only record of the removed batches and cannot be ignored. The replica then waits
  * for replication to extend the log to the snapshot's offset, which is known to be committed.
@@ -550,18 +554,26 @@ uint64_t replica_state_due_ns(const struct replica *replica)
     return save_is_due(replica, save_bytes(replica)) || has_outlived_gap(replica) ? 0 : UINT64_MAX;
 }
 
+/* Take the result of a snapshot write that has finished, if there is one. */
+static void save_collect(struct replica *replica)
+{
+    struct snapshot_write *save = replica->saving;
+    if (!save || !save->is_done) {
+        return;
+    }
+    if (save->err == PYR_OK) {
+        replica->snapshot_offset = MAX(replica->snapshot_offset, save->offset);
+    }
+    save_free(replica->partition->shard->io, save);
+    replica->saving = NULL;
+}
+
 void replica_state_step(struct replica *replica)
 {
     struct io *io = replica->partition->shard->io;
     ASSERT(replica->failure.code == PYR_OK);
 
-    if (replica->saving && replica->saving->is_done) {
-        bool is_newer =
-            replica->saving->err == PYR_OK && replica->saving->offset > replica->snapshot_offset;
-        replica->snapshot_offset = is_newer ? replica->saving->offset : replica->snapshot_offset;
-        save_free(io, replica->saving);
-        replica->saving = NULL;
-    }
+    save_collect(replica);
     if (has_outlived_gap(replica)) {
         partition_state_clear(&replica->state);
         replica->state_retry_ns = 0;
@@ -598,12 +610,18 @@ bool replica_snapshot_covers(struct replica *replica, int64_t offset)
     return false;
 }
 
-void replica_state_stop(struct replica *replica)
+void replica_state_save(struct replica *replica)
 {
-    ASSERT(!replica->is_stopping);
+    if (replica->is_stopping) {
+        return;
+    }
+    save_collect(replica);
 
-    uint64_t bytes = save_bytes(replica) / STATE_SAVE_STOP_SHARE;
-    if (save_is_due(replica, bytes > 0 ? bytes : 1)) {
+    const struct partition_state *state = &replica->state;
+    bool has_new_transactions =
+        MIN(state->transactional_end, state->conditions.committed) > replica->snapshot_offset;
+    uint64_t bytes = MAX(save_bytes(replica) / STATE_SAVE_CHECKPOINT_SHARE, 1);
+    if (save_is_due(replica, has_new_transactions ? 0 : bytes)) {
         save_start(replica);
     }
 }

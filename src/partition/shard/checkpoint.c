@@ -4,7 +4,7 @@
  *
  * A checkpoint first notes the WAL position and every log's end offset. In the FLUSHING state, the
  * logs are written to their segments and synced up to those offsets, a few at a time, while appends
- * continue. In the WRITING state, the checkpoint is stored durably, with one checkpoint entry per
+ * continue. Their replicas save snapshots, if needed. In the WRITING state, the checkpoint is stored durably, with one checkpoint entry per
  * log. The WAL can then recycle its files before the noted position. A checkpoint entry refers only
  * to synced segments (SHD-1), and WAL replay skips the data that those segments already hold.
  *
@@ -143,6 +143,7 @@ static void checkpoint_start(struct shard *shard)
     shard->checkpoint.position = MAX(usage.position_end, shard->position_end);
     for (struct partition *partition = shard->partitions; partition; partition = partition->next) {
         checkpoint_cover(partition);
+        partition->checkpoint.snapshot = CHECKPOINT_SNAPSHOT_DUE;
         partition->checkpoint.relaxed_ack.was_wanted =
             partition->checkpoint.relaxed_ack.is_wanted; /* HST-2 */
     }
@@ -171,6 +172,37 @@ static bool log_is_ready(const struct partition *partition)
            partition->offset_written >= sync_target(partition);
 }
 
+/* Let the replica of @partition save its state, and return whether it has finished. The checkpoint
+ * does not depend on the result, because it must also be possible on a full disk. */
+static bool poll_snapshot(struct partition *partition)
+{
+    struct partition_checkpoint *checkpoint = &partition->checkpoint;
+    struct replica *replica = partition->replica;
+
+    if (!replica || checkpoint->snapshot == CHECKPOINT_SNAPSHOT_DONE) {
+        return true;
+    }
+    if (checkpoint->snapshot == CHECKPOINT_SNAPSHOT_DUE &&
+        partition->hooks->is_snapshot_idle(replica)) {
+        partition->hooks->save_state(replica);
+        checkpoint->snapshot = CHECKPOINT_SNAPSHOT_STARTED;
+    }
+    if (!partition->hooks->is_snapshot_idle(replica)) {
+        return false;
+    }
+    checkpoint->snapshot = CHECKPOINT_SNAPSHOT_DONE;
+    return true;
+}
+
+/* Return the first log, from @partition on, for which the checkpoint has to wait, or NULL. */
+static struct partition *skip_finished_logs(struct partition *partition)
+{
+    while (partition && log_is_ready(partition) && poll_snapshot(partition)) {
+        partition = partition->next;
+    }
+    return partition;
+}
+
 /* Start the next flush or sync that @partition needs. Returns false if none could start. */
 static bool checkpoint_advance(struct shard *shard, struct partition *partition)
 {
@@ -196,19 +228,17 @@ static bool checkpoint_flush(struct shard *shard)
 {
     /* Skip the logs that are already synced far enough for the checkpoint. A later commit can give
      * a skipped log more data to sync, so recheck all logs on reaching the end of the list. */
-    while (shard->checkpoint.next && log_is_ready(shard->checkpoint.next)) {
-        shard->checkpoint.next = shard->checkpoint.next->next;
-    }
+    shard->checkpoint.next = skip_finished_logs(shard->checkpoint.next);
     if (!shard->checkpoint.next) {
-        shard->checkpoint.next = shard->partitions;
-        while (shard->checkpoint.next && log_is_ready(shard->checkpoint.next)) {
-            shard->checkpoint.next = shard->checkpoint.next->next;
-        }
+        shard->checkpoint.next = skip_finished_logs(shard->partitions);
     }
     struct partition *partition = shard->checkpoint.next;
     for (uint32_t looked = 0; partition && looked < CHECKPOINT_LOOK_AHEAD; looked++) {
-        if (!log_is_ready(partition) && !checkpoint_advance(shard, partition) &&
-            !shard_work_free(shard)) {
+        if (log_is_ready(partition)) {
+            if (looked < SHARD_JOBS_MAX) {
+                (void)poll_snapshot(partition);
+            }
+        } else if (!checkpoint_advance(shard, partition) && !shard_work_free(shard)) {
             break;
         }
         partition = partition->next;

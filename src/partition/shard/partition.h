@@ -112,7 +112,15 @@ struct checkpoint_marks {
     int64_t tombstone_purge; /* The same for tombstones; at most `purge`. */
 };
 
+/* How far the checkpoint in progress is with the snapshot of a replica's state. */
+enum checkpoint_snapshot {
+    CHECKPOINT_SNAPSHOT_DONE,
+    CHECKPOINT_SNAPSHOT_DUE,
+    CHECKPOINT_SNAPSHOT_STARTED,
+};
+
 struct partition_checkpoint {
+    enum checkpoint_snapshot snapshot;
     int64_t target;        /* The checkpoint in progress covers the log up to this offset. */
     uint64_t entry_number; /* The last WAL entry that it covers. */
     struct checkpoint_marks written; /* The newest checkpoint, which may not be durable yet. */
@@ -225,6 +233,13 @@ struct partition_hooks {
     /* Encode the positions that peers have acknowledged into partition->peer_acks, which is about
      * to be written to the WAL. */
     void (*collect_peer_acks)(struct replica *replica);
+
+    /* Start saving a snapshot of the state that @replica derives from its log, if startup would
+     * otherwise depend on the segments for that state. No snapshot may be in progress. */
+    void (*save_state)(struct replica *replica);
+
+    /* Return whether no snapshot of @replica is being written. */
+    bool (*is_snapshot_idle)(const struct replica *replica);
 };
 
 /* One log. Built by: recovery/. */

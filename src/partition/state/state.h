@@ -73,6 +73,9 @@ struct partition_state {
     uint64_t seed;                 /* For the hash table of producers. */
     bool is_known;                 /* If false, the fields below are invalid and must be rebuilt. */
     uint64_t bytes_since_snapshot; /* Bytes applied since the last snapshot. */
+    /* The end of the last transactional batch or marker applied since the state was loaded, or 0.
+     * A truncation does not lower it. */
+    int64_t transactional_end;
     struct producers producers;
     struct conditions conditions;
     struct tier_marks tier;

@@ -14,6 +14,7 @@
 #include "node/service/access_ops.h"
 #include "node/shard/hosted_partition.h"
 #include "partition/replica/internal.h"
+#include "segment/state_file.h"
 #include "sim/cluster/client.h"
 #include "sim/cluster/txn_client.h"
 #include "txn/host/coordinator.h"
@@ -858,6 +859,18 @@ static void damage_anywhere(struct workload *load, const char *path)
     }
 }
 
+/* Delete both copies of the snapshot of the log whose segment is at @path. */
+static void lose_snapshot(struct fixture *fixture, const char *path)
+{
+    char dir[PATH_BYTES_MAX];
+    struct sim *sim =
+        sim_create(&(struct sim_options){.disk = cluster_sim_disk(fixture->cluster, 0)});
+
+    (void)snprintf(dir, sizeof dir, "%.*s", (int)(strrchr(path, '/') - path), path);
+    CHECK_INT(state_file_remove(sim_io(sim), dir, SNAPSHOT_FILE_NAME, NULL), PYR_OK);
+    sim_destroy(sim);
+}
+
 /* LOS-2, LOS-3 */
 TEST(loss, a_gap_among_transactions_can_be_accepted_and_reveals_no_aborted_record)
 {
@@ -868,6 +881,7 @@ TEST(loss, a_gap_among_transactions_can_be_accepted_and_reveals_no_aborted_recor
         char paths[2][PATH_BYTES_MAX];
         uint64_t abort_percent = turn % 3 == 2 ? 0 : 40;
         bool is_running = turn % 4 == 3;
+        bool has_snapshot = turn % 4 >= 2;
         workload_start(&load, case_seed(turn));
         run_writers(&load, TXN_STEPS, abort_percent);
         run_s(&load.fixture, 2);
@@ -878,6 +892,8 @@ TEST(loss, a_gap_among_transactions_can_be_accepted_and_reveals_no_aborted_recor
         stop(&load.fixture);
         if (is_running) {
             resume(&load.fixture);
+        } else if (!has_snapshot) {
+            lose_snapshot(&load.fixture, paths[0]);
         }
 
         for (size_t index = 0; index <= turn % 2; index++) {
@@ -889,37 +905,102 @@ TEST(loss, a_gap_among_transactions_can_be_accepted_and_reveals_no_aborted_recor
 
         workload_finish(&load, abort_percent);
         /* The index and the producer state show that every lost marker was a commit. */
-        CHECK(abort_percent > 0 || !is_running || !load.fixture.has_aborted);
+        CHECK(abort_percent > 0 || !has_snapshot || !load.fixture.has_aborted);
         aborted_count += load.fixture.has_aborted;
     }
     CHECK_REACHED(aborted_count > 0);
 }
 
-/* Abort a transaction of one record. Return a position within its marker, in the file @path. */
-static int64_t write_abort(struct workload *load, char path[PATH_BYTES_MAX])
+/* Return a position within the first batch of @kind in the first segment, whose file is @path. */
+static int64_t find_batch(struct workload *load, enum batch_kind kind, char path[PATH_BYTES_MAX])
 {
     struct sim_disk *disk = cluster_sim_disk(load->fixture.cluster, 0);
     uint8_t block[BLOCK_BYTES];
     uint32_t number = 0;
 
-    write_record(load, &load->writers[0]);
-    end_transaction(load, &load->writers[0], false);
-    load->fixture.end += 2;
     run_s(&load->fixture, 2);
-
     find_segment(&load->fixture, 0, path);
     CHECK_INT(disk_find(disk, path, &number), 0);
     size_t count = disk_read(disk, number, 0, (struct bytes_mut){block, sizeof block});
     for (struct batch_iter iter = {.rest = {block, count}}; batch_iter_next(&iter);) {
-        if (batch_kind(&iter.header) == BATCH_MARKER) {
+        if (batch_kind(&iter.header) == kind) {
             return iter.data.data - block + BATCH_HEADER_BYTES;
         }
     }
-    fail_msg("'%s' has no marker", path);
+    fail_msg("'%s' has no such batch", path);
     return -1;
 }
 
-/* LOS-3: nothing after the gap says that the transaction has ended. */
+/* Abort a transaction of one record. Return a position within its marker, in the file @path. */
+static int64_t write_abort(struct workload *load, char path[PATH_BYTES_MAX])
+{
+    write_record(load, &load->writers[0]);
+    end_transaction(load, &load->writers[0], false);
+    load->fixture.end += 2;
+    return find_batch(load, BATCH_MARKER, path);
+}
+
+/* Take the node down after a checkpoint, flip a bit at @position of @path, and start it again. */
+static void damage_after_checkpoint(struct fixture *fixture,
+                                    const char *path,
+                                    int64_t position,
+                                    bool is_crash)
+{
+    produce(fixture, BLOCK_RECORDS); /* The checkpoint has a copy of the last block. */
+    if (is_crash) {
+        shard_checkpoint_request(partition_of(fixture)->shard);
+        produce(fixture, 1);
+        run_s(fixture, 2);
+        cluster_sim_crash(fixture->cluster, 0);
+    } else {
+        stop(fixture);
+    }
+    inflict(fixture, path, DAMAGE_BIT, position);
+    resume(fixture);
+}
+
+TEST(loss, an_abort_covers_a_first_batch_that_was_unreadable_at_startup)
+{
+    static struct workload load;
+    char path[PATH_BYTES_MAX];
+
+    for (int is_crash = 0; is_crash < 2; is_crash++) {
+        workload_start(&load, 1);
+        write_record(&load, &load.writers[0]);
+        load.fixture.end++;
+        int64_t position = find_batch(&load, BATCH_DATA, path);
+        damage_after_checkpoint(&load.fixture, path, position, is_crash);
+
+        end_transaction(&load, &load.writers[0], false);
+        run_s(&load.fixture, 1);
+        inflict(&load.fixture, path, DAMAGE_BIT, position); /* The sector is readable again. */
+
+        CHECK_INT(count_missing(&load), 0);
+        workload_finish(&load, 0);
+    }
+}
+
+TEST(loss, a_transaction_stays_committed_if_the_last_marker_is_lost)
+{
+    static struct workload load;
+    char path[PATH_BYTES_MAX];
+
+    for (int is_crash = 0; is_crash < 2; is_crash++) {
+        workload_start(&load, 1);
+        write_record(&load, &load.writers[0]);
+        end_transaction(&load, &load.writers[0], true);
+        load.fixture.end += 2;
+        int64_t position = find_batch(&load, BATCH_MARKER, path);
+
+        damage_after_checkpoint(&load.fixture, path, position, is_crash);
+
+        workload_finish(&load, 0);
+        CHECK(!load.fixture.has_aborted);
+        CHECK(load.records[1].offset >= 0);
+    }
+}
+
+/* LOS-3: without a snapshot, nothing says that the transaction has ended. */
 TEST(loss, a_transaction_whose_last_marker_is_lost_does_not_merge_with_the_next)
 {
     static struct workload load;
@@ -930,7 +1011,10 @@ TEST(loss, a_transaction_whose_last_marker_is_lost_does_not_merge_with_the_next)
         workload_start(&load, 1);
         int64_t position = write_abort(&load, path);
         produce(&load.fixture, BLOCK_RECORDS); /* The checkpoint has a copy of the last block. */
-        damage_while_stopped(&load.fixture, 0, DAMAGE_BIT, position);
+        stop(&load.fixture);
+        lose_snapshot(&load.fixture, path);
+        inflict(&load.fixture, path, DAMAGE_BIT, position);
+        resume(&load.fixture);
 
         write_record(&load, writer);
         CHECK(writer->has_failed);
