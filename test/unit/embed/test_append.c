@@ -569,6 +569,12 @@ static bool wal_has_all_records(const char *dir)
     size_t bytes = fread(data, 1, sizeof data, file);
     (void)fclose(file);
 
+    /* Flushes complete out of order, and replay ends at the first that is missing. */
+    static const char zeros[BLOCK_BYTES];
+    const char *unwritten = memmem(data, bytes, zeros, sizeof zeros);
+    if (unwritten) {
+        bytes = (size_t)(unwritten - data) + 1;
+    }
     for (int number = 0; number < KILLED_RECORDS; number++) {
         (void)snprintf(text, sizeof text, "record %d", number);
         /* The zero byte after the value is the record's header count. */
