@@ -133,8 +133,12 @@ static bool split_by_checksums(struct interval *interval)
         }
         interval->gap_end = point;
     }
-    /* The hash includes each CRC, but not the fields that only the CRC protects. */
-    return point.digest == interval->after.digest && point.offset == interval->after.offset &&
+    /* The hash includes each CRC, but not the fields that only the CRC protects. Compaction may
+     * have removed the last offsets of the interval. */
+    bool ends_intact = !has_gap || interval->gap_end.position < point.position;
+    bool may_end_early = interval->view->info.is_cleaned && ends_intact;
+    return point.digest == interval->after.digest &&
+           (point.offset == interval->after.offset || may_end_early) &&
            point.internal_count == interval->after.internal_count;
 }
 

@@ -239,6 +239,23 @@ TEST(segment_gap, dropping_keeps_the_other_records_and_the_damaged_bytes)
     teardown(&fixture);
 }
 
+TEST(segment_gap, a_segment_that_lacks_its_last_offsets_loses_only_the_damaged_batch)
+{
+    struct fixture fixture;
+    size_t bytes = 0;
+    setup(&fixture);
+    free(log_case_load(fixture.log.io, path_of(&fixture, 0), &bytes));
+    CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, 0), (int64_t)bytes - 1, 1));
+    CHECK_INT(drop(&fixture, survey(&fixture)), SEGMENT_COMPACT_DONE);
+
+    CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, 0), 100, 1));
+
+    const struct segment_loss first_batch = {.record_count = BATCH_RECORDS, .end = {BATCH_RECORDS}};
+    CHECK_INT(drop(&fixture, first_batch), SEGMENT_COMPACT_DONE);
+    CHECK_INT(log_case_read(&fixture.log, 0, 1), RECORDS - (2 * BATCH_RECORDS));
+    teardown(&fixture);
+}
+
 /* LOS-1 */
 TEST(segment_gap, dropping_fails_if_the_damage_has_grown)
 {
