@@ -39,8 +39,8 @@
 #define STATE_UNDOS_KEPT  32U
 
 /* A log's derived state (such as producer sequences) is snapshotted every STATE_SAVE_BYTES of
- * appends, which bounds replay at startup. At a checkpoint or a shutdown, the threshold is divided by
- * STATE_SAVE_CHECKPOINT_SHARE. A log with many producers waits for STATE_SAVE_PRODUCER_BYTES per
+ * appends, which bounds replay at startup. At a checkpoint or a shutdown, the threshold is divided
+ * by STATE_SAVE_CHECKPOINT_SHARE. A log with many producers waits for STATE_SAVE_PRODUCER_BYTES per
  * producer, so that snapshots stay small compared with the appends. A rebuild of the state reads
  * STATE_READ_BYTES at a time, and backs off exponentially if it fails. */
 #define STATE_SAVE_BYTES            ((uint64_t)(16 * MIB))

@@ -4,9 +4,10 @@
  *
  * A checkpoint first notes the WAL position and every log's end offset. In the FLUSHING state, the
  * logs are written to their segments and synced up to those offsets, a few at a time, while appends
- * continue. Their replicas save snapshots, if needed. In the WRITING state, the checkpoint is stored durably, with one checkpoint entry per
- * log. The WAL can then recycle its files before the noted position. A checkpoint entry refers only
- * to synced segments (SHD-1), and WAL replay skips the data that those segments already hold.
+ * continue. Their replicas save snapshots, if needed. In the WRITING state, the checkpoint is
+ * stored durably, with one checkpoint entry per log. The WAL can then recycle its files before the
+ * noted position. A checkpoint entry refers only to synced segments (SHD-1), and WAL replay skips
+ * the data that those segments already hold.
  *
  * Uncommitted batches cannot be flushed (PAR-9). Waiting for them would let one unavailable quorum
  * fill the WAL for all logs, so they are copied into the log's checkpoint entry instead.
