@@ -100,15 +100,13 @@ static struct segment_loss survey(struct fixture *fixture)
     return loss;
 }
 
-/* Rewrite the segment of @accepted without its gaps, and return how that ends. */
-static enum segment_compact_step drop(struct fixture *fixture, struct segment_loss accepted)
+/* Compact the closed segments with @options, and return how that ends. */
+static enum segment_compact_step compact(struct fixture *fixture,
+                                         struct segment_compact_options options)
 {
-    const struct segment_drop permit = {.offset = accepted.first.value, .accepted = accepted};
-    const struct segment_compact_options options = {.offset_limit =
-                                                        fixture->log.recovery_point.segment,
-                                                    .drop = &permit};
     struct segment_compact *compaction = NULL;
 
+    options.offset_limit = fixture->log.recovery_point.segment;
     CHECK_INT(segment_compact_create(fixture->log.log, &options, &compaction, NULL), PYR_OK);
     assert_non_null(compaction);
     enum segment_compact_step step = segment_compact_next(compaction);
@@ -118,6 +116,14 @@ static enum segment_compact_step drop(struct fixture *fixture, struct segment_lo
     }
     segment_compact_destroy(compaction);
     return step;
+}
+
+/* Rewrite the segment of @accepted without its gaps, and return how that ends. */
+static enum segment_compact_step drop(struct fixture *fixture, struct segment_loss accepted)
+{
+    const struct segment_drop permit = {.offset = accepted.first.value, .accepted = accepted};
+
+    return compact(fixture, (struct segment_compact_options){.drop = &permit});
 }
 
 /* -- Reading -- */
@@ -239,20 +245,22 @@ TEST(segment_gap, dropping_keeps_the_other_records_and_the_damaged_bytes)
     teardown(&fixture);
 }
 
-TEST(segment_gap, a_segment_that_lacks_its_last_offsets_loses_only_the_damaged_batch)
+TEST(segment_gap, offsets_that_compaction_removed_from_the_end_are_no_gap)
 {
     struct fixture fixture;
-    size_t bytes = 0;
     setup(&fixture);
-    free(log_case_load(fixture.log.io, path_of(&fixture, 0), &bytes));
-    CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, 0), (int64_t)bytes - 1, 1));
-    CHECK_INT(drop(&fixture, survey(&fixture)), SEGMENT_COMPACT_DONE);
+    fixture.log.key = "overwritten";
+    CHECK_INT(log_case_append(&fixture.log, 2 * BATCHES), PYR_OK);
+    CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
+    const struct segment_compact_options options = {.map_bytes = 1 << 16};
+    CHECK_INT(compact(&fixture, options), SEGMENT_COMPACT_DONE);
+    struct segment_view view;
+    struct segment_gap gap;
 
-    CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, 0), 100, 1));
+    CHECK_INT(segment_log_view(fixture.log.log, RECORDS - 1, &view, NULL), PYR_OK);
+    CHECK_INT(segment_gap_find(&view, RECORDS - 1, &gap, NULL), PYR_ERR_BUSY);
 
-    const struct segment_loss first_batch = {.record_count = BATCH_RECORDS, .end = {BATCH_RECORDS}};
-    CHECK_INT(drop(&fixture, first_batch), SEGMENT_COMPACT_DONE);
-    CHECK_INT(log_case_read(&fixture.log, 0, 1), RECORDS - (2 * BATCH_RECORDS));
+    segment_log_view_release(fixture.log.log, &view);
     teardown(&fixture);
 }
 
