@@ -213,16 +213,25 @@ def hunt(seconds):
     return state.tally
 
 
+def build_dependencies(test):
+    directory = build.directory_under_test()
+    files = [os.path.relpath(target["filename"][0], directory) for target in build.introspect(directory, "targets")
+             if target["id"] in test["depends"]]
+    subprocess.run(["ninja", "-C", directory, *files], stdout=sys.stderr, check=True)
+
+
 def replay_regressions():
-    """Run each line of test/regressions.txt whose program this run of meson has built. Return the exit status."""
+    """Run the lines of test/regressions.txt. Return the exit status."""
     tests = {test["name"]: test for test in build.introspect(build.directory_under_test(), "tests")}
-    # Only a full run of the release build has built all programs for the tests on real nodes.
+    # Only a full run of the release build replays the slow tests and those on real nodes.
     is_full = int(os.environ.get("PYRALOG_TEST_PERCENT", 100)) >= 100 and build.directory_under_test() == build.directory_of("release")
     rows = [words for line in REGRESSIONS.read_text().splitlines() if (words := line.partition("#")[0].split())]
     rows = [row for row in rows if is_full or row[0] == SIMULATOR or not build.suites_of(tests[row[0]]) & {"cluster", "slow"}]
     print(f"1..{len(rows)}")
     has_failed = False
     for number, (name, case, seed) in enumerate(rows, 1):
+        if name != SIMULATOR:
+            build_dependencies(tests[name])
         status, output = run_simulator(case, [f"--seed={seed}"]) if name == SIMULATOR else run_test(tests[name], case, seed)
         if status != 0:
             has_failed = True
