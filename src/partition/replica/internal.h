@@ -575,6 +575,12 @@ void install_stop(struct replica *replica);
 
 /* -- repair.c -- */
 
+/** Return whether @id is on the same node as @replica. */
+static inline bool replica_is_self(const struct replica *replica, const struct replica_id *id)
+{
+    return node_id_equal(id->node, replica->consensus.self.from.node);
+}
+
 /** Send a request for the batches in @range to the replica @to. If @to is this replica itself, the
  * request is served from the local log; install_segments.c uses this. */
 void repair_send_request(struct replica *replica,
@@ -600,6 +606,17 @@ void repair_on_rewrite(struct replica *replica);
 /** Handle a peer's response with the batches for a damaged range. */
 void repair_on_response(struct replica *replica, const struct peer_msg *msg);
 
+/** Advance the repair of this replica, and the reads for its peers. */
+void repair_step(struct replica *replica);
+
+/** Return when repair_step() is next due. */
+uint64_t repair_due_ns(const struct replica *replica);
+
+/** Free all repair state. */
+void repair_free(struct replica *replica);
+
+/* -- repair_source.c -- */
+
 /** Queue a read of the range from @offset to @offset_end, to answer @to with @message. The caller
  * must start it. Returns NULL if @to has a read already, or no read is possible now. */
 struct peer_read *repair_source_add(struct replica *replica,
@@ -611,14 +628,8 @@ struct peer_read *repair_source_add(struct replica *replica,
 /** Handle a peer's repair request by starting to read the range. */
 void repair_on_request(struct replica *replica, const struct peer_msg *msg);
 
-/** Advance the repair of this replica, and the reads for its peers. */
-void repair_step(struct replica *replica);
-
-/** Return when repair_step() is next due. */
-uint64_t repair_due_ns(const struct replica *replica);
-
-/** Free all repair state. */
-void repair_free(struct replica *replica);
+/** Respond to the requests whose reads have finished. */
+void repair_source_step(struct replica *replica);
 
 /* -- loss.c -- */
 
