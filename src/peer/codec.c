@@ -68,6 +68,7 @@ static const struct field repair[] = {
     FIELD(repair.offset_end, repair.offset_end),
     FIELD(repair.is_copy, repair.is_copy),
     FIELD(repair.is_compacted, repair.is_compacted),
+    FIELD(repair.is_missing, repair.is_missing),
     FIELD(repair.checksum, repair.checksum),
     FIELD(repair.cleaned_to, repair.cleaned_to),
     FIELD(repair.purged_to, repair.purged_to),

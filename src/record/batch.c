@@ -304,13 +304,18 @@ void batch_build_lost(const struct batch_lost *lost, uint8_t data[BATCH_HEADER_B
 {
     ASSERT(lost->offset_count == 1 || (lost->offset_count > 1 && !lost->is_internal));
 
-    /* A lost internal entry is encoded so that batch_internal_count() returns 1 for it. */
+    int64_t base_timestamp = -1;
+    if (lost->is_internal) {
+        base_timestamp = 1; /* batch_internal_count() returns this. */
+    } else if (lost->is_margin) {
+        base_timestamp = BATCH_TIME_MARGIN;
+    }
     const struct batch_header header = {
         .base_offset = lost->offset,
         .epoch = lost->epoch,
         .attributes = lost->is_internal ? BATCH_ATTRIBUTE_CONTROL : 0,
         .last_offset_delta = lost->offset_count - 1,
-        .base_timestamp = lost->is_internal ? 1 : -1,
+        .base_timestamp = base_timestamp,
         .max_timestamp = lost->timestamp_max,
         .producer_id = BATCH_PRODUCER_NONE,
         .producer_epoch = BATCH_PRODUCER_NONE,

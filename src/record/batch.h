@@ -249,9 +249,11 @@ struct batch_lost {
     /* No lost record is likely to be newer, so a lookup by time stops here instead of passing. */
     int64_t timestamp_max;
     bool is_internal; /* It stands for one internal batch, and takes no record offset. */
+    /* It only skips offsets that may have been used. Its base timestamp is BATCH_TIME_MARGIN. */
+    bool is_margin;
 };
 
-enum { BATCH_SEQUENCE_LOST = -2 };
+enum { BATCH_SEQUENCE_LOST = -2, BATCH_TIME_MARGIN = 0 };
 
 /** Encode @lost in @data. */
 void batch_build_lost(const struct batch_lost *lost, uint8_t data[BATCH_HEADER_BYTES]);
@@ -261,6 +263,12 @@ static inline bool batch_is_lost(const struct batch_header *header)
 {
     return header->record_count == 0 && header->producer_id == BATCH_PRODUCER_NONE &&
            header->base_sequence == BATCH_SEQUENCE_LOST;
+}
+
+/** Return whether @header is that of a lost batch with `is_margin`. */
+static inline bool batch_is_margin(const struct batch_header *header)
+{
+    return batch_is_lost(header) && header->base_timestamp == BATCH_TIME_MARGIN;
 }
 
 /** Set the base offset and leader epoch of the batch @data in place. The CRC stays valid. */

@@ -148,6 +148,8 @@ struct consensus_repair {
     /* The responder has compacted the requested batches. It then sends them only if the requester
      * accepts compacted batches (is_copy). */
     bool is_compacted;
+    /* The batch at `offset` is damaged on the responder too, or lies beyond the end of its log. */
+    bool is_missing;
     uint32_t checksum;  /* For a copy: CRC32C of the payload. */
     int64_t cleaned_to; /* For a copy: see struct compaction_marks. */
     int64_t purged_to;

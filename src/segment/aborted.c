@@ -110,7 +110,7 @@ bool abort_search_next(struct abort_search *search, struct segment_log *log)
         segment_view_is_stale(&search->view)) {
         (void)err_recode(&search->error, PYR_ERR_BUSY);
     }
-    bool is_at_gap = search->error.code == PYR_ERR_CORRUPT && search->view.is_only_copy;
+    bool is_at_gap = search->error.code == PYR_ERR_CORRUPT && search->view.passes_gaps;
     if (is_at_gap && search->skipped_from > 0) {
         search->error = (struct pyr_error){0};
         search->offset = search->skipped_from;

@@ -35,6 +35,21 @@ bool compact_has_accepted_gaps(const struct segment_compact *compact)
     return compact->drops_gaps && compact->drop.offset < info->end.offset;
 }
 
+/* Return the epoch of the batch that was first written at @offset. Its replacement must have the
+ * same one, or other replicas would refuse to copy it. */
+static int32_t original_epoch(const struct segment_compact *compact, int64_t offset)
+{
+    int32_t epoch = MAX(compact->group.info.end.epoch, 0);
+
+    for (size_t index = 0; index < compact->history_count; index++) {
+        const struct digest_entry *entry = &compact->history[index];
+        if ((entry->kind & DIGEST_ENTRY_EPOCH) && entry->offset <= offset) {
+            epoch = MAX(entry->batch_epoch, epoch);
+        }
+    }
+    return epoch;
+}
+
 enum pyr_err compact_drop_unmarked_batch(struct segment_compact *compact,
                                          struct bytes batch,
                                          int64_t internal_count)
@@ -47,7 +62,7 @@ enum pyr_err compact_drop_unmarked_batch(struct segment_compact *compact,
                                &compact->gap_file, &compact->error));
     TRY(segment_writer_pad(&group->writer, offset, internal_count, &compact->error));
     return segment_writer_add_empty(&group->writer, offset, batch_offset_end(&header) - offset,
-                                    &compact->error);
+                                    header.epoch, &compact->error);
 }
 
 /* Put an empty batch in the place of the records of @gap before @end, and remove them from @gap. */
@@ -73,7 +88,9 @@ static enum pyr_err drop_records(struct segment_compact *compact,
     gap->offset += count;
     gap->record_offset = end;
     gap->abort_count = 0;
-    return segment_writer_add_empty(&compact->group.writer, part.offset, count, &compact->error);
+    gap->margin_count -= MIN(gap->margin_count, count);
+    return segment_writer_add_empty(&compact->group.writer, part.offset, count,
+                                    original_epoch(compact, part.offset), &compact->error);
 }
 
 /* Write the copy at which @iter stands as the first records of @gap, and remove them from @gap. */
@@ -95,7 +112,7 @@ static enum pyr_err write_copy(struct segment_compact *compact,
         header.attributes &= (uint16_t)~BATCH_ATTRIBUTE_TRANSACTIONAL;
         batch_seal(data, &header);
     }
-    batch_set_offset_and_epoch(data, gap->offset, MAX(writer->info->end.epoch, 0));
+    batch_set_offset_and_epoch(data, gap->offset, original_epoch(compact, gap->offset));
     enum pyr_err err = segment_writer_add(writer, iter->data, writer->info->end.clock_ms, &batch,
                                           &why, &compact->error);
     if (why) {
@@ -124,14 +141,41 @@ static enum pyr_err write_gap_records(struct segment_compact *compact, struct se
     return drop_records(compact, &gap, gap.record_end);
 }
 
+/* Write @gap in one part for each epoch. A consumer that got offsets from beyond the end of a
+ * batch's epoch would conclude that the log was truncated. */
+static enum pyr_err write_gap_by_epoch(struct segment_compact *compact, struct segment_gap gap)
+{
+    for (size_t index = 0; index < compact->history_count; index++) {
+        const struct digest_entry *entry = &compact->history[index];
+        const struct record_offset start = {digest_entry_record_offset(entry)};
+        bool is_inside = entry->offset > gap.offset && start.value >= gap.record_offset.value &&
+                         start.value < gap.record_end.value;
+        if (!(entry->kind & DIGEST_ENTRY_EPOCH) || !is_inside) {
+            continue;
+        }
+        if (start.value > gap.record_offset.value) {
+            struct segment_gap part = gap;
+            part.offset_end = entry->offset;
+            part.record_end = start;
+            TRY(write_gap_records(compact, part));
+            gap.abort_count = 0;
+            gap.margin_count -= MIN(gap.margin_count, start.value - gap.record_offset.value);
+        }
+        gap.offset = entry->offset;
+        gap.record_offset = start;
+    }
+    if (gap.record_end.value > gap.record_offset.value) {
+        TRY(write_gap_records(compact, gap));
+    }
+    return PYR_OK;
+}
+
 enum pyr_err compact_drop_gap(struct segment_compact *compact, struct segment_view *view)
 {
     struct segment_gap gap;
 
     TRY(segment_gap_find(view, compact->group.offset, &gap, &compact->error));
-    if (gap.record_end.value > gap.record_offset.value) {
-        TRY(write_gap_records(compact, gap));
-    }
+    TRY(write_gap_by_epoch(compact, gap));
     compact->rewrite.work_bytes += gap.position_end - gap.position;
     compact->group.offset = gap.offset_end;
     return segment_gap_save(view, &gap, &compact->gap_file, &compact->error);

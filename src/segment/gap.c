@@ -24,7 +24,8 @@ struct interval {
     struct digest_entry after;
     uint32_t slot; /* About where `after` is in the index. */
     struct bytes_mut data;
-    /* The two ends of the gap. Both equal `after` if the interval is intact. */
+    bool has_intact_headers; /* Only then can the interval have several gaps. */
+    /* The two ends of the current gap. Both equal `after` if there is none. */
     struct digest_entry gap_start;
     struct digest_entry gap_end;
 };
@@ -111,10 +112,9 @@ static struct bytes step_batch(const struct interval *interval, struct digest_en
     return (struct bytes){header, batch.bytes};
 }
 
-/* Return whether the headers are all intact, and if so find the gap by the CRCs. */
-static bool split_by_checksums(struct interval *interval)
+/* Return whether the headers from @point on are intact. If so, find the next gap by the CRCs. */
+static bool split_by_checksums(struct interval *interval, struct digest_entry point)
 {
-    struct digest_entry point = interval->before;
     bool has_gap = false;
 
     interval->gap_start = interval->gap_end = interval->after;
@@ -124,7 +124,8 @@ static bool split_by_checksums(struct interval *interval)
         if (batch.count == 0) {
             return false;
         }
-        if (segment_batch_verify(batch, NULL) == PYR_OK) {
+        bool has_gap_ended = has_gap && interval->gap_end.position < start.position;
+        if (has_gap_ended || segment_batch_verify(batch, NULL) == PYR_OK) {
             continue;
         }
         if (!has_gap) {
@@ -188,7 +189,8 @@ static bool try_gap_end(struct interval *interval, uint32_t position)
 static void split_interval(struct interval *interval)
 {
     const struct digest_entry *after = &interval->after;
-    if (split_by_checksums(interval)) {
+    interval->has_intact_headers = split_by_checksums(interval, interval->before);
+    if (interval->has_intact_headers) {
         return;
     }
     interval->gap_start = interval->before;
@@ -212,6 +214,15 @@ static void split_interval(struct interval *interval)
         if (try_gap_end(interval, position)) {
             return;
         }
+    }
+}
+
+static void find_next_gap(struct interval *interval)
+{
+    if (!interval->has_intact_headers) {
+        interval->gap_start = interval->gap_end = interval->after;
+    } else if (!split_by_checksums(interval, interval->gap_end)) {
+        interval->gap_end = interval->after; /* The last batch may have a wrong end offset. */
     }
 }
 
@@ -276,8 +287,28 @@ static uint32_t count_aborts(const struct interval *interval,
     uint32_t count = 0;
 
     while (point.position < position_end) {
-        if (aborted_offset_first(step_batch(interval, &point)) >= 0) {
+        const struct bytes batch = step_batch(interval, &point);
+        if (segment_batch_verify(batch, NULL) == PYR_OK && aborted_offset_first(batch) >= 0) {
             count++;
+        }
+    }
+    return count;
+}
+
+/* Return how many offsets of the gap in @interval are only a safety margin. */
+static int64_t count_margin(const struct interval *interval)
+{
+    struct digest_entry point = interval->gap_start;
+    int64_t count = 0;
+
+    while (point.position < interval->gap_end.position) {
+        struct batch_header header;
+        const struct bytes batch = step_batch(interval, &point);
+        if (batch.count == 0) {
+            break;
+        }
+        if (batch_read_verified(batch, &header, NULL) == PYR_OK && batch_is_margin(&header)) {
+            count += batch_offset_end(&header) - header.base_offset;
         }
     }
     return count;
@@ -299,6 +330,7 @@ static struct segment_gap interval_gap(const struct interval *interval)
         .position = start->position,
         .position_end = end->position,
         .abort_count = abort_count - MIN(intact_count, abort_count),
+        .margin_count = count_margin(interval),
     };
 }
 
@@ -338,6 +370,7 @@ static enum pyr_err meet_gap(struct gap_reader *reader, struct pyr_error *reterr
     }
     if (!reaches_wanted(reader->want, &interval->gap_start, &interval->gap_end)) {
         reader->point = interval->gap_end;
+        find_next_gap(&reader->interval);
         return PYR_OK;
     }
     if (interval->gap_start.offset >= reader->want->offset_end) {
@@ -347,7 +380,7 @@ static enum pyr_err meet_gap(struct gap_reader *reader, struct pyr_error *reterr
     reader->run.offset_next = interval->gap_start.offset;
     return err_set(reterr, PYR_ERR_CORRUPT,
                    "the records from offset %" PRId64 " are damaged in '%s/%020" PRId64
-                   ".log', and there is no other replica; run 'pyralog why'",
+                   ".log', and there is no other copy; run 'pyralog why'",
                    digest_entry_record_offset(&interval->gap_start), view->dir,
                    view->info.identity.offset_base);
 }
@@ -457,6 +490,10 @@ static enum pyr_err find_in_interval(struct interval *interval,
     TRY(interval_seek(interval, SEGMENT_KEY_OFFSET, offset, reterr));
     if (!interval_is_last(interval)) {
         TRY(interval_load_next(interval, reterr));
+    }
+    while (offset >= interval->gap_end.offset &&
+           interval->gap_end.position < interval->after.position) {
+        find_next_gap(interval);
     }
     if (offset < interval->gap_start.offset || offset >= interval->gap_end.offset) {
         return err_set(reterr, PYR_ERR_BUSY,
@@ -626,6 +663,7 @@ void segment_loss_add(struct segment_loss *loss,
     }
     loss->end = gap->record_end;
     loss->record_count += gap->record_end.value - first.value;
+    loss->margin_count += MIN(gap->margin_count, gap->record_end.value - first.value);
     loss->abort_count += gap->abort_count;
 }
 

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Reads around the damage in a log that has no other copy. A gap is a run of damaged batches.
+ * Reads around damage of which no replica has an intact copy. A gap is a run of damaged batches.
  *
  * An ordinary read fails if anything is damaged between the two index entries that enclose it,
  * because it verifies the running hash of that whole interval (SEG-9). The functions here examine
  * one interval at a time, and tell its intact batches from its gap:
  *
- *   - If the headers reproduce the running hash, the gap is the batches whose CRC does not match.
+ *   - If the headers reproduce the running hash, the gaps are the batches whose CRC is wrong.
  *   - Otherwise a header is damaged. The batches before it are found from the start of the
  *     interval, and those after it from the end. Each must have its CRC, the interval's epoch, and
  *     the offset at which its neighbor ends. Compaction leaves holes in the offsets, so in a
@@ -30,14 +30,7 @@ struct segment_gap {
     uint32_t position;
     uint32_t position_end;
     uint32_t abort_count; /* Lost markers of aborted transactions. This may be too high. */
-};
-
-/* What the gaps of one segment hold. */
-struct segment_loss {
-    int64_t record_count;
-    struct record_offset first; /* The first lost record. */
-    struct record_offset end;   /* After the last one. Not all records in between are lost. */
-    uint32_t abort_count;
+    int64_t margin_count; /* See struct segment_loss. */
 };
 
 enum { SEGMENT_LOSS_RANGES_MAX = 64 };

@@ -330,7 +330,8 @@ static enum pyr_err batch_write(struct segment_install *install,
     TRY(segment_writer_pad(&install->writer, batch.offset_base, *internal_count, NULL));
     struct digest_entry end = boundary_get(manifest, install->sealed_count + 1);
     if (batch.offset_end > end.offset) {
-        return PYR_ERR_CORRUPT;
+        /* The empty batch for a gap can span two local segments. Readers do not need it. */
+        return header.record_count == 0 ? PYR_OK : PYR_ERR_CORRUPT;
     }
     return segment_writer_add(&install->writer, data, end.clock_ms, &batch, &why, NULL);
 }

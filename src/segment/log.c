@@ -494,7 +494,7 @@ void segment_log_take_view(struct segment_log *log,
         .guard = log->guard,
         .use_mmap = log->use_mmap,
         .is_active = segment->state == SEGMENT_STATE_OPEN,
-        .is_only_copy = log->is_only_copy,
+        .passes_gaps = log->is_only_copy || segment->damage.has_gaps,
     };
     if (!ret_view->handle && segment->pinned) {
         segment_handle_acquire(segment->pinned);

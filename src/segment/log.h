@@ -461,8 +461,8 @@ struct segment_view {
     struct direct_reader *direct_reader; /* If set, reads use direct I/O through this reader. */
     bool use_mmap;
     bool was_open;
-    bool is_active;    /* The segment accepted appends when the view was taken. */
-    bool is_only_copy; /* A read that meets damage returns what is intact (gap.h). */
+    bool is_active;   /* The segment accepted appends when the view was taken. */
+    bool passes_gaps; /* A read that meets damage returns what is intact (gap.h). */
     /* If set, a read never waits for the disk. It fails, and notes the missing range here. */
     struct io_miss *miss;
 };

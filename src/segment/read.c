@@ -517,7 +517,7 @@ enum pyr_err segment_view_read(struct segment_view *view,
     reader.data_window = (struct window){.buffer = want->buffer};
     reader.header_window = (struct window){.buffer = {reader.memory, sizeof reader.memory}};
     enum pyr_err err = read_run(&reader);
-    if ((err == PYR_ERR_CORRUPT || err == PYR_ERR_IO) && view->is_only_copy && !view->miss) {
+    if ((err == PYR_ERR_CORRUPT || err == PYR_ERR_IO) && view->passes_gaps && !view->miss) {
         return segment_gap_read(view, want, ret_run, reterr);
     }
     if (err == PYR_ERR_TOO_LARGE) {

@@ -505,6 +505,9 @@ static enum pyr_err pass_damaged_interval(struct walk *walk, bool is_new, struct
             0 &&
         last.position == info->end.position) {
         epoch = last.batch_epoch;
+        info->end.clock_ms = last.clock_ms;
+        info->end.timestamp_max = last.timestamp_max;
+        info->end.timestamp_offset = last.timestamp_offset;
         (void)segment_info_count_entry(info, &last);
     }
     if (is_new || epoch != known->epoch || info->end.position >= known->position ||

@@ -313,9 +313,9 @@ static enum pyr_err rebuild_tail(struct recovery *recovery, struct segment_rebui
     return err;
 }
 
-/* Like rebuild_tail(), but keep the last segment of an only copy even if its end is damaged. The
- * recovery point says where that end is. */
-static enum pyr_err rebuild_only_tail(struct recovery *recovery, struct segment_rebuild *rebuild)
+/* Like rebuild_tail(), but keep the last segment even if its end is damaged, because it may be
+ * damaged on all other replicas too. The recovery point says where that end is. */
+static enum pyr_err rebuild_known_tail(struct recovery *recovery, struct segment_rebuild *rebuild)
 {
     const struct recovery_point *point = recovery->recovery_point;
     const struct digest_entry end = {.offset = point->offset_end,
@@ -370,9 +370,12 @@ static enum pyr_err recover_tail(struct recovery *recovery, int64_t offset_base)
         .offset_end = MAX(recovery_point->offset_end, offset_base),
         .clock_ms = recovery_point->clock_ms,
     };
-    if (recovery_point->is_only_copy && recovery_point->has_end_digest &&
+    /* If the index is unusable too, a replica with peers fetches the whole segment again. */
+    bool keeps_damage = recovery_point->is_only_copy ||
+                        (recovery_point->may_repair && status != SEGMENT_STATUS_BAD);
+    if (keeps_damage && recovery_point->has_end_digest &&
         recovery_point->segment_base == offset_base && recovery_point->position > 0) {
-        TRY(rebuild_only_tail(recovery, &rebuild));
+        TRY(rebuild_known_tail(recovery, &rebuild));
     } else {
         TRY(rebuild_tail(recovery, &rebuild));
     }

@@ -23,6 +23,7 @@
 
 #include "base/list.h"
 #include "io/io.h"
+#include "segment/damage.h"
 #include "segment/format.h"
 #include "segment/segment_limits.h"
 
@@ -80,6 +81,7 @@ struct segment {
     struct segment_handle *handle; /* Cached handle, or NULL. */
     struct list_node lru_link;     /* In the handle cache's LRU list. */
     uint8_t *tails; /* While OPEN or FULL: the last blocks of its files (segment/tail.h). */
+    struct segment_damage damage;
 };
 
 /** Change the state of @segment. The transition must be valid. */

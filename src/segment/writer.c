@@ -387,7 +387,7 @@ static enum pyr_err add_header_only(struct segment_writer *writer,
     const char *why = NULL;
 
     identity.base_offset = offset;
-    identity.epoch = MAX(end->epoch, 0);
+    identity.epoch = header->epoch;
     builder_init_from(&builder, (struct bytes_mut){data, sizeof data}, header);
     const struct bytes sealed = {data, builder_seal(&builder, &identity).count};
     return segment_writer_add(writer, sealed, end->clock_ms, &batch, &why, reterr);
@@ -410,7 +410,8 @@ enum pyr_err segment_writer_pad(struct segment_writer *writer,
                        "its on-disk offsets %" PRId64 " and %" PRId64,
                        count, end.offset, offset);
     }
-    const struct batch_header header = {.attributes = BATCH_ATTRIBUTE_CONTROL,
+    const struct batch_header header = {.epoch = MAX(end.epoch, 0),
+                                        .attributes = BATCH_ATTRIBUTE_CONTROL,
                                         .base_timestamp = count};
     return add_header_only(writer, &header, offset - 1, reterr);
 }
@@ -418,11 +419,13 @@ enum pyr_err segment_writer_pad(struct segment_writer *writer,
 enum pyr_err segment_writer_add_empty(struct segment_writer *writer,
                                       int64_t offset,
                                       int64_t count,
+                                      int32_t epoch,
                                       struct pyr_error *reterr)
 {
     ASSERT(count > 0 && count - 1 <= INT32_MAX);
 
-    const struct batch_header header = {.last_offset_delta = (int32_t)(count - 1),
+    const struct batch_header header = {.epoch = epoch,
+                                        .last_offset_delta = (int32_t)(count - 1),
                                         .base_timestamp = -1,
                                         .max_timestamp = -1};
     return add_header_only(writer, &header, offset, reterr);

@@ -103,11 +103,12 @@ MUST_CHECK enum pyr_err segment_writer_pad(struct segment_writer *writer,
                                            int64_t internal_count,
                                            struct pyr_error *reterr);
 
-/** Add a batch without records that takes the @count offsets from @offset on. Consumers advance
+/** Add an empty batch of @epoch that takes the @count offsets from @offset on. Consumers advance
  * over it, as over a batch that compaction has emptied. */
 MUST_CHECK enum pyr_err segment_writer_add_empty(struct segment_writer *writer,
                                                  int64_t offset,
                                                  int64_t count,
+                                                 int32_t epoch,
                                                  struct pyr_error *reterr);
 
 /** Write all buffered data. */

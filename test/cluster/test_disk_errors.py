@@ -210,6 +210,34 @@ class DiskErrors(unittest.TestCase):
         self.assertEqual(cluster.type("consume", "orders").stdout, "first\n" + "".join(lines))
         harness.wait_for("health", lambda: cluster.type("why").returncode == 0)
 
+    def test_same_damage_on_all_replicas(self):
+        """disk errors: damage that three replicas share costs only its own record, which can be filled in or given up"""
+        cluster = harness.Cluster(3)
+        self.start(cluster)
+        backup = cluster.directory / "backup"
+        lines = [character * 40000 + "\n" for character in "xyz"]
+        cluster.type("topic", "create", "saved").check_returncode()
+        for topic in ("orders", "saved"):
+            for line in lines:
+                cluster.type("produce", "--compression=none", topic, lines=line).check_returncode()
+        cluster.type("backup", "create", "--topic=saved", backup).check_returncode()
+        cluster.stop()
+        for node in cluster.nodes.values():
+            for path in node.data.glob("wal/*/*.wal"):  # Later writes would overwrite these copies.
+                path.unlink()
+            for path in node.data.glob("*/*.log"):
+                path.write_bytes(path.read_bytes().replace(b"y" * 4096, bytes(4096), 1))
+        cluster.start()
+
+        self.assertEqual(cluster.type("produce", "orders", lines="new\n").stderr, "")
+        self.assertEqual(cluster.type("consume", "--from=3", "orders").stdout, lines[2] + "new\n")
+        self.assertIn("saved: filled in 1 record", cluster.type("backup", "fill", backup).stdout)
+        self.assertEqual(cluster.type("consume", "saved").stdout, "".join(lines))
+        problem, = harness.wait_for("a finding", cluster.health.problems)
+        self.assertRegex(problem["what"], "orders-0 is damaged: .* the record at offset 2,")
+        cluster.health.follow_advice()
+        self.assertEqual(cluster.type("consume", "orders").stdout, "first\n" + lines[0] + lines[2] + "new\n")
+
     def test_lost_files_of_sole_replica(self):
         """disk errors: `why` names the records of a lost segment or directory, and its advice restores service"""
         cluster = harness.Cluster(1, SMALL)

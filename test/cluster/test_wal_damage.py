@@ -54,7 +54,8 @@ class WalDamage(unittest.TestCase):
     def check_possible_loss(self):
         self.produce(ROUNDS)
         harness.wait_for("the finding", lambda: "accept-loss orders-0" in self.cluster.type("why").stdout)
-        self.assertEqual(self.cluster.type("topic", "accept-loss", "orders-0").returncode, 0)
+        self.assertIn("a safety margin", " ".join(self.cluster.type("why").stdout.split()))
+        self.assertRegex(self.cluster.type("topic", "accept-loss", "orders-0").stdout, r"skipping offsets .* safety margin.*\nDone")
         harness.wait_for("reads pass the gap", lambda: len(self.consume()[0]) == ROUNDS + 1)
         self.assertGreater(self.consume()[0][-1][0], ROUNDS)
 

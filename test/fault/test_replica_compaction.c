@@ -525,6 +525,7 @@ TEST(replica_compaction, repair_keeps_keys_deleted)
     flip(0, first_tombstone, SEGMENT_KIND_LOG, 100);
     partition_report_damage(node_of(0)->log,
                             segment_log_segment_of(node_of(0)->log->segments, first_tombstone));
+    CHECK(install_start_repair(replica, 0)); /* The replica itself is the first source. */
     for (int round = 0; replica->counts.repairs == 0; round++) {
         assert_true(round < GROUP_TICKS_MAX);
         replica->repair_ns = 0;

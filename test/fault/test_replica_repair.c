@@ -183,7 +183,8 @@ TEST(replica_repair, bad_sector_found_by_a_read_is_rewritten)
 {
     (void)begin();
     damage(0);
-    break_sector(1, 2); /* For the read on behalf of replica 0, and for the repair's scan. */
+    CHECK(sim_disk_break_sector(trio.nodes[1].disk, "/data/replica-0/00000000000000000000.log",
+                                DAMAGE));
 
     partition_report_damage(trio.nodes[0].log, damage_find(0));
 

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Fills the gaps that damage has left in partitions without another replica.
+ * Fills the gaps that damage has left where no replica has an intact copy.
+ *
+ * The leader first scans its whole log, so that no damage is overlooked.
  *
  * A node handles one damaged segment at a time. For each, this asks the leader for the damaged
  * offsets, sends the backup's batches for them, and waits until the segment has been rewritten.
@@ -19,6 +21,7 @@ struct fill {
     const cJSON *topic;     /* In the manifest. */
     const cJSON *partition; /* In the manifest. */
     struct client_route route;
+    bool has_requested_check;
 
     /* The backup's copies of the batches that are damaged in one segment. */
     uint8_t *copies;
@@ -160,14 +163,16 @@ static enum pyr_err exchange_copies(struct fill *fill,
     struct client *client = fill->backup->client;
     struct wire_message message = {.kind = WIRE_FILL_LOSS,
                                    .as.fill_loss = {.batches = {fill->copies, fill->copies_bytes},
-                                                    .lost_max = fill->lost_count}};
+                                                    .lost_max = fill->lost_count,
+                                                    .checks_log = !fill->has_requested_check}};
     struct client_call call;
 
     enum pyr_err err = client_run(client, &fill->route, &message, &call, reterr);
     const struct wire_fill_loss_response *damage = &call.response.as.fill_loss_response;
-    if (err == PYR_OK && damage->range_count == 0) {
+    if (err == PYR_OK && damage->has_taken_batches) {
         count_copies(fill);
     }
+    fill->has_requested_check = true;
     fill->copies_bytes = 0;
     fill->copied_count = 0;
     fill->lost_count = 0;
@@ -184,8 +189,8 @@ static enum pyr_err fill_gaps_of_partition(struct fill *fill, struct pyr_error *
     bool is_damaged = false;
 
     TRY(exchange_copies(fill, &is_damaged, reterr));
-    while (is_damaged) {
-        engine_sleep(fill->backup->client, FILL_POLL_MS);
+    for (uint32_t wait_ms = 1; is_damaged; wait_ms = MIN(2 * wait_ms, FILL_POLL_MS)) {
+        engine_sleep(fill->backup->client, wait_ms);
         TRY(exchange_copies(fill, &is_damaged, reterr));
     }
     return PYR_OK;

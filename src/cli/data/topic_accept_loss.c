@@ -18,20 +18,28 @@ static void print_loss(const struct cli_session *session,
                        const struct wire_accept_loss_response *loss)
 {
     const char *topic = client_topic_name(session->topic);
+    int64_t record_count = loss->record_count - loss->margin_count;
 
     if (session->is_json) {
         struct json json = json_start(stdout);
         json_put_format(&json, "log", "%s-%" PRIu32, topic, number);
-        json_put_int(&json, "records", loss->record_count);
+        json_put_int(&json, "records", record_count);
+        json_put_int(&json, "margin", loss->margin_count);
         json_put_int(&json, "first", loss->first);
         json_put_int(&json, "end", loss->end);
         json_finish(&json);
+    } else if (record_count == 0) {
+        (void)printf("%s-%" PRIu32 ": skipping offsets %" PRId64 " to %" PRId64
+                     ", a safety margin for the lost end of the WAL\n",
+                     topic, number, loss->first, loss->end - 1);
     } else if (loss->record_count == 1) {
         (void)printf("%s-%" PRIu32 ": dropping the damaged record at offset %" PRId64 "\n", topic,
                      number, loss->first);
     } else {
-        (void)printf("%s-%" PRIu32 ": dropping %s from offset %" PRId64 " to %" PRId64 "\n", topic,
-                     number, plural((uint64_t)loss->record_count, "damaged record").text,
+        (void)printf("%s-%" PRIu32 ": dropping %s%s from offset %" PRId64 " to %" PRId64 "\n",
+                     topic, number, plural((uint64_t)record_count, "damaged record").text,
+                     loss->margin_count > 0 ? " and a safety margin for the lost end of the WAL,"
+                                            : "",
                      loss->first, loss->end - 1);
     }
     (void)fflush(stdout);

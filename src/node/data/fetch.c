@@ -119,7 +119,8 @@ static void fetch_fail(struct hosted_partition *hosted,
     enum status status = status_of(error->code);
     if (error->code == PYR_ERR_NOT_FOUND) {
         status = STATUS_NOT_LEADER; /* The partition may still exist on other nodes. */
-    } else if (error->code == PYR_ERR_CORRUPT && hosted->replica && replica_loss(hosted->replica)) {
+    } else if (error->code == PYR_ERR_CORRUPT && hosted->replica &&
+               replica_damage(hosted->replica).loss.record_count > 0) {
         status = STATUS_RECORDS_DAMAGED; /* Kafka's clients retry a storage error in silence. */
     }
     fetch_complete(hosted, fetch, status);

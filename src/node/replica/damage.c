@@ -11,7 +11,7 @@
 
 /* A phrase such as "3 records between offsets 10 and 99". */
 struct loss_text {
-    char text[96];
+    char text[192];
 };
 
 static struct loss_text describe_loss(const struct segment_loss *loss)
@@ -20,7 +20,19 @@ static struct loss_text describe_loss(const struct segment_loss *loss)
     struct strbuf text = strbuf_of(phrase.text, sizeof phrase.text);
     int64_t last = loss->end.value - 1;
 
-    if (loss->record_count == 1) {
+    if (loss->margin_count == loss->record_count) {
+        strbuf_format(
+            &text,
+            "offsets %" PRId64 " to %" PRId64
+            " (a safety margin for the lost end of the WAL, which may have held no records)",
+            loss->first.value, last);
+    } else if (loss->margin_count > 0) {
+        strbuf_format(&text,
+                      "%s and a safety margin for the lost end of the WAL, between offsets %" PRId64
+                      " and %" PRId64,
+                      plural((uint64_t)(loss->record_count - loss->margin_count), "record").text,
+                      loss->first.value, last);
+    } else if (loss->record_count == 1) {
         strbuf_format(&text, "the record at offset %" PRId64, last);
     } else if (loss->record_count == loss->end.value - loss->first.value) {
         strbuf_format(&text, "the records at offsets %" PRId64 " to %" PRId64, loss->first.value,
@@ -34,21 +46,34 @@ static struct loss_text describe_loss(const struct segment_loss *loss)
 
 /* -- Accepting -- */
 
-/* Check that the loss of @hosted can be accepted, with the errors of replica_check_loss(). */
-static enum pyr_err check_loss(const struct hosted_partition *hosted, struct pyr_error *reterr)
+/* Check that the topic of @hosted may lose records. */
+static enum pyr_err check_topic(const struct hosted_partition *hosted, struct pyr_error *reterr)
 {
     const char *dash = strrchr(hosted->name, '-');
     const struct bytes topic = {(const uint8_t *)hosted->name, (size_t)(dash - hosted->name)};
 
-    TRY(replica_check_loss(hosted->replica, reterr));
     /* Without one of its records, such a log could bring back a permission that was removed. */
-    if (cluster_topic_follows_cluster(topic) && replica_loss(hosted->replica)->record_count > 0) {
+    if (cluster_topic_follows_cluster(topic)) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "log '%s' holds the cluster's own state, so none of its records may be "
                        "dropped; restore a backup into a new cluster",
                        hosted->name);
     }
     return PYR_OK;
+}
+
+/* Check that the loss of @hosted can be accepted, with the errors of replica_check_loss(). */
+static enum pyr_err check_loss(const struct hosted_partition *hosted, struct pyr_error *reterr)
+{
+    if (!replica_may_drop_loss(hosted->replica)) {
+        return err_set(reterr, PYR_ERR_NOT_LEADER, "this node does not lead log '%s'",
+                       hosted->name);
+    }
+    TRY(replica_check_loss(hosted->replica, reterr));
+    if (replica_loss(hosted->replica)->record_count == 0) {
+        return PYR_OK;
+    }
+    return check_topic(hosted, reterr);
 }
 
 void accept_loss_start(struct hosted_partition *hosted, struct op *op)
@@ -64,6 +89,7 @@ void accept_loss_start(struct hosted_partition *hosted, struct op *op)
     if (err == PYR_OK) {
         const struct segment_loss *loss = replica_loss(hosted->replica);
         response->record_count = loss->record_count;
+        response->margin_count = loss->margin_count;
         response->first = loss->first.value;
         response->end = loss->end.value;
     } else if (err != PYR_ERR_BUSY && err != PYR_ERR_NOT_FOUND) {
@@ -97,6 +123,9 @@ void fill_loss_start(struct hosted_partition *hosted, struct op *op)
         &((struct message_op *)op)->result.fill_loss_response;
     struct pyr_error error;
 
+    if (request->checks_log && replica_may_drop_loss(hosted->replica)) {
+        replica_check_log(hosted->replica);
+    }
     enum pyr_err err = check_loss(hosted, &error);
     if (err == PYR_OK && request->batches.count > 0) {
         err =
@@ -107,7 +136,8 @@ void fill_loss_start(struct hosted_partition *hosted, struct op *op)
         return;
     }
     const struct segment_loss_ranges *ranges = replica_loss_ranges(hosted->replica);
-    if (ranges) {
+    response->has_taken_batches = err == PYR_OK && request->batches.count > 0;
+    if (ranges && err == PYR_OK) {
         list_ranges(ranges, op, response);
     }
     response->is_damaged = err != PYR_ERR_NOT_FOUND;
@@ -125,37 +155,48 @@ static void record_problem(struct hosted_partition *hosted,
                      cause == CAUSE_LOSS ? "; see 'pyralog topic accept-loss --help'" : "");
 }
 
-static void report_unrepaired(struct hosted_partition *hosted)
+static void report_loss(struct hosted_partition *hosted,
+                        const struct segment_damage_summary *damage)
 {
-    const struct segment_loss *loss = replica_loss(hosted->replica);
+    bool is_margin = damage->loss.margin_count == damage->loss.record_count;
     struct pyr_error problem;
     struct pyr_error obstacle;
 
-    enum pyr_err err = check_loss(hosted, &obstacle);
-    if (!loss && err == PYR_ERR_FAILED) {
-        record_problem(hosted, CAUSE_UNKNOWN, obstacle.message);
-        return;
-    }
-    if (!loss) {
-        record_problem(
-            hosted, CAUSE_UNKNOWN,
-            "cannot repair corrupt or unreadable data on this disk: no reachable replica "
-            "has an intact copy, or the disk did not store it; retrying");
-        return;
-    }
-    (void)err_set(&problem, PYR_ERR_CORRUPT, "cannot read %s, and there is no other copy%s",
-                  describe_loss(loss).text,
+    (void)err_set(&problem, PYR_ERR_CORRUPT, "cannot read %s%s%s%s",
+                  describe_loss(&damage->loss).text,
+                  is_margin ? "" : ", and there is no other copy",
+                  damage->check_offset >= 0 ? "; it is still checking the rest of the log" : "",
                   replica_loss_may_abort(hosted->replica)
                       ? "; accepting the loss also aborts any transaction whose outcome is there"
                       : "");
-    if (err == PYR_ERR_UNSUPPORTED) {
+    if (check_topic(hosted, &obstacle) != PYR_OK) {
         err_wrap(&obstacle, "%s", problem.message);
         record_problem(hosted, CAUSE_UNKNOWN, obstacle.message);
         return;
     }
     record_problem(hosted, CAUSE_LOSS, problem.message);
-    if (err == PYR_OK && service_setting(hosted->broker, CLUSTER_CONFIG_ACCEPT_LOSS)) {
+    if (service_setting(hosted->broker, CLUSTER_CONFIG_ACCEPT_LOSS)) {
         (void)!replica_accept_loss(hosted->replica, NULL); /* The next report tries again. */
+    }
+}
+
+static void report_unrepaired(struct hosted_partition *hosted)
+{
+    const struct segment_damage_summary damage = replica_damage(hosted->replica);
+    struct pyr_error obstacle;
+
+    enum pyr_err err = replica_check_loss(hosted->replica, &obstacle);
+    if (err == PYR_ERR_FAILED) {
+        record_problem(hosted, CAUSE_UNKNOWN, obstacle.message);
+    } else if (err == PYR_ERR_UNSUPPORTED || damage.loss.record_count == 0) {
+        record_problem(
+            hosted, CAUSE_UNKNOWN,
+            "cannot repair corrupt or unreadable data on this disk: no reachable replica "
+            "has an intact copy, or the disk did not store it; retrying");
+    } else if (replica_may_drop_loss(hosted->replica)) {
+        report_loss(hosted, &damage);
+    } else { /* The leader has the same loss, and reports it. */
+        health_on_job(hosted->broker, &hosted->id, ACTIVITY_REPAIR, NULL);
     }
 }
 
@@ -175,7 +216,8 @@ static void report_repair(struct hosted_partition *hosted, const struct logged_e
         return;
     }
     if (broker->counters) {
-        broker->counters->lost_records += (uint64_t)counts->last_loss.record_count;
+        broker->counters->lost_records +=
+            (uint64_t)(counts->last_loss.record_count - counts->last_loss.margin_count);
     }
     broker_log_error(broker, "records_lost",
                      "log '%s': dropped %s, because the loss was accepted; any damaged bytes that "
@@ -195,7 +237,8 @@ void damage_report(struct hosted_partition *hosted, struct logged_events *logged
     const struct replica_counts *counts = replica_counts(hosted->replica);
     ASSERT(counts->repairs >= logged->repairs);
 
-    if (counts->repairs > logged->repairs || counts->installs > logged->installs) {
+    bool has_repaired = counts->repairs > logged->repairs || counts->installs > logged->installs;
+    if (has_repaired && replica_damage(hosted->replica).loss.record_count == 0) {
         health_on_job(hosted->broker, &hosted->id, ACTIVITY_REPAIR, NULL);
     }
     if (counts->repairs > logged->repairs) {
@@ -210,7 +253,11 @@ void damage_report(struct hosted_partition *hosted, struct logged_events *logged
                    "this replica lacked have been compacted, or could not be repaired in place",
                    hosted->name);
     }
-    if (counts->repairs_failed > logged->failed_repairs) {
+    bool is_leader = replica_may_drop_loss(hosted->replica);
+    bool inherits_loss =
+        is_leader && !logged->was_leader && replica_damage(hosted->replica).loss.record_count > 0;
+    logged->was_leader = is_leader;
+    if (counts->repairs_failed > logged->failed_repairs || inherits_loss) {
         logged->failed_repairs = counts->repairs_failed;
         report_unrepaired(hosted);
     }

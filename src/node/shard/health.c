@@ -126,6 +126,10 @@ static bool has_ended(struct broker_shard *broker, const struct failure_series *
     if (broker->health.count > HEALTH_SERIES_MAX / 2 && !is_problem(broker, series)) {
         return quiet_ns >= QUIET_NS; /* Jobs that have failed once must not fill the table. */
     }
+    if (series->cause == CAUSE_LOSS && hosted && hosted->replica &&
+        replica_leads(hosted->replica, NULL)) {
+        return replica_damage(hosted->replica).loss.record_count == 0;
+    }
     if (series->awaits_retry) {
         return quiet_ns >= REFUSAL_PAUSE_NS;
     }

@@ -134,7 +134,6 @@ enum pyr_err loss_scan_begin(struct partition *partition,
 {
     const struct shard *shard = partition->shard;
     struct segment_view view;
-    ASSERT(segment_log_is_only_copy(partition->segments));
 
     TRY(segment_log_view_retained(partition->segments, offset, &view, reterr));
     if (partition->works[WORK_APPEND] ||
@@ -165,7 +164,11 @@ enum pyr_err loss_check_fill(const struct partition *partition,
                              int64_t offset,
                              struct pyr_error *reterr)
 {
-    if (segment_log_segment_of(partition->segments, offset) < partition->cleaned.end) {
+    /* Copied segments count as compacted through their first offset, even if compaction never ran
+     * (compaction_marks_accept). */
+    int64_t base =
+        MAX(segment_log_segment_of(partition->segments, offset), partition->offset_start);
+    if (base + 1 < partition->cleaned.end) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "the damaged part of log '%s' has been compacted, so records from a backup "
                        "could bring back deleted keys; restore the whole backup instead, or accept "

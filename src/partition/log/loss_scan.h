@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Finds out which records a damaged segment has lost, and rewrites the segment without its gaps.
- * This is for a log that has no other replica: the sole replica of a partition, or an embedded log.
+ * This is for damage that no other replica can repair, in a partition or an embedded log.
  *
  * The WAL still has the batches that were appended since the last checkpoint. The scan writes those
  * back into the segment, so it counts only the gaps (segment/gap.h) of which no copy is left.

@@ -130,7 +130,7 @@ static void read_job_run(struct io_job *job)
 
     attempt(read, false);
     bool is_damaged = read->err == PYR_ERR_CORRUPT || read->err == PYR_ERR_IO;
-    if (is_damaged && read->view.is_only_copy && !read->miss.file && can_miss(read)) {
+    if (is_damaged && read->view.passes_gaps && !read->miss.file && can_miss(read)) {
         read->may_block = true; /* Only a blocking read gets around damage. */
         attempt(read, false);
     }

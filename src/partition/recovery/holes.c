@@ -172,9 +172,10 @@ static enum pyr_err append_lost_batch(struct partition *partition,
     return recovery_append(partition, (struct bytes){data, sizeof data}, reterr);
 }
 
-enum pyr_err holes_append_lost(struct partition *partition,
-                               const struct wal_log_end *end,
-                               struct pyr_error *reterr)
+static enum pyr_err append_lost_range(struct partition *partition,
+                                      const struct wal_log_end *end,
+                                      bool is_margin,
+                                      struct pyr_error *reterr)
 {
     const int32_t epoch_first = epoch_of(1, (struct node_id){1});
     struct batch_lost lost = {.epoch = MAX(MAX(end->epoch, partition->epoch_last), epoch_first),
@@ -188,6 +189,7 @@ enum pyr_err holes_append_lost(struct partition *partition,
         TRY(append_lost_batch(partition, lost, reterr));
     }
     lost.is_internal = false;
+    lost.is_margin = is_margin;
     lost.timestamp_max = io_now_wall_ms(partition->shard->io);
     while (partition->offset_end < end->offset) {
         lost.offset_count =
@@ -196,6 +198,13 @@ enum pyr_err holes_append_lost(struct partition *partition,
         TRY(append_lost_batch(partition, lost, reterr));
     }
     return PYR_OK;
+}
+
+enum pyr_err holes_append_lost(struct partition *partition,
+                               const struct wal_log_end *end,
+                               struct pyr_error *reterr)
+{
+    return append_lost_range(partition, end, false, reterr);
 }
 
 /* Append all batches that the segments hold past the end of @partition. */
@@ -226,7 +235,7 @@ static enum pyr_err settle_unknown_end(struct partition *partition,
     const struct wal_log_end end = {.offset = partition->offset_end + (int64_t)hole_bytes,
                                     .epoch = partition->epoch,
                                     .internal_count = (uint16_t)partition->cached.internal_count};
-    return holes_append_lost(partition, &end, reterr);
+    return append_lost_range(partition, &end, true, reterr);
 }
 
 /* -- A replica with peers -- */

@@ -20,12 +20,19 @@
  * range that may lack such a tombstone is rejected (CMP-1). If no replica can supply an acceptable
  * range, the copy starts over.
  *
+ * Likewise, a replica that has dropped a gap lacks the markers that were in it, and has settled
+ * their transactions instead (loss.c). Its rewritten ranges must therefore not follow another
+ * replica's transactional batches (LOS-2).
+ *
  * Invariants:
  *   CMP-2  a replica neither acknowledges nor votes with copied segments before they are durable
  *
  * Threads: the shard's thread; jobs run on the thread pool.
  */
+#include <errno.h>
+
 #include "base/checksum.h"
+#include "io/by_path.h"
 #include "partition/log/internal.h"
 #include "partition/replica/internal.h"
 #include "segment/install.h"
@@ -65,6 +72,10 @@ struct replica_install {
     int64_t internal_count;
     int64_t offset; /* The next offset to request. */
     struct replica_id leader;
+    /* The first node that has supplied uncompacted transactional batches, or 0, and whether another
+     * one has done so too. */
+    struct node_id txn_source;
+    bool has_mixed_txns;
     uint32_t source;      /* Selects the replica to ask; see source_of(). */
     uint32_t failures;    /* Requests in a row that brought no batches. */
     uint64_t due_ns;      /* When to stop waiting for a response, or to poll again. */
@@ -73,6 +84,16 @@ struct replica_install {
 };
 
 /* -- Jobs -- */
+
+/* A table's snapshot may refer to records that the source has dropped as lost. */
+static enum pyr_err remove_table_snapshot(const struct replica_install *install)
+{
+    char path[PATH_BYTES_MAX];
+
+    segment_path_join(path, install->dir, SEGMENT_TABLE_FILE_NAME);
+    int errnum = io_remove(install->io, path);
+    return err_check_errno(NULL, errnum == ENOENT ? 0 : errnum, "remove '%s'", path);
+}
 
 static enum pyr_err run_state(struct replica_install *install)
 {
@@ -87,7 +108,9 @@ static enum pyr_err run_state(struct replica_install *install)
         return PYR_OK;
     }
     if (install->state == INSTALL_COMMITTING) {
-        if (!install->is_repair) { /* CMP-4 */
+        if (install->is_repair) {
+            TRY(remove_table_snapshot(install));
+        } else { /* CMP-4 */
             TRY(state_file_write(install->io, install->dir, SNAPSHOT_FILE_NAME, input, NULL));
         }
         return segment_install_commit(&install->files);
@@ -206,7 +229,7 @@ static bool staging_init(struct replica_install *install, const struct segment_m
     return has_memory;
 }
 
-bool install_start_repair(struct replica *replica)
+bool install_start_repair(struct replica *replica, int32_t source)
 {
     bool may_start = !replica->install && !replica->partition->has_install_file;
     struct replica_install *install = may_start ? install_create(replica, INSTALL_STARTING) : NULL;
@@ -215,6 +238,9 @@ bool install_start_repair(struct replica *replica)
         /* Start each attempt with a different replica as the source, in case the last source caused
          * the failure. */
         install->source = (uint32_t)replica->counts.installs_abandoned;
+        if (source != QUORUM_NO_MEMBER) {
+            install->source = (uint32_t)source;
+        }
     }
     return install != NULL;
 }
@@ -328,7 +354,33 @@ static void request_retry(struct replica_install *install)
     }
     install_abandon(install);
     if (install->is_repair) {
+        install->replica->has_repair_failed = true;
         repair_record_failure(install->replica);
+    }
+}
+
+/* Return whether the response @msg may lack the marker of a transaction that is staged. */
+static bool may_lack_staged_marker(const struct replica_install *install,
+                                   const struct peer_msg *msg)
+{
+    if (!msg->message.as.repair.is_compacted || install->txn_source.value == 0) {
+        return false;
+    }
+    return install->has_mixed_txns || !node_id_equal(install->txn_source, msg->envelope.from.node);
+}
+
+static void note_txn_source(struct replica_install *install, const struct peer_msg *msg)
+{
+    for (struct batch_iter iter = {.rest = msg->batches}; batch_iter_try_next(&iter);) {
+        bool is_uncompacted = batch_offset_end(&iter.header) > msg->message.as.repair.cleaned_to;
+        if (!is_uncompacted || !batch_is_transactional(&iter.header)) {
+            continue;
+        }
+        if (install->txn_source.value == 0) {
+            install->txn_source = msg->envelope.from.node;
+        } else if (!node_id_equal(install->txn_source, msg->envelope.from.node)) {
+            install->has_mixed_txns = true;
+        }
     }
 }
 
@@ -351,7 +403,8 @@ void install_on_batches(struct replica *replica, const struct peer_msg *msg)
     int64_t cleaned_to = manifest->cleaned_to;
     bool is_complete = compaction_marks_accept(marks, install->offset, &cleaned_to) ||
                        MUTANT(install_ignores_purge);
-    if (!is_valid || !is_complete || !input_set(install, msg->batches)) {
+    if (!is_valid || !is_complete || may_lack_staged_marker(install, msg) /* LOS-2 */ ||
+        !input_set(install, msg->batches)) {
         request_retry(install);
         return;
     }
@@ -363,6 +416,7 @@ void install_on_batches(struct replica *replica, const struct peer_msg *msg)
         }
     }
     manifest->cleaned_to = cleaned_to;
+    note_txn_source(install, msg);
     install->failures = 0;
     install->internal_count = response->internal_count;
     install->offset = response->offset_end;
@@ -497,6 +551,9 @@ enum pyr_err install_apply(struct replica *replica, struct pyr_error *reterr)
     TRY(io_task_result(&install->task, reterr));
     install->state = INSTALL_APPLIED;
     replica->counts.installs++;
+    if (install->is_repair) {
+        replica->counts.repair_installs++;
+    }
     repair_on_install(replica, manifest->end.offset);
     checkpoint_await(install);
     return PYR_OK;

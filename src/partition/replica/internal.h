@@ -88,6 +88,16 @@ struct replica_turn {
     uint64_t end_ns;       /* When a running turn expires. */
 };
 
+/* The state of the check of a whole log. It returns to NONE when the log is intact. */
+enum log_check { LOG_CHECK_NONE, LOG_CHECK_WANTED, LOG_CHECK_STARTED };
+
+/* Describes the marks that wait on a replica's segments; see damage_queue.c. */
+struct damage_queue {
+    bool has_marks; /* There may be marks even while no damage is being handled. */
+    enum log_check check;
+    uint32_t gap_segment_count;
+};
+
 struct replica {
     struct replica_head head; /* Must be first; see replica_status(). */
     struct partition *partition;
@@ -169,6 +179,9 @@ struct replica {
     uint64_t repair_ns; /* When to start fetching the damaged batches from a peer; see repair.c. */
     /* When to tell the peers again that the log is damaged; 0 until a scan confirms the damage. */
     uint64_t damage_notice_ns;
+    bool has_repair_failed; /* The last attempt neither repaired `damage` nor proved it a loss. */
+    bool has_closed_gap;    /* A gap was repaired or dropped since the last state build began. */
+    struct damage_queue damage_queue;
     struct replica_mirror mirror; /* Owner: mirror.c. */
     struct replica_repair *repair;
     struct replica_loss *loss; /* Damage that no replica can repair, or NULL; see loss.c. */
@@ -536,8 +549,9 @@ bool install_on_offer(struct replica *replica, struct peer_msg *msg);
 
 /** Start repairing a damaged segment by copying from other replicas. The copy replaces the log from
  * its start through the damaged segment, and also any later segments that have been compacted.
- * Returns false if the repair cannot start now. */
-bool install_start_repair(struct replica *replica);
+ * It begins with the peer @source, unless that is QUORUM_NO_MEMBER. Returns false if the repair
+ * cannot start now. */
+bool install_start_repair(struct replica *replica, int32_t source);
 
 /** Write the batches in the response @msg to the staged segments. */
 void install_on_batches(struct replica *replica, const struct peer_msg *msg);
@@ -572,6 +586,23 @@ void install_free(struct replica *replica);
 
 /** Call off a switch to copied segments that has not renamed them yet, because @replica stops. */
 void install_stop(struct replica *replica);
+
+/* -- damage_queue.c -- */
+
+/** Have the suspected damage at @offset examined. The caller must schedule @replica. */
+void damage_queue_add(struct replica *replica, int64_t offset);
+
+/** Record that no replica can supply the batch at @offset, the first such one of its segment. */
+void damage_queue_add_gap(struct replica *replica, int64_t offset);
+
+/** Leave the current damage until @replica knows its configuration. */
+void damage_queue_postpone(struct replica *replica);
+
+/** Choose the next damage, because the current one is gone or is marked on its segment. */
+void damage_queue_next(struct replica *replica);
+
+/** Choose the next damage, if there is any and @replica is not handling one. */
+void damage_queue_step(struct replica *replica);
 
 /* -- repair.c -- */
 
@@ -635,6 +666,9 @@ void repair_source_step(struct replica *replica);
 
 /** Take over the damage at @offset, which a scan has confirmed and no peer can repair. */
 void loss_on_damage(struct replica *replica, int64_t offset);
+
+/** Return whether the current loss begins at @offset, and its measurement still holds. */
+bool loss_is_measured(const struct replica *replica, int64_t offset);
 
 /** Return whether a loss is being measured or dropped. No repair may run meanwhile. */
 bool loss_is_busy(const struct replica *replica);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Handles damage that cannot be repaired, because the replica is the only copy of its log.
+ * Handles damage that cannot be repaired, because no replica has an intact copy.
  *
  * The damaged batches stay where they are. Reads pass around them (segment/gap.h), and repair.c
  * keeps checking whether they are readable again. The loss goes through these states:
@@ -15,6 +15,9 @@
  * A loss of no records is accepted at once. Only internal entries are damaged then, or there was a
  * copy in the WAL, the object store or the page cache. Nothing here survives a restart: the damage
  * is then found again, unless the new segment is already in place.
+ *
+ * Every replica measures its own loss, but only the leader rewrites a segment. The repairs of the
+ * followers then find that the leader has compacted the range, and copy its segments.
  *
  * A gap may hold the marker of a transaction. If the producer state knows that the transaction has
  * ended, compaction settles its batches (segment/lost_markers.h). But if the state was built around
@@ -89,15 +92,44 @@ void loss_free(struct replica *replica)
     replica->loss = NULL;
 }
 
+bool loss_is_measured(const struct replica *replica, int64_t offset)
+{
+    const struct replica_loss *loss = replica->loss;
+
+    return loss && loss->error.code == PYR_OK && loss->offset == offset &&
+           loss->scan.start.value == replica->partition->record_start.value;
+}
+
+/* Report the loss, and let the repair examine any other damage while it waits for a decision. */
+static void announce_loss(struct replica *replica)
+{
+    struct replica_loss *loss = replica->loss;
+    const struct segment_loss *found = &loss->scan.found;
+    struct segment_damage *marks = segment_damage_at(replica->partition->segments, loss->offset);
+    ASSERT(marks);
+
+    loss->state = LOSS_FOUND;
+    marks->loss = *found;
+    bool is_margin = found->margin_count > 0 && found->margin_count == found->record_count;
+    if (is_margin && replica->damage_queue.check == LOG_CHECK_WANTED) {
+        /* A lost WAL gives every log a margin, and is no reason to read the whole disk. */
+        replica->damage_queue.check = LOG_CHECK_NONE;
+    } else if (!is_margin && replica->damage_queue.check != LOG_CHECK_STARTED) {
+        replica_check_log(replica);
+    }
+    repair_record_failure(replica);
+    if (loss->state == LOSS_FOUND) { /* The replica's owner may have accepted the loss. */
+        damage_queue_next(replica);
+    }
+}
+
 void loss_on_damage(struct replica *replica, int64_t offset)
 {
     struct partition *partition = replica->partition;
-    const struct replica_loss *known = replica->loss;
     ASSERT(!loss_is_busy(replica));
 
-    if (known && known->error.code == PYR_OK && known->offset == offset &&
-        known->scan.start.value == partition->record_start.value) {
-        repair_record_failure(replica);
+    if (loss_is_measured(replica, offset)) {
+        announce_loss(replica);
         return;
     }
     loss_free(replica);
@@ -156,8 +188,7 @@ static void measure_step(struct replica *replica)
     }
     loss_scan_end(replica->partition, &loss->scan);
     if (loss->error.code != PYR_OK) {
-        loss->state = LOSS_FOUND;
-        repair_record_failure(replica);
+        announce_loss(replica);
     } else if (loss->scan.found.record_count == 0) {
         accept_records(loss, 0);
     } else {
@@ -186,8 +217,7 @@ static void evict_step(struct replica *replica)
                            (struct record_offset){MIN(uploaded_end.value, found->end.value)});
         return;
     }
-    loss->state = LOSS_FOUND;
-    repair_record_failure(replica);
+    announce_loss(replica);
 }
 
 /* -- Accepting -- */
@@ -217,10 +247,10 @@ enum pyr_err replica_check_loss(const struct replica *replica, struct pyr_error 
     if (replica->damage < 0) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "no damage is known in log '%s'", name);
     }
-    if (!segment_log_is_only_copy(replica->partition->segments)) {
+    if (!loss && replica->has_repair_failed) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "log '%s' has other replicas, which repair its damage; start any that are "
-                       "down, or restore the topic from a backup if none has an intact copy",
+                       "another replica of log '%s' may have the damaged records; start any that "
+                       "is down, or remove its node from the cluster",
                        name);
     }
     if (!loss || loss->state < LOSS_FOUND || !replica->state.is_known) {
@@ -230,6 +260,10 @@ enum pyr_err replica_check_loss(const struct replica *replica, struct pyr_error 
         return err_set(reterr, PYR_ERR_FAILED, "cannot drop the damaged records of log '%s': %s",
                        name, loss->error.message);
     }
+    bool has_other_work = replica->repair || replica->damage != loss->offset;
+    if (loss->state == LOSS_FOUND && has_other_work) {
+        return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being checked for more damage", name);
+    }
     return PYR_OK;
 }
 
@@ -238,10 +272,6 @@ enum pyr_err replica_accept_loss(struct replica *replica, struct pyr_error *rete
     TRY(replica_check_loss(replica, reterr));
     if (replica->loss->state != LOSS_FOUND) {
         return PYR_OK;
-    }
-    if (replica->repair) {
-        return err_set(reterr, PYR_ERR_BUSY, "the damage in log '%s' is being examined",
-                       replica->partition->name);
     }
     accept_records(replica->loss, replica->loss->scan.found.record_count);
     return PYR_OK;
@@ -278,7 +308,7 @@ enum pyr_err replica_fill_loss(struct replica *replica,
     ASSERT(batches.count > 0);
 
     TRY(replica_check_loss(replica, reterr));
-    if (loss->state != LOSS_FOUND || replica->repair) {
+    if (loss->state != LOSS_FOUND) {
         return err_set(reterr, PYR_ERR_BUSY, "the damage in log '%s' is being examined",
                        partition->name);
     }
@@ -312,10 +342,10 @@ bool loss_is_accepted(const struct replica *replica)
 
 bool replica_loss_may_abort(const struct replica *replica)
 {
-    const struct segment_loss *found = replica_loss(replica);
+    const struct segment_loss found = replica_damage(replica).loss;
 
-    return found && replica_may_have_transactions(replica) &&
-           (found->abort_count > 0 || producers_may_lack_markers(&replica->state.producers));
+    return found.record_count > 0 && replica_may_have_transactions(replica) &&
+           (found.abort_count > 0 || producers_may_lack_markers(&replica->state.producers));
 }
 
 enum pyr_err loss_check_producer(const struct replica *replica,
@@ -378,8 +408,9 @@ static bool end_transactions(struct replica *replica, int64_t end)
 static void turn_to_damage(struct replica *replica, int64_t offset)
 {
     loss_free(replica);
-    replica->damage = -1;
-    partition_report_damage(replica->partition, offset);
+    replica->damage = offset;
+    replica->repair_ns = 0;
+    replica_schedule(replica);
 }
 
 /* Handle a loss of no records, while a transaction may have ended in the gap at @offset. No
@@ -473,6 +504,27 @@ bool loss_is_busy(const struct replica *replica)
     return replica->loss && replica->loss->state != LOSS_FOUND;
 }
 
+bool replica_may_drop_loss(const struct replica *replica)
+{
+    return replica->consensus.role == CONSENSUS_LEADER ||
+           segment_log_is_only_copy(replica->partition->segments);
+}
+
+/* Return whether the segment was deleted or repaired, or its rewrite is up to another replica. */
+static bool is_loss_obsolete(const struct replica *replica)
+{
+    const struct replica_loss *loss = replica->loss;
+    struct segment_log *segments = replica->partition->segments;
+
+    if (loss->state == LOSS_DROPPING) { /* The new segment may be in place already. */
+        return !segment_damage_at(segments, loss->offset);
+    }
+    if (loss->state == LOSS_ACCEPTED && !replica_may_drop_loss(replica)) {
+        return true;
+    }
+    return !segment_damage_has_gaps(segments, loss->offset);
+}
+
 void loss_step(struct replica *replica)
 {
     struct replica_loss *loss = replica->loss;
@@ -484,8 +536,7 @@ void loss_step(struct replica *replica)
         return;
     }
     struct partition *partition = replica->partition;
-    bool is_deleted = segment_log_segment_of(partition->segments, loss->offset) > loss->offset;
-    if (is_deleted || !segment_log_is_only_copy(partition->segments)) {
+    if (is_loss_obsolete(replica)) {
         loss_free(replica); /* The next repair decides what remains to be done. */
         return;
     }
@@ -510,7 +561,7 @@ void loss_step(struct replica *replica)
         turn_to_gap(replica, producers->gap_end - 1);
         return;
     }
-    if (loss->state == LOSS_ACCEPTED && prepare_drop(replica)) {
+    if (loss->state == LOSS_ACCEPTED && replica_may_drop_loss(replica) && prepare_drop(replica)) {
         loss->state = LOSS_DROPPING;
         loss_request_drop(partition, &loss->drop);
     }

@@ -28,7 +28,10 @@
  * per election timeout. The node keeps the leadership away from such a replica
  * (node/replica/leadership.h).
  *
- * A replica without peers leaves the damage to loss.c, and only checks whether it is still there.
+ * A peer that lacks a batch says so. The range is then put together from all replicas, including
+ * this one. If they all lack the same batch, the repair goes through the whole segment to repair
+ * what it can, and leaves the rest to loss.c. From then on it only checks whether the first gap is
+ * still there. A replica that is silent may have the batch, so it prevents that conclusion.
  *
  * A replica repairs one range at a time, and serves one request per peer. If no peer supplies the
  * range, it retries later. If all peers have deleted the range, the replica waits until its own log
@@ -42,6 +45,7 @@
 #include "partition/log/internal.h"
 #include "partition/replica/internal.h"
 #include "partition/replica/peer_read.h"
+#include "partition/shard/flushed_config.h"
 #include "quorum/commit.h"
 #include "segment/mirror.h"
 #include "segment/read.h"
@@ -67,6 +71,9 @@ struct replica_repair {
     bool is_done;      /* The repair's current background job has finished. */
     bool is_rewound;   /* The scan starts before the reported offset. */
     bool must_replace; /* The damage cannot be repaired in place. */
+    /* The end of the segment if the repair goes through all of it, and otherwise 0. */
+    int64_t check_end;
+    int64_t gap_offset; /* The first damage in that segment which no replica can repair, or -1. */
     enum segment_repair_end end;
     int64_t offset;       /* Where the damage was found. */
     int64_t repaired_end; /* End of the last range repaired, or 0. */
@@ -76,7 +83,13 @@ struct replica_repair {
     struct bytes_mut space;
     size_t count; /* Bytes received so far. */
     int64_t next; /* The next offset of the damaged range to request from a peer. */
+    /* The replicas that should have the log, and a bit mask of those that lack the next batch. */
+    struct replica_id holders[CONSENSUS_PEERS_MAX];
+    uint32_t holder_count;
+    uint32_t lacking;
+    int32_t compacted_peer; /* A peer that has rewritten the range, or QUORUM_NO_MEMBER. */
     uint32_t requests;
+    uint32_t refusals; /* Requests for this range that revealed a missing batch. */
     uint64_t asked_ns;
     enum pyr_err err;
     struct pyr_error error;
@@ -141,9 +154,8 @@ void partition_report_damage(struct partition *partition, int64_t offset)
     ASSERT(offset >= 0);
     ASSERT(offset <= partition->offset_end);
 
-    if (replica && replica->damage < 0) {
-        replica->damage = offset;
-        replica->repair_ns = 0;
+    if (replica && !segment_damage_has_gaps(partition->segments, offset)) {
+        damage_queue_add(replica, offset);
         replica_schedule(replica);
     }
 }
@@ -191,6 +203,20 @@ static void remember_damage(struct partition *partition, int64_t offset)
     }
 }
 
+static enum pyr_err find_damaged_range(struct replica_repair *repair)
+{
+    struct segment_gap gap;
+
+    if (!repair->view.info.is_cleaned) {
+        return segment_repair_find(&repair->view, repair->offset, repair->end, &repair->place,
+                                   &repair->error);
+    }
+    TRY(segment_gap_find(&repair->view, repair->offset, &gap, &repair->error));
+    repair->place =
+        (struct segment_repair){.before.offset = gap.offset, .after.offset = gap.offset_end};
+    return PYR_OK;
+}
+
 static void repair_run(struct io_job *job)
 {
     struct replica_repair *repair = job->ctx;
@@ -200,8 +226,7 @@ static void repair_run(struct io_job *job)
     if (repair->state == REPAIR_SEEKING) {
         segment_scrub_run(&repair->scrub);
     } else if (repair->state == REPAIR_FINDING) {
-        repair->err = segment_repair_find(&repair->view, repair->offset, repair->end,
-                                          &repair->place, &repair->error);
+        repair->err = find_damaged_range(repair);
     } else {
         const struct bytes batches = {repair->space.data, repair->count};
         repair->err = segment_repair_write(&repair->view, &repair->place, batches, &repair->error);
@@ -269,8 +294,10 @@ static void repair_give_up(struct replica *replica)
          * rewrite. Roll the segment, so that the next repair can rewrite that block. */
         (void)segment_log_close_at(replica->partition->segments, repair->offset);
     }
-    bool is_replaced =
-        repair->must_replace && !replica->is_config_unknown && install_start_repair(replica);
+    loss_free(replica); /* A copy may exist after all. */
+    bool is_replaced = repair->must_replace && !replica->is_config_unknown &&
+                       install_start_repair(replica, repair->compacted_peer);
+    replica->has_repair_failed = !is_replaced && repair->state != REPAIR_FINDING;
     replica->damage = is_replaced ? repair->offset : replica->damage;
     repair_release_buffers(replica);
     replica->repair_ns = replica_now_ns(replica) + REPAIR_RETRY_NS;
@@ -289,15 +316,57 @@ static void repair_give_up_after(struct replica *replica, enum pyr_err err)
     repair_give_up(replica);
 }
 
-/* End the repair: the damage is fixed, or was transient. */
+/* Leave the damage at @offset to loss.c, because no replica can repair it. */
+static void repair_leave_damage(struct replica *replica, int64_t offset)
+{
+    struct segment_damage *marks = segment_damage_at(replica->partition->segments, offset);
+
+    repair_release_buffers(replica);
+    replica->damage = offset;
+    replica->has_repair_failed = false;
+    replica->repair_ns = replica_now_ns(replica) + REPAIR_RETRY_NS;
+    if (marks) {
+        marks->needs_check = false;
+        damage_queue_add_gap(replica, offset);
+    }
+    if (marks && !replica->is_config_unknown) {
+        loss_on_damage(replica, offset);
+    } else {
+        damage_queue_next(replica);
+    }
+}
+
+/* End the repair, because its scan finds no more damage. */
 static void repair_finish(struct replica *replica)
 {
+    const struct replica_repair *repair = replica->repair;
+    struct segment_damage *marks = segment_damage_at(replica->partition->segments, replica->damage);
     ASSERT(replica->damage >= 0);
-    replica->damage = -1;
-    replica->damage_notice_ns = 0;
-    partition_clear_scrub_damage(replica->partition);
+
+    if (repair->gap_offset >= 0) {
+        repair_leave_damage(replica, repair->gap_offset);
+        return;
+    }
+    if (marks && repair->check_end > 0) {
+        *marks = (struct segment_damage){0};
+    } else if (marks && marks->has_gaps) {
+        marks->needs_check = true; /* The first gap is gone, but there may be others. */
+    }
     repair_release_buffers(replica);
-    loss_free(replica);
+    damage_queue_next(replica);
+}
+
+static void repair_release_range(struct replica *replica)
+{
+    struct replica_repair *repair = replica->repair;
+    struct partition *partition = replica->partition;
+
+    segment_log_view_release(partition->segments, &repair->view);
+    io_free(partition->shard->io, repair->space.data);
+    repair->view = (struct segment_view){0};
+    repair->space = (struct bytes_mut){0};
+    repair->requests = 0;
+    repair->refusals = 0;
 }
 
 /* Scan for damage from @offset onward. */
@@ -309,12 +378,52 @@ static void repair_seek(struct replica *replica, int64_t offset)
     ASSERT(!repair->space.data);
 
     segment_scrub_start(&repair->scrub, segments, offset);
-    repair->scrub.rewind_bytes =
-        repair->is_rewound && repair->repaired_end == 0 ? FOLIO_BYTES_MAX : 0;
+    if (repair->check_end > 0) {
+        repair->scrub.offset_target = repair->check_end;
+    } else if (repair->is_rewound && repair->repaired_end == 0) {
+        repair->scrub.rewind_bytes = FOLIO_BYTES_MAX;
+    }
     if (segment_scrub_plan(&repair->scrub, segments, SEEK_BYTES)) {
         repair_start_job(repair, REPAIR_SEEKING);
     } else {
         repair_finish(replica);
+    }
+}
+
+/* Go through the whole segment that holds the current damage. */
+static void repair_check_segment(struct replica *replica)
+{
+    struct replica_repair *repair = replica->repair;
+    struct segment_log *segments = replica->partition->segments;
+    struct segment_view view;
+
+    if (segment_log_view_retained(segments, replica->damage, &view, NULL) != PYR_OK) {
+        repair_release_buffers(replica); /* The next repair decides what remains to be done. */
+        return;
+    }
+    int64_t base = view.info.identity.offset_base;
+    repair->check_end = view.info.end.offset;
+    segment_log_view_release(segments, &view);
+    repair_seek(replica, base);
+}
+
+/* Continue after the damaged range, of which every replica lacks the same batch. */
+static void repair_pass_gap(struct replica *replica)
+{
+    struct replica_repair *repair = replica->repair;
+
+    repair_release_range(replica);
+    repair->repaired_end = 0;
+    if (repair->check_end > 0) {
+        if (repair->gap_offset < 0) {
+            repair->gap_offset = repair->offset;
+        }
+        repair_seek(replica, repair->place.after.offset);
+    } else if (loss_is_measured(replica, repair->offset)) {
+        repair_leave_damage(replica, repair->offset);
+    } else {
+        replica->damage = repair->offset;
+        repair_check_segment(replica);
     }
 }
 
@@ -337,7 +446,9 @@ static void repair_record_success(struct replica *replica)
     replica->state_retry_ns = 0;
     cleaned_on_repair(partition);
     partition->shard->repairs++;
-    partition_clear_scrub_damage(partition);
+    if (!replica->damage_queue.has_marks) {
+        partition_clear_scrub_damage(partition);
+    }
     if (replica->options.changed) {
         replica->options.changed(replica->options.ctx);
     }
@@ -348,8 +459,7 @@ void repair_on_install(struct replica *replica, int64_t offset_end)
     ASSERT(!replica->repair);
 
     if (replica->damage >= 0 && replica->damage < offset_end) {
-        replica->damage = -1;
-        replica->damage_notice_ns = 0;
+        damage_queue_next(replica);
         repair_record_success(replica);
     }
 }
@@ -358,20 +468,8 @@ void repair_on_rewrite(struct replica *replica)
 {
     ASSERT(!replica->repair);
 
-    replica->damage = -1;
-    replica->damage_notice_ns = 0;
+    damage_queue_next(replica);
     repair_record_success(replica);
-}
-
-/* Leave the confirmed damage to loss.c, because there is no peer to ask. */
-static void repair_leave_damage(struct replica *replica)
-{
-    int64_t offset = replica->repair->offset;
-
-    replica->damage = offset;
-    repair_release_buffers(replica);
-    replica->repair_ns = replica_now_ns(replica) + REPAIR_RETRY_NS;
-    loss_on_damage(replica, offset);
 }
 
 void repair_on_intact_segment(struct replica *replica,
@@ -379,12 +477,15 @@ void repair_on_intact_segment(struct replica *replica,
                               bool was_repaired)
 {
     struct partition *partition = replica->partition;
+    struct segment_damage *marks =
+        segment_damage_at(partition->segments, info->identity.offset_base);
     ASSERT(!replica->repair);
 
+    if (marks) {
+        *marks = (struct segment_damage){0};
+    }
     if (replica->damage >= info->identity.offset_base && replica->damage < info->end.offset) {
-        replica->damage = -1;
-        replica->damage_notice_ns = 0;
-        loss_free(replica);
+        damage_queue_next(replica);
     }
     if (partition->damage_segment == info->identity.offset_base || replica->damage < 0) {
         partition_clear_scrub_damage(partition);
@@ -408,6 +509,15 @@ static enum segment_repair_end repair_end_of(const struct replica *replica,
     return is_repair_quiescent(replica) ? SEGMENT_REPAIR_END_PAUSED : SEGMENT_REPAIR_END_GROWS;
 }
 
+/* Have mirror.c rebuild the index files around @offset, if they are damaged. */
+static void request_index_check(struct segment_log *segments, int64_t offset)
+{
+    if (!segment_mirror_is_wanted(segments)) {
+        /* The scrub reports a damaged index at the end of its segment. */
+        segment_mirror_request_check(segments, MAX(offset - 1, 0), offset + 1);
+    }
+}
+
 static void repair_on_seek_done(struct replica *replica)
 {
     struct replica_repair *repair = replica->repair;
@@ -425,9 +535,21 @@ static void repair_on_seek_done(struct replica *replica)
     }
     if (repair->repaired_end > 0) {
         repair_record_success(replica);
-    } else if (!is_found && !repair->is_rewound) {
+    } else if (!is_found && !repair->is_rewound && repair->check_end == 0) {
         repair->is_rewound = true;
         repair_seek(replica, replica->damage);
+        return;
+    }
+    if (repair->check_end > 0 && err_is_shortage(err)) {
+        repair_release_buffers(replica); /* The next repair starts over. */
+        return;
+    }
+    if (repair->check_end > 0 && err != PYR_OK) {
+        request_index_check(segments, repair->offset);
+    }
+    if (repair->check_end > 0 && !is_found) {
+        repair->repaired_end = 0;
+        repair_seek(replica, repair->scrub.offset);
         return;
     }
     /* No damaged batch was found. If only index files are damaged, mirror.c rebuilds them. */
@@ -442,12 +564,45 @@ static void repair_on_seek_done(struct replica *replica)
         (void)segment_log_close_at(segments, repair->offset);
     }
     if (segment_log_is_only_copy(segments) && !replica->is_config_unknown) {
-        repair_leave_damage(replica);
+        repair_leave_damage(replica, repair->offset);
         return;
     }
     repair->must_replace = repair->view.info.is_cleaned;
     repair->end = repair_end_of(replica, &repair->view);
     repair_start_job(repair, REPAIR_FINDING);
+}
+
+/* Return the index of @id among the holders of @repair, or their count if it is none of them. */
+static uint32_t find_holder(const struct replica_repair *repair, const struct replica_id *id)
+{
+    uint32_t index = 0;
+
+    while (index < repair->holder_count && !replica_id_equal(&repair->holders[index], id)) {
+        index++;
+    }
+    return index;
+}
+
+/* List the replicas to ask. If the configuration is unknown, consensus has only the original
+ * members, and the checkpoint may know newer ones (MBS-3). */
+static void list_holders(struct replica_repair *repair)
+{
+    const struct replica *replica = repair->replica;
+    struct batch_iter iter = {.rest = flushed_config_synced(replica->partition)};
+    struct config_history_row row;
+
+    if (replica->is_config_unknown && batch_iter_next(&iter) &&
+        config_history_read_batch(iter.data, &iter.header, &row)) {
+        struct quorum_set voters;
+        quorum_set_init(&voters, &row.config, row.is_joint ? &row.next : NULL);
+        for (int32_t voter = 0; voter < voters.member_count; voter++) {
+            repair->holders[repair->holder_count++] = voters.members[voter];
+        }
+        return;
+    }
+    for (int32_t peer = 0; peer < replica->consensus.peer_count; peer++) {
+        repair->holders[repair->holder_count++] = *consensus_peer(&replica->consensus, peer);
+    }
 }
 
 /* Without a configuration, the known peers may no longer be voters. The replica then also asks its
@@ -456,7 +611,7 @@ static uint32_t requests_max(const struct replica *replica)
 {
     uint32_t others = replica->options.other_node ? 2 : 1;
     return REQUESTS_PER_PEER *
-           ((uint32_t)replica->consensus.peer_count + (replica->is_config_unknown ? others : 0));
+           (replica->repair->holder_count + (replica->is_config_unknown ? others : 0));
 }
 
 void repair_send_request(struct replica *replica,
@@ -484,20 +639,19 @@ void repair_send_request(struct replica *replica,
 static void repair_request(struct replica *replica)
 {
     struct replica_repair *repair = replica->repair;
-    const struct consensus *consensus = &replica->consensus;
     ASSERT(repair->state == REPAIR_ASKING);
     ASSERT(repair->next <= repair->place.after.offset);
 
-    if (repair->requests >= requests_max(replica)) {
+    if (repair->requests >= requests_max(replica) + repair->refusals) {
         repair_give_up(replica);
         return;
     }
     uint32_t target_count = requests_max(replica) / REQUESTS_PER_PEER;
-    int32_t peer = (int32_t)(repair->requests % target_count);
+    uint32_t peer = repair->requests % target_count;
     const struct replica_id *to =
-        peer < consensus->peer_count ? consensus_peer(consensus, peer) : &replica->presumed_leader;
+        peer < repair->holder_count ? &repair->holders[peer] : &replica->presumed_leader;
     struct replica_id other = {0};
-    if (peer > consensus->peer_count) {
+    if (peer > repair->holder_count) {
         other.node = replica->options.other_node(
             replica->options.ctx,
             REQUESTS_PER_PEER * replica->counts.repairs_failed + repair->requests / target_count);
@@ -505,7 +659,8 @@ static void repair_request(struct replica *replica)
     }
     repair->requests++;
     repair->asked_ns = replica_now_ns(replica);
-    if (to->node.value > 0 && !replica_is_self(replica, to)) {
+    /* The local log may have a batch of the range that a peer lacks. */
+    if (to->node.value > 0 && (!replica_is_self(replica, to) || repair->refusals > 0)) {
         repair_send_request(replica, to,
                             (struct consensus_repair){.offset = repair->next,
                                                       .offset_end = repair->place.after.offset});
@@ -520,6 +675,7 @@ static void repair_request_range(struct replica *replica)
 {
     struct replica_repair *repair = replica->repair;
     repair->count = 0;
+    repair->lacking = 0;
     repair->next = repair->place.before.offset;
     repair->state = REPAIR_ASKING;
     repair_request(replica);
@@ -553,15 +709,17 @@ static void repair_start(struct replica *replica)
         return;
     }
     repair->replica = replica;
+    repair->gap_offset = -1;
+    repair->compacted_peer = QUORUM_NO_MEMBER;
     replica->repair = repair;
-    if (!segment_mirror_is_wanted(partition->segments)) {
-        /* The scrub reports a damaged index at the end of its segment. */
-        segment_mirror_request_check(partition->segments, MAX(replica->damage - 1, 0),
-                                     replica->damage + 1);
-    }
+    list_holders(repair);
+    const struct segment_damage *marks = segment_damage_at(partition->segments, replica->damage);
     if (replica->lacks_snapshot) {
         repair_request_snapshot(replica, replica->damage);
+    } else if (marks && marks->needs_check) {
+        repair_check_segment(replica);
     } else {
+        request_index_check(partition->segments, replica->damage);
         repair_seek(replica, replica->damage);
     }
 }
@@ -571,11 +729,13 @@ static void repair_on_find_done(struct replica *replica)
     struct replica_repair *repair = replica->repair;
 
     size_t bytes = repair->place.after.position - repair->place.before.position;
-    if (repair->err == PYR_OK) {
+    /* For a compacted segment, the requests only find out whether any replica has the range. */
+    bool is_probe = repair->err == PYR_OK && repair->view.info.is_cleaned;
+    if (repair->err == PYR_OK && !is_probe) {
         repair->space =
             (struct bytes_mut){io_alloc_raw(replica->partition->shard->io, bytes, 1), bytes};
     }
-    if (repair->space.data) {
+    if (repair->space.data || (is_probe && !replica->is_config_unknown)) {
         repair_request_range(replica);
     } else if (replica->is_config_unknown) {
         repair_request_snapshot(replica, repair->offset);
@@ -589,7 +749,6 @@ static void repair_on_find_done(struct replica *replica)
 static void repair_on_write_done(struct replica *replica)
 {
     struct replica_repair *repair = replica->repair;
-    struct partition *partition = replica->partition;
 
     if (repair->err == PYR_ERR_INVALID && repair->requests < requests_max(replica)) {
         /* The received batches are invalid. Discard them and ask another peer. */
@@ -600,13 +759,26 @@ static void repair_on_write_done(struct replica *replica)
         repair_give_up_after(replica, repair->err);
         return;
     }
-    segment_log_view_release(partition->segments, &repair->view);
-    io_free(partition->shard->io, repair->space.data);
-    repair->view = (struct segment_view){0};
-    repair->space = (struct bytes_mut){0};
-    repair->requests = 0;
+    repair_release_range(replica);
     repair->repaired_end = repair->place.after.offset;
     repair_seek(replica, repair->place.before.offset);
+}
+
+/* Handle the response that the replica @from lacks the next batch. */
+static void repair_on_missing(struct replica *replica, const struct replica_id *from)
+{
+    struct replica_repair *repair = replica->repair;
+    uint32_t holder = find_holder(repair, from);
+
+    if (holder < repair->holder_count && (repair->lacking >> holder & 1) == 0) {
+        repair->lacking |= UINT32_C(1) << holder;
+        repair->refusals++;
+    }
+    if ((uint32_t)__builtin_popcount(repair->lacking) == repair->holder_count) {
+        repair_pass_gap(replica);
+    } else {
+        repair_request(replica);
+    }
 }
 
 void repair_on_response(struct replica *replica, const struct peer_msg *msg)
@@ -619,7 +791,17 @@ void repair_on_response(struct replica *replica, const struct peer_msg *msg)
         return;
     }
     bool is_ours = repair && repair->state == REPAIR_ASKING && response->offset == repair->next;
+    bool wants_batches = is_ours && repair->next < repair->place.after.offset;
+    if (wants_batches && response->is_missing) {
+        repair_on_missing(replica, &msg->envelope.from);
+        return;
+    }
+    if (wants_batches && repair->view.info.is_cleaned) {
+        repair_give_up(replica); /* The responder has the range, so a copy can succeed. */
+        return;
+    }
     if (is_ours && response->is_compacted) {
+        repair->compacted_peer = consensus_find_member(&replica->consensus, &msg->envelope.from);
         repair->must_replace = true;
         repair_request(replica);
         return;
@@ -627,8 +809,9 @@ void repair_on_response(struct replica *replica, const struct peer_msg *msg)
     is_ours = is_ours && msg->batches.count > 0;
     if (is_ours && consensus_message_has_snapshot(&msg->message) &&
         accept_peer_snapshot(replica, msg->batches)) {
-        /* The peer's snapshot replaces the damaged batches, so the repair is complete. */
-        repair_finish(replica);
+        /* The state can now be built without the damaged batches. */
+        repair_release_buffers(replica);
+        damage_queue_postpone(replica);
         return;
     }
     bool has_batches = is_ours && response->offset_end > repair->next &&
@@ -639,6 +822,7 @@ void repair_on_response(struct replica *replica, const struct peer_msg *msg)
     memcpy(repair->space.data + repair->count, msg->batches.data, msg->batches.count);
     repair->count += msg->batches.count;
     repair->next = response->offset_end;
+    repair->lacking = 0;
     if (repair->count == repair->space.count) {
         repair_start_job(repair, REPAIR_WRITING);
     } else {
@@ -690,7 +874,6 @@ static bool is_repair_wanted(const struct replica *replica)
 
 void repair_step(struct replica *replica)
 {
-    struct replica_repair *repair = replica->repair;
     ASSERT(replica->failure.code == PYR_OK);
     ASSERT(!replica->is_stopping);
 
@@ -700,6 +883,9 @@ void repair_step(struct replica *replica)
         send_damage_notices(replica);
     }
     loss_step(replica);
+    damage_queue_step(replica);
+
+    const struct replica_repair *repair = replica->repair;
     if (is_repair_wanted(replica) && replica_now_ns(replica) >= replica->repair_ns) {
         repair_start(replica);
     } else if (repair && repair->state == REPAIR_ASKING) {

@@ -12,31 +12,53 @@
 /* Maximum response size, unless a single batch is larger. */
 enum { RESPONSE_BYTES = 256 * 1024 };
 
-/* If the request @msg is for a configuration whose batches are gone here, send a snapshot instead
- * and return true. */
-static bool send_snapshot_for_config(struct replica *replica, const struct peer_msg *msg)
+static struct consensus_message repair_response_to(const struct replica *replica,
+                                                   const struct consensus_message *request)
 {
-    struct partition *partition = replica->partition;
-    const struct consensus_repair *wanted = &msg->message.as.repair;
+    struct consensus_message response = *request;
 
-    /* A repair request for an empty range is a request for a snapshot. */
-    bool is_gone = wanted->offset_end == wanted->offset ||
-                   wanted->offset < replica->consensus.log_start.end ||
-                   wanted->offset < segment_log_cleaned_end(partition->segments);
-    bool is_asked = msg->message.config_end == QUORUM_END_UNKNOWN && is_gone && !wanted->is_copy;
-    if (!is_asked || !replica->state.is_known || MUTANT(unknown_config_waits_forever)) {
+    response.kind = CONSENSUS_REPAIR_RESPONSE;
+    response.promised_epoch = replica->consensus.promised_epoch_durable;
+    response.config_end = replica->consensus.config_end;
+    return response;
+}
+
+/* Send @message even if @to is not in this replica's configuration. The requester's own
+ * configuration may be corrupt, so it may not know which nodes to ask. */
+static void repair_respond(struct replica *replica,
+                           const struct replica_id *to,
+                           const struct consensus_message *message,
+                           struct bytes payload)
+{
+    if (replica_is_self(replica, to)) {
+        const struct peer_msg msg = {.envelope = replica->consensus.self,
+                                     .message = *message,
+                                     .batches = payload};
+        repair_on_response(replica, &msg);
+    } else {
+        replica_send_to(replica, to, message, payload);
+    }
+}
+
+/* If @to needs the batches of its @request to learn its configuration, send a snapshot instead and
+ * return true. */
+static bool send_snapshot_for_config(struct replica *replica,
+                                     const struct replica_id *to,
+                                     const struct consensus_message *request)
+{
+    bool is_asked = request->config_end == QUORUM_END_UNKNOWN && !request->as.repair.is_copy &&
+                    !replica_is_self(replica, to);
+    if (!is_asked || !replica->state.is_known || MUTANT(unknown_config_waits_forever) ||
+        producers_may_lack_markers(&replica->state.producers)) { /* LOS-3 */
         return false;
     }
     size_t count = 0;
     uint8_t *data = replica_snapshot_encode(replica, true, &count);
     if (data) {
-        struct consensus_message message = msg->message;
-        message.kind = CONSENSUS_REPAIR_RESPONSE;
-        message.promised_epoch = replica->consensus.promised_epoch_durable;
-        message.config_end = replica->consensus.config_end;
-        message.as.repair.offset_end = wanted->offset;
-        replica_send_to(replica, &msg->envelope.from, &message, (struct bytes){data, count});
-        io_free(partition->shard->io, data);
+        struct consensus_message message = repair_response_to(replica, request);
+        message.as.repair.offset_end = message.as.repair.offset;
+        replica_send_to(replica, to, &message, (struct bytes){data, count});
+        io_free(replica->partition->shard->io, data);
     }
     return true;
 }
@@ -66,25 +88,41 @@ struct peer_read *repair_source_add(struct replica *replica,
 void repair_on_request(struct replica *replica, const struct peer_msg *msg)
 {
     const struct consensus_repair *wanted = &msg->message.as.repair;
+    const struct replica_id *from = &msg->envelope.from;
+    struct partition *partition = replica->partition;
 
     if (wanted->offset == REPAIR_NOTICE_OFFSET) {
-        int32_t peer = consensus_find_member(&replica->consensus, &msg->envelope.from);
+        int32_t peer = consensus_find_member(&replica->consensus, from);
         if (peer != QUORUM_NO_MEMBER) {
             replica->streams[peer].damaged_ns = replica_now_ns(replica);
         }
         return;
     }
-    bool is_valid = wanted->offset >= 0 && wanted->offset_end > wanted->offset &&
-                    wanted->offset_end <= replica->partition->offset_committed;
-    if (wanted->offset >= 0 && send_snapshot_for_config(replica, msg)) {
+    if (wanted->offset < 0) {
         return;
     }
-    if (!is_valid) {
+    /* A repair request for an empty range is a request for a snapshot. */
+    bool is_gone = wanted->offset_end == wanted->offset ||
+                   wanted->offset < replica->consensus.log_start.end ||
+                   wanted->offset < segment_log_cleaned_end(partition->segments);
+    if (is_gone && send_snapshot_for_config(replica, from, &msg->message)) {
         return;
     }
-    inline_request_dir(replica->partition); /* Repairs are served from segments only. */
-    struct peer_read *read = repair_source_add(replica, &msg->envelope.from, &msg->message,
-                                               wanted->offset, wanted->offset_end);
+    int64_t end = wanted->offset_end;
+    if (!wanted->is_copy && wanted->offset >= partition->offset_end) {
+        struct consensus_message response = repair_response_to(replica, &msg->message);
+        response.as.repair.is_missing = true;
+        replica_send_to(replica, from, &response, (struct bytes){0});
+        return;
+    }
+    if (!wanted->is_copy) {
+        end = MIN(end, partition->offset_committed);
+    }
+    if (end <= wanted->offset || end > partition->offset_committed) {
+        return;
+    }
+    inline_request_dir(partition); /* Repairs are served from segments only. */
+    struct peer_read *read = repair_source_add(replica, from, &msg->message, wanted->offset, end);
     if (!read) {
         return;
     }
@@ -99,12 +137,19 @@ void repair_on_request(struct replica *replica, const struct peer_msg *msg)
 static void repair_send_response(struct replica *replica, const struct peer_read *read)
 {
     const struct segment_run *run = &read->log.reader.run;
-    struct peer_msg msg = {.message = read->message, .batches = run->data};
+    struct peer_msg msg = {.message = repair_response_to(replica, &read->message),
+                           .batches = run->data};
     struct consensus_repair *response = &msg.message.as.repair;
 
-    msg.message.kind = CONSENSUS_REPAIR_RESPONSE;
-    msg.message.promised_epoch = replica->consensus.promised_epoch_durable;
-    msg.message.config_end = replica->consensus.config_end;
+    bool is_damaged = read->log.err == PYR_ERR_CORRUPT && !segment_view_is_stale(&read->log.view);
+    if (is_damaged && !response->is_copy) {
+        /* This replica's state may date from before the damage, and so be more complete than one
+         * that the requester could build around a gap. */
+        (void)send_snapshot_for_config(replica, &read->to, &read->message);
+        response->is_missing = true;
+        repair_respond(replica, &read->to, &msg.message, (struct bytes){0});
+        return;
+    }
     response->is_compacted = read->log.view.info.is_cleaned;
     if (response->is_compacted && !response->is_copy) {
         msg.batches = (struct bytes){0};
@@ -116,23 +161,27 @@ static void repair_send_response(struct replica *replica, const struct peer_read
     }
     response->internal_count = run->internal_count;
     response->checksum = response->is_copy ? checksum_crc32c(0, msg.batches) : 0;
-    /* Respond even if the requester is not in this replica's configuration. The requester's own
-     * configuration may be corrupt, so it may not know which nodes to ask. */
-    if (replica_is_self(replica, &read->to)) {
-        install_on_batches(replica, &msg);
-    } else {
-        replica_send_to(replica, &read->to, &msg.message, msg.batches);
-    }
+    repair_respond(replica, &read->to, &msg.message, msg.batches);
 }
 
 /* Return whether the batches that @read fetched for a peer's repair request may be sent now. */
 static bool source_is_ready(struct replica *replica, struct peer_read *read)
 {
     struct partition *partition = replica->partition;
-    if (read->message.kind != CONSENSUS_REPAIR || !read->message.as.repair.is_copy) {
+    if (read->message.kind != CONSENSUS_REPAIR) {
         return true;
     }
     bool is_damaged = read->log.err == PYR_ERR_CORRUPT || read->log.err == PYR_ERR_IO;
+    if (!read->message.as.repair.is_copy) {
+        if (is_damaged && !read->log.view.passes_gaps) {
+            /* The first batches may be intact. A read next to a gap cannot verify the running hash,
+             * but a repair in place does that itself. */
+            read->log.view.passes_gaps = true;
+            read->is_done = false;
+            peer_read_start(read);
+        }
+        return read->is_done;
+    }
     if (is_damaged && read->log.want.bytes_max > 1) {
         /* The read hit corrupt data. Retry with only the first batch, which may be intact. The
          * requester may be unable to get that batch elsewhere, because the other replicas may be

@@ -243,6 +243,9 @@ enum pyr_err replica_open_start(struct partition *partition,
         (struct io_timer){.fire = timer_fire, .ctx = replica, .deadline_ns = IO_TIME_NEVER};
     replica->start_retry_ns = UINT64_MAX;
     replica->damage = partition->damage_offset;
+    if (replica->damage >= 0) {
+        replica->damage_queue.check = LOG_CHECK_WANTED;
+    }
     core_init(replica, rows);
     config_history_init(&replica->membership, io);
     partition_state_init(&replica->state, io);

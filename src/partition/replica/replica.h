@@ -126,7 +126,8 @@ struct replica_counts {
     uint64_t resets;   /* Resets of this log from a leader's snapshot. */
     uint64_t installs; /* Times that segments copied from peers replaced the local ones. */
     uint64_t installs_abandoned;
-    uint64_t appends; /* Messages whose batches were appended. */
+    uint64_t repair_installs; /* Those of `installs` that replaced damaged segments. */
+    uint64_t appends;         /* Messages whose batches were appended. */
     uint64_t epoch_starts;
     uint64_t batch_msgs_sent; /* Messages sent with batches. */
     uint64_t throttles;       /* Times that a lagging follower was throttled. */
@@ -621,9 +622,17 @@ void partition_report_damage(struct partition *partition, int64_t offset);
 /** Like partition_report_damage(), for the scrub. @offset is -1 if all of @segment is suspect. */
 void partition_report_scrub_damage(struct partition *partition, int64_t segment, int64_t offset);
 
-/** Return the damaged records of which no copy exists, or NULL if none are known. Only one segment
- * is examined at a time. */
+/** Start to scan all segments of @replica for damage. */
+void replica_check_log(struct replica *replica);
+
+/** Return what is known about the losses in the whole log of @replica. */
+struct segment_damage_summary replica_damage(const struct replica *replica);
+
+/** Return the lost records of the segment that can be accepted or filled next, or NULL. */
 const struct segment_loss *replica_loss(const struct replica *replica);
+
+/** Return whether @replica is the one that drops or fills gaps: the leader, or the only one. */
+bool replica_may_drop_loss(const struct replica *replica);
 
 /** Check that the loss of @replica can be accepted. Errors: PYR_ERR_NOT_FOUND if no damage is
  * known, PYR_ERR_BUSY while it is being examined, PYR_ERR_UNSUPPORTED, and PYR_ERR_FAILED. */

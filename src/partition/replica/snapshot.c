@@ -184,7 +184,7 @@ static enum pyr_err segment_read(struct io_task *task, struct pyr_error *reterr)
 
     build->gap = (struct segment_gap){0};
     enum pyr_err err = log_reader_read(&build->reader, &build->view, build->want, reterr);
-    if (err == PYR_ERR_CORRUPT && build->view.is_only_copy) {
+    if (err == PYR_ERR_CORRUPT && build->view.passes_gaps) {
         return segment_gap_find(&build->view, build->want.offset, &build->gap, reterr);
     }
     return err;
@@ -249,8 +249,9 @@ static enum pyr_err apply_log(struct replica *replica, int64_t offset)
  * operator to accept the loss (loss.c). */
 static enum pyr_err skip_gap(struct replica *replica, const struct segment_gap *gap)
 {
-    if (replica->damage < 0) {
-        replica->damage = gap->offset;
+    if (!segment_damage_has_gaps(replica->partition->segments, gap->offset)) {
+        damage_queue_add(replica, gap->offset);
+        damage_queue_add_gap(replica, gap->offset);
     }
     partition_state_skip(&replica->state, gap->offset_end, gap->offset_end - gap->record_end.value);
     return apply_log(replica, gap->offset_end);
@@ -270,8 +271,7 @@ static enum pyr_err build_continue(struct replica *replica)
         return apply_log(replica, replica->state.conditions.offset_end);
     }
     if (err == PYR_ERR_CORRUPT || (err == PYR_ERR_IO && replica->config.rules.voter_count > 1)) {
-        replica->damage =
-            replica->damage < 0 ? build->want.offset : replica->damage; /* See repair.c. */
+        damage_queue_add(replica, build->want.offset);
         return snapshot_await(replica, snapshot);
     }
     replica->state = build->state;
@@ -312,6 +312,7 @@ static enum pyr_err build_start(struct replica *replica)
     }
     replica->snapshot_awaited = (struct quorum_position){0};
     replica->counts.state_builds++;
+    replica->has_closed_gap = false;
     file_write_free(&replica->write);
     build = io_alloc(replica->state.io, sizeof *build, _Alignof(struct state_build));
     if (!build) {
@@ -541,7 +542,7 @@ static uint64_t save_bytes(const struct replica *replica)
 /* Return whether replay skipped damaged batches that have since been repaired or dropped. */
 static bool has_outlived_gap(const struct replica *replica)
 {
-    return replica->state.producers.gap_end > 0 && replica->damage < 0;
+    return replica->state.producers.gap_end > 0 && replica->has_closed_gap;
 }
 
 uint64_t replica_state_due_ns(const struct replica *replica)

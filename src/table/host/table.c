@@ -611,7 +611,8 @@ static void update_readable_from(struct table_host *table)
 /* Build the table again after its log has dropped damaged records, which may hold its values. */
 static void forget_lost_records(struct table_host *table)
 {
-    uint64_t losses = replica_counts(table->hosted->replica)->losses;
+    const struct replica_counts *counts = replica_counts(table->hosted->replica);
+    uint64_t losses = counts->losses + counts->repair_installs; /* A follower copies the loss. */
 
     if (table->losses != losses && !table->applier.is_reading) {
         table->losses = losses;
@@ -654,12 +655,13 @@ enum pyr_err table_advance(struct hosted_partition *hosted, struct pyr_error *re
     if (table->failure.code != PYR_OK) {
         return err_set(reterr, table->failure.code, "%s", table->failure.message);
     }
-    const struct segment_loss *loss = replica_loss(hosted->replica);
-    if (loss && table->state == TABLE_RUNNING && table->applied.version < loss->end.value) {
+    const struct segment_loss loss = replica_damage(hosted->replica).loss;
+    if (loss.record_count > 0 && table->state == TABLE_RUNNING &&
+        table->applied.version < loss.end.value) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "table '%s' cannot be loaded, because its records from offset %" PRId64
                        " are damaged; run 'pyralog why'",
-                       hosted->name, loss->first.value);
+                       hosted->name, loss.first.value);
     }
     return PYR_OK;
 }

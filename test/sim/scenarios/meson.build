@@ -6,7 +6,7 @@ scenarios = {
   'leaders': ['node/test_failover.c', 'node/test_leaders.c', 'node/test_node_heartbeat.c'],
   'healing': ['node/test_healing.c'],
   'loss': ['node/test_loss.c'],
-  'damage_matrix': ['node/damage_fixture.c', 'node/test_damage_matrix.c', 'node/test_mirror.c'],
+  'damage_matrix': ['node/damage_fixture.c', 'node/test_damage_matrix.c', 'node/test_mirror.c', 'node/test_shared_loss.c'],
   'many_partitions': ['node/test_many_partitions.c'],
   'large_cluster': ['node/test_add_nodes.c', 'node/test_large_cluster.c'],
   'admin': ['node/test_admin.c', 'node/test_feature_level.c', 'node/test_leader_call.c', 'kafka/test_kafka_admin.c'],

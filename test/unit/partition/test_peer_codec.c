@@ -98,6 +98,7 @@ static bool is_same(const struct consensus_message *left, const struct consensus
                left->as.repair.offset_end == right->as.repair.offset_end &&
                left->as.repair.is_copy == right->as.repair.is_copy &&
                left->as.repair.is_compacted == right->as.repair.is_compacted &&
+               left->as.repair.is_missing == right->as.repair.is_missing &&
                left->as.repair.checksum == right->as.repair.checksum &&
                left->as.repair.cleaned_to == right->as.repair.cleaned_to &&
                left->as.repair.marker_span == right->as.repair.marker_span &&
