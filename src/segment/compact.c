@@ -819,6 +819,7 @@ void segment_compact_destroy(struct segment_compact *compact)
     io_free(compact->io, compact->buffer.data);
     io_free(compact->io, compact->history);
     io_free(compact->io, compact->copies);
+    io_free(compact->io, compact->file_copies);
     log->is_compacting = false;
     io_free(compact->io, compact);
 }

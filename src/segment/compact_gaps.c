@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "io/by_path.h"
 #include "segment/compact_internal.h"
+#include "segment/fill_file.h"
 
 enum pyr_err compact_settle_batch(struct segment_compact *compact,
                                   struct bytes batch,
@@ -99,8 +100,7 @@ static enum pyr_err write_copy(struct segment_compact *compact,
                                const struct batch_iter *iter)
 {
     struct segment_writer *writer = &compact->group.writer;
-    const struct bytes_mut data = {compact->copies + (iter->data.data - compact->copies),
-                                   iter->data.count};
+    const struct bytes_mut data = {compact->next_copies.data, iter->data.count};
     int64_t count = batch_offset_end(&iter->header) - iter->header.base_offset;
     struct segment_batch batch;
     const char *why = NULL;
@@ -124,21 +124,46 @@ static enum pyr_err write_copy(struct segment_compact *compact,
     return err;
 }
 
+/* Refill `next_copies` if it is used up. It stays empty after the last copy. */
+static enum pyr_err load_copies(struct segment_compact *compact)
+{
+    if (compact->next_copies.count > 0) {
+        return PYR_OK;
+    }
+    if (compact->file_position == compact->drop.file_bytes) {
+        compact->next_copies = (struct bytes_mut){compact->copies, compact->drop.copies.count};
+        compact->drop.copies = (struct bytes){0};
+        return PYR_OK;
+    }
+    /* The writer may still point into the old buffer. */
+    TRY(segment_writer_flush(&compact->group.writer, &compact->error));
+    TRY(fill_file_read(compact->io, compact->dir, compact->file_position, compact->drop.file_bytes,
+                       &compact->next_copies, &compact->error));
+    io_free(compact->io, compact->file_copies);
+    compact->file_copies = compact->next_copies.data;
+    compact->file_position += (int64_t)compact->next_copies.count;
+    return PYR_OK;
+}
+
 /* Write the records of @gap. Its internal entries are padded after them. */
 static enum pyr_err write_gap_records(struct segment_compact *compact, struct segment_gap gap)
 {
-    struct batch_iter iter = {.rest = compact->drop.copies};
+    struct bytes_mut *copies = &compact->next_copies;
 
     TRY(segment_writer_pad(&compact->group.writer, gap.offset, gap.offset - gap.record_offset.value,
                            &compact->error));
-    while (batch_iter_next(&iter) && batch_offset_end(&iter.header) <= gap.record_end.value) {
-        compact->drop.copies = iter.rest;
+    for (;;) {
+        TRY(load_copies(compact));
+        struct batch_iter iter = {.rest = {copies->data, copies->count}};
+        if (!batch_iter_next(&iter) || batch_offset_end(&iter.header) > gap.record_end.value) {
+            return drop_records(compact, &gap, gap.record_end);
+        }
         if (iter.header.base_offset >= gap.record_offset.value) {
             TRY(drop_records(compact, &gap, (struct record_offset){iter.header.base_offset}));
             TRY(write_copy(compact, &gap, &iter));
         }
+        *copies = (struct bytes_mut){copies->data + iter.data.count, iter.rest.count};
     }
-    return drop_records(compact, &gap, gap.record_end);
 }
 
 /* Write @gap in one part for each epoch. A consumer that got offsets from beyond the end of a
@@ -185,6 +210,9 @@ enum pyr_err compact_prepare_to_drop_gaps(struct segment_compact *compact)
 {
     char path[PATH_BYTES_MAX];
 
+    if (compact_has_accepted_gaps(compact)) {
+        fill_file_remove(compact->io, compact->dir);
+    }
     /* A table's snapshot may refer to the lost records for its values. */
     segment_path_join(path, compact->dir, SEGMENT_TABLE_FILE_NAME);
     const struct segment_compact_report *report = &compact->report;

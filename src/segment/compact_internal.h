@@ -65,7 +65,10 @@ struct segment_compact {
     size_t history_capacity;
     bool drops_gaps; /* The options had `drop`, of which this is a copy. */
     struct segment_drop drop;
-    uint8_t *copies; /* The buffer into which drop.copies points. */
+    uint8_t *copies;              /* The buffer into which drop.copies points. */
+    uint8_t *file_copies;         /* The batches last read from the fill file. */
+    int64_t file_position;        /* Where they end in that file. */
+    struct bytes_mut next_copies; /* The unused rest of one of those two buffers. */
     struct lost_markers lost_markers;
     struct segment_gap_file gap_file;
     struct segment_compact_report report;

@@ -60,6 +60,7 @@ struct segment_drop {
     /* Verified batches from a backup, in the order of their record offsets. Those that lie within a
      * gap take its place, and their records are not lost. */
     struct bytes copies;
+    int64_t file_bytes; /* The size of more such batches, which come first; see fill_file.h. */
     /* Also settle the transactions whose markers are in the gaps. lost_markers_init() says what the
      * caller must wait for. */
     bool settles_transactions;

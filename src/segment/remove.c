@@ -17,6 +17,7 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "io/by_path.h"
+#include "segment/fill_file.h"
 #include "segment/internal.h"
 #include "segment/rebuild_index.h"
 
@@ -350,6 +351,7 @@ static enum action choose_action(const struct recovery_point *point,
         return ACTION_KEEP;
     }
     if (segment_name_is_log_wide(entry->name, SEGMENT_NEW_SUFFIX) ||
+        strcmp(entry->name, SEGMENT_FILL_FILE_NAME) == 0 ||
         strcmp(entry->name, SEGMENT_PREPARED_FILE_NAME) == 0) {
         return ACTION_REMOVE;
     }

@@ -210,6 +210,24 @@ class DiskErrors(unittest.TestCase):
         self.assertEqual(cluster.type("consume", "orders").stdout, "first\n" + "".join(lines))
         harness.wait_for("health", lambda: cluster.type("why").returncode == 0)
 
+    def test_fill_large_gap(self):
+        """disk errors: `backup fill` finds and replaces more damaged records than fit into a request"""
+        cluster = harness.Cluster(1, SMALL)
+        self.start(cluster)
+        backup = cluster.directory / "backup"
+        lines = "".join(f"{number:09999}\n" for number in range(2400))
+        cluster.type("produce", "--compression=none", "orders", lines=lines).check_returncode()
+        cluster.type("backup", "create", backup).check_returncode()
+        cluster.stop()
+        with max(cluster.nodes[1].data.glob("orders-0/*.log"), key=lambda path: path.stat().st_size).open("r+b") as file:
+            file.write(bytes(18 << 20))
+        cluster.start()
+
+        self.assertEqual(cluster.type("backup", "fill", backup).stderr, "")
+
+        self.assertTrue(cluster.type("consume", "orders").stdout == "first\n" + lines)
+        self.assertEqual(list(cluster.nodes[1].data.glob("orders-0/fill*")), [])
+
     def test_same_damage_on_all_replicas(self):
         """disk errors: damage that three replicas share costs only its own record, which can be filled in or given up"""
         cluster = harness.Cluster(3)

@@ -14,7 +14,10 @@
 #include "io/grow.h"
 #include "metadata/records.h"
 
-enum { FILL_POLL_MS = 200 };
+enum {
+    FILL_POLL_MS = 200,
+    FILL_PART_BYTES = MIB, /* Maximum size of a request, unless a single batch is larger. */
+};
 
 struct fill {
     struct backup *backup;
@@ -24,7 +27,9 @@ struct fill {
     bool has_requested_check;
 
     /* The backup's copies of the batches that are damaged in one segment. */
-    uint8_t *copies;
+    bool is_sending; /* Otherwise they are only being counted. */
+    int64_t sent_bytes;
+    uint8_t *copies; /* Those for the next request. */
     size_t copies_bytes;
     size_t copies_capacity;
     int64_t copied_count; /* How many damaged offsets they cover. */
@@ -45,8 +50,40 @@ static int64_t count_damaged(const struct wire_fill_loss_response *damage,
     return count;
 }
 
-/* Keep those of @batches that @damage lists. */
-static enum pyr_err keep_copies(struct fill *fill,
+/* Send the collected copies, again and again while the node is busy. */
+static enum pyr_err send_copies(struct fill *fill, bool has_more, struct pyr_error *reterr)
+{
+    struct client *client = fill->backup->client;
+
+    for (uint32_t wait_ms = 1;; wait_ms = MIN(2 * wait_ms, FILL_POLL_MS)) {
+        struct wire_message message = {
+            .kind = WIRE_FILL_LOSS,
+            .as.fill_loss = {.batches = {fill->copies, fill->copies_bytes},
+                             .lost_max = fill->lost_count,
+                             .position = fill->sent_bytes,
+                             .has_more = has_more}};
+        struct client_call call;
+        enum pyr_err err = client_run(client, &fill->route, &message, &call, reterr);
+        const struct wire_fill_loss_response response = call.response.as.fill_loss_response;
+        client_call_release(client, &call);
+        TRY(err);
+        if (response.has_taken_batches) {
+            break;
+        }
+        if (!response.is_damaged) {
+            return err_set(
+                reterr, PYR_ERR_NOT_FOUND,
+                "the damage was repaired or dropped during the fill; see the node's log");
+        }
+        engine_sleep(client, wait_ms);
+    }
+    fill->sent_bytes += (int64_t)fill->copies_bytes;
+    fill->copies_bytes = 0;
+    return PYR_OK;
+}
+
+/* Count or send those of @batches that @damage lists. */
+static enum pyr_err take_copies(struct fill *fill,
                                 const struct wire_fill_loss_response *damage,
                                 struct bytes batches,
                                 struct pyr_error *reterr)
@@ -61,10 +98,12 @@ static enum pyr_err keep_copies(struct fill *fill,
         if (count == 0 || header->record_count == 0) {
             continue;
         }
-        if (fill->copies_bytes + iter.data.count > BATCH_BYTES_MAX) {
-            return err_set(reterr, PYR_ERR_TOO_LARGE,
-                           "more than 16 MiB of one segment are damaged; restore the topic from "
-                           "the backup instead");
+        if (!fill->is_sending) {
+            fill->copied_count += count;
+            continue;
+        }
+        if (fill->copies_bytes > 0 && fill->copies_bytes + iter.data.count > FILL_PART_BYTES) {
+            TRY(send_copies(fill, true, reterr));
         }
         if (!IO_RESERVE(fill->backup->io, &fill->copies, &fill->copies_capacity,
                         fill->copies_bytes + iter.data.count)) {
@@ -72,7 +111,6 @@ static enum pyr_err keep_copies(struct fill *fill,
         }
         memcpy(fill->copies + fill->copies_bytes, iter.data.data, iter.data.count);
         fill->copies_bytes += iter.data.count;
-        fill->copied_count += count;
     }
     return PYR_OK;
 }
@@ -91,7 +129,7 @@ static enum pyr_err read_copies(struct fill *fill,
             struct bytes_mut data = {0};
             TRY(backup_file_read(fill->backup, file, &data, reterr));
             enum pyr_err err =
-                keep_copies(fill, damage, (struct bytes){data.data, data.count}, reterr);
+                take_copies(fill, damage, (struct bytes){data.data, data.count}, reterr);
             io_free(fill->backup->io, data.data);
             TRY(err);
         }
@@ -102,8 +140,8 @@ static enum pyr_err read_copies(struct fill *fill,
     return PYR_OK;
 }
 
-/* Collect the copies for @damage, and check that they are enough. */
-static enum pyr_err prepare_copies(struct fill *fill,
+/* Count the copies for @damage, and check that they are enough. */
+static enum pyr_err check_coverage(struct fill *fill,
                                    const struct wire_fill_loss_response *damage,
                                    struct pyr_error *reterr)
 {
@@ -145,7 +183,7 @@ static void count_copies(struct fill *fill)
     struct pyr_error warning;
 
     backup->totals.records += (uint64_t)fill->copied_count;
-    backup->totals.bytes += fill->copies_bytes;
+    backup->totals.bytes += (uint64_t)fill->sent_bytes;
     if (fill->lost_count > 0) {
         (void)err_set(&warning, PYR_ERR_NOT_FOUND,
                       "%s-%" PRId64 ": dropping %" PRId64 " damaged offsets that the backup lacks",
@@ -155,29 +193,37 @@ static void count_copies(struct fill *fill)
     }
 }
 
-/* Send the copies, if there are any, and prepare those that the node needs next. */
-static enum pyr_err exchange_copies(struct fill *fill,
-                                    bool *ret_is_damaged,
-                                    struct pyr_error *reterr)
+/* Read the backup twice for @damage: to check that it has enough copies, and to send them. */
+static enum pyr_err fill_segment(struct fill *fill,
+                                 const struct wire_fill_loss_response *damage,
+                                 struct pyr_error *reterr)
+{
+    fill->is_sending = false;
+    fill->copied_count = 0;
+    fill->sent_bytes = 0;
+    TRY(check_coverage(fill, damage, reterr));
+    fill->is_sending = true;
+    TRY(read_copies(fill, damage, reterr));
+    TRY(send_copies(fill, false, reterr));
+    count_copies(fill);
+    return PYR_OK;
+}
+
+/* Fill the segment that waits for copies, if there is one. */
+static enum pyr_err fill_next_segment(struct fill *fill,
+                                      bool *ret_is_damaged,
+                                      struct pyr_error *reterr)
 {
     struct client *client = fill->backup->client;
     struct wire_message message = {.kind = WIRE_FILL_LOSS,
-                                   .as.fill_loss = {.batches = {fill->copies, fill->copies_bytes},
-                                                    .lost_max = fill->lost_count,
-                                                    .checks_log = !fill->has_requested_check}};
+                                   .as.fill_loss.checks_log = !fill->has_requested_check};
     struct client_call call;
 
     enum pyr_err err = client_run(client, &fill->route, &message, &call, reterr);
     const struct wire_fill_loss_response *damage = &call.response.as.fill_loss_response;
-    if (err == PYR_OK && damage->has_taken_batches) {
-        count_copies(fill);
-    }
     fill->has_requested_check = true;
-    fill->copies_bytes = 0;
-    fill->copied_count = 0;
-    fill->lost_count = 0;
     if (err == PYR_OK && damage->range_count > 0) {
-        err = prepare_copies(fill, damage, reterr);
+        err = fill_segment(fill, damage, reterr);
     }
     *ret_is_damaged = err == PYR_OK && damage->is_damaged;
     client_call_release(client, &call);
@@ -188,10 +234,10 @@ static enum pyr_err fill_gaps_of_partition(struct fill *fill, struct pyr_error *
 {
     bool is_damaged = false;
 
-    TRY(exchange_copies(fill, &is_damaged, reterr));
+    TRY(fill_next_segment(fill, &is_damaged, reterr));
     for (uint32_t wait_ms = 1; is_damaged; wait_ms = MIN(2 * wait_ms, FILL_POLL_MS)) {
         engine_sleep(fill->backup->client, wait_ms);
-        TRY(exchange_copies(fill, &is_damaged, reterr));
+        TRY(fill_next_segment(fill, &is_damaged, reterr));
     }
     return PYR_OK;
 }

@@ -128,8 +128,11 @@ void fill_loss_start(struct hosted_partition *hosted, struct op *op)
     }
     enum pyr_err err = check_loss(hosted, &error);
     if (err == PYR_OK && request->batches.count > 0) {
-        err =
-            replica_fill_loss(hosted->replica, request->batches, MAX(request->lost_max, 0), &error);
+        const struct fill_part part = {.batches = request->batches,
+                                       .position = request->position,
+                                       .has_more = request->has_more,
+                                       .lost_max = MAX(request->lost_max, 0)};
+        err = replica_fill_loss(hosted->replica, &part, &error);
     }
     if (err != PYR_OK && err != PYR_ERR_BUSY && err != PYR_ERR_NOT_FOUND) {
         op_fail(hosted->broker, op, &error, hosted_leader(hosted));

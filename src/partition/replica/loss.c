@@ -9,6 +9,7 @@
  *   MEASURING  jobs restore what the WAL still has, and count the rest (log/loss_scan.h)
  *   EVICTING   the local log is trimmed past the damaged records that the object store has
  *   FOUND      the node reports the loss, until it is accepted or filled from a backup
+ *   STORING    a job adds a part of a large fill to a file; the state is then FOUND again
  *   ACCEPTED   a snapshot and a checkpoint are made to cover the segment
  *   DROPPING   compaction rewrites the segment without its gaps (cleanup/compaction.c)
  *
@@ -39,6 +40,7 @@
 #include "partition/replica/internal.h"
 #include "partition/replica/tier.h"
 #include "partition/replica/transactions.h"
+#include "segment/fill_file.h"
 
 enum { MEASURE_STEP_BYTES = 8 * MIB };
 
@@ -49,6 +51,7 @@ enum loss_state {
     LOSS_MEASURING,
     LOSS_EVICTING,
     LOSS_FOUND,
+    LOSS_STORING,
     LOSS_ACCEPTED,
     LOSS_DROPPING
 };
@@ -66,6 +69,8 @@ struct replica_loss {
     /* All transactions of the damaged segment have ended below this offset; 0 if not yet known. */
     int64_t markers_end;
     uint64_t due_ns;
+    int64_t stored_bytes; /* The size of the batches in the fill file, which precede `copies`. */
+    struct pyr_error store_error;
 };
 
 static void free_copies(struct replica_loss *loss)
@@ -157,6 +162,23 @@ static void accept_records(struct replica_loss *loss, int64_t record_count)
     replica_schedule(loss->replica);
 }
 
+static void loss_job_done(struct io_job *job)
+{
+    struct replica_loss *loss = job->ctx;
+
+    loss->is_running = false;
+    loss->replica->reads--;
+    replica_schedule(loss->replica);
+}
+
+static void loss_start_job(struct replica_loss *loss, void (*run)(struct io_job *job))
+{
+    loss->is_running = true;
+    loss->replica->reads++;
+    loss->job = (struct io_job){.run = run, .done = loss_job_done, .ctx = loss};
+    io_job_start(loss->replica->partition->shard->loop, &loss->job);
+}
+
 /* -- Measuring -- */
 
 static void measure_run(struct io_job *job)
@@ -166,24 +188,12 @@ static void measure_run(struct io_job *job)
     loss->error.code = loss_scan_run(&loss->scan, MEASURE_STEP_BYTES, &loss->error);
 }
 
-static void measure_done(struct io_job *job)
-{
-    struct replica_loss *loss = job->ctx;
-
-    loss->is_running = false;
-    loss->replica->reads--;
-    replica_schedule(loss->replica);
-}
-
 static void measure_step(struct replica *replica)
 {
     struct replica_loss *loss = replica->loss;
 
     if (loss->error.code == PYR_OK && !loss_scan_is_done(&loss->scan)) {
-        loss->is_running = true;
-        replica->reads++;
-        loss->job = (struct io_job){.run = measure_run, .done = measure_done, .ctx = loss};
-        io_job_start(replica->partition->shard->loop, &loss->job);
+        loss_start_job(loss, measure_run);
         return;
     }
     loss_scan_end(replica->partition, &loss->scan);
@@ -297,11 +307,31 @@ static enum pyr_err check_copies(struct bytes batches, struct pyr_error *reterr)
     return PYR_OK;
 }
 
+static void store_copies_run(struct io_job *job)
+{
+    struct replica_loss *loss = job->ctx;
+    const struct partition *partition = loss->replica->partition;
+    const struct bytes batches = {loss->copies.data, loss->copies.count};
+    char dir[PATH_BYTES_MAX];
+
+    dir_path(partition->shard->dir, partition->name, dir);
+    loss->store_error.code =
+        fill_file_write(partition->shard->io, dir, loss->stored_bytes, batches, &loss->store_error);
+}
+
+static void finish_storing(struct replica_loss *loss)
+{
+    loss->stored_bytes += (int64_t)loss->copies.count;
+    free_copies(loss);
+    loss->error = loss->store_error;
+    loss->state = LOSS_FOUND;
+}
+
 enum pyr_err replica_fill_loss(struct replica *replica,
-                               struct bytes batches,
-                               int64_t lost_max,
+                               const struct fill_part *part,
                                struct pyr_error *reterr)
 {
+    const struct bytes batches = part->batches;
     struct replica_loss *loss = replica->loss;
     struct partition *partition = replica->partition;
     struct io *io = partition->shard->io;
@@ -313,10 +343,16 @@ enum pyr_err replica_fill_loss(struct replica *replica,
                        partition->name);
     }
     TRY(loss_check_fill(partition, loss->offset, reterr));
-    if (lost_max == 0 && producers_may_lack_markers(&replica->state.producers)) {
+    if (part->lost_max == 0 && producers_may_lack_markers(&replica->state.producers)) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "the damage in log '%s' may include the outcome of a transaction, which a "
                        "backup cannot bring back; accept the loss, which aborts that transaction",
+                       partition->name);
+    }
+    if (part->position < 0 || part->position > loss->stored_bytes) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "the leader or the damage of log '%s' has changed during the fill; run the "
+                       "command again",
                        partition->name);
     }
     TRY(check_copies(batches, reterr));
@@ -327,7 +363,14 @@ enum pyr_err replica_fill_loss(struct replica *replica,
     }
     budget_charge(io, ACCOUNT_NODE, MEMORY_SEGMENTS, (int64_t)batches.count);
     loss->copies = (struct bytes_mut){memcpy(data, batches.data, batches.count), batches.count};
-    accept_records(loss, MIN(lost_max, loss->scan.found.record_count));
+    loss->stored_bytes = part->position;
+    if (part->has_more) {
+        loss->state = LOSS_STORING;
+        loss_start_job(loss, store_copies_run);
+    } else {
+        accept_records(loss, MIN(part->lost_max, loss->scan.found.record_count));
+        loss->drop.permission.file_bytes = loss->stored_bytes;
+    }
     return PYR_OK;
 }
 
@@ -539,6 +582,9 @@ void loss_step(struct replica *replica)
     if (is_loss_obsolete(replica)) {
         loss_free(replica); /* The next repair decides what remains to be done. */
         return;
+    }
+    if (loss->state == LOSS_STORING) {
+        finish_storing(loss);
     }
     if (loss->state == LOSS_CLOSING) {
         enum pyr_err err = loss_scan_begin(partition, loss->offset, &loss->scan, NULL);

@@ -647,12 +647,18 @@ bool replica_loss_may_abort(const struct replica *replica);
 /** Return the offsets of replica_loss(), or NULL unless it waits to be accepted or filled. */
 const struct segment_loss_ranges *replica_loss_ranges(const struct replica *replica);
 
-/** Start to replace the records of replica_loss() with the untrusted @batches from a backup, which
- * have record offsets. The rewrite fails if more than @lost_max records have no copy there. The
- * errors are those above, PYR_ERR_INVALID and PYR_ERR_NO_MEMORY. */
+/* Some of the batches from a backup that fill the gaps of one segment. */
+struct fill_part {
+    struct bytes batches; /* Untrusted, and with record offsets. */
+    int64_t position;     /* The total size of the earlier parts. */
+    bool has_more;
+    int64_t lost_max; /* The rewrite fails if more records than this have no copy. */
+};
+
+/** Take @part and, if it is the last, start to replace the records of replica_loss(). The errors
+ * are those above, PYR_ERR_INVALID and PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err replica_fill_loss(struct replica *replica,
-                                          struct bytes batches,
-                                          int64_t lost_max,
+                                          const struct fill_part *part,
                                           struct pyr_error *reterr);
 
 /** Forget the damage that the scrub has found in @partition, because it is repaired. */
