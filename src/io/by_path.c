@@ -75,6 +75,14 @@ enum pyr_err io_path_replace(struct io *io,
     return err_check_errno(reterr, io_rename(io, path_new, path), "rename '%s'", path_new);
 }
 
+bool io_path_is_short(struct io *io, const char *path, int64_t bytes)
+{
+    struct io_stat stat;
+
+    int errnum = io_stat(io, path, &stat);
+    return errnum == ENOENT || (errnum == 0 && stat.bytes < bytes);
+}
+
 enum pyr_err io_dir_list(struct io *io,
                          const char *dir,
                          struct io_entries *ret_entries,

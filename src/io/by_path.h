@@ -31,6 +31,10 @@ MUST_CHECK enum pyr_err io_path_replace(struct io *io,
                                         bool syncs,
                                         struct pyr_error *reterr);
 
+/** Return whether the file @path is missing or has less than @bytes. Any other error proves
+ * neither, and gives false. */
+bool io_path_is_short(struct io *io, const char *path, int64_t bytes);
+
 /** Call io_list(), and describe a failure in @reterr. */
 MUST_CHECK enum pyr_err io_dir_list(struct io *io,
                                     const char *dir,

@@ -29,6 +29,7 @@
 #include "node/replica/rpc.h"
 #include "node/service/accounting.h"
 #include "node/service/backlog.h"
+#include "partition/cleanup/cleanup.h"
 #include "segment/file_write.h"
 
 #define GRACE_NEVER_NS (UINT64_MAX / 4)
@@ -157,6 +158,18 @@ static void check_health(struct broker_shard *broker)
     features_check_health(broker);
 }
 
+static void report_lost_wal_files(struct broker_shard *broker)
+{
+    uint32_t count = shard_take_lost_wal_count(broker->shard);
+
+    if (count > 0) {
+        broker_log_warning(broker, "wal_repaired",
+                           "replacing %s that another program has deleted or truncated; make sure "
+                           "that nothing else changes the data directory",
+                           plural(count, "WAL file").text);
+    }
+}
+
 void broker_step(struct broker_shard *broker)
 {
     broker->now_ns = io_now_mono_ns(broker->io);
@@ -170,6 +183,7 @@ void broker_step(struct broker_shard *broker)
     cluster_clock_step(broker, broker->manager ? broker->manager->node_list.nodes : NULL);
     disk_space_step(broker);
     shard_step(broker->shard);
+    report_lost_wal_files(broker);
     io_turn_end_phase("planning flushes, retention and checkpoints");
     replica_manager_step(broker);
     io_turn_end_phase("starting and stopping replicas");

@@ -119,6 +119,7 @@ static enum pyr_err shard_start(struct shard *shard,
         shard_set_space(shard, 0, options->spare_bytes, false);
     }
     TRY(recovery_run(shard, report, reterr));
+    shard->files.recreates_files = shard->dir->is_node;
     return wal_start(shard->wal, reterr);
 }
 
@@ -180,6 +181,7 @@ void shard_step(struct shard *shard)
     file_cache_shrink_if_needed(&shard->files);
     cache_follow_budget(&shard->cache);
     shard_flush_step(shard);
+    shard_lost_files_step(shard);
     shard_retention_step(shard);
     shard_checkpoint_step(shard);
     shard_inline_step(shard);

@@ -202,6 +202,9 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define SCRUB_FIRST_NS       UINT64_C(60000000000)
 #define SCRUB_YIELD_NS       UINT64_C(100000000)
 
+/* How often a node checks that the files of a WAL still exist, while it writes to that WAL. */
+#define WAL_CHECK_NS UINT64_C(1000000000)
+
 /* Minimum and maximum interval between retention checks. The maximum applies while waiting for an
  * expiry time, in case the wall clock jumps forward. */
 #define RETENTION_CHECK_NS     UINT64_C(1000000000)

@@ -14,6 +14,7 @@
 #include "base/assert.h"
 #include "segment/internal.h"
 #include "segment/mirror.h"
+#include "segment/recreate.h"
 #include "segment/writer.h"
 
 /* -- Plan -- */
@@ -64,7 +65,8 @@ enum pyr_err segment_append_plan(struct segment_log *log,
     ASSERT(parts || part_count == 0);
 
     TRY(segment_log_check(log, reterr));
-    if (log->is_appending || log->is_installing || log->mirror.is_running) {
+    if (log->is_appending || log->is_installing || log->is_replacing_files ||
+        log->recreation.is_due) {
         return err_set(reterr, PYR_ERR_BUSY, "a write to '%s' is in progress", log->dir);
     }
     enum pyr_err err = segment_log_reserve(log, 1);
@@ -86,6 +88,7 @@ enum pyr_err segment_append_plan(struct segment_log *log,
         .age_max_ms = log->age_max_ms,
         .allocate_bytes_max = log->files->allocate_bytes_max,
         .has_prepared = log->has_prepared,
+        .checks_files = log->files->recreates_files,
         .is_mirrored = log->mirror.is_on,
         .data = {.follows_buffered = log->was_buffered},
     };
@@ -299,8 +302,8 @@ static enum pyr_err start(struct segment_append *job)
     job->offset_end = job->info.end.offset;
     if (job->new_segment) {
         TRY(create_segment_files(job));
-    } else if (job->is_mirrored) {
-        job->needs_mirror_check = segment_mirror_keep_writable(job->io, job->dir, &job->info);
+    } else if (job->checks_files) {
+        TRY(segment_check_files(job->io, job->dir, &job->info, job->pinned_end, &job->error));
     }
     if (!job->handle) {
         TRY(segment_handle_open(job->io, &options, &job->handle, &job->error));

@@ -747,7 +747,8 @@ enum pyr_err segment_compact_create(struct segment_log *log,
     ASSERT(options->offset_limit >= 0);
 
     TRY(segment_log_check(log, reterr));
-    if (log->is_compacting || log->is_installing || log->mirror.is_running) {
+    if (log->is_compacting || log->is_installing || log->is_replacing_files ||
+        log->recreation.is_due) {
         return err_set(reterr, PYR_ERR_BUSY, "another operation on '%s' is in progress", log->dir);
     }
     struct segment_compact *compact =

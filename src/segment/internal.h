@@ -17,6 +17,7 @@ struct segment_bypass {
     bool is_append_compatible; /* The running append neither rolls nor dirties the page cache. */
     bool is_unknown;           /* Recovery has not yet found the blocks; see `keeps_tail`. */
     bool is_closing;           /* Roll as soon as the segment is no longer pinned. */
+    bool is_lost; /* The file was recreated, so appends must write the blocks in `ranges` too. */
 };
 
 /* The second copies of the segments; see segment/mirror.h. */
@@ -25,9 +26,16 @@ struct segment_mirror {
     bool is_decided; /* segment_mirror_set() has been called. */
     bool is_wanted;
     bool has_new_copies;  /* Until the requested check ends, a bad second copy is not damage. */
-    bool is_running;      /* A job is in progress, so no other job may start. */
     int64_t check_offset; /* The segments from here up to `check_end` await a check. */
     int64_t check_end;
+};
+
+/* The pass that recreates deleted files; see segment/recreate.h. */
+struct segment_recreation {
+    bool is_due;
+    bool has_dir;     /* The job for the directory is done. */
+    bool has_changed; /* An attempt, even a failed one, has changed the current segment's files. */
+    int64_t offset;   /* The segments that start below this offset are done. */
 };
 
 struct segment_log {
@@ -57,6 +65,7 @@ struct segment_log {
 
     struct segment_bypass bypass;
     struct segment_mirror mirror;
+    struct segment_recreation recreation;
 
     struct segment_epoch *epochs;
     size_t epoch_count;
@@ -88,7 +97,8 @@ struct segment_log {
     bool is_preparing;
     bool is_removing;
     bool is_compacting;
-    bool is_installing; /* Files are being replaced, so no read or other job may start. */
+    bool is_replacing_files; /* A job of mirror.h or recreate.h, so no other job may start. */
+    bool is_installing;      /* Files are being replaced, so no read or other job may start. */
 };
 
 /** Return the last segment, or NULL. */
@@ -112,6 +122,14 @@ void segment_log_push(struct segment_log *log, struct segment *segment);
 /** Replace the last blocks of @segment with @tails, which match its metadata or are NULL. The
  * segment takes ownership. */
 void segment_log_set_tails(struct segment_log *log, struct segment *segment, uint8_t *tails);
+
+/** Note that the files of @segment were replaced with those that @info describes. */
+void segment_log_on_new_files(struct segment_log *log,
+                              struct segment *segment,
+                              const struct segment_info *info);
+
+/** Return a copy of the epoch table, which the caller must free, or NULL if out of memory. */
+struct segment_epoch *segment_log_copy_epochs(const struct segment_log *log);
 
 /** Remove the segments at indexes [@first, @end), mark them deleted and free those that no reader
  * holds. */
@@ -150,7 +168,7 @@ void segment_log_free(struct segment_log *log);
 MUST_CHECK enum pyr_err segment_log_check(const struct segment_log *log, struct pyr_error *reterr);
 
 /** Mark the log as failed (SEG-6), unless @err is PYR_OK, PYR_ERR_DISK_FULL, PYR_ERR_NO_MEMORY or
- * PYR_ERR_INVALID. */
+ * PYR_ERR_INVALID. On a node, PYR_ERR_NOT_FOUND has the files recreated instead. */
 void segment_log_record_error(struct segment_log *log, enum pyr_err err);
 
 /** Return whether the active segment must not be rolled (SEG-18). */

@@ -7,6 +7,7 @@
 #include "io/full_io.h"
 #include "io/grow.h"
 #include "segment/internal.h"
+#include "segment/recreate.h"
 #include "segment/tail.h"
 
 /* -- The list -- */
@@ -190,11 +191,39 @@ void segment_log_record_error(struct segment_log *log, enum pyr_err err)
 {
     ASSERT(err != PYR_ERR_BUSY);
 
+    if (err == PYR_ERR_NOT_FOUND && log->files->recreates_files) {
+        segment_recreate_request(log);
+        return;
+    }
     bool is_transient =
         err == PYR_OK || err == PYR_ERR_DISK_FULL || err_is_shortage(err) || err == PYR_ERR_INVALID;
     if (!is_transient) {
         log->has_failed = true; /* SEG-6 */
     }
+}
+
+void segment_log_on_new_files(struct segment_log *log,
+                              struct segment *segment,
+                              const struct segment_info *info)
+{
+    ASSERT(segment->info.identity.offset_base == info->identity.offset_base);
+
+    file_cache_evict(log->files, segment);
+    segment->serial = ++log->serial_last; /* No reader may cache a handle of the old files. */
+    segment->info = *info;
+    segment->info.bytes_allocated = info->end.position;
+    log->dir_dirty = true;
+}
+
+struct segment_epoch *segment_log_copy_epochs(const struct segment_log *log)
+{
+    struct segment_epoch *epochs =
+        io_alloc(log->io, (log->epoch_count + 1) * sizeof *epochs, _Alignof(struct segment_epoch));
+
+    if (epochs && log->epoch_count > 0) {
+        memcpy(epochs, log->epochs, log->epoch_count * sizeof *epochs);
+    }
+    return epochs;
 }
 
 void segment_log_free(struct segment_log *log)
@@ -282,7 +311,8 @@ bool segment_log_is_idle(const struct segment_log *log)
         unopened += log->rows[index]->views_unopened;
     }
     return unopened == 0 && !log->is_appending && !log->is_syncing && !log->is_preparing &&
-           !log->is_installing && !log->is_removing && !log->mirror.is_running;
+           !log->is_installing && !log->is_removing && !log->is_replacing_files &&
+           !segment_recreate_is_due(log);
 }
 
 void segment_log_detach(struct segment_log *log)

@@ -162,7 +162,7 @@ bool segment_mirror_is_due(const struct segment_log *log)
 {
     const struct segment_mirror *mirror = &log->mirror;
 
-    return mirror->is_running || mirror->check_offset < mirror->check_end ||
+    return log->is_replacing_files || mirror->check_offset < mirror->check_end ||
            mirror_has_unwanted_copies(mirror);
 }
 
@@ -179,19 +179,14 @@ static bool mirror_plan_check(struct segment_log *log, struct segment_mirror_job
         mirror->has_new_copies &= !mirror->is_wanted;
         return false;
     }
-    job->epochs = io_alloc(log->io, (log->epoch_count + 1) * sizeof *job->epochs,
-                           _Alignof(struct segment_epoch));
+    job->epochs = segment_log_copy_epochs(log);
     if (!job->epochs) {
         return false;
     }
-    for (; job->epoch_count < log->epoch_count; job->epoch_count++) {
-        job->epochs[job->epoch_count] = log->epochs[job->epoch_count];
-    }
+    job->epoch_count = log->epoch_count;
     const struct segment *segment = log->rows[index];
     job->info = segment->info;
     job->is_sealed = segment->state != SEGMENT_STATE_OPEN && segment->state != SEGMENT_STATE_FULL;
-    job->is_last = segment->info.end.offset >= log->synced.offset;
-    job->may_replace_missing = log->is_only_copy && !segment->handle;
     mirror->check_offset = segment->info.end.offset;
     return true;
 }
@@ -200,7 +195,7 @@ bool segment_mirror_plan(struct segment_log *log, struct segment_mirror_job *job
 {
     struct segment_mirror *mirror = &log->mirror;
     bool is_busy = log->is_appending || log->is_syncing || log->is_removing || log->is_compacting ||
-                   log->is_installing || mirror->is_running;
+                   log->is_installing || log->is_replacing_files || log->recreation.is_due;
     if (is_busy || log->has_failed || !segment_mirror_is_due(log)) {
         return false;
     }
@@ -212,8 +207,8 @@ bool segment_mirror_plan(struct segment_log *log, struct segment_mirror_job *job
                                        .removes_copies = mirror_has_unwanted_copies(mirror),
                                        .is_mirrored = mirror->is_wanted,
                                        .is_copy_new = mirror->has_new_copies};
-    mirror->is_running = job->removes_copies || mirror_plan_check(log, job);
-    return mirror->is_running;
+    log->is_replacing_files = job->removes_copies || mirror_plan_check(log, job);
+    return log->is_replacing_files;
 }
 
 /* Verify both copies of the file @kind, and restore one that is damaged. Clears job->is_intact if
@@ -253,20 +248,6 @@ static void mirror_remove_indexes(struct segment_mirror_job *job)
     }
 }
 
-static struct segment_outline mirror_outline(const struct segment_mirror_job *job)
-{
-    struct segment_outline outline = {.io = job->io,
-                                      .dir = job->dir,
-                                      .log = job->info.identity.log,
-                                      .start = job->info.start,
-                                      .end = job->info.end,
-                                      .epochs = job->epochs,
-                                      .epoch_count = job->epoch_count};
-
-    outline.end.digest = job->info.history_digest;
-    return outline;
-}
-
 /* Rebuild the damaged .digest from the .log, which has been verified. */
 static enum pyr_err mirror_rebuild_digest(struct segment_mirror_job *job)
 {
@@ -275,7 +256,8 @@ static enum pyr_err mirror_rebuild_digest(struct segment_mirror_job *job)
 
     job->has_replaced_files = true;
     if (info->is_cleaned) {
-        const struct segment_outline outline = mirror_outline(job);
+        const struct segment_outline outline =
+            segment_outline_of(job->io, job->dir, info, job->epochs, job->epoch_count);
         TRY(segment_reconstruct_index(&outline, &job->info, &job->error));
         job->has_repaired = true;
         return PYR_OK;
@@ -324,39 +306,6 @@ static enum pyr_err mirror_check_copies(struct segment_mirror_job *job)
     return err == PYR_ERR_CORRUPT ? mirror_rebuild_digest(job) : err;
 }
 
-static bool mirror_is_missing(const struct segment_mirror_job *job, enum segment_kind kind)
-{
-    char path[PATH_BYTES_MAX];
-    struct io_stat stat;
-
-    segment_path(path, job->dir, job->info.identity.offset_base, kind, SEGMENT_SUFFIX_NONE);
-    return io_stat(job->io, path, &stat) == ENOENT;
-}
-
-/* Replace the missing files of a segment that has no other copy, as the next start would. Its
- * records then form a gap, which can be measured and accepted (gap.h). */
-static enum pyr_err mirror_replace_missing(struct segment_mirror_job *job)
-{
-    const struct segment_file_name name = {job->dir, job->info.identity.offset_base,
-                                           SEGMENT_KIND_LOG};
-    struct io_file *file = NULL;
-
-    /* The next checkpoint needs the size and the last block of the last segment. */
-    if (mirror_is_missing(job, SEGMENT_KIND_DIGEST) && !job->is_last) {
-        const struct segment_outline outline = mirror_outline(job);
-        job->has_replaced_files = true;
-        return segment_reconstruct_lost(&outline, &job->info, &job->error);
-    }
-    if (!mirror_is_missing(job, SEGMENT_KIND_LOG)) {
-        return PYR_OK;
-    }
-    job->has_replaced_files = true;
-    TRY(segment_file_open(job->io, &name, IO_OPEN_WRITE | IO_OPEN_CREATE, &file, &job->error));
-    int errnum = io_truncate(job->io, file, job->info.end.position);
-    io_close(job->io, file);
-    return err_check_errno(&job->error, errnum, "cannot lengthen a segment of '%s'", job->dir);
-}
-
 /* Check a segment that has no second copy. The .log is read only if the .digest is damaged. */
 static enum pyr_err mirror_check_single(struct segment_mirror_job *job, bool *ret_has_digest)
 {
@@ -378,21 +327,12 @@ static enum pyr_err mirror_check_single(struct segment_mirror_job *job, bool *re
 
 static enum pyr_err mirror_check_segment(struct segment_mirror_job *job)
 {
-    struct io_stat stat;
     bool has_digest = false;
 
-    job->has_lost_dir = io_stat(job->io, job->dir, &stat) == ENOENT;
-    if (job->has_lost_dir) {
-        return err_set(&job->error, PYR_ERR_IO,
-                       "directory '%s' is gone; the next start creates it again", job->dir);
-    }
     job->is_intact = job->is_mirrored;
     TRY(job->is_mirrored ? mirror_check_copies(job) : mirror_check_single(job, &has_digest));
     if (!job->is_sealed) {
         return PYR_OK;
-    }
-    if (!job->is_intact && job->may_replace_missing) {
-        TRY(mirror_replace_missing(job));
     }
     return job->is_intact || has_digest ? mirror_check_indexes(job) : PYR_OK;
 }
@@ -425,22 +365,13 @@ enum pyr_err segment_mirror_apply(struct segment_log *log,
                                   struct pyr_error *reterr)
 {
     int64_t base = job->info.identity.offset_base;
-    ASSERT(log->mirror.is_running);
+    ASSERT(log->is_replacing_files);
 
-    log->mirror.is_running = false;
+    log->is_replacing_files = false;
     io_free(log->io, job->epochs);
     log->has_failed |= job->has_failed_sync; /* SEG-6 */
     if (job->has_replaced_files) {
-        struct segment *segment = log->rows[segment_log_index_of(log, base)];
-        ASSERT(segment->info.identity.offset_base == base);
-        file_cache_evict(log->files, segment);
-        segment->serial = ++log->serial_last; /* No reader may cache a handle of the old files. */
-        segment->info = job->info;
-        segment->info.bytes_allocated = segment->info.end.position;
-        if (segment_is_lost(&segment->info)) {
-            segment->state = SEGMENT_STATE_SEALED; /* Even if the original was compacted. */
-        }
-        log->dir_dirty = true;
+        segment_log_on_new_files(log, log->rows[segment_log_index_of(log, base)], &job->info);
     }
     if (job->err != PYR_OK) {
         segment_mirror_request_check(log, base, base + 1);
@@ -507,27 +438,6 @@ enum pyr_err segment_mirror_sync(struct segment_sync *job, const struct segment_
         job->needs_mirror_check = true;
     }
     return PYR_OK;
-}
-
-bool segment_mirror_keep_writable(struct io *io, const char *dir, const struct segment_info *info)
-{
-    static const enum segment_kind kinds[] = {SEGMENT_KIND_LOG, SEGMENT_KIND_DIGEST};
-
-    bool lacks_data = false;
-
-    for (size_t index = 0; index < COUNT_OF(kinds); index++) {
-        const struct segment_file_name name = {dir, info->identity.offset_base, kinds[index]};
-        struct io_file *file = NULL;
-        int64_t bytes = 0;
-        if (segment_file_open(io, &name, IO_OPEN_WRITE | IO_OPEN_CREATE, &file, NULL) == PYR_OK &&
-            io_bytes(io, file, &bytes) == 0) {
-            lacks_data |= name.kind == SEGMENT_KIND_LOG
-                              ? bytes < info->end.position
-                              : digest_entry_slots(bytes) < info->entry_count;
-        }
-        io_close(io, file);
-    }
-    return lacks_data;
 }
 
 enum pyr_err segment_mirror_stage(struct io *io,

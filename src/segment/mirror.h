@@ -67,9 +67,6 @@ struct segment_mirror_job {
     const char *dir; /* Owned by the log. */
     bool removes_copies;
     bool is_mirrored;
-    /* The log has no other replica, and no open descriptor can still read a deleted file. */
-    bool may_replace_missing;
-    bool is_last;
     struct segment_epoch *epochs; /* Owned: a copy of the log's epochs. */
     size_t epoch_count;
     struct segment_info info;
@@ -80,7 +77,6 @@ struct segment_mirror_job {
     enum pyr_err err;
     struct pyr_error error;
     bool has_repaired; /* Result: a damaged file was restored. */
-    bool has_lost_dir; /* Result: the log's directory is gone. */
     bool is_intact;    /* Result: all files of the segment `info` are intact now. */
 };
 
@@ -106,10 +102,6 @@ MUST_CHECK enum pyr_err segment_mirror_append(struct segment_append *job, int64_
 /** Sync the copy of the segment @info. Errors are as for segment_mirror_append(). */
 MUST_CHECK enum pyr_err segment_mirror_sync(struct segment_sync *job,
                                             const struct segment_info *info);
-
-/** Recreate a deleted .log or .digest of the segment @info, so that writes can go on until a check
- * restores it. Return whether one of the two lacks data. */
-bool segment_mirror_keep_writable(struct io *io, const char *dir, const struct segment_info *info);
 
 /** Copy the synced *.cleaned files of the segment @info, for segment_swap(). */
 MUST_CHECK enum pyr_err segment_mirror_stage(struct io *io,

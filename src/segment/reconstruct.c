@@ -13,6 +13,24 @@
 #include "segment/remove.h"
 #include "segment/writer.h"
 
+struct segment_outline segment_outline_of(struct io *io,
+                                          const char *dir,
+                                          const struct segment_info *info,
+                                          const struct segment_epoch *epochs,
+                                          size_t epoch_count)
+{
+    struct segment_outline outline = {.io = io,
+                                      .dir = dir,
+                                      .log = info->identity.log,
+                                      .start = info->start,
+                                      .end = info->end,
+                                      .epochs = epochs,
+                                      .epoch_count = epoch_count};
+
+    outline.end.digest = info->history_digest;
+    return outline;
+}
+
 /* -- Writing the files -- */
 
 /* Return whether the epoch @row starts in the segment, and if so get its index entry. */

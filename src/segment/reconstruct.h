@@ -30,6 +30,13 @@ struct segment_outline {
     size_t epoch_count;
 };
 
+/** Return the outline of the segment @info of an open log, which has @epochs. */
+struct segment_outline segment_outline_of(struct io *io,
+                                          const char *dir,
+                                          const struct segment_info *info,
+                                          const struct segment_epoch *epochs,
+                                          size_t epoch_count);
+
 /** Durably rebuild the index files of a compacted segment, and describe it in @ret_info. Returns
  * PYR_ERR_CORRUPT, and changes nothing, if its .log is damaged or does not fit @outline. */
 MUST_CHECK enum pyr_err segment_reconstruct_index(const struct segment_outline *outline,

@@ -37,7 +37,7 @@ enum pyr_err segment_log_reset_check(struct segment_log *log, struct pyr_error *
     TRY(segment_log_check(log, reterr));
     bool is_busy = log->is_appending || log->is_syncing || log->is_preparing ||
                    log->is_installing || log->is_removing || log->is_compacting ||
-                   log->mirror.is_running;
+                   log->is_replacing_files;
     if (is_busy) {
         return err_set(reterr, PYR_ERR_BUSY, "another operation on '%s' is in progress", log->dir);
     }

@@ -102,7 +102,7 @@ void segment_removal_add_deleted_state(struct segment_log *log)
 bool segment_removal_plan(struct segment_log *log, struct segment_removal *job)
 {
     size_t end = 0;
-    if (log->is_removing || log->is_installing || log->mirror.is_running) {
+    if (log->is_removing || log->is_installing || log->is_replacing_files) {
         return false;
     }
     *job = (struct segment_removal){.io = log->io, .dir = log->dir};

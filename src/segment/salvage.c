@@ -45,6 +45,27 @@ static int salvage_read_chunk(struct salvage *salvage,
     return 0;
 }
 
+/* Read up to @bytes_max of @file, and write them to @copy unless that is NULL. */
+static int salvage_read_open_file(struct salvage *salvage,
+                                  struct io_file *file,
+                                  int64_t bytes_max,
+                                  struct io_file *copy)
+{
+    salvage->bad_bytes = 0;
+    TRY_ERRNO(io_bytes(salvage->io, file, &salvage->file_bytes));
+    int64_t end = MIN(salvage->file_bytes, bytes_max);
+
+    for (int64_t at = 0; at < end; at += SALVAGE_CHUNK_BYTES) {
+        size_t count = (size_t)MIN(end - at, SALVAGE_CHUNK_BYTES);
+        TRY_ERRNO(salvage_read_chunk(salvage, file, at, count));
+        if (copy) {
+            TRY_ERRNO(io_write_whole(salvage->io, copy, (struct bytes){salvage->chunk, count}, at,
+                                     false));
+        }
+    }
+    return 0;
+}
+
 /* Read all of the file @name, and write it to @copy unless that is NULL. Direct I/O keeps a bad
  * sector from failing the reads of the blocks that share its page. */
 static int salvage_read_file(struct salvage *salvage, const char *name, struct io_file *copy)
@@ -58,15 +79,7 @@ static int salvage_read_file(struct salvage *salvage, const char *name, struct i
     }
     int errnum = io_open(io, path, IO_OPEN_READ | IO_OPEN_DIRECT, &file);
     TRY_ERRNO(errnum == EINVAL ? io_open(io, path, IO_OPEN_READ, &file) : errnum);
-    salvage->bad_bytes = 0;
-    errnum = io_bytes(io, file, &salvage->file_bytes);
-    for (int64_t at = 0; errnum == 0 && at < salvage->file_bytes; at += SALVAGE_CHUNK_BYTES) {
-        size_t count = (size_t)MIN(salvage->file_bytes - at, SALVAGE_CHUNK_BYTES);
-        errnum = salvage_read_chunk(salvage, file, at, count);
-        if (errnum == 0 && copy) {
-            errnum = io_write_whole(io, copy, (struct bytes){salvage->chunk, count}, at, false);
-        }
-    }
+    errnum = salvage_read_open_file(salvage, file, INT64_MAX, copy);
     io_close(io, file);
     return errnum;
 }
@@ -148,4 +161,27 @@ bool segment_salvage(struct io *io, const char *dir, int64_t active_base)
     }
     io_free(io, salvage.chunk);
     return is_replaced;
+}
+
+int segment_salvage_copy(struct io *io, struct io_file *file, int64_t bytes_max, const char *path)
+{
+    struct salvage salvage = {.io = io, .chunk = io_alloc(io, SALVAGE_CHUNK_BYTES, BLOCK_BYTES)};
+    struct io_file *copy = NULL;
+    if (!salvage.chunk) {
+        return ENOMEM;
+    }
+    (void)!io_remove(io, path);
+    int errnum = io_open(io, path, IO_OPEN_WRITE | IO_OPEN_CREATE | IO_OPEN_EXCLUSIVE, &copy);
+    if (errnum == 0) {
+        errnum = salvage_read_open_file(&salvage, file, bytes_max, copy);
+    }
+    if (errnum == 0) {
+        errnum = io_sync(io, copy);
+    }
+    io_close(io, copy);
+    io_free(io, salvage.chunk);
+    if (errnum != 0) {
+        (void)!io_remove(io, path);
+    }
+    return errnum;
 }

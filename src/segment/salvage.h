@@ -18,3 +18,10 @@
  * files, only that of the segment at @active_base is searched, because recovery needs no other.
  * Blocks. */
 bool segment_salvage(struct io *io, const char *dir, int64_t active_base);
+
+/** Write up to @bytes_max of @file to the new file @path and sync that, with zeros in place of
+ * unreadable blocks. Returns 0, or an errno value after removing @path. Blocks. */
+MUST_CHECK int segment_salvage_copy(struct io *io,
+                                    struct io_file *file,
+                                    int64_t bytes_max,
+                                    const char *path);

@@ -13,6 +13,7 @@
 #include "segment/digest_index.h"
 #include "segment/internal.h"
 #include "segment/rebuild_index.h"
+#include "segment/recreate.h"
 
 enum pyr_err segment_scrub_init(struct segment_scrub *scrub, struct io *io, size_t read_bytes)
 {
@@ -179,6 +180,9 @@ void segment_scrub_run(struct segment_scrub *scrub)
 
     scrub->err = step(scrub, &scrub->error);
     scrub->offset_corrupt = scrub->offset;
+    scrub->lacks_files =
+        scrub->err != PYR_OK &&
+        segment_check_files(scrub->view.io, scrub->view.dir, &scrub->view.info, 0, NULL) != PYR_OK;
     direct_reader_close(&scrub->direct_reader, scrub->view.io);
     segment_handle_release(scrub->view.handle);
     scrub->view.handle = NULL;
@@ -202,6 +206,9 @@ enum pyr_err segment_scrub_apply(struct segment_scrub *scrub,
     scrub->offset = segment_end;
     if (is_stale) {
         return PYR_OK; /* The segment was deleted during the step. */
+    }
+    if (scrub->lacks_files) {
+        segment_recreate_request(log);
     }
     segment_copy_error(reterr, &scrub->error);
     return segment_error_is_damage(err) ? PYR_ERR_CORRUPT : PYR_ERR_IO;

@@ -28,6 +28,7 @@ struct segment_scrub {
     bool checks_index;       /* The segment is sealed, so check its indexes too. */
     struct bytes_mut buffer; /* Read buffer; grows to the largest batch. */
     struct direct_reader direct_reader;
+    bool lacks_files; /* The step has failed, and a file is missing or short. */
     enum pyr_err err;
     struct pyr_error error;
 

@@ -58,7 +58,7 @@ enum pyr_err state_file_read(struct io *io,
     return PYR_OK;
 }
 
-bool state_file_repair(struct io *io, const char *dir, const char *name)
+enum state_file_status state_file_repair(struct io *io, const char *dir, const char *name)
 {
     const struct io_mirror mirror = {.io = io,
                                      .dir = dir,
@@ -76,10 +76,10 @@ bool state_file_repair(struct io *io, const char *dir, const char *name)
         was_interrupted |= io_stat(io, path, &stat) == 0;
     }
     if (io_mirror_read(&mirror, &contents, NULL) != PYR_OK) {
-        return false;
+        return STATE_FILE_UNREADABLE;
     }
     io_free(io, contents.data.data);
-    return contents.had_bad_copy && !was_interrupted;
+    return contents.had_bad_copy && !was_interrupted ? STATE_FILE_REPAIRED : STATE_FILE_INTACT;
 }
 
 enum pyr_err state_file_remove(struct io *io,

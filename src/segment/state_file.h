@@ -25,9 +25,14 @@ MUST_CHECK enum pyr_err state_file_read(struct io *io,
                                         struct bytes_mut *ret_data,
                                         struct pyr_error *reterr);
 
-/** Make both copies of the file @name in @dir equal, if one is intact. Return whether that has
- * repaired damage, as opposed to an interrupted write. No write may be running. */
-bool state_file_repair(struct io *io, const char *dir, const char *name);
+enum state_file_status {
+    STATE_FILE_INTACT,     /* At most an interrupted write had to be completed. */
+    STATE_FILE_REPAIRED,   /* One copy was damaged. */
+    STATE_FILE_UNREADABLE, /* No intact copy was found. */
+};
+
+/** Make both copies of the file @name in @dir equal, if one is intact. No write may be running. */
+enum state_file_status state_file_repair(struct io *io, const char *dir, const char *name);
 
 /** Remove the copies of the file @name in @dir that exist, without syncing the directory. */
 MUST_CHECK enum pyr_err state_file_remove(struct io *io,

@@ -16,6 +16,7 @@
 #include "io/by_path.h"
 #include "segment/internal.h"
 #include "segment/mirror.h"
+#include "segment/recreate.h"
 #include "segment/tail.h"
 #include "segment/writer.h"
 
@@ -27,13 +28,9 @@ static enum pyr_err copy_epochs(struct segment_log *log, struct segment_sync *jo
     if (!log->epochs_dirty) {
         return PYR_OK;
     }
-    size_t bytes = (log->epoch_count + 1) * sizeof *job->epochs;
-    job->epochs = io_alloc(log->io, bytes, _Alignof(struct segment_epoch));
+    job->epochs = segment_log_copy_epochs(log);
     if (!job->epochs) {
         return PYR_ERR_NO_MEMORY;
-    }
-    if (log->epoch_count > 0) {
-        memcpy(job->epochs, log->epochs, log->epoch_count * sizeof *job->epochs);
     }
     job->epoch_count = log->epoch_count;
     return PYR_OK;
@@ -70,13 +67,15 @@ enum pyr_err segment_sync_plan(struct segment_log *log,
                                struct pyr_error *reterr)
 {
     TRY(segment_log_check(log, reterr));
-    if (log->is_syncing || log->is_installing || log->mirror.is_running) {
+    if (log->is_syncing || log->is_installing || log->is_replacing_files ||
+        log->recreation.is_due) {
         return err_set(reterr, PYR_ERR_BUSY, "'%s' is being synced", log->dir);
     }
     *job = (struct segment_sync){
         .io = log->io,
         .dir = log->dir,
         .syncs_dir = log->dir_dirty,
+        .checks_files = log->files->recreates_files,
         .is_mirrored = log->mirror.is_on,
         .tail_sequence = ++log->tail_sequence,
         .end = segment_log_end(log),
@@ -127,9 +126,10 @@ static enum pyr_err start_one(struct segment_sync *job, uint32_t index)
         .offset_base = job->infos[index].identity.offset_base,
         .is_writable = true,
     };
+    if (job->checks_files) { /* SEG-22 */
+        TRY(segment_check_files(job->io, job->dir, &job->infos[index], 0, &job->error));
+    }
     if (job->is_mirrored) {
-        job->needs_mirror_check |=
-            segment_mirror_keep_writable(job->io, job->dir, &job->infos[index]);
         TRY(segment_mirror_sync(job, &job->infos[index]));
     }
     if (!job->handles[index]) {
@@ -154,7 +154,8 @@ static enum pyr_err sync_epochs_and_dir(struct segment_sync *job)
     /* The job holds many files, so it must not wait for a descriptor. It is retried (IO-11). */
     int errnum = io_sync_dir(job->io, job->dir);
     enum pyr_err err = err_check_errno(&job->error, errnum, "cannot sync directory '%s'", job->dir);
-    return err == PYR_OK || io_lacks_files(errnum) ? err : err_recode(&job->error, PYR_ERR_IO);
+    bool has_failed_fsync = err != PYR_OK && err != PYR_ERR_NOT_FOUND && !io_lacks_files(errnum);
+    return has_failed_fsync ? err_recode(&job->error, PYR_ERR_IO) : err;
 }
 
 enum segment_step segment_sync_step(struct segment_sync *job,

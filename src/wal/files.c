@@ -561,10 +561,17 @@ bool wal_prepare_begin(struct wal_files *files, uint64_t new_bytes, struct wal_p
     if (chosen) {
         chosen->state = WAL_FILE_PREPARING;
     }
+    prepare->is_replacing = chosen && chosen->is_lost;
+    if (prepare->is_replacing) { /* Free its space for the new file. */
+        io_close(files->io, chosen->buffered);
+        io_close(files->io, chosen->file);
+        chosen->buffered = NULL;
+        chosen->file = NULL;
+    }
     prepare->io = files->io;
     prepare->dir = files->dir;
     prepare->is_direct = files->is_direct;
-    prepare->is_recycling = chosen != NULL;
+    prepare->is_recycling = chosen && !chosen->is_lost;
     prepare->file = chosen ? chosen->file : NULL;
     prepare->zeros_done = 0;
     prepare->zeros_end = (int64_t)new_bytes;
@@ -603,7 +610,8 @@ void wal_prepare_end(struct wal_files *files, struct wal_prepare *prepare)
             row = &files->rows[index];
         }
     }
-    if (prepare->is_recycling) {
+    bool has_row = prepare->is_recycling || prepare->is_replacing;
+    if (has_row) {
         ASSERT(row);
         ASSERT(row->state == WAL_FILE_PREPARING);
         row->state = WAL_FILE_FREE;
@@ -611,7 +619,7 @@ void wal_prepare_end(struct wal_files *files, struct wal_prepare *prepare)
     if (prepare->err != PYR_OK) {
         return;
     }
-    if (!prepare->is_recycling) {
+    if (!has_row) {
         ASSERT(!row);
         ASSERT(files->count < files->rows_max);
         row = &files->rows[files->count++];
@@ -658,6 +666,11 @@ void wal_prepare_grow(struct wal_prepare *prepare)
 {
     char path[PATH_BYTES_MAX];
     prepare_path(prepare, ".wal", path);
+    if (io_path_is_short(prepare->io, path, prepare->zeros_done)) { /* Growth would hide that. */
+        prepare->err =
+            err_set(&prepare->reason, PYR_ERR_NOT_FOUND, "'%s' was deleted or truncated", path);
+        return;
+    }
     /* Open a separate descriptor. Linux reports a writeback error once per descriptor, so with a
      * shared one this job could consume an error that a concurrent WAL write must see. */
     int error = file_open(prepare->io, path, IO_OPEN_WRITE, &prepare->is_direct, &prepare->file);

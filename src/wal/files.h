@@ -50,10 +50,12 @@ enum wal_file_state {
 struct wal_file {
     enum wal_file_state state;
     uint32_t slot;
-    uint64_t generation; /* 0: not known. */
-    uint64_t bytes;      /* Usable length; less than identity.file_bytes until fully grown. */
-    uint64_t bytes_cut;  /* How much of that length a truncated file lacks. */
-    bool is_damaged;     /* The file has a hole, a bad sector or the wrong length. */
+    uint64_t generation;   /* 0: not known. */
+    uint64_t bytes;        /* Usable length; less than identity.file_bytes until fully grown. */
+    uint64_t bytes_cut;    /* How much of that length a truncated file lacks. */
+    bool is_damaged;       /* The file has a hole, a bad sector or the wrong length. */
+    bool is_lost;          /* The file was deleted or truncated while the WAL was open (check.c). */
+    bool has_failed_check; /* Result of the job that checks for that. */
     struct io_file *file;
     struct io_file *buffered; /* Descriptor without O_DIRECT; opened on demand. */
     bool is_unsynced;         /* The file has written data that is not yet durable. */
@@ -171,7 +173,8 @@ struct wal_prepare {
     struct io_file *file;          /* The file to recycle, or the newly created file. */
     bool is_direct;
     bool is_recycling;
-    bool may_wait; /* Wait for a free file descriptor. Startup reports the error instead. */
+    bool is_replacing; /* The new file takes the slot of a lost one. */
+    bool may_wait;     /* Wait for a free file descriptor. Startup reports the error instead. */
     const char *dir;
     uint8_t *zeros;          /* An aligned buffer of wal_zero_bytes() zeros; borrowed. */
     uint8_t *block;          /* Borrowed, aligned buffer of BLOCK_BYTES for the file header. */
@@ -195,8 +198,9 @@ static inline bool wal_prepare_is_partial(const struct wal_prepare *prepare)
 void wal_prepare_abort(struct wal_prepare *prepare);
 
 /** Set up @prepare to recycle a FREE WAL file or, if there is none, to create a file of @new_bytes
- * bytes. The file gets the next generation (sequence) number; a recycled one keeps its length.
- * Return false if no file is free and none may be created. */
+ * bytes. The file gets the next generation (sequence) number; a recycled one keeps its length, and
+ * so does the replacement of a lost one. Return false if no file is free and none may be
+ * created. */
 bool wal_prepare_begin(struct wal_files *files, uint64_t new_bytes, struct wal_prepare *prepare);
 
 /** Create or recycle the WAL file that @prepare describes. Modifies no memory outside @prepare.

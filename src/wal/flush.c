@@ -302,11 +302,14 @@ static enum pyr_err find_space(struct wal *wal,
     ASSERT(!wal->gathering);
     ASSERT(bytes <= wal_file_capacity(&wal->identity));
 
-    bool is_roll = bytes > space_left(wal, wal->active, wal->link.position, class);
+    /* A stopping WAL creates no files, and its checkpoint makes the lost one unnecessary. */
+    bool must_leave = wal->active->is_lost && wal->state == WAL_STATE_OPEN;
+    bool is_roll = must_leave || bytes > space_left(wal, wal->active, wal->link.position, class);
     /* If client data would fit once the current WAL file is extended, wait for the extension. A
      * full disk prevents extending, so then use the next WAL file, which is preallocated. That also
      * lets a checkpoint recycle the current file. */
-    bool fits_once_grown = is_roll && wal->active->bytes < wal_growth_bytes_max(wal) &&
+    bool fits_once_grown = is_roll && !must_leave &&
+                           wal->active->bytes < wal_growth_bytes_max(wal) &&
                            bytes <= wal_file_left(&wal->identity, wal->link.position);
     bool can_grow = !wal->growth.is_disk_full && !wal->files.is_low_space;
     bool is_allowed = class_is_allowed(wal, class, is_roll);
@@ -343,7 +346,7 @@ static bool gathering_has_space(const struct wal *wal,
     ASSERT(!wal->gathering || wal->gathering == wal->order_last);
 
     const struct wal_flush *flush = wal->gathering;
-    if (!flush) {
+    if (!flush || flush->file->is_lost) {
         return false;
     }
     uint64_t left = space_left(wal, flush->file, flush->header.position, class);

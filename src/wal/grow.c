@@ -17,7 +17,8 @@
  *
  * On a disk with little free space, files stay short, and the WAL moves to the next one earlier.
  *
- * A job that fails for lack of space or memory is retried; any other error fails the WAL.
+ * A job that fails for lack of space or memory is retried, and one that misses its file starts a
+ * check (check.c). Any other error fails the WAL.
  * Reference: docs/internals/write-path.md.
  */
 #include "wal/internal.h"
@@ -75,7 +76,10 @@ static struct wal_file *choose_file(const struct wal *wal,
         (uint64_t)wal_file_position_of(&wal->identity, wal->link.position) + MAX(ahead, needed);
 
     struct wal_file *file = wal->active;
-    if (file->bytes >= most && end > file->bytes) {
+    if (file->is_lost) {
+        end = WAL_FILE_DATA_POSITION + MAX(ahead, needed);
+        file = wal_files_after(&wal->files, file->generation);
+    } else if (file->bytes >= most && end > file->bytes) {
         end -= file->bytes;
         file = wal_files_after(&wal->files, file->generation);
     }
@@ -130,6 +134,8 @@ static void step_done(struct io_job *job)
         growth->file->bytes = growth->step.header.bytes;
         wal->files.short_count -= growth->file->bytes == wal->identity.file_bytes ? 1 : 0;
         wal->counters.growth_steps++;
+    } else if (err == PYR_ERR_NOT_FOUND) {
+        wal->is_check_due = true;
     } else if (err != PYR_ERR_DISK_FULL && !err_is_shortage(err)) {
         wal_fail(wal, &growth->step.reason);
     } else if (wal->state == WAL_STATE_OPEN) {

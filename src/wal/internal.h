@@ -131,6 +131,8 @@ struct wal {
     bool is_prepare_due; /* Another spare WAL file may need to be created or recycled. */
     bool is_disk_full;   /* The last file creation failed for lack of space. */
     bool is_preparing;
+    bool is_check_due;              /* See wal_check_files(). */
+    uint32_t unreported_lost_count; /* See wal_take_lost_count(). */
     /* Value of counters.waits_spare (appends that had to wait for an empty WAL file) when the
      * current file became active. */
     uint64_t waits_spare_before;
@@ -316,6 +318,11 @@ void wal_resume_point_add(struct wal *wal, const struct wal_link *link);
 /** Advance the running checkpoint: append the WAL entry that records it, or free old WAL files once
  * that entry is durable (WAL-5). */
 void wal_checkpoint_advance(struct wal *wal);
+
+/* -- check.c -- */
+
+/** Start the check of the files, if it is due and no other file job is running. */
+void wal_check_start(struct wal *wal);
 
 /* -- prealloc.c -- */
 

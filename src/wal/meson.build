@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 wal_lib = static_library('wal',
   'bypass.c',
+  'check.c',
   'checkpoint.c',
   'files.c',
   'flush.c',

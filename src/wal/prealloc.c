@@ -47,7 +47,9 @@ static void count_new_file(struct wal *wal)
 {
     struct wal_prepare *prepare = &wal->prepare;
 
-    wal->run_file.files++;
+    if (!prepare->is_replacing) {
+        wal->run_file.files++;
+    }
     enum pyr_err err = wal_run_write(prepare->io, prepare->dir, &prepare->header.identity,
                                      &wal->run_file, &prepare->reason);
     /* Appends may be waiting for the file. The next file, or the next start, corrects the count. */
@@ -114,6 +116,17 @@ static void prepare_done(struct io_job *job)
     wal_poll(wal);
 }
 
+/* A lost file is replaced even if there are enough spares, or the next start would miss it. */
+static bool has_free_lost_file(const struct wal_files *files)
+{
+    for (uint32_t index = 0; index < files->count; index++) {
+        if (files->rows[index].is_lost && files->rows[index].state == WAL_FILE_FREE) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Return whether a job should run now, to continue zero-filling a new WAL file or to start
  * preparing the next one. */
 static bool prepare_choose(struct wal *wal)
@@ -124,7 +137,11 @@ static bool prepare_choose(struct wal *wal)
         return is_due || fill_target(wal) > wal->prepare.zeros_done;
     }
     wal->waits_spare_before = wal->counters.waits_spare;
-    return is_due && wal_files_count(&wal->files, WAL_FILE_READY) < FILES_READY_WANTED &&
+    if (!is_due) {
+        return false;
+    }
+    bool lacks_spare = wal_files_count(&wal->files, WAL_FILE_READY) < FILES_READY_WANTED;
+    return (lacks_spare || has_free_lost_file(&wal->files)) &&
            wal_prepare_begin(&wal->files, wal_new_file_bytes(wal), &wal->prepare);
 }
 

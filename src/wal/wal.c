@@ -172,6 +172,7 @@ void wal_poll(struct wal *wal)
     wal_checkpoint_advance(wal);
     wal_flush_submit(wal);
     wal_flush_sync(wal);
+    wal_check_start(wal);
     wal_prealloc_start(wal);
     wal_growth_start(wal);
     if (wal->state == WAL_STATE_STOPPING) {

@@ -404,6 +404,16 @@ uint64_t wal_take_sync_start_ns(struct wal *wal);
 /** Return the state. If the WAL has failed and @ret_reason is not NULL, store the cause there. */
 enum wal_state wal_state(const struct wal *wal, struct pyr_error *ret_reason);
 
+/** Start looking for files that were deleted or truncated. The WAL then replaces them. */
+void wal_check_files(struct wal *wal);
+
+/** Return whether replay would need such a file. The caller must take checkpoints until it would
+ * not. */
+bool wal_needs_lost_file(const struct wal *wal);
+
+/** Return how many such files were found since the last call. */
+uint32_t wal_take_lost_count(struct wal *wal);
+
 /** Fill @ret_usage with the WAL's current space usage. */
 void wal_usage(const struct wal *wal, struct wal_usage *ret_usage);
 

@@ -31,3 +31,6 @@ uint32_t shard_retention_delayed_count(const struct shard *shard);
 
 /** For the next few seconds, compact every log that has new records, to free disk space. */
 void shard_hurry_compaction(struct shard *shard);
+
+/** Return how many WAL files were found deleted or truncated since the last call. */
+uint32_t shard_take_lost_wal_count(struct shard *shard);

@@ -49,3 +49,6 @@ void compaction_on_rate_change(struct shard *shard);
 
 /** End any pause that the previous rate limit of the scrub has imposed. */
 void scrub_on_rate_change(struct shard *shard);
+
+/** Start the jobs that recreate deleted or truncated files. */
+void shard_lost_files_step(struct shard *shard);

@@ -127,6 +127,9 @@ static void pass_start(struct shard *shard, uint64_t now_ns)
         scrub_schedule(shard, now_ns + SCRUB_YIELD_NS);
         return;
     }
+    if (shard->dir->is_node) {
+        wal_check_files(shard->wal);
+    }
     scrub->is_in_pass = true;
     scrub->pass_due_ns = now_ns + shard->options.scrub_interval_ns;
     const struct scrub_position *position =

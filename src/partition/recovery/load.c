@@ -434,7 +434,7 @@ static bool snapshot_repair(const struct log_load *load)
 
     dir_path(load->shard->dir, load->state.name, dir);
     return load->state.is_replicated && !load->state.is_inline &&
-           state_file_repair(load->shard->io, dir, SNAPSHOT_FILE_NAME);
+           state_file_repair(load->shard->io, dir, SNAPSHOT_FILE_NAME) == STATE_FILE_REPAIRED;
 }
 
 /* Restore the damaged segments of a mirrored log. Set *@ret_has_copies if the log was mirrored. */

@@ -48,9 +48,6 @@ static void mirror_check_done(struct io_job *job)
     shard_report_job(partition->shard, partition, "checking segment files",
                      has_failed ? error.message : NULL);
     partition->has_restored_file |= files->has_repaired;
-    if (files->has_lost_dir) {
-        shard_fail(partition->shard, &error); /* Only recovery can rebuild all of its files. */
-    }
     if (files->has_replaced_files) {
         replica->repair_ns = 0;
     }

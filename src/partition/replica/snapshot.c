@@ -37,6 +37,7 @@ struct snapshot_write {
     enum pyr_err err;
     bool is_done;
     bool has_repaired; /* The check has restored a damaged copy. */
+    bool is_lost;      /* The check has found no intact copy. */
 };
 
 struct state_build {
@@ -438,7 +439,9 @@ static void save_run(struct io_job *job)
     if (save->data) {
         save->err = state_file_write(save->io, save->dir, SNAPSHOT_FILE_NAME, data, NULL);
     } else {
-        save->has_repaired = state_file_repair(save->io, save->dir, SNAPSHOT_FILE_NAME);
+        enum state_file_status status = state_file_repair(save->io, save->dir, SNAPSHOT_FILE_NAME);
+        save->has_repaired = status == STATE_FILE_REPAIRED;
+        save->is_lost = status == STATE_FILE_UNREADABLE;
     }
 }
 
@@ -564,6 +567,9 @@ static void save_collect(struct replica *replica)
     }
     if (save->err == PYR_OK) {
         replica->snapshot_offset = MAX(replica->snapshot_offset, save->offset);
+    }
+    if (save->is_lost && replica->snapshot_offset > 0) {
+        replica->state.bytes_since_snapshot = INT64_MAX; /* Save a new snapshot at once. */
     }
     save_free(replica->partition->shard->io, save);
     replica->saving = NULL;

@@ -492,6 +492,9 @@ void shard_checkpoint_step(struct shard *shard)
         return;
     }
     if (shard->checkpoint.state == SHARD_CHECKPOINT_IDLE) {
+        if (wal_needs_lost_file(shard->wal) && !shard->is_stopping) {
+            shard_checkpoint_request(shard);
+        }
         bool must_wait = shard->checkpoint.retry_ns != 0 &&
                          io_now_mono_ns(shard->io) < shard->checkpoint.retry_ns;
         if (must_wait || !checkpoint_is_due(shard)) {

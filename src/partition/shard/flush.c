@@ -11,8 +11,8 @@
  *
  * On a full disk the data stays in the cache and the WAL, appends are rejected, and a timer retries
  * the flush. The same timer retries it if memory or file descriptors have run out. An
- * unreadable block at the end of a file is rewritten (SEG-19). Any other I/O error fails the
- * shard (SEG-6).
+ * unreadable block at the end of a file is rewritten (SEG-19), and a node recreates deleted files
+ * (SEG-22). Any other I/O error fails the shard (SEG-6).
  *
  * A gap in a node's metadata could bring back a removed permission, so no operator may accept one.
  * The only copy of such a log is therefore flushed and synced at once, and recovery finds its
@@ -358,6 +358,24 @@ bool flush_is_paused(const struct shard *shard, uint64_t now_ns)
            (shard->is_disk_full && now_ns < shard->disk_retry_ns);
 }
 
+bool flush_check_result(struct partition *partition,
+                        enum pyr_err err,
+                        const struct pyr_error *error)
+{
+    struct shard *shard = partition->shard;
+    bool awaits_files = err == PYR_ERR_NOT_FOUND && segment_recreate_is_due(partition->segments);
+
+    record_shortage(shard, err);
+    if (err == PYR_ERR_DISK_FULL) {
+        shard_disk_full(shard, error);
+    } else if (err_is_shortage(err)) {
+        shard->needs_check = true;
+    } else if (err != PYR_OK && !awaits_files) {
+        shard_fail(shard, error);
+    }
+    return err == PYR_OK;
+}
+
 static void append_apply(struct shard *shard, struct work *work)
 {
     struct partition *partition = work->partition;
@@ -366,19 +384,8 @@ static void append_apply(struct shard *shard, struct work *work)
     bool is_cut_short = work->as.append.is_cut_short || work->parts.count == FLUSH_PARTS_MAX;
     enum pyr_err err = segment_append_apply(partition->segments, &work->as.append, &error);
     parts_release(&work->parts);
-    record_shortage(shard, err);
-    if (err == PYR_ERR_DISK_FULL) {
-        shard_disk_full(shard, &error);
-        return;
-    }
-    if (err_is_shortage(err)) {
-        /* The log still has unflushed data, so a later shard_step() retries the flush. */
-        shard->needs_check = true;
-        return;
-    }
-    if (err != PYR_OK) {
-        shard_fail(shard, &error);
-        return;
+    if (!flush_check_result(partition, err, &error)) {
+        return; /* The log still has unflushed data, so a later step retries the flush. */
     }
 
     if (work->as.append.has_rewritten) {
@@ -505,18 +512,9 @@ static void sync_apply(struct shard *shard, struct work *work)
     ASSERT(partition->offset_written <= partition->offset_end);
     struct pyr_error error;
     enum pyr_err err = segment_sync_apply(partition->segments, &work->as.sync, &error);
-    record_shortage(shard, err);
-    if (err == PYR_ERR_DISK_FULL || err_is_shortage(err)) {
-        /* The sync job ran out of disk space, memory or file descriptors. No fsync has failed, so
-         * nothing was lost; request a checkpoint, which retries the sync. */
+    if (!flush_check_result(partition, err, &error)) {
+        /* Unless the shard has failed, no fsync has, so a checkpoint can retry the sync. */
         shard_checkpoint_request(shard);
-        if (err == PYR_ERR_DISK_FULL) {
-            shard_disk_full(shard, &error);
-        }
-        return;
-    }
-    if (err != PYR_OK) {
-        shard_fail(shard, &error);
         return;
     }
     if (work->tail_error != 0) {
@@ -649,6 +647,16 @@ void flush_on_install(struct partition *partition, int64_t offset)
     }
 }
 
+void flush_on_lost_segment(struct partition *partition, int64_t base)
+{
+    const struct segment_end synced = segment_log_synced(partition->segments);
+
+    if (synced.segment == base) {
+        partition->flush.tail_bytes = synced.bytes % BLOCK_BYTES;
+        memset(partition->flush.tail, 0, partition->flush.tail_bytes);
+    }
+}
+
 void flush_rewind_clock(struct partition *partition, int64_t clock_ms)
 {
     partition->flush.clock_written_ms = MIN(partition->flush.clock_written_ms, clock_ms);
@@ -709,6 +717,7 @@ static struct partition *flush_next(struct shard *shard, uint64_t now_ns)
         bool is_due = flush_is_due(shard, partition, now_ns);
         if (is_due && !partition->works[WORK_APPEND] &&
             !segment_log_is_installing(partition->segments) &&
+            !segment_recreate_is_due(partition->segments) &&
             partition->offset_written < write_end(partition)) {
             return partition;
         }

@@ -61,6 +61,12 @@ struct shard_scrub {
     struct scrub_position position;
 };
 
+/* The schedule for wal_check_files(). */
+struct shard_wal_check {
+    uint64_t position; /* The end of the WAL at the last check. */
+    uint64_t next_ns;  /* The earliest time of the next check. */
+};
+
 /* See cleanup/progress_file.h. */
 struct shard_progress_file {
     bool may_exist;
@@ -226,8 +232,11 @@ struct shard {
     struct shard_retention retention;         /* Owner: cleanup/retention.c. */
     struct shard_cleaner cleaner;             /* Owner: cleanup/compaction.c. */
     struct shard_scrub scrub;                 /* Owner: cleanup/scrub.c. */
+    struct shard_wal_check wal_check;         /* Owner: cleanup/lost_files.c. */
     struct shard_progress_file progress_file; /* Owner: cleanup/progress_file.c. */
     struct shard_orphans orphans;             /* Owner: recovery/orphans.c. */
+
+    bool is_recreating; /* Owner: cleanup/lost_files.c. A log may await its deleted files. */
 
     /* Shared. */
     struct shard_counters counters; /* Any file may update these; see stats/metrics.def. */
@@ -444,6 +453,15 @@ static inline bool partition_holds_node_state(const struct partition *partition)
 
 /** Fill in the fields of @entry that every entry of @partition has, except its number. */
 void partition_describe_entry(const struct partition *partition, struct wal_entry *entry);
+
+/** Return whether a job that writes the segments of @partition has succeeded with @err. If not,
+ * delay the next such job or fail the shard, as @error requires. */
+bool flush_check_result(struct partition *partition,
+                        enum pyr_err err,
+                        const struct pyr_error *error);
+
+/** Note that the segment of @partition at @base was replaced with a lost segment. */
+void flush_on_lost_segment(struct partition *partition, int64_t base);
 
 /** Write the cached batches of @partition to segments now, without running the event loop. */
 MUST_CHECK enum pyr_err flush_now(struct shard *shard,

@@ -35,11 +35,11 @@ static void work_tail_read(struct work *work)
         work->is_tail_unreadable = true;
         work->tail_error = 0;
     } else if (work->tail_error == 0 && count != work->tail_bytes) {
-        work->tail_error = EIO;
+        work->tail_error = sync->checks_files ? ENOENT : EIO;
     }
     enum pyr_err err = err_from_errno(work->tail_error);
-    if (err == PYR_ERR_DISK_FULL || err_is_shortage(err)) {
-        /* A transient error: treat the sync as not done, so that it is retried. */
+    if (err == PYR_ERR_DISK_FULL || err == PYR_ERR_NOT_FOUND || err_is_shortage(err)) {
+        /* Treat the sync as not done, so that it can be retried. */
         work->as.sync.err =
             err_set_errno(&work->as.sync.error, work->tail_error, "read back '%s'", path);
     }
@@ -89,6 +89,7 @@ static void work_run(struct io_job *job)
     case WORK_CLEAR:
     case WORK_PROGRESS_FILE:
     case WORK_CREATE:
+    case WORK_RECREATE:
         work->run(work);
         return;
     case WORK_KINDS:

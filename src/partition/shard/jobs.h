@@ -19,6 +19,7 @@
 #include "partition/partition_limits.h"
 #include "segment/compact.h"
 #include "segment/log.h"
+#include "segment/recreate.h"
 #include "segment/remove.h"
 #include "segment/scrub.h"
 
@@ -42,7 +43,8 @@ enum work_kind {
     WORK_CLEAR,   /* Remove a deleted log's directory. A shard-wide job. */
     /* Save the progress of the corruption scan and of deleted logs' grace periods. Shard-wide. */
     WORK_PROGRESS_FILE,
-    WORK_CREATE, /* Create the directory of an inline log (inline_log.h). */
+    WORK_CREATE,   /* Create the directory of an inline log (inline_log.h). */
+    WORK_RECREATE, /* Recreate deleted files (cleanup/lost_files.c). */
     WORK_KINDS,
 };
 
@@ -103,6 +105,7 @@ struct work {
 
     union {
         struct segment_append append;
+        struct segment_recreate recreate;
         struct segment_sync sync;
         struct segment_prepare prepare;
         struct segment_removal removal;

@@ -3,7 +3,7 @@
  * Damages one file of a node, for every combination of the kind of file, the kind of damage, the
  * moment and the size of the cluster. Nothing may be lost while a copy exists, and no person may be
  * needed. Otherwise the node must name the loss, and serve everything else once that is accepted.
- * The nodes report a problem while clients fail, and none once they are all served.
+ * The nodes report a problem while clients fail, and none once they are all served. No node exits.
  *
  * The files are those that the workload of damage_fixture.c leaves, and a file of an unknown kind
  * fails the test. Each cell runs in a forked copy of the cluster. PYRALOG_CELLS=PATTERN runs all
@@ -316,19 +316,16 @@ static const char *await_health(void)
     return NULL;
 }
 
-/* Let @seconds pass, and wait for the victim to heal. Like a supervisor, restart it if it exits. */
+/* Let @seconds pass, and wait for the victim to heal. */
 static const char *await_healing(const struct cell *cell, int seconds, bool is_strict)
 {
     for (int second = 1; second <= HEALING_S_MAX; second++) {
         cluster_sim_run(fixture.cluster, NS_PER_S);
-        const char *failure = NULL;
-        if (!cluster_sim_is_up(fixture.cluster, cell->victim)) {
-            failure = fixture.exit_count > 1 ? "the node keeps exiting" : start_victim(cell);
-        } else if (second >= seconds && is_healed(cell, is_strict)) {
-            return NULL;
+        if (fixture.exit_count > 0) {
+            return "a node has exited";
         }
-        if (failure) {
-            return failure;
+        if (second >= seconds && is_healed(cell, is_strict)) {
+            return NULL;
         }
     }
     return "a replica stays damaged or closed";
@@ -353,14 +350,18 @@ static const char *strike(struct cell *cell, bool may_lose)
     return await_healing(cell, SCRUB_S, !may_lose);
 }
 
-/* Return whether @cell cuts off the WAL of a single node. Even if its segments have all records,
- * the node may then have to report a possible loss. */
+static bool is_crashed(const struct cell *cell)
+{
+    return cell->moment == CRASHED_BEFORE || cell->moment == CRASHED_AFTER;
+}
+
+/* Return whether @cell cuts off the WAL of a single node after a crash. Even if its segments have
+ * all records, the node may then have to report a possible loss. */
 static bool raises_suspicion(const struct cell *cell)
 {
     bool is_cut = cell->damage == TRUNCATION || cell->damage == DELETION;
 
-    return fixture.nodes == 1 && strcmp(cell->kind->name, "wal") == 0 && is_cut &&
-           cell->moment != STOPPED;
+    return fixture.nodes == 1 && strcmp(cell->kind->name, "wal") == 0 && is_cut && is_crashed(cell);
 }
 
 /* Accept the losses that readers have met. Nothing else may be missing or damaged afterward. */
@@ -412,7 +413,7 @@ static const char *run_cell(struct cell *cell)
 
     if (cell->moment == STOPPED) {
         damage_fixture_shut_down(&fixture, cell->victim);
-    } else if (cell->moment == CRASHED_BEFORE || cell->moment == CRASHED_AFTER) {
+    } else if (is_crashed(cell)) {
         cluster_sim_crash(fixture.cluster, cell->victim);
     }
     if (!choose_file(cell)) {
@@ -424,9 +425,6 @@ static const char *run_cell(struct cell *cell)
     TRY_TEXT(strike(cell, may_lose));
     TRY_TEXT(damage_fixture_check(&fixture, may_lose));
     TRY_TEXT(may_lose ? NULL : await_health());
-    if (is_paired && fixture.exit_count > 0) {
-        return "the node has exited";
-    }
     /* Before the checkpoint, WAL replay or a compaction may replace the file without reading it. */
     if (is_paired && fixture.repair_count == 0 && cell->moment >= RUNNING_AFTER) {
         return "no repair was logged";
