@@ -8,8 +8,9 @@
  * that become durable with that entry.
  *
  * At startup the promised epoch is the highest in the checkpoint and the WAL. A new log's first WAL
- * entry is an initial promise, which tells recovery that the log exists and is replicated. For
- * an inline log, its payload is the assignment epoch and the name; see inline_entry_decode().
+ * entry is an initial promise, which tells recovery that the log exists and is replicated. Its
+ * payload is the assignment epoch and the name, if they fit. With those, recovery can rebuild a log
+ * that has no directory or has lost it; see inline_entry_decode().
  */
 #include <inttypes.h>
 
@@ -65,7 +66,7 @@ enum pyr_err promise_write_initial(struct partition *partition, struct pyr_error
                               .epoch = partition->epoch,
                               .commit_lag = wal_commit_lag(0, 0)};
     uint8_t assignment[sizeof(uint32_t)];
-    if (partition->is_inline) {
+    if (sizeof assignment + strlen(partition->name) <= WAL_STATE_PAYLOAD_BYTES_MAX) {
         put_le32(assignment, partition->assignment_epoch);
         entry.parts[0] = (struct bytes){assignment, sizeof assignment};
         entry.parts[1] = bytes_of_text(partition->name);

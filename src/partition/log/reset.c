@@ -151,11 +151,6 @@ enum pyr_err reset_replay(struct partition *partition,
                        ", but records are committed up to offset %" PRId64,
                        partition->name, entry->offset, partition->offset_committed);
     }
-    /* INL-1: the snapshot that replaced the batches was in the directory. */
-    if (partition->is_inline && !MUTANT(inline_reset_replayed)) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "the directory of log '%s' is missing; restore it",
-                       partition->name);
-    }
     TRY(segment_log_reset_check(partition->segments, reterr));
     reset_now(partition, &(struct partition_reset_point){
                              .offset = entry->offset,

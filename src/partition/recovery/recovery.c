@@ -227,6 +227,14 @@ bool recovery_verify(void *ctx, const struct wal_replay_entry *entry)
     return batch_read_verified(batch, &header, NULL) == PYR_OK && header.bytes == batch.count;
 }
 
+/* Create the directory of @partition, which was opened as an inline log but must have had one. */
+static enum pyr_err recover_lost_dir(struct partition *partition, struct pyr_error *reterr)
+{
+    partition->has_lost_dir = true;
+    inline_request_dir(partition);
+    return inline_create_now(partition, reterr);
+}
+
 /* Find the log that the WAL entry @entry belongs to. Search the shard's known logs first, then the
  * log directories that exist on disk but are not listed in the checkpoint. */
 static enum pyr_err recover_log(struct shard *shard,
@@ -248,7 +256,9 @@ static enum pyr_err recover_log(struct shard *shard,
     }
     struct log_state state;
     if (inline_entry_decode(&entry->entry, &state)) { /* INL-1 */
-        return log_load_now(shard, &state, report, ret_partition, reterr);
+        TRY(log_load_now(shard, &state, report, ret_partition, reterr));
+        bool needs_dir = (*ret_partition)->is_metadata; /* FLU-1 */
+        return needs_dir ? recover_lost_dir(*ret_partition, reterr) : PYR_OK;
     }
     if (entry->follows_hole) { /* The hole had the name of this inline log. */
         return PYR_OK;
@@ -417,6 +427,10 @@ static enum pyr_err apply_entry(struct partition *partition,
         recovery_truncate(partition, log.offset_end);
         break;
     case REPLAY_RESET:
+        if (partition->is_inline && !MUTANT(inline_reset_replayed)) {
+            /* INL-1: the snapshot that replaced the batches was in the directory. */
+            TRY(recover_lost_dir(partition, reterr));
+        }
         return reset_replay(partition, entry, reterr);
     case REPLAY_GAP:
         return report_gap(partition, entry->offset, reterr);

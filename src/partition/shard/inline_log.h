@@ -12,9 +12,9 @@
  * file. The log is then flushed like any other, and never becomes inline again.
  *
  * Invariants:
- *   INL-1  A log is opened without a directory only if the checkpoint or its first WAL entry says
- *          that it is inline. Until a checkpoint says otherwise, the checkpoint and the WAL hold
- *          all of its batches, or WAL replay fails.
+ *   INL-1  A log is opened without a directory only if the checkpoint says that it is inline, or
+ *          from its first WAL entry. The checkpoint and the WAL then hold all of its batches, or
+ *          else a reset, which shows that a directory was lost.
  *
  * Threads: the shard's thread. See docs/internals/decisions/0052-inline-logs.md.
  */
@@ -30,8 +30,8 @@ bool inline_is_allowed(const struct shard *shard,
                        const char *name,
                        const struct partition_options *options);
 
-/** Return whether @entry is the first WAL entry of an inline log. If so, set *@ret_state to the
- * state of that log before the entry. */
+/** Return whether @entry is the first WAL entry of a replica, and has its name. If so, set
+ * *@ret_state to the state of an inline log before that entry. */
 bool inline_entry_decode(const struct wal_entry *entry, struct log_state *ret_state);
 
 /** Durably create the directory of the log that @state names. If @may_exist, accept a directory

@@ -155,14 +155,41 @@ TEST(inline_log, is_not_confused_with_a_lost_directory)
         CHECK_INT(io_rename(life.io, PATH, "/lost"), 0);
         shard_case_crash(&life);
 
-        if (round == 1) {
-            CHECK_INT(life_open(disk, 1), PYR_ERR_CORRUPT);
-            CHECK_INT(io_rename(life.io, "/lost", PATH), 0);
-            shard_case_end(&life);
-        }
         CHECK_INT(life_open(disk, 1), PYR_OK);
-        CHECK(!replica->is_inline && replica->has_lost_dir == (round == 0));
+        CHECK(!replica->is_inline && replica->has_lost_dir);
         CHECK_INT(replica->offset_end, round == 0 ? 1 : head.offset);
         end(disk);
     }
+}
+
+/* INL-1. A log that was never inline loses its directory before any checkpoint lists it. */
+TEST(inline_log, stands_in_for_a_new_log_that_has_lost_its_directory)
+{
+    struct sim_disk *disk = sim_disk_create();
+    options = (struct partition_options){.is_cached = true,
+                                         .is_replicated = true,
+                                         .id = {.value = {7, 7}},
+                                         .assignment_epoch = ASSIGNMENT};
+    shard_case_init(&life, disk, 5);
+    life.mask = 0;
+    CHECK_INT(shard_case_open(&life), PYR_OK);
+    CHECK_INT(shard_partition_open(life.shard, NAME, &options, &replica, NULL), PYR_OK);
+    CHECK_INT(partition_promise(replica, EPOCH, NULL), PYR_OK);
+    for (int count = 0; count < 100; count++) { /* More than an inline log holds. */
+        append();
+    }
+    run();
+    int64_t offset_end = replica->offset_end;
+    CHECK_INT(life.shard->checkpoint.count, 0);
+    CHECK_INT(io_rename(life.io, PATH, "/lost"), 0);
+    shard_case_crash(&life);
+
+    CHECK_INT(life_open(disk, 1), PYR_OK);
+    run();
+
+    CHECK(has_dir());
+    CHECK_INT(replica->offset_end, offset_end);
+    CHECK_INT(replica->epoch, EPOCH);
+    CHECK_INT(replica->assignment_epoch, ASSIGNMENT);
+    end(disk);
 }
