@@ -54,6 +54,39 @@ static enum pyr_err mirror_restore_digest(struct mirror_startup *startup,
     return PYR_OK;
 }
 
+/* Handle a segment without a usable .digest. If its @log is damaged too, and the second copy has
+ * more intact batches, the second copies become the first (SEG-20). */
+static enum pyr_err mirror_promote_copies(struct mirror_startup *startup,
+                                          const struct mirror_file *log,
+                                          struct pyr_error *reterr)
+{
+    int64_t base = log->info->identity.offset_base;
+    int64_t first_bytes = 0;
+    int64_t second_bytes = 0;
+
+    /* A crash may have interrupted the deletion or the creation of any other segment. */
+    bool is_needed =
+        base >= startup->first_segment && MAX(base, startup->offset_start) < startup->end.offset;
+    if (!is_needed) {
+        return PYR_OK;
+    }
+    enum pyr_err err = mirror_file_scan(log, SEGMENT_SUFFIX_NONE, &first_bytes, reterr);
+    if (err != PYR_ERR_CORRUPT) {
+        return err;
+    }
+    err = mirror_file_scan(log, SEGMENT_SUFFIX_COPY, &second_bytes, reterr);
+    TRY(err == PYR_ERR_CORRUPT ? PYR_OK : err);
+    bool has_more = second_bytes > first_bytes;
+    bool has_all_synced = base == startup->end.segment && first_bytes >= startup->end.bytes;
+    if (!has_more || has_all_synced) {
+        return PYR_OK;
+    }
+    TRY(segment_set_aside(startup->io, startup->dir, base, reterr));
+    startup->has_repaired = true;
+    return segment_files_rename(startup->io, startup->dir, base, SEGMENT_SUFFIX_COPY,
+                                SEGMENT_SUFFIX_NONE, reterr);
+}
+
 /* Returns PYR_ERR_CORRUPT if the segment at @offset_base has damage that no copy can repair. */
 static enum pyr_err mirror_restore_segment(struct mirror_startup *startup,
                                            int64_t offset_base,
@@ -66,7 +99,8 @@ static enum pyr_err mirror_restore_segment(struct mirror_startup *startup,
 
     enum pyr_err err = mirror_file_describe(&digest, SEGMENT_SUFFIX_NONE, is_last, &info, reterr);
     if (err == PYR_ERR_CORRUPT) {
-        return mirror_restore_digest(startup, &info, reterr);
+        err = mirror_restore_digest(startup, &info, reterr);
+        return err == PYR_ERR_CORRUPT ? mirror_promote_copies(startup, &log, reterr) : err;
     }
     TRY(err);
     bool is_active = is_last && !info.is_cleaned;

@@ -17,7 +17,9 @@
  *   SEG-20  A segment file is replaced with a copy only after that copy has been verified, in its
  *           new place, against the segment's metadata in memory or, at startup, against the other
  *           one of the segment's .log and .digest. So damage never spreads, and a copy from before
- *           a compaction never brings records back.
+ *           a compaction never brings records back. Only if both of these files are
+ *           damaged do the second copies take their place, and recovery then checks them against
+ *           the neighboring segments and the checkpoint.
  */
 #pragma once
 
@@ -31,7 +33,8 @@ struct mirror_startup {
     const char *dir;
     struct log_id log;
     int64_t offset_start;
-    struct segment_end end; /* The recovery point. Only `segment`, `bytes` and `digest` are used. */
+    int64_t first_segment;  /* The base of the segment that holds `offset_start`. */
+    struct segment_end end; /* The recovery point. Its `epoch` and `internal_count` are unused. */
     struct bytes tail;      /* The used part of the block in which `end` lies. */
     bool has_copies;        /* Result: the log was mirrored. */
     bool has_repaired;      /* Result: a damaged file was restored. */

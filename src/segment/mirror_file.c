@@ -92,6 +92,21 @@ static int mirror_reader_fill(struct mirror_reader *reader, int64_t position, st
 
 /* -- Verifying -- */
 
+static int mirror_verify_crc(struct mirror_reader *reader,
+                             int64_t start,
+                             const struct segment_batch *batch)
+{
+    int64_t end = start + batch->bytes;
+    uint32_t crc = 0;
+    struct bytes part = {0};
+
+    for (int64_t at = start + BATCH_ATTRIBUTES_POSITION; at < end; at += (int64_t)part.count) {
+        TRY_ERRNO(mirror_reader_peek(reader, at, end - at, &part));
+        crc = checksum_crc32c(crc, part);
+    }
+    return crc == batch->crc ? 0 : EBADMSG;
+}
+
 static int mirror_verify_batches(struct mirror_reader *reader, const struct segment_info *info)
 {
     struct digest_entry point = info->start;
@@ -105,16 +120,7 @@ static int mirror_verify_batches(struct mirror_reader *reader, const struct segm
         if (segment_chain_step(info, header, reader->end - start, &point, &batch, &why) != PYR_OK) {
             return EBADMSG;
         }
-        uint32_t crc = 0;
-        struct bytes part = {0};
-        for (int64_t at = start + BATCH_ATTRIBUTES_POSITION; at < point.position;
-             at += (int64_t)part.count) {
-            TRY_ERRNO(mirror_reader_peek(reader, at, point.position - at, &part));
-            crc = checksum_crc32c(crc, part);
-        }
-        if (crc != batch.crc) {
-            return EBADMSG;
-        }
+        TRY_ERRNO(mirror_verify_crc(reader, start, &batch));
     }
     return point.digest == info->end.digest ? 0 : EBADMSG;
 }
@@ -211,6 +217,38 @@ enum pyr_err mirror_file_describe(const struct mirror_file *file,
     TRY(mirror_reader_close(&reader, errnum, reterr));
     *ret_info = info;
     return PYR_OK;
+}
+
+/* Advance *@position over the batches whose CRC is right, toward the end of the file. */
+static int mirror_pass_batches(struct mirror_reader *reader, int64_t *position)
+{
+    TRY_ERRNO(io_bytes(reader->io, reader->file, &reader->end));
+    do {
+        uint8_t header[BATCH_HEADER_BYTES] = {0};
+        struct segment_batch batch;
+        TRY_ERRNO(mirror_reader_fill(reader, *position, (struct bytes_mut){header, sizeof header}));
+        if (segment_batch_peek(header, reader->end - *position, &batch)) {
+            return EBADMSG;
+        }
+        TRY_ERRNO(mirror_verify_crc(reader, *position, &batch));
+        *position += batch.bytes;
+    } while (*position < reader->end);
+    return 0;
+}
+
+enum pyr_err mirror_file_scan(const struct mirror_file *file,
+                              enum segment_suffix suffix,
+                              int64_t *intact_bytes,
+                              struct pyr_error *reterr)
+{
+    struct mirror_reader reader;
+
+    *intact_bytes = 0;
+    int errnum = mirror_reader_open(&reader, file, suffix);
+    if (errnum == 0) {
+        errnum = mirror_pass_batches(&reader, intact_bytes);
+    }
+    return mirror_reader_close(&reader, errnum, reterr);
 }
 
 /* -- Copying -- */

@@ -30,6 +30,13 @@ MUST_CHECK enum pyr_err mirror_file_describe(const struct mirror_file *file,
                                              struct segment_info *ret_info,
                                              struct pyr_error *reterr);
 
+/** Check without an index that intact batches fill the .log with @suffix. Even after an error,
+ * *@intact_bytes says how far they reach. */
+MUST_CHECK enum pyr_err mirror_file_scan(const struct mirror_file *file,
+                                         enum segment_suffix suffix,
+                                         int64_t *intact_bytes,
+                                         struct pyr_error *reterr);
+
 /** Copy @file from the suffix @from to SEGMENT_SUFFIX_COPY_NEW, and sync and verify the result. It
  * is removed after an error. */
 MUST_CHECK enum pyr_err mirror_file_stage(const struct mirror_file *file,

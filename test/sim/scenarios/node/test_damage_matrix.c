@@ -87,7 +87,8 @@ static const struct file_kind kinds[] = {
     {"ballast", "ballast", KIND_IS_OPTIONAL},
 };
 
-/* The last two delete all files of the segment, and of the log. They apply only to a .log. */
+/* The last two delete the segment's files except for second copies, and the log's directory. They
+ * apply only to a .log. */
 enum damage { FLIP, BAD_SECTOR, ZEROS, TRUNCATION, DELETION, SEGMENT_LOSS, DIR_LOSS, DAMAGES };
 
 static const char *const damage_names[DAMAGES] = {"flip",   "eio",     "zeros",    "truncate",
@@ -190,14 +191,14 @@ static void delete_file(struct sim_disk *disk, const char *path)
     }
 }
 
-/* Delete every file whose path starts with the first @count bytes of @path. */
-static void delete_files(struct sim_disk *disk, const char *path, size_t count)
+/* Delete every file whose path consists of the first @count bytes of @path and matches @rest. */
+static void delete_files(struct sim_disk *disk, const char *path, size_t count, const char *rest)
 {
     char other[PATH_BYTES_MAX];
 
     for (size_t index = sim_disk_file_count(disk); index > 0; index--) {
         (void)sim_disk_file(disk, index - 1, (struct bytes_mut){(uint8_t *)other, sizeof other});
-        if (strncmp(other, path, count) == 0) {
+        if (strncmp(other, path, count) == 0 && fnmatch(rest, other + count, FNM_EXTMATCH) == 0) {
             delete_file(disk, other);
         }
     }
@@ -208,7 +209,7 @@ static void delete_parent(struct sim_disk *disk, const char *path)
     char dir[PATH_BYTES_MAX];
     int count = (int)(strrchr(path, '/') - path);
 
-    delete_files(disk, path, (size_t)count + 1);
+    delete_files(disk, path, (size_t)count + 1, "*");
     (void)snprintf(dir, sizeof dir, "%.*s", count, path);
     delete_file(disk, dir);
     CHECK_INT(disk_find(disk, dir, &(uint32_t){0}), ENOENT);
@@ -234,7 +235,7 @@ static void apply_damage(const struct cell *cell)
     } else if (cell->damage == TRUNCATION) {
         CHECK(sim_disk_truncate(disk, cell->path, position));
     } else if (cell->damage == SEGMENT_LOSS) {
-        delete_files(disk, cell->path, strlen(cell->path) - strlen("log"));
+        delete_files(disk, cell->path, strlen(cell->path) - strlen("log"), "!(*.copy)");
     } else if (cell->damage == DIR_LOSS) {
         delete_parent(disk, cell->path);
     } else {
@@ -472,11 +473,11 @@ static bool is_applicable(const struct cell *cell)
     }
     /* A deleted log's directory is the only record of it. A single node keeps both copies of its
      * own state in one directory. */
-    if (strcmp(cell->kind->name, "deleted .log") == 0) {
+    bool is_own_state = fixture.nodes == 1 && strcmp(cell->kind->name, "own .log") == 0;
+    if (is_own_state || strcmp(cell->kind->name, "deleted .log") == 0) {
         return cell->damage == SEGMENT_LOSS;
     }
-    return fnmatch("*.log", cell->kind->name, 0) == 0 &&
-           (fixture.nodes > 1 || !(cell->kind->flags & KIND_IS_PAIRED));
+    return fnmatch("*.log", cell->kind->name, 0) == 0;
 }
 
 /* Run the cells of @moment, or a sample of them. Return how many have failed. */
