@@ -56,6 +56,13 @@ enum pyr_err replica_tier_note_eviction(struct replica *replica,
                : PYR_OK;
 }
 
+bool replica_tier_may_publish(struct replica *replica, int64_t offset)
+{
+    struct partition *partition = replica->partition;
+
+    return !segment_log_is_only_copy(partition->segments) || flush_hasten_sync(partition, offset);
+}
+
 struct record_offset replica_local_start(const struct replica *replica)
 {
     return record_offset_max(replica->partition->record_start,

@@ -28,6 +28,10 @@ MUST_CHECK enum pyr_err replica_tier_note_eviction(struct replica *replica,
                                                    struct record_offset start,
                                                    struct pyr_error *reterr);
 
+/** Return whether the log would still reach the raw, committed @offset after the loss of this
+ * node's WAL. If not, work toward that. A full disk gives true, because uploads free it. */
+bool replica_tier_may_publish(struct replica *replica, int64_t offset);
+
 /** Return the committed start of the local log, even if it has not taken effect here yet. */
 struct record_offset replica_local_start(const struct replica *replica);
 

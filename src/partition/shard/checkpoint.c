@@ -204,25 +204,6 @@ static struct partition *skip_finished_logs(struct partition *partition)
     return partition;
 }
 
-/* Start the next flush or sync that @partition needs. Returns false if none could start. */
-static bool checkpoint_advance(struct shard *shard, struct partition *partition)
-{
-    struct work *work = shard_work_free(shard);
-    if (!work) {
-        return false;
-    }
-    bool is_planned = false;
-    if (partition->offset_written < sync_target(partition)) {
-        is_planned = flush_plan_append(partition, work);
-    } else {
-        is_planned = flush_plan_sync(partition, work);
-    }
-    if (is_planned) {
-        work_start(work, shard);
-    }
-    return is_planned;
-}
-
 /* Start write or sync jobs for the logs that are not yet synced far enough for the checkpoint.
  * Returns whether all logs are. */
 static bool checkpoint_flush(struct shard *shard)
@@ -239,7 +220,7 @@ static bool checkpoint_flush(struct shard *shard)
             if (looked < SHARD_JOBS_MAX) {
                 (void)poll_snapshot(partition);
             }
-        } else if (!checkpoint_advance(shard, partition) && !shard_work_free(shard)) {
+        } else if (!flush_advance(partition, sync_target(partition)) && !shard_work_free(shard)) {
             break;
         }
         partition = partition->next;

@@ -111,15 +111,18 @@ bool flush_log_is_metadata(const struct shard *shard, const char *name)
            (strcmp(name, "__meta-0") == 0 || strcmp(name, "__schemas-0") == 0);
 }
 
+static bool cannot_flush(const struct shard *shard)
+{
+    return shard->is_disk_full || shard->flush.shortage_count > 0;
+}
+
 int64_t flush_acknowledgeable_end(const struct partition *partition)
 {
     if (!flush_is_immediate(partition)) {
         return INT64_MAX;
     }
     /* The operator may have to delete a topic before any flush can succeed. */
-    const struct shard *shard = partition->shard;
-    bool cannot_flush = shard->is_disk_full || shard->flush.shortage_count > 0;
-    if (cannot_flush || partition->is_inline) {
+    if (cannot_flush(partition->shard) || partition->is_inline) {
         return INT64_MAX;
     }
     return partition->offset_synced;
@@ -745,6 +748,37 @@ static void flush_start_follow_up(struct shard *shard, struct partition *partiti
         work->apply = prepare_apply;
         work_start(work, shard);
     }
+}
+
+bool flush_advance(struct partition *partition, int64_t offset)
+{
+    struct work *work = shard_work_free(partition->shard);
+    if (!work) {
+        return false;
+    }
+    bool is_planned = false;
+    if (partition->offset_written < offset) {
+        is_planned = flush_plan_append(partition, work);
+    } else {
+        is_planned = flush_plan_sync(partition, work);
+    }
+    if (is_planned) {
+        work_start(work, partition->shard);
+    }
+    return is_planned;
+}
+
+bool flush_hasten_sync(struct partition *partition, int64_t offset)
+{
+    struct shard *shard = partition->shard;
+    if (partition->offset_synced >= offset || cannot_flush(shard)) {
+        return true;
+    }
+    inline_request_dir(partition);
+    if (!partition->is_inline && shard->failure.code == PYR_OK) {
+        (void)flush_advance(partition, offset);
+    }
+    return false;
 }
 
 /* Apply the result of the finished @work and start any follow-up jobs. */

@@ -463,6 +463,14 @@ bool flush_check_result(struct partition *partition,
 /** Note that the segment of @partition at @base was replaced with a lost segment. */
 void flush_on_lost_segment(struct partition *partition, int64_t base);
 
+/** Start the next flush or sync that @partition needs to be synced up to @offset. Returns false if
+ * none could start. */
+bool flush_advance(struct partition *partition, int64_t offset);
+
+/** Return whether the segments of @partition are synced up to the committed @offset, or cannot be
+ * written at all. If neither, work toward that; the caller asks again soon. */
+bool flush_hasten_sync(struct partition *partition, int64_t offset);
+
 /** Write the cached batches of @partition to segments now, without running the event loop. */
 MUST_CHECK enum pyr_err flush_now(struct shard *shard,
                                   struct partition *partition,

@@ -44,7 +44,8 @@ struct round_attempt {
     uint32_t settings_crc;
 
     uint32_t object_count;
-    bool has_order; /* `order` is in use, and counts against the shard's memory for uploads. */
+    int64_t raw_end; /* The objects have no batch from this raw offset on. */
+    bool has_order;  /* `order` is in use, and counts against the shard's memory for uploads. */
     struct object_order order;
     struct list uploads;        /* Those that are not known to have succeeded. */
     struct pyr_error put_error; /* Set once one of them has failed for good. */
@@ -504,6 +505,7 @@ static enum task_result put_object(struct task *task)
     attempt->summary = attempt->order.summary;
     attempt->mark.end = entry.end;
     attempt->object_count++;
+    attempt->raw_end = attempt->order.raw_limit;
     attempt->order.data = (struct bytes_mut){0};
     drop_order(task);
     TASK_TRY(put_data(task, &entry, data));
@@ -549,6 +551,10 @@ static enum task_result put_objects(struct task *task)
             return TASK_WAIT;
         }
         TASK_TRY(put_object(task));
+    }
+    /* An upload is discarded if its mark is lost, so its records must not be lost with the mark. */
+    if (!replica_tier_may_publish(task->hosted->replica, attempt->raw_end)) {
+        return tier_await_replica(task);
     }
     return await_uploads(task);
 }
