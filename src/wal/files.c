@@ -138,9 +138,10 @@ static enum pyr_err validate_headers(struct wal_files *files,
         bytes_min = MIN(headers[copy].bytes, bytes_min);
         bytes_max = MAX(headers[copy].bytes, bytes_max);
     }
+    file->generation_written = generation_of_first_flush(files, blocks + WAL_FILE_DATA_POSITION);
     if (file->headers_bad == WAL_FILE_HEADER_COPIES) {
         file->is_damaged = true;
-        file->generation = generation_of_first_flush(files, blocks + WAL_FILE_DATA_POSITION);
+        file->generation = file->generation_written;
         return PYR_OK;
     }
     ASSERT(file->generation >= 1);

@@ -50,7 +50,10 @@ enum wal_file_state {
 struct wal_file {
     enum wal_file_state state;
     uint32_t slot;
-    uint64_t generation;   /* 0: not known. */
+    uint64_t generation; /* 0: not known. */
+    /* The generation of the file's first flush when it was opened, or 0. A recycled file keeps its
+     * earlier flushes until it is written again. */
+    uint64_t generation_written;
     uint64_t bytes;        /* Usable length; less than identity.file_bytes until fully grown. */
     uint64_t bytes_cut;    /* How much of that length a truncated file lacks. */
     bool is_damaged;       /* The file has a hole, a bad sector or the wrong length. */

@@ -270,6 +270,27 @@ void wal_inspect_end(const struct wal_inspect *inspect, struct wal_inspect_end *
     *ret_end = inspect->end;
 }
 
+void wal_inspect_rewind(struct wal_inspect *inspect)
+{
+    struct wal_files *files = &inspect->files;
+    struct wal_replay_options options = inspect->replay.options;
+
+    for (uint32_t index = 0; index < files->count; index++) {
+        struct wal_file *file = &files->rows[index];
+        if (file->state == WAL_FILE_FREE) {
+            file->state = WAL_FILE_USED;
+        }
+        if (file->generation_written > 0) {
+            file->generation = file->generation_written;
+        }
+    }
+    options.start =
+        (struct wal_link){.position = files->identity.file_bytes + WAL_FILE_DATA_POSITION};
+    wal_replay_deinit(&inspect->replay);
+    wal_replay_init(&inspect->replay, &options);
+    inspect->is_ended = true;
+}
+
 enum pyr_err wal_inspect_next_lost(struct wal_inspect *inspect,
                                    const struct wal_flush_header **ret_header,
                                    struct pyr_error *reterr)

@@ -102,6 +102,10 @@ bool wal_inspect_entry(struct wal_inspect *inspect, struct wal_inspect_entry *re
 /** Fill @ret_end after wal_inspect_flush() has reached the end. */
 void wal_inspect_end(const struct wal_inspect *inspect, struct wal_inspect_end *ret_end);
 
+/** Instead of calling wal_inspect_flush(), make wal_inspect_next_lost() return every flush that the
+ * files still hold, oldest first, including those from before the checkpoint. */
+void wal_inspect_rewind(struct wal_inspect *inspect);
+
 /** Return the next WAL write past the point where wal_inspect_flush() has stopped, or
  * NULL if there are no more. Blocks. */
 MUST_CHECK enum pyr_err wal_inspect_next_lost(struct wal_inspect *inspect,

@@ -334,11 +334,12 @@ TEST(log_verify, names_file_and_position_of_damage)
     check_end(program, 3, "");
     check_end(PROGRAM("pyralog", "log", "dump", "store"), 3,
               "pyralog: log dump: 'load-0/00000000000000000000.log', position 0: ");
+    case_forget_wal("store");
     check_end(PROGRAM("pyralog-load", "--embedded=store", "--mode=read"), 3,
               "the records at offsets 0 to 9 of log 'load-0' are damaged");
 }
 
-/* Check that verify reports @finding, and that reading the store fails with @status. */
+/* Check that verify reports @finding, and that reading the store ends with @status. */
 static void check_refused(const char *finding, int status, const char *message)
 {
     struct program *program = PROGRAM("pyralog", "log", "verify", "store");
@@ -352,8 +353,7 @@ TEST(log_verify, detects_missing_first_segment)
 {
     store_make();
     CHECK_INT(unlink("store/load-0/00000000000000000000.log"), 0);
-    check_refused("load-0: 'store/load-0' begins at offset ", 3,
-                  "the records at offsets 0 to 49 of log 'load-0' are damaged");
+    check_refused("load-0: 'store/load-0' begins at offset ", 0, ""); /* The WAL has a copy. */
 }
 
 TEST(log_verify, reports_a_lost_segment_before_and_after_a_start)

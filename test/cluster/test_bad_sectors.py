@@ -91,6 +91,8 @@ class BadSectors(unittest.TestCase):
             self.cluster.type("topic", "create", topic).check_returncode()
         self.produce(RECORDS // 2)
         self.cluster.stop(1)  # Writes a checkpoint, and empties the write cache.
+        if kind == "segment":
+            self.node.forget_wal()
         self.restart()
         self.cluster.type("topic", "delete", "payments").check_returncode()
         self.produce(RECORDS // 2)

@@ -594,7 +594,8 @@ def repairs_unread_data(cluster):
 def drops_damaged_records(cluster):
     node = begin(cluster, 10, 5)
     harness.wait_for("segments", lambda: len(list(node.data.glob("t-0/*.log"))) >= 4)
-    cluster.stop()  # Otherwise the WAL would still have a copy.
+    cluster.stop()
+    node.forget_wal()
     with open(min(node.data.glob("t-0/*.log")), "r+b") as file:
         os.pwrite(file.fileno(), b"damage", 2 * KIB)
     cluster.start()

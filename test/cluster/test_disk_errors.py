@@ -154,6 +154,7 @@ class DiskErrors(unittest.TestCase):
         for character in "xyz":
             self.assertEqual(cluster.type("produce", "sole", lines=character * 40000 + "\n").stderr, "")
         cluster.stop()  # Empties the write cache.
+        node.forget_wal()
         cluster.start()
         for path in node.data.glob("sole-0/*.log"):
             with path.open("r+b") as file:
@@ -198,6 +199,7 @@ class DiskErrors(unittest.TestCase):
             if number in (5, 19):
                 cluster.type("backup", "create", old if number == 5 else backup).check_returncode()
         cluster.stop()
+        cluster.nodes[1].forget_wal()
         with next(cluster.nodes[1].data.glob("orders-0/*.log")).open("r+b") as file:
             file.seek(4096)
             file.write(bytes(8192))

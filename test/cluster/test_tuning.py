@@ -171,6 +171,7 @@ class Tuning(unittest.TestCase):
         for _ in range(4):
             self.succeed(cluster.type("produce", "t", lines=LINES))
         cluster.stop()  # This syncs the segments and empties the write cache.
+        cluster.nodes[1].forget_wal()
         cluster.start()
         self.assertEqual(self.succeed(cluster.type("consume", "t")), LINES * 4)
 

@@ -229,6 +229,11 @@ class Node:
         self.control_group = None
         self.crashes_ns = []  # Times at which the node was killed.
 
+    def forget_wal(self):
+        """Remove the WAL's copies of old records, as later writes would. The node must have stopped cleanly."""
+        for path in self.data.glob("wal/*/*.wal"):
+            path.unlink()
+
     def configure(self, peers, settings):
         """Write the configuration file. @peers is {number: address}. A setting may be a function of the node."""
         config = {

@@ -125,6 +125,17 @@ uint64_t case_disk_bytes(const char *path)
     return disk_bytes_total;
 }
 
+static int remove_wal_file(const char *path, const struct stat *info, int kind, struct FTW *walk)
+{
+    (void)info;
+    return kind == FTW_F && strstr(path + walk->base, ".wal") ? unlink(path) : 0;
+}
+
+void case_forget_wal(const char *dir)
+{
+    CHECK_INT(nftw(dir, remove_wal_file, 16, FTW_PHYS), 0);
+}
+
 uint64_t case_scale(uint64_t count)
 {
     unsigned long percent = percent_wanted();

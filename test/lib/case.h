@@ -44,6 +44,10 @@ bool case_aborts(void (*body)(void *ctx), void *ctx);
 /** Return a new directory under $TMPDIR. The directory and the string last until the test ends. */
 const char *case_dir(void);
 
+/** Delete the WAL files of the cleanly closed store @dir. That removes their copies of old records,
+ * as later writes would. */
+void case_forget_wal(const char *dir);
+
 /** Return the disk space that the directory tree at @path takes, as du(1) counts it. */
 uint64_t case_disk_bytes(const char *path);
 

@@ -13,6 +13,7 @@ enum { SCAN_READ_BYTES = 256 * KIB };
 struct wal_cursor {
     const struct loss_scan *scan;
     struct wal_inspect *inspect; /* NULL until the first batch is needed. */
+    uint64_t run;                /* The highest run number of the flushes so far. */
     bool is_in_flush;
     bool is_at_end;
     struct wal_entry append; /* The log's append at which the cursor stands; zeroed at first. */
@@ -24,10 +25,12 @@ static bool read_next_entry(struct wal_cursor *cursor, struct wal_inspect_entry 
 {
     while (!cursor->is_in_flush || !wal_inspect_entry(cursor->inspect, ret_entry)) {
         const struct wal_flush_header *header = NULL;
-        if (wal_inspect_flush(cursor->inspect, &header, &cursor->error) != PYR_OK || !header) {
+        if (wal_inspect_next_lost(cursor->inspect, &header, &cursor->error) != PYR_OK || !header) {
             return false;
         }
-        cursor->is_in_flush = true;
+        /* A flush of an earlier run is left over from a torn write. */
+        cursor->is_in_flush = header->run >= cursor->run;
+        cursor->run = MAX(header->run, cursor->run);
     }
     return true;
 }
@@ -41,6 +44,9 @@ static struct bytes find_in_wal(void *ctx, int64_t offset)
     if (!cursor->inspect && !cursor->is_at_end) {
         cursor->is_at_end = wal_inspect_open(view->io, cursor->scan->wal_dir, NULL, NULL,
                                              &cursor->inspect, &cursor->error) != PYR_OK;
+        if (cursor->inspect) {
+            wal_inspect_rewind(cursor->inspect);
+        }
     }
     while (!cursor->is_at_end &&
            (cursor->append.kind != WAL_ENTRY_APPEND || cursor->append.offset < offset)) {
@@ -90,7 +96,7 @@ static enum pyr_err pass_gap(struct scan_job *job, struct pyr_error *reterr)
 
     TRY(segment_gap_find(&scan->view, scan->offset, &gap, reterr));
     scan->is_damaged = true;
-    if (gap.offset_end > scan->checkpoint_end) {
+    if (gap.offset_end > scan->wal_offset) {
         enum pyr_err err =
             segment_gap_restore(&scan->view, &gap, find_in_wal, &job->cursor, reterr);
         if (err_is_shortage(job->cursor.error.code)) {
@@ -102,6 +108,7 @@ static enum pyr_err pass_gap(struct scan_job *job, struct pyr_error *reterr)
         if (err == PYR_OK && pass_batches(job, NULL) == PYR_OK) {
             return PYR_OK;
         }
+        scan->wal_offset = job->cursor.is_at_end ? INT64_MAX : job->cursor.append.offset;
     }
     segment_loss_add(&scan->found, &gap, scan->start);
     segment_loss_add_range(&scan->ranges, &gap, scan->start);
@@ -144,8 +151,7 @@ enum pyr_err loss_scan_begin(struct partition *partition,
     *scan = (struct loss_scan){.view = view,
                                .start = partition->record_start,
                                .offset = view.info.identity.offset_base,
-                               .offset_end = view.info.end.offset,
-                               .checkpoint_end = partition->checkpoint.durable.end};
+                               .offset_end = view.info.end.offset};
     dir_wal_path(shard->dir, shard->dir->wal_generation, shard->options.index, scan->wal_dir);
     return PYR_OK;
 }

@@ -3,8 +3,8 @@
  * Finds out which records a damaged segment has lost, and rewrites the segment without its gaps.
  * This is for damage that no other replica can repair, in a partition or an embedded log.
  *
- * The WAL still has the batches that were appended since the last checkpoint. The scan writes those
- * back into the segment, so it counts only the gaps (segment/gap.h) of which no copy is left.
+ * The WAL's files keep their batches until they are overwritten. The scan writes those back into
+ * the segment, so it counts only the gaps (segment/gap.h) of which no copy is left.
  *
  *   loss_scan_begin -> loss_scan_run ... until loss_scan_is_done -> loss_scan_end
  *   loss_prepare_drop until true -> loss_request_drop -> wait for `is_done`
@@ -21,7 +21,7 @@ struct loss_scan {
     struct record_offset start; /* The log start offset. Records below it do not count as lost. */
     int64_t offset;             /* The raw offset at which the scan continues. */
     int64_t offset_end;         /* The raw offset at which it ends. The caller may lower it. */
-    int64_t checkpoint_end;     /* The WAL has no batches below this raw offset. */
+    int64_t wal_offset;         /* The WAL has no batches from `offset` up to this raw offset. */
     char wal_dir[PATH_BYTES_MAX];
 
     /* Results. */

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "sim/io/damage.h"
 
+#include <string.h>
+
 enum { WRITES_MAX = 8 }; /* The bad write is among this many. */
 
 bool sim_damage_flip(struct sim_disk *disk, struct prng *prng, struct sim_flip *ret_flip)
@@ -23,4 +25,16 @@ struct sim_fault sim_damage_bad_write(struct prng *prng,
     fault.name = names[prng_below(prng, sizeof names / sizeof names[0])];
     fault.nth = 1 + prng_below(prng, 1 + prng_below(prng, WRITES_MAX));
     return fault;
+}
+
+void sim_damage_delete_wal(struct sim_disk *disk)
+{
+    char path[PATH_BYTES_MAX];
+
+    for (size_t index = sim_disk_file_count(disk); index-- > 0;) {
+        (void)sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
+        if (strstr(path, ".wal")) {
+            (void)disk_remove(disk, path);
+        }
+    }
 }

@@ -24,3 +24,7 @@ bool sim_damage_flip(struct sim_disk *disk, struct prng *prng, struct sim_flip *
 struct sim_fault sim_damage_bad_write(struct prng *prng,
                                       enum sim_effect effect,
                                       const char *log_name);
+
+/** Delete the WAL files on @disk. After a clean stop, that costs only their copies of old records,
+ * which later writes would overwrite too. */
+void sim_damage_delete_wal(struct sim_disk *disk);

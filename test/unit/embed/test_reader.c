@@ -181,6 +181,7 @@ TEST(reader, seeks_within_the_current_run_without_io)
     struct pyr_log *log = embed_open(dir, NULL);
     embed_append_large(log, 20);
     pyr_log_close(log);
+    case_forget_wal(dir);
     log = embed_open(dir, NULL);
     struct pyr_reader *reader = embed_reader(log, 7);
     struct pyr_record record;

@@ -34,6 +34,13 @@ static void zero_block(const char *dir, int index)
     globfree(&found);
 }
 
+/* Like zero_block(), for a closed store. Its WAL must not keep a copy either. */
+static void lose_block(const char *dir, int index)
+{
+    zero_block(dir, index);
+    case_forget_wal(dir);
+}
+
 static struct survey survey(struct pyr_log *log, int64_t end)
 {
     struct survey found = {.first_failed = -1};
@@ -66,8 +73,8 @@ TEST(repair, damage_costs_only_its_own_records)
     struct pyr_repair repair;
     struct pyr_error error;
     pyr_log_close(embed_open_numbered(dir, RECORDS));
-    zero_block(dir, 0);
-    zero_block(dir, -1);
+    lose_block(dir, 0);
+    lose_block(dir, -1);
 
     struct pyr_log *log = embed_open(dir, NULL);
     embed_append_numbered(log, RECORDS, 10);
@@ -103,7 +110,7 @@ TEST(repair, a_backup_fills_the_gaps)
     CHECK_OK(pyr_log_backup(log, backup, &error), error);
     embed_append_numbered(log, RECORDS / 2, RECORDS / 2);
     pyr_log_close(log);
-    zero_block(dir, 0);
+    lose_block(dir, 0);
     log = embed_open(dir, NULL);
     const struct pyr_repair_options options = {.backup = backup};
 
@@ -114,7 +121,7 @@ TEST(repair, a_backup_fills_the_gaps)
 
     /* The last segment is newer than the backup. */
     pyr_log_close(log);
-    zero_block(dir, -1);
+    lose_block(dir, -1);
     log = embed_open(dir, NULL);
     CHECK_ERR(pyr_log_repair(log, &options, &repair, &error), PYR_ERR_CORRUPT, error);
     CHECK_INT(survey(log, RECORDS).skipped_count, 0);
@@ -130,7 +137,7 @@ TEST(repair, the_backup_of_another_log_is_refused)
     CHECK_OK(pyr_log_backup(log, backup, &error), error);
     pyr_log_close(log);
     pyr_log_close(embed_open_numbered(dir, RECORDS));
-    zero_block(dir, 0);
+    lose_block(dir, 0);
 
     log = embed_open(dir, NULL);
     CHECK_ERR(pyr_log_repair(log, &(struct pyr_repair_options){.backup = backup}, NULL, &error),
@@ -182,7 +189,7 @@ TEST(repair, a_damaged_table_opens_only_after_the_loss_is_accepted)
     pyr_kv_close(kv);
     pyr_store_close(store);
     (void)unlink(embed_path(dir, "users-0/table"));
-    zero_block(dir, 0);
+    lose_block(dir, 0);
 
     store = embed_open_store(dir);
     CHECK_ERR(pyr_kv_open(store, "users", NULL, &kv, &error), PYR_ERR_CORRUPT, error);

@@ -66,6 +66,7 @@ TEST(scrub, reports_corrupt_segments)
     embed_append_numbered(log, 0, 8000);
     pyr_log_close(log);
     pyr_store_close(store); /* Closing flushes everything to synced segments. */
+    case_forget_wal(dir);
     store = open_scrubbing_store(dir);
     CHECK_OK(pyr_store_log(store, "events", 0, &options, &log, &error), error);
     struct pyr_store_stat clean = wait_for_passes(store, 2);

@@ -196,3 +196,38 @@ TEST(inspect, finds_promises_and_truncations_repeated)
     wal_inspect_close(inspect);
     wal_case_deinit(&c);
 }
+
+TEST(inspect, rewinds_to_the_entries_of_freed_and_recycled_files)
+{
+    enum { ENTRIES = 4 };
+    struct wal_case c;
+    struct wal_counters counters;
+    uint64_t position = 0;
+    wal_case_init(&c);
+    c.options.files_max = ENTRIES;
+    wal_case_start(&c);
+    for (int count = 0; count < ENTRIES; count++) { /* Each takes a file. */
+        position = wal_case_append(&c, "old", CASE_FILE_BYTES / 2);
+        wal_case_wait(&c, position);
+    }
+    wal_case_checkpoint(&c, "body", position);
+    wal_case_wait_for_spares(&c);
+    wal_counters(c.wal, &counters);
+    CHECK(counters.files_recycled > 0);
+    wal_case_stop(&c);
+    struct wal_inspect *inspect = NULL;
+    CHECK_INT(wal_inspect_open(c.io, c.options.dir, NULL, NULL, &inspect, NULL), PYR_OK);
+
+    wal_inspect_rewind(inspect);
+
+    const struct wal_flush_header *header = NULL;
+    int append_count = 0;
+    while (wal_inspect_next_lost(inspect, &header, NULL) == PYR_OK && header) {
+        for (struct wal_inspect_entry found; wal_inspect_entry(inspect, &found);) {
+            append_count += found.entry.kind == WAL_ENTRY_APPEND;
+        }
+    }
+    CHECK_INT(append_count, ENTRIES);
+    wal_inspect_close(inspect);
+    wal_case_deinit(&c);
+}

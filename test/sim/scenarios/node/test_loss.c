@@ -17,6 +17,7 @@
 #include "segment/state_file.h"
 #include "sim/cluster/client.h"
 #include "sim/cluster/txn_client.h"
+#include "sim/io/damage.h"
 #include "txn/host/coordinator.h"
 
 /* A block overlaps at most BLOCK_RECORDS records, and a segment holds SEGMENT_RECORDS. */
@@ -103,12 +104,14 @@ static void start(struct fixture *fixture, const char *topic, struct sim_setting
     start_node(fixture, topic, settings, 0);
 }
 
+/* Stop the node, and leave its segments with the only copy of their records. */
 static void stop(struct fixture *fixture)
 {
     cluster_sim_stop(fixture->cluster, 0);
     while (cluster_sim_is_up(fixture->cluster, 0)) {
         run_s(fixture, 1);
     }
+    sim_damage_delete_wal(cluster_sim_disk(fixture->cluster, 0));
 }
 
 static void resume(struct fixture *fixture)
@@ -356,15 +359,18 @@ TEST(loss, damage_that_goes_away_costs_nothing)
     cluster_sim_destroy(fixture.cluster);
 }
 
-TEST(loss, records_since_the_checkpoint_come_back_from_the_wal)
+TEST(loss, records_come_back_from_the_wal_before_and_after_a_checkpoint)
 {
     for (int turn = 0; turn < DAMAGE_DELETED * 3; turn++) {
         struct fixture fixture;
         char path[PATH_BYTES_MAX];
         start(&fixture, ASK_TOPIC, (struct sim_settings){0});
         produce(&fixture, RECORDS);
+        if (turn % 3 > 0) {
+            shard_checkpoint_request(partition_of(&fixture)->shard);
+        }
         run_s(&fixture, 10);
-        CHECK_INT(partition_of(&fixture)->checkpoint.durable.end, 0);
+        CHECK_INT(partition_of(&fixture)->checkpoint.durable.end > 0, turn % 3 > 0);
         partition_drop_cache(partition_of(&fixture));
         find_segment(&fixture, (int64_t)(turn / DAMAGE_DELETED) * (RECORDS / 2), path);
 
@@ -539,16 +545,8 @@ TEST(loss, a_table_has_an_older_value_only_after_the_loss_is_accepted)
 /* Crash the node, delete its WAL files, and start it again. */
 static void lose_wal(struct fixture *fixture)
 {
-    char path[PATH_BYTES_MAX];
-
     cluster_sim_crash(fixture->cluster, 0);
-    struct sim_disk *disk = cluster_sim_disk(fixture->cluster, 0);
-    for (size_t index = sim_disk_file_count(disk); index-- > 0;) {
-        (void)sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
-        if (strstr(path, ".wal")) {
-            inflict(fixture, path, DAMAGE_DELETED, 0);
-        }
-    }
+    sim_damage_delete_wal(cluster_sim_disk(fixture->cluster, 0));
     resume(fixture);
 }
 
