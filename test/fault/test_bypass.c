@@ -272,6 +272,33 @@ TEST(bypass, power_loss_at_any_point_loses_nothing_durable)
     (void)printf("# %" PRIu64 " images\n", images);
 }
 
+/* SEG-22: the flush must not skip blocks that were lost with the file, or with its end. */
+TEST(bypass, a_node_writes_the_blocks_of_a_deleted_or_truncated_segment_again)
+{
+    static struct rig rig;
+    for (int round = 0; round < 2; round++) {
+        struct sim_disk *disk = sim_disk_create();
+        rig_prepare(&rig, disk, true);
+        rig.fixture.shard->files.recreates_files = true;
+        uint64_t before = bypassed(&rig);
+        append(&rig, LARGE, 1);
+        CHECK_INT(shard_case_settle(&rig.fixture), PYR_OK);
+        CHECK(bypassed(&rig) > before);
+
+        if (round == 0) {
+            CHECK_INT(io_remove(rig.fixture.io, SEGMENT_PATH), 0);
+        } else {
+            CHECK(sim_disk_truncate(disk, SEGMENT_PATH, segment_log_end(rig.log->segments).bytes));
+        }
+        save(&rig);
+
+        int64_t floor = rig.log->offset_end;
+        shard_case_crash(&rig.fixture);
+        sim_disk_destroy(check_image(disk, true, &floor, 0));
+        sim_disk_destroy(disk);
+    }
+}
+
 /* PAR-12: until a checkpoint covers a new segment, recovery may discard its file. */
 TEST(bypass, new_segment_waits_for_a_checkpoint)
 {

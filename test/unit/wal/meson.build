@@ -2,6 +2,7 @@
 # The WAL tests, once per I/O backend.
 wal_tests = static_library('wal_tests',
   'wal_case.c',
+  'test_check.c',
   'test_flush.c',
   'test_format.c',
   'test_grow.c',

@@ -10,10 +10,9 @@
 #include "node/internal.h"
 #include "node/service/access_ops.h"
 #include "partition/shard/internal.h"
+#include "sim/io/damage.h"
 #include "table/host/table.h"
 #include "wire/txn.h"
-
-#define TIERED_TOPIC "tiered"
 
 enum {
     ATTEMPTS_MAX = 100,
@@ -616,6 +615,8 @@ void damage_fixture_start(struct damage_fixture *fixture, int32_t nodes)
     for (int32_t number = 0; number < nodes; number++) {
         damage_fixture_shut_down(fixture, number);
         CHECK(!damage_fixture_fails_verify(fixture, number));
+        /* Only later records have a copy in the WAL. */
+        sim_damage_delete_wal(cluster_sim_disk(fixture->cluster, number));
     }
     cluster_sim_start_nodes(fixture->cluster, nodes);
     run_ms(fixture, 10000);

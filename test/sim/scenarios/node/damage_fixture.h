@@ -13,6 +13,8 @@
 #include "sim/cluster/txn_client.h"
 #include "sim/io/object_store.h"
 
+#define TIERED_TOPIC "tiered"
+
 /* Return the text of @call if it has failed. */
 #define TRY_TEXT(call) RETURN_IF(const char *failure = (call), failure, failure)
 

@@ -3,14 +3,14 @@
  * Damages one file of a node, for every combination of the kind of file, the kind of damage, the
  * moment and the size of the cluster. Nothing may be lost while a copy exists, and no person may be
  * needed. Otherwise the node must name the loss, and serve everything else once that is accepted.
- * The nodes report a problem while clients fail, and none once they are all served. No node exits.
+ * The nodes report a problem while clients fail, and none once they are all served.
  *
  * The files are those that the workload of damage_fixture.c leaves, and a file of an unknown kind
  * fails the test. Each cell runs in a forked copy of the cluster. PYRALOG_CELLS=PATTERN runs all
  * cells whose name matches, such as '1 own .log *', and prints each result.
  *
- * Covers segment/reconstruct.c, segment/mirror.c, segment/mirror_file.c, segment/state_file.c and
- * partition/replica/mirror.c.
+ * Covers segment/reconstruct.c, segment/mirror.c, segment/mirror_file.c, segment/state_file.c,
+ * segment/recreate.c, partition/cleanup/lost_files.c and partition/replica/mirror.c.
  */
 #include <errno.h>
 #include <fnmatch.h>
@@ -87,12 +87,21 @@ static const struct file_kind kinds[] = {
     {"ballast", "ballast", KIND_IS_OPTIONAL},
 };
 
-/* The last two delete the segment's files except for second copies, and the log's directory. They
- * apply only to a .log. */
-enum damage { FLIP, BAD_SECTOR, ZEROS, TRUNCATION, DELETION, SEGMENT_LOSS, DIR_LOSS, DAMAGES };
+/* The last three apply only to a .log. */
+enum damage {
+    FLIP,
+    BAD_SECTOR,
+    ZEROS,
+    TRUNCATION,
+    DELETION,
+    SEGMENT_LOSS, /* All files of the segment are deleted, except for second copies. */
+    DIR_LOSS,
+    CLOSED_DIR_LOSS, /* The same, when a running node has none of the files open. */
+    DAMAGES
+};
 
-static const char *const damage_names[DAMAGES] = {"flip",   "eio",     "zeros",    "truncate",
-                                                  "delete", "segment", "directory"};
+static const char *const damage_names[DAMAGES] = {"flip",   "eio",     "zeros",     "truncate",
+                                                  "delete", "segment", "directory", "closed"};
 
 /* A clean stop always takes a checkpoint. */
 enum moment { RUNNING_BEFORE, CRASHED_BEFORE, RUNNING_AFTER, CRASHED_AFTER, STOPPED, MOMENTS };
@@ -215,6 +224,16 @@ static void delete_parent(struct sim_disk *disk, const char *path)
     CHECK_INT(disk_find(disk, dir, &(uint32_t){0}), ENOENT);
 }
 
+static void close_segments(const struct cell *cell)
+{
+    struct shard *shard =
+        broker_storage_shard(cluster_sim_broker(fixture.cluster, cell->victim, 0));
+
+    while (shard->files.handle_count > 0) {
+        file_cache_evict(&shard->files, LIST_FRONT(&shard->files.lru, struct segment, lru_link));
+    }
+}
+
 static void apply_damage(const struct cell *cell)
 {
     static const uint8_t zeros[SECTOR_BYTES];
@@ -237,6 +256,9 @@ static void apply_damage(const struct cell *cell)
     } else if (cell->damage == SEGMENT_LOSS) {
         delete_files(disk, cell->path, strlen(cell->path) - strlen("log"), "!(*.copy)");
     } else if (cell->damage == DIR_LOSS) {
+        delete_parent(disk, cell->path);
+    } else if (cell->damage == CLOSED_DIR_LOSS) {
+        close_segments(cell);
         delete_parent(disk, cell->path);
     } else {
         delete_file(disk, cell->path);
@@ -332,6 +354,12 @@ static const char *await_healing(const struct cell *cell, int seconds, bool is_s
     return "a replica stays damaged or closed";
 }
 
+/* Return whether only recovery can get records back from the WAL (segment/recreate.h). */
+static bool may_exit(const struct cell *cell)
+{
+    return fixture.nodes == 1 && cell->damage == CLOSED_DIR_LOSS && cell->moment == RUNNING_BEFORE;
+}
+
 /* Apply the damage, and return once the victim has had the time to find it. */
 static const char *strike(struct cell *cell, bool may_lose)
 {
@@ -341,6 +369,10 @@ static const char *strike(struct cell *cell, bool may_lose)
     apply_damage(cell);
     if (must_fail_verify && !damage_fixture_fails_verify(&fixture, cell->victim)) {
         return "'log verify' finds nothing";
+    }
+    if (may_exit(cell)) {
+        cluster_sim_run(fixture.cluster, SCRUB_S * NS_PER_S);
+        fixture.exit_count = 0;
     }
     TRY_TEXT(cluster_sim_is_up(fixture.cluster, cell->victim) ? NULL : start_victim(cell));
     /* In one of the two moments of a running node, writes meet the damage before the scrub does. */
@@ -471,6 +503,10 @@ static bool is_applicable(const struct cell *cell)
     if (cell->damage < SEGMENT_LOSS) {
         return true;
     }
+    bool is_running = cell->moment == RUNNING_BEFORE || cell->moment == RUNNING_AFTER;
+    if (cell->damage == CLOSED_DIR_LOSS && !is_running) {
+        return false;
+    }
     /* A deleted log's directory is the only record of it. A single node keeps both copies of its
      * own state in one directory. */
     bool is_own_state = fixture.nodes == 1 && strcmp(cell->kind->name, "own .log") == 0;
@@ -525,7 +561,7 @@ static void run_matrix(int32_t nodes)
     CHECK_INT(failures, 0);
 }
 
-/* SEG-20, SEG-21 */
+/* SEG-20, SEG-21, SEG-22 */
 TEST(damage_matrix, one_node)
 {
     run_matrix(1);
