@@ -44,7 +44,7 @@
  * producer, so that snapshots stay small compared with the appends. A rebuild of the state reads
  * STATE_READ_BYTES at a time, and backs off exponentially if it fails. */
 #define STATE_SAVE_BYTES            ((uint64_t)(16 * MIB))
-#define STATE_SAVE_CHECKPOINT_SHARE 16
+#define STATE_SAVE_CHECKPOINT_SHARE 64
 #define STATE_SAVE_PRODUCER_BYTES   256U
 #define STATE_READ_BYTES            ((size_t)(256 * KIB))
 #define STATE_RETRY_NS              UINT64_C(1000000000)
@@ -116,6 +116,10 @@ ASSERT_STATIC(FLUSH_BACKLOG_SHARE < FLUSH_DEFERRED_SHARE, "deferred data alone i
  * The maximum is Kafka's interval between retention checks. */
 #define CHECKPOINT_LOGS_PER_S      8U
 #define CHECKPOINT_INTERVAL_NS_MAX UINT64_C(300000000000)
+
+/* A checkpoint starts at the latest this long after an append, so that a quiet node does not depend
+ * on its WAL for weeks. */
+#define CHECKPOINT_AGE_NS_MAX UINT64_C(3600000000000)
 
 /* Before a checkpoint is written, the logs that it covers must be synced. To sync several in
  * parallel, it examines up to this many logs at a time, starting at the first unsynced one. */

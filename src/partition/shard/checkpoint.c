@@ -107,11 +107,25 @@ static bool paced_request_is_due(struct shard *shard)
     return now_ns >= checkpoint->paced_ns;
 }
 
-/* Return whether a checkpoint was requested or the WAL is more than half full. Bytes that bypassed
- * the WAL count too, because recovery reads them. */
+/* Return whether an append has waited CHECKPOINT_AGE_NS_MAX for a checkpoint. */
+static bool is_due_by_age(struct shard *shard)
+{
+    struct shard_checkpoint *checkpoint = &shard->checkpoint;
+    if (shard->position_end <= checkpoint->position) {
+        return false;
+    }
+    uint64_t now_ns = io_now_mono_ns(shard->io);
+    if (checkpoint->deadline_ns == 0) {
+        checkpoint->deadline_ns = now_ns + CHECKPOINT_AGE_NS_MAX;
+    }
+    return now_ns >= checkpoint->deadline_ns;
+}
+
+/* Return whether a checkpoint was requested or is due by age, or the WAL is more than half full.
+ * Bytes that bypassed the WAL count too, because recovery reads them. */
 static bool checkpoint_is_due(struct shard *shard)
 {
-    if (shard->checkpoint.is_requested ||
+    if (shard->checkpoint.is_requested || is_due_by_age(shard) ||
         (shard->checkpoint.is_wanted && paced_request_is_due(shard)) ||
         shard->checkpoint.bypass_missed_bytes >= BYPASS_CHECKPOINT_BYTES) {
         return true;
@@ -130,6 +144,7 @@ static void checkpoint_start(struct shard *shard)
     uint64_t interval_ns = paced_interval_ns(shard);
     shard->checkpoint.spread_ns = MAX(interval_ns / 4, CHECKPOINT_SPREAD_NS);
     shard->checkpoint.paced_ns = 0;
+    shard->checkpoint.deadline_ns = 0;
     shard->checkpoint.is_wanted = false;
     shard->checkpoint.is_requested = false;
     shard->checkpoint.is_urgent |= shard->checkpoint.bypass_missed_bytes >= BYPASS_CHECKPOINT_BYTES;
@@ -216,11 +231,12 @@ static bool checkpoint_flush(struct shard *shard)
     }
     struct partition *partition = shard->checkpoint.next;
     for (uint32_t looked = 0; partition && looked < CHECKPOINT_LOOK_AHEAD; looked++) {
-        if (log_is_ready(partition)) {
-            if (looked < SHARD_JOBS_MAX) {
-                (void)poll_snapshot(partition);
-            }
-        } else if (!flush_advance(partition, sync_target(partition)) && !shard_work_free(shard)) {
+        bool is_ready = log_is_ready(partition);
+        if (is_ready && looked < SHARD_JOBS_MAX) {
+            (void)poll_snapshot(partition);
+        }
+        if (!is_ready && !flush_advance(partition, sync_target(partition)) &&
+            !shard_work_free(shard)) {
             break;
         }
         partition = partition->next;

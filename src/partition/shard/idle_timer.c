@@ -10,6 +10,7 @@
  *      a compaction is in progress          -> at the next allowed check
  *      a flush failed for lack of memory    -> at the next allowed check
  *      a checkpoint is pending              -> likewise, but not before its retry time
+ *      an append is not checkpointed        -> an hour after that append
  *      none of these                        -> never
  *
  * The one-minute cap exists because segment age follows the wall clock, which may jump forward
@@ -87,5 +88,7 @@ void shard_idle_step(struct shard *shard)
         idle_wake(shard, MAX(shard->checkpoint.retry_ns, shard->check_due_ns));
     } else if (shard->checkpoint.is_wanted) {
         idle_wake(shard, MAX(shard->checkpoint.paced_ns, shard->check_due_ns));
+    } else if (shard->checkpoint.deadline_ns > 0) {
+        idle_wake(shard, MAX(shard->checkpoint.deadline_ns, shard->check_due_ns));
     }
 }

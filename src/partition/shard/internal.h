@@ -119,9 +119,10 @@ struct shard_checkpoint {
     uint64_t retry_ns;
     uint64_t start_ns;
     uint64_t wal_file_bytes;
-    uint64_t spread_ns; /* The running checkpoint may spread its I/O over this time. */
-    uint64_t paced_ns;  /* A paced request waits at least until this time. */
-    bool is_wanted;     /* See checkpoint_request_paced(). */
+    uint64_t spread_ns;   /* The running checkpoint may spread its I/O over this time. */
+    uint64_t paced_ns;    /* A paced request waits at least until this time. */
+    uint64_t deadline_ns; /* When the next checkpoint is due by age; 0 if nothing was appended. */
+    bool is_wanted;       /* See checkpoint_request_paced(). */
     bool is_requested;
     bool is_urgent;          /* A caller waits for the running or the requested checkpoint. */
     uint64_t count;          /* Checkpoints completed since the shard was opened. */

@@ -484,6 +484,21 @@ TEST(idle, flushes_other_logs_on_time_after_a_roll)
     shard_case_destroy(&life);
 }
 
+TEST(idle, checkpoints_an_hour_after_an_append)
+{
+    struct shard_fixture life;
+    setup(&life, 1U << ORDERS);
+    fill(&life, ORDERS, 1, 0);
+    const struct partition *log = life.logs[ORDERS];
+
+    (void)shard_case_idle(&life, 3500);
+    CHECK(log->checkpoint.durable.end < log->offset_end);
+    (void)shard_case_idle(&life, 200);
+
+    CHECK_INT(log->checkpoint.durable.end, log->offset_end);
+    shard_case_destroy(&life);
+}
+
 TEST(idle, sleeps_when_nothing_is_due)
 {
     struct shard_fixture life;
