@@ -36,6 +36,12 @@ static void pages_lock(struct pages *pages, struct stats_report *report)
         node->unready_reason =
             first->time_ns > 0 ? first->cluster.unready_reason : "the node is starting";
     }
+    for (size_t index = 0; index < report->shard_count; index++) {
+        if (node->unready_reason[0] == '\0' &&
+            pages->snapshots[index].counters->replicas_loading > 0) {
+            node->unready_reason = "the node is loading its replicas";
+        }
+    }
     node->is_ready = node->unready_reason[0] == '\0';
 }
 

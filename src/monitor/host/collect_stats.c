@@ -182,10 +182,10 @@ struct reported_peer broker_collect_link(const struct broker_shard *broker, cons
                                   .round_trip_ns = peer->round_trip_ns};
 }
 
-/* A node is ready while it has metadata to give to clients, unless it is cut off from most nodes
- * and knows no partition with a leader. Nothing else may make it unready: a cause such as an
- * election or full disks would take all nodes out of service at once, although they still serve
- * reads. */
+/* A node that has loaded its replicas is ready while it has metadata to give to clients, unless it
+ * is cut off from most nodes and knows no partition with a leader. Nothing else may make it
+ * unready: a cause such as an election or full disks would take all nodes out of service at once,
+ * although they still serve reads. */
 static void collect_cluster(struct broker_shard *broker, struct stats_counters *counters)
 {
     struct stats_cluster *cluster = &counters->cluster;
@@ -242,6 +242,7 @@ void broker_collect_counters(struct broker_shard *broker)
         counters->disk_time_left_ns = broker->node->disk->time_left_ns;
         counters->is_disk_low = broker->node->disk->is_running_out;
     }
+    counters->replicas_loading = replica_manager_loading_count(broker);
     counters->requests_running = broker->service.running_count;
     counters->fetch_sessions = broker->service.fetch_sessions.session_count;
     counters->fetch_session_partitions = broker->service.fetch_sessions.partition_count;

@@ -7,6 +7,7 @@
 #include "node/replica/leadership.h"
 #include "node/replica/lifecycle.h"
 #include "node/replica/reassignment.h"
+#include "node/shard/metadata_view.h"
 #include "node/shard/shard_msg.h"
 #include "partition/cleanup/trash.h"
 
@@ -28,6 +29,9 @@ enum {
 #define STRAYS_WAIT_NS UINT64_C(100000000)
 /* While deleted logs take up scarce disk space, a scan starts this much earlier. */
 #define STRAYS_EARLY_NS UINT64_C(9000000000)
+
+/* The longest pause that is expected between the replicas that shard 0 starts after a restart. */
+#define LOADING_PAUSE_NS_MAX UINT64_C(1000000000)
 
 /* -- Starting and stopping replicas -- */
 
@@ -334,6 +338,48 @@ void replica_manager_enqueue(struct broker_shard *broker, struct shard_msg *msg)
     broker->replicas.start_count += msg->kind == SHARD_MSG_START_REPLICA;
 }
 
+/* -- Loading at startup -- */
+
+uint32_t replica_manager_loading_count(const struct broker_shard *broker)
+{
+    uint32_t log_count = shard_partitions(broker->shard);
+
+    if (broker->replicas.has_loaded || log_count < broker->hosted_count) {
+        return 0;
+    }
+    return log_count - broker->hosted_count;
+}
+
+/* Return whether a replica waits to be started, and has not failed yet. */
+static bool has_pending_start(const struct broker_shard *broker)
+{
+    for (const struct shard_msg *msg = broker->replicas.first; msg; msg = msg->next) {
+        if (msg->kind == SHARD_MSG_START_REPLICA && msg->retry_ns == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A log that was deleted or cannot be opened must not keep the whole node out of service. So
+ * loading also ends when shard 0 has stopped sending replicas to start. */
+static void loading_step(struct broker_shard *broker)
+{
+    struct replica_manager *manager = &broker->replicas;
+
+    if (replica_manager_loading_count(broker) == 0) {
+        manager->has_loaded = true;
+    } else if (!view_is_ready(service_metadata(broker)) || has_pending_start(broker)) {
+        manager->loading_end_ns = 0;
+    } else {
+        if (manager->loading_end_ns == 0) {
+            manager->loading_end_ns = broker->now_ns + LOADING_PAUSE_NS_MAX;
+        }
+        manager->has_loaded = broker->now_ns >= manager->loading_end_ns;
+        broker->needs_poll = true;
+    }
+}
+
 /* -- Stopping -- */
 
 void replica_manager_stop(struct broker_shard *broker)
@@ -382,6 +428,7 @@ void replica_manager_step(struct broker_shard *broker)
         return;
     }
     run_ops(broker);
+    loading_step(broker);
     strays_step(broker);
 }
 

@@ -29,6 +29,9 @@ struct replica_manager {
     struct shard_msg *last;
     uint32_t start_count; /* The queued requests that start a replica. */
 
+    bool has_loaded; /* The replicas that the shard had at startup are open, or have failed. */
+    uint64_t loading_end_ns; /* When loading ends unless another start is queued, or 0. */
+
     /* The scan for local logs that were deleted or reassigned. */
     uint64_t stray_ns;    /* When it runs next. */
     uint32_t stray_at;    /* The index at which it resumes. */
@@ -40,6 +43,9 @@ void replica_manager_enqueue(struct broker_shard *broker, struct shard_msg *msg)
 
 /** Run some queued operations or, during shutdown, close replicas. */
 void replica_manager_step(struct broker_shard *broker);
+
+/** Return how many of the replicas that @broker had at startup it has yet to open. */
+uint32_t replica_manager_loading_count(const struct broker_shard *broker);
 
 /** Start transferring all leaderships of this shard. */
 void replica_manager_stop(struct broker_shard *broker);
