@@ -21,6 +21,9 @@
 #include "server/server.h"
 #include "server/signals.h"
 
+/* How often the TLS files are checked for changes, or for having become valid. */
+enum { TLS_POLL_MS = 2000 };
+
 struct serve_options {
     const char *file;
     struct args_list assignments;
@@ -41,6 +44,7 @@ struct serving {
     struct io *io; /* Used by the logger. */
     struct logger *logger;
     _Atomic bool has_failed;
+    bool is_start_canceled;
 };
 
 /* Send @state to the service manager (sd_notify). Failures are only logged. */
@@ -112,7 +116,7 @@ static void warn_of_file_system(const struct serving *serving)
 }
 
 /* Reload the settings that can change at run time. */
-static void reload(struct serving *serving, const struct server *server)
+static void reload(struct serving *serving, struct server *server)
 {
     struct settings *settings = NULL;
     notify_service_manager(serving, "RELOADING=1");
@@ -135,10 +139,10 @@ static void reload(struct serving *serving, const struct server *server)
 }
 
 /* Run until a stop signal arrives. Return false if the node failed. */
-static bool run(struct serving *serving, const struct server *server)
+static bool run(struct serving *serving, struct server *server)
 {
     uint64_t watchdog_ms = notify_watchdog_ms(getenv("WATCHDOG_USEC"));
-    int timeout_ms = watchdog_ms > 0 && watchdog_ms < INT32_MAX ? (int)watchdog_ms : -1;
+    int timeout_ms = watchdog_ms > 0 ? (int)MIN(watchdog_ms, TLS_POLL_MS) : TLS_POLL_MS;
     for (;;) {
         enum signals_event event = signals_wait(&serving->signals, timeout_ms);
         if (atomic_load(&serving->has_failed)) {
@@ -150,7 +154,8 @@ static bool run(struct serving *serving, const struct server *server)
         if (event == SIGNALS_RELOAD) {
             reload(serving, server);
         }
-        if (timeout_ms > 0 && !server_health(server)) {
+        server_poll_certificates(server);
+        if (watchdog_ms > 0 && !server_health(server)) {
             notify_service_manager(serving, "WATCHDOG=1");
         }
     }
@@ -183,6 +188,14 @@ static void print_recovery_advice(const struct config *config)
     }
 }
 
+static bool pause_startup(void *ctx)
+{
+    struct serving *serving = ctx;
+
+    serving->is_start_canceled = signals_wait(&serving->signals, TLS_POLL_MS) == SIGNALS_STOP;
+    return !serving->is_start_canceled;
+}
+
 /* Start the node, run and stop it. */
 static enum pyr_err serve(struct serving *serving, struct pyr_error *reterr)
 {
@@ -197,8 +210,12 @@ static enum pyr_err serve(struct serving *serving, struct pyr_error *reterr)
                                            .logger = serving->logger,
                                            .host = host,
                                            .ctx = serving,
-                                           .failed = node_failed};
+                                           .failed = node_failed,
+                                           .pause = pause_startup};
     enum pyr_err err = server_start(&options, &server, reterr);
+    if (serving->is_start_canceled) {
+        return PYR_OK;
+    }
     if (err == PYR_ERR_CORRUPT) {
         serving->session->status = args_fail(serving->session->command, reterr);
         print_recovery_advice(options.config);
@@ -246,8 +263,8 @@ const struct args_command serve_command = {
     .summary = "run a node",
     .usage = LINES("pyralog serve [--config=FILE] [--set=KEY=VALUE]..."),
     .about = LINES("Runs one node. SIGTERM or SIGINT (Ctrl-C) transfers its leaderships and stops",
-                   "it; a second signal exits immediately. SIGHUP reopens the log file and reloads",
-                   "the TLS certificates."),
+                   "it; a second signal exits immediately. SIGHUP reopens the log file. The TLS",
+                   "certificates are reloaded when their files change."),
     OPTIONS(serve_table, struct serve_options),
     .examples = LINES("pyralog serve --config=/etc/pyralog/node1.json",
                       "pyralog serve --set=node.data_dir=./data --set=log.level=debug"),

@@ -102,8 +102,9 @@ void client_fail_on_full_disk(struct client *client);
 
 enum client_refusal {
     CLIENT_NOT_REFUSED,
-    CLIENT_REFUSED_BY_HOST,  /* Nothing listens at the node's address. */
-    CLIENT_REFUSED_AT_LIMIT, /* The node has too many connections. */
+    CLIENT_REFUSED_BY_HOST,     /* Nothing listens at the node's address. */
+    CLIENT_REFUSED_AT_LIMIT,    /* The node has too many connections. */
+    CLIENT_REFUSED_CERTIFICATE, /* This client does not accept the node's TLS certificate. */
 };
 
 /** Return whether the last attempt to connect to @node was refused, and why. */

@@ -15,6 +15,7 @@
 
 #include "client/internal.h"
 #include "client/relay.h"
+#include "security/tls_context.h"
 #include "transport/address.h"
 
 #define HANDSHAKE_BYTES 2048
@@ -307,7 +308,7 @@ static void link_abandon(struct client *client, struct client_link *link, const 
 {
     const struct connection_id connection = {link->connection};
 
-    links_on_closed(client, connection.value);
+    links_on_closed(client, connection.value, reason);
     client_unlock(client);
     transport_close(client->transport, connection, reason);
     client_lock(client);
@@ -356,7 +357,7 @@ static struct client_link *link_of(const struct client *client,
     return NULL;
 }
 
-void links_on_closed(struct client *client, uint64_t connection)
+void links_on_closed(struct client *client, uint64_t connection, const char *reason)
 {
     struct client_node *node = NULL;
     struct client_link *link = link_of(client, connection, &node);
@@ -365,6 +366,9 @@ void links_on_closed(struct client *client, uint64_t connection)
         link->is_unresponsive = false;
         link->ping_ns = 0;
         link->resume_ns = 0;
+        if (strstr(reason, TLS_INVALID_CERTIFICATE)) {
+            link->refusal = CLIENT_REFUSED_CERTIFICATE;
+        }
         node->has_dropped_handshake |= node->version == 0;
         if (node->version == 0 || link->login) {
             link_back_off(client, link);

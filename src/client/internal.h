@@ -230,8 +230,8 @@ MUST_CHECK enum pyr_err links_check_addresses(const struct client *client,
  * PYR_OK. */
 const struct pyr_error *links_last_error(struct client *client, const struct client_call *call);
 
-/** Record that @connection, the client's connection to a node, has closed. */
-void links_on_closed(struct client *client, uint64_t connection);
+/** Record that @connection, the client's connection to a node, has closed for @reason. */
+void links_on_closed(struct client *client, uint64_t connection, const char *reason);
 
 /** Send the small @message, which belongs to no call, ahead of the frames queued on @connection. */
 enum pyr_err link_send_urgent(struct client *client,

@@ -133,7 +133,7 @@ static void call_on_send_result(struct client *client, struct client_call *call,
     ASSERT(call->state == CALL_SENT);
 
     if (err == PYR_ERR_CLOSED) {
-        links_on_closed(client, call->connection);
+        links_on_closed(client, call->connection, err_text(err));
         call_wait(client, call, io_now_mono_ns(client->io));
     } else if (err != PYR_OK) {
         call_wait(client, call, io_now_mono_ns(client->io) + CLIENT_BUSY_NS);

@@ -332,7 +332,7 @@ void calls_on_closed(struct client *client, const struct transport_from *from, c
         (void)err_set(&client->setup_error, PYR_ERR_IO, "%s", reason);
         client->last_error = client->setup_error;
     }
-    links_on_closed(client, connection.value);
+    links_on_closed(client, connection.value, reason);
     for (uint32_t index = 0; index < client->slots_used; index++) {
         struct client_call *call = client->slots[index].call;
         if (call && call->state == CALL_SENT && call->connection == connection.value) {

@@ -8,9 +8,11 @@
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <time.h>
 
 #include "base/bytes.h"
+#include "base/checksum.h"
 #include "security/internal.h"
 
 /* The ciphers of TLS 1.2: only those with forward secrecy and authenticated encryption. */
@@ -21,6 +23,10 @@
 /* The other end's certificates are parsed before they are verified, at up to 0.5 ms each. */
 #define CHAIN_BYTES_MAX (16L << 10)
 
+/* A certificate is due for renewal in its last 60 days, but only in the last quarter of its life.
+ * Tools such as cert-manager renew a short-lived certificate before that. */
+enum { RENEWAL_S_MAX = 60 * 86400, RENEWAL_LIFETIME_SHARE = 4 };
+
 typedef int security_callback(const SSL *, const SSL_CTX *, int, int, int, void *, void *);
 
 struct tls_context {
@@ -28,8 +34,8 @@ struct tls_context {
     BIO_METHOD *bio_method;
     security_callback *_Atomic is_secure; /* OpenSSL's own policy. */
     _Atomic uint32_t references;
-    _Atomic int64_t expiry_s;
-    pthread_mutex_t lock; /* Guards `current`. */
+    pthread_mutex_t lock; /* Guards the fields below. */
+    struct tls_status status;
     SSL_CTX *current;
 };
 
@@ -103,11 +109,51 @@ static enum pyr_err load_key(SSL_CTX *ssl, const char *path, struct pyr_error *r
     return err;
 }
 
-/* Verify a node's own certificate for @purpose, as the other end would, and store when its chain
- * expires. */
+static int64_t seconds_of(const ASN1_TIME *date)
+{
+    struct tm parts;
+
+    return ASN1_TIME_to_tm(date, &parts) == 1 ? timegm(&parts) : 0;
+}
+
+/* Make @status describe @cert, if that expires first. */
+static void note_expiry(struct tls_status *status, const X509 *cert, bool is_issuer)
+{
+    int64_t expiry_s = seconds_of(X509_get0_notAfter(cert));
+    int64_t lifetime_s = expiry_s - seconds_of(X509_get0_notBefore(cert));
+
+    if (expiry_s < status->expiry_s) {
+        status->expiry_s = expiry_s;
+        status->renewal_s = expiry_s - MIN(lifetime_s / RENEWAL_LIFETIME_SHARE, RENEWAL_S_MAX);
+        status->is_issuer_first = is_issuer;
+    }
+}
+
+/* Describe the verification @error of a node's own certificate. */
+static enum pyr_err refuse_own(int error, struct pyr_error *reterr)
+{
+    const char *reason = X509_verify_cert_error_string(error);
+
+    switch (error) {
+    case X509_V_ERR_CERT_NOT_YET_VALID:
+        return err_set(reterr, PYR_ERR_BUSY, "%s; check this machine's clock", reason);
+    case X509_V_ERR_CERT_HAS_EXPIRED:
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "%s; replace it, for example with 'pyralog cluster renew'", reason);
+    case X509_V_ERR_INVALID_PURPOSE:
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "%s; a node needs the extended key usages serverAuth and clientAuth",
+                       reason);
+    default:
+        return err_set(reterr, PYR_ERR_INVALID, "%s", reason);
+    }
+}
+
+/* Verify a node's own certificate for @purpose, as the other end would, and note in @status when
+ * its chain expires. */
 static enum pyr_err verify_own(SSL_CTX *ssl,
                                int purpose,
-                               int64_t *ret_expiry_s,
+                               struct tls_status *status,
                                struct pyr_error *reterr)
 {
     STACK_OF(X509) *chain = NULL;
@@ -119,19 +165,11 @@ static enum pyr_err verify_own(SSL_CTX *ssl,
     if (!is_ready || X509_verify_cert(check) != 1) {
         int error = is_ready ? X509_STORE_CTX_get_error(check) : X509_V_ERR_OUT_OF_MEM;
         X509_STORE_CTX_free(check);
-        return err_set(reterr, PYR_ERR_INVALID, "%s%s", X509_verify_cert_error_string(error),
-                       error == X509_V_ERR_INVALID_PURPOSE
-                           ? "; a node needs the extended key usages serverAuth and clientAuth"
-                           : "");
+        return refuse_own(error, reterr);
     }
-    *ret_expiry_s = INT64_MAX;
     chain = X509_STORE_CTX_get0_chain(check);
     for (int index = 0; index < sk_X509_num(chain); index++) {
-        struct tm end;
-        if (ASN1_TIME_to_tm(X509_get0_notAfter(sk_X509_value(chain, index)), &end) == 1 &&
-            timegm(&end) < *ret_expiry_s) {
-            *ret_expiry_s = timegm(&end);
-        }
+        note_expiry(status, sk_X509_value(chain, index), index > 0);
     }
     X509_STORE_CTX_free(check);
     return PYR_OK;
@@ -139,7 +177,7 @@ static enum pyr_err verify_own(SSL_CTX *ssl,
 
 static enum pyr_err load_files(const struct tls_context *context,
                                SSL_CTX *ssl,
-                               int64_t *ret_expiry_s,
+                               struct tls_status *status,
                                struct pyr_error *reterr)
 {
     const struct tls_options *options = &context->options;
@@ -157,15 +195,12 @@ static enum pyr_err load_files(const struct tls_context *context,
     }
     TRY(load_key(ssl, files->key, reterr));
     if (!options->cluster_name) {
-        struct tm end;
-        if (ASN1_TIME_to_tm(X509_get0_notAfter(SSL_CTX_get0_certificate(ssl)), &end) == 1) {
-            *ret_expiry_s = timegm(&end);
-        }
+        note_expiry(status, SSL_CTX_get0_certificate(ssl), false);
         return PYR_OK;
     }
-    enum pyr_err err = verify_own(ssl, X509_PURPOSE_SSL_SERVER, ret_expiry_s, reterr);
+    enum pyr_err err = verify_own(ssl, X509_PURPOSE_SSL_SERVER, status, reterr);
     if (err == PYR_OK && options->node != 0) {
-        err = verify_own(ssl, X509_PURPOSE_SSL_CLIENT, ret_expiry_s, reterr);
+        err = verify_own(ssl, X509_PURPOSE_SSL_CLIENT, status, reterr);
         if (err == PYR_OK) {
             err = tls_context_check_node(context, SSL_CTX_get0_certificate(ssl), options->node,
                                          reterr);
@@ -215,7 +250,9 @@ static bool apply_policy(struct tls_context *context, SSL_CTX *ssl)
 
 enum pyr_err tls_context_reload(struct tls_context *context, struct pyr_error *reterr)
 {
-    int64_t expiry_s = 0;
+    struct tls_status status = {.files = &context->options.files,
+                                .files_version = tls_files_version(&context->options.files),
+                                .expiry_s = INT64_MAX};
     ERR_clear_error();
     SSL_CTX *ssl = SSL_CTX_new(TLS_method());
     if (!ssl || !apply_policy(context, ssl)) {
@@ -226,13 +263,13 @@ enum pyr_err tls_context_reload(struct tls_context *context, struct pyr_error *r
     (void)SSL_CTX_set_read_ahead(ssl, 1);
     /* Receive several records with one system call. */
     SSL_CTX_set_default_read_buffer_len(ssl, TLS_READ_BUFFER_BYTES);
-    enum pyr_err err = load_files(context, ssl, &expiry_s, reterr);
+    enum pyr_err err = load_files(context, ssl, &status, reterr);
     if (err == PYR_OK) {
         (void)pthread_mutex_lock(&context->lock);
         SSL_CTX *previous = context->current;
         context->current = ssl;
         ssl = previous; /* OpenSSL keeps the old context until its connections have closed. */
-        context->expiry_s = expiry_s;
+        context->status = status;
         (void)pthread_mutex_unlock(&context->lock);
     }
     SSL_CTX_free(ssl);
@@ -318,9 +355,29 @@ const BIO_METHOD *tls_context_bio_method(const struct tls_context *context)
     return context->bio_method;
 }
 
-int64_t tls_context_expiry_s(const struct tls_context *context)
+struct tls_status tls_context_status(struct tls_context *context)
 {
-    return context->expiry_s;
+    (void)pthread_mutex_lock(&context->lock);
+    const struct tls_status status = context->status;
+    (void)pthread_mutex_unlock(&context->lock);
+    return status;
+}
+
+uint64_t tls_files_version(const struct tls_files *files)
+{
+    const char *const paths[] = {files->ca, files->cert, files->key};
+    uint64_t version = 0;
+
+    for (size_t index = 0; index < COUNT_OF(paths); index++) {
+        struct stat file;
+        if (paths[index] && stat(paths[index], &file) == 0) {
+            const int64_t facts[] = {(int64_t)file.st_ino, file.st_size, file.st_ctim.tv_sec,
+                                     file.st_ctim.tv_nsec};
+            version =
+                checksum_hash64(version, (struct bytes){(const uint8_t *)facts, sizeof facts});
+        }
+    }
+    return version;
 }
 
 struct tls_context *tls_context_retain(struct tls_context *context)

@@ -16,6 +16,9 @@
 
 struct tls_context;
 
+/* Part of the reason for a failed handshake if this end has refused the other's certificate. */
+#define TLS_INVALID_CERTIFICATE "invalid certificate"
+
 /* Paths of PEM files. NULL means none; an empty path is an error, not a way to turn TLS off. */
 struct tls_files {
     const char *ca;
@@ -30,11 +33,22 @@ struct tls_options {
     int32_t node; /* If not 0, the certificate must name this node. */
 };
 
+/* The times are in seconds since 1970, and concern the first certificate of the chain to expire.
+ * The chain includes the certificate authority. Without a cluster name, it has no issuers. */
+struct tls_status {
+    const struct tls_files *files;
+    uint64_t files_version; /* The result of tls_files_version() before the files were read. */
+    int64_t expiry_s;
+    int64_t renewal_s;    /* From this time on, the certificate should be renewed. */
+    bool is_issuer_first; /* An issuer expires before the context's own certificate. */
+};
+
 /**
  * Load the files of @options. Store NULL, which means plaintext, if @options names no file. The
  * caller must call tls_context_release. The strings of a node's @options must outlive the context.
  *
  * PYR_ERR_INVALID: a file is missing or unusable, or other users can read the private key.
+ * PYR_ERR_BUSY: a node's certificate is not valid yet, usually because the clock is not set.
  */
 MUST_CHECK enum pyr_err tls_context_open(const struct tls_options *options,
                                          struct tls_context **ret_context,
@@ -49,10 +63,11 @@ bool tls_context_configure_client(struct tls_context *context,
                                   struct bytes host,
                                   void *ssl_context);
 
-/** Return when the first certificate in the chain of the node's @context expires, in seconds since
- * 1970. The chain includes the certificate authority. Without a cluster name, only the
- * context's own certificate counts. */
-int64_t tls_context_expiry_s(const struct tls_context *context);
+/** Describe the files that the node's @context has loaded. */
+struct tls_status tls_context_status(struct tls_context *context);
+
+/** Return a number that changes whenever one of @files is written or replaced. Blocks. */
+uint64_t tls_files_version(const struct tls_files *files);
 
 /** Take another reference to @context, which may be NULL, and return it. */
 struct tls_context *tls_context_retain(struct tls_context *context);

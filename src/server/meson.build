@@ -3,6 +3,7 @@ server_deps = [base_dep, io_dep, stats_dep, profile_dep, config_dep, wire_dep, t
   http_dep, schema_registry_dep, jwt_dep, objstore_dep, embed_dep, console_dep, dep_threads, dep_microhttpd]
 server_lib = static_library('server', files(
   'access_setup.c',
+  'certificates.c',
   'channel.c',
   'channel_stream.c',
   'reclaim.c',

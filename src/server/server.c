@@ -33,6 +33,7 @@
 #include "protocol/http/users.h"
 #include "schema/registry/registry.h"
 #include "server/access_setup.h"
+#include "server/certificates.h"
 #include "server/channel_limits.h"
 #include "server/dispatch.h"
 #include "server/free_port.h"
@@ -68,6 +69,7 @@ struct server {
     struct shard_report reshard_report; /* What a change of the shard count has recovered. */
     struct identity identity;
     struct tls_context *tls; /* NULL without TLS. */
+    struct certificates certificates;
     struct view_publisher views;
     struct heartbeat_outbox heartbeats;
     struct disk_space disk;
@@ -181,11 +183,7 @@ static void get_info(void *ctx, struct stats_node *ret_info)
     ret_info->lacks_oauth_keys = oauth_lacks_keys(server->access.oauth);
     ret_info->bytes_received = counters.bytes_received + clients.bytes_received;
     ret_info->bytes_sent = counters.bytes_sent + clients.bytes_sent;
-    int64_t expiry_s = server->tls ? tls_context_expiry_s(server->tls) : INT64_MAX;
-    for (size_t index = 0; index < server->listeners.count; index++) {
-        const struct tls_context *tls = server->listeners.all[index].tls;
-        expiry_s = tls ? MIN(expiry_s, tls_context_expiry_s(tls)) : expiry_s;
-    }
+    int64_t expiry_s = certificates_expiry_s(&server->certificates);
     if (expiry_s < INT64_MAX) {
         int64_t left_s = expiry_s - ret_info->time_ms / MS_PER_S;
         ret_info->has_tls = true;
@@ -589,6 +587,10 @@ static void on_loop_iteration(void *ctx, uint32_t index)
             apply_settings(server, worker->broker);
         }
     }
+    if (index == 0) {
+        certificates_report(&server->certificates, worker->broker, server->io,
+                            worker->iteration_ns);
+    }
     if (index == 0 && server->access.oauth) {
         const char *error = "the node has no keys, so OAuth logins fail; check "
                             "auth.oauth.jwks_url, and oauth_keys_failed in the log";
@@ -831,17 +833,6 @@ static bool server_teardown(struct server *server)
     return true;
 }
 
-static enum pyr_err start_tls(struct server *server, struct pyr_error *reterr)
-{
-    const struct config_node *config = &server->options.config->node;
-    const struct tls_options options = {
-        .files = {config->tls_ca_file, config->tls_cert_file, config->tls_key_file},
-        .cluster_name = config->cluster_name,
-        .node = config->cluster_nodes.count > 1 ? (int32_t)config->node_id : 0};
-    TRY_WRAP(tls_context_open(&options, &server->tls, reterr), reterr, "tls");
-    return PYR_OK;
-}
-
 static enum pyr_err start_store(struct server *server, struct pyr_error *reterr)
 {
     const struct config_node *config = &server->options.config->node;
@@ -878,15 +869,17 @@ static enum pyr_err start_all(struct server *server, struct pyr_error *reterr)
     if (!server->seeds) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting the node");
     }
-    if (server->options.config->node.tls_cert_file[0]) {
-        TRY(start_tls(server, reterr));
-    }
+    TRY(certificates_load(&server->options, &server->tls, reterr));
     TRY(server_access_open(&server->access, server->io, &server->options.config->node,
                            server->options.logger, reterr));
     TRY_WRAP(start_store(server, reterr), reterr, "storage.remote");
     TRY(start_dir(server, reterr));
     log_guarantees(server);
     TRY(start_network(server, reterr));
+    certificates_watch(&server->certificates, server->tls);
+    for (size_t index = 0; index < server->listeners.count; index++) {
+        certificates_watch(&server->certificates, server->listeners.all[index].tls);
+    }
     TRY(tracer_open(server->io, &server->options.config->node, server->options.logger,
                     &server->tracer, reterr));
     TRY(start_workers(server, reterr));
@@ -957,31 +950,17 @@ bool server_stop(struct server *server)
     return is_stopped;
 }
 
-static void reload_tls(const struct server *server, struct tls_context *tls, const char *cert_file)
-{
-    struct pyr_error error;
-    if (tls && tls_context_reload(tls, &error) != PYR_OK) {
-        LOG(server->options.logger, LOGGER_ERROR, "tls_reload_failed",
-            LOGGER_STRING("reason", error.message),
-            LOGGER_STRING(
-                "action",
-                "the previous certificates stay in use; correct the files and send SIGHUP again"));
-    } else if (tls) {
-        LOG(server->options.logger, LOGGER_INFO, "tls_reloaded",
-            LOGGER_STRING("certificate", cert_file));
-    }
-}
-
-void server_reload(const struct server *server)
+void server_reload(struct server *server)
 {
     if (server->access.audit_file) {
         logger_reopen(server->access.audit_file);
     }
-    reload_tls(server, server->tls, server->options.config->node.tls_cert_file);
-    for (size_t index = 0; index < server->listeners.count; index++) {
-        const struct named_listener *listener = &server->listeners.all[index];
-        reload_tls(server, listener->tls, listener->security.cert_file);
-    }
+    certificates_reload(&server->certificates, server->options.logger, true);
+}
+
+void server_poll_certificates(struct server *server)
+{
+    certificates_reload(&server->certificates, server->options.logger, false);
 }
 
 const char *server_client_address(const struct server *server)

@@ -23,9 +23,12 @@ struct server_options {
     struct logger *logger;       /* Must outlive the server. */
     struct host host;            /* Resources that the node may use. */
     bool shares_process;         /* Other nodes run in this process and use the same `host`. */
-    void *ctx;                   /* Passed to `failed`. */
+    void *ctx;                   /* Passed to the callbacks. */
     /** Called from any thread after a fatal error has been logged. */
     void (*failed)(void *ctx);
+    /** Called while the start waits for the clock to be set. Sleeps for a moment, and returns false
+     * to make the start fail. If it is NULL, the start does not wait. */
+    bool (*pause)(void *ctx);
 };
 
 /** Start a node and block until it has recovered and listens. The caller must call server_stop. */
@@ -39,7 +42,10 @@ MUST_CHECK bool server_stop(struct server *server);
 
 /** Reopen the audit log. Also load the TLS files again, if @server uses TLS, and log the outcome.
  * After an error, the previous files stay in use. */
-void server_reload(const struct server *server);
+void server_reload(struct server *server);
+
+/** Load the TLS files again if they have changed. Call this every few seconds. */
+void server_poll_certificates(struct server *server);
 
 /** Return the bound client address, valid as long as @server. */
 const char *server_client_address(const struct server *server);

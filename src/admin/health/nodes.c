@@ -59,6 +59,8 @@ static void report_node_down(const struct diagnosis *diagnosis, const struct vie
         rule = RULE_NODE_NOT_RUNNING;
     } else if (node->refusal == CLIENT_REFUSED_AT_LIMIT) {
         rule = RULE_NODE_FULL;
+    } else if (node->refusal == CLIENT_REFUSED_CERTIFICATE) {
+        rule = RULE_NODE_UNTRUSTED;
     }
     if (!is_heard && since_ms > 0) {
         phrase_add(&silence, ", and no other node has heard from it for %s",
