@@ -51,6 +51,17 @@ static X509 *parse_cert(const char *pem)
     return cert;
 }
 
+bool certificate_expires_within(const char *pem, int days)
+{
+    X509 *cert = parse_cert(pem);
+    int days_left = 0;
+    int seconds = 0;
+
+    bool is_known = cert && ASN1_TIME_diff(&days_left, &seconds, NULL, X509_get0_notAfter(cert));
+    X509_free(cert);
+    return is_known && days_left < days;
+}
+
 static bool add_extension(X509 *cert, X509 *issuer, int nid, const char *value)
 {
     X509V3_CTX context = {0};

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests `pyralog cluster init` and `pyralog dev --secure`, by running nodes and clients with the files that they write.
 
-Covers cli/cluster/init.c, admin/setup/setup.c and security/certificate.c.
+Covers cli/cluster/init.c, admin/setup/setup.c, server/certificates.c and security/certificate.c.
 """
 import contextlib
 import json
@@ -15,9 +15,11 @@ import unittest
 import urllib.request
 from pathlib import Path
 
+import certificates
 import harness
 
 SECONDS_MAX = 120
+DAY_S = 86400
 SMALL = {"PYRALOG_STORAGE_SHARDS": "1", "PYRALOG_STORAGE_WAL_FILE_BYTES": "4MiB", "PYRALOG_STORAGE_WAL_FILES_MAX": "4"}
 
 
@@ -138,6 +140,54 @@ class Init(unittest.TestCase):
                             ("localhost b", "loopback"), ("--name=a/b a", "--name"), ("--data-dir=/d a a", "%n")]:
             self.fails(f"pyralog cluster init --dir=other {words}", text)
         self.assertFalse((self.directory / "other").exists())
+
+    def redate(self, name, from_s, until_s):
+        certificates.redate(*(self.files / file for file in (f"{name}.crt", f"{name}.key", "ca.crt", "ca.key")), from_s, until_s)
+
+    def await_log(self, text):
+        harness.wait_for(f"a node logs {text}", lambda: text in (self.directory / "log").read_text())
+
+    def test_renewal(self):
+        """init: a node waits until its certificate is valid, warns before it expires, and loads a renewed one unasked"""
+        self.succeeds(f"pyralog cluster init --port={self.reserve_ports(1)} localhost")
+        self.environment["PYRALOG_PROFILE"] = "pyralog-cluster/profile.json"
+        self.redate("node1/node", DAY_S, 825 * DAY_S)
+        self.start("pyralog serve --config=pyralog-cluster/node1/node.json", stderr=self.enterContext(open(self.directory / "log", "ab")))
+        self.await_log("waiting_for_clock")
+
+        self.redate("node1/node", -824 * DAY_S, DAY_S)
+        self.await_log("certificate_expiring")
+        harness.wait_for("the advice", lambda: "run pyralog cluster renew" in self.execute("pyralog why --json").stdout)
+
+        before = files_of(self.files / "node1")
+        self.succeeds("pyralog cluster renew")
+        self.await_log("tls_reloaded")
+        harness.wait_for("the end of the warning", lambda: "certificate" not in self.succeeds("pyralog why"))
+        self.assertEqual([name for name in ("node.crt", "node.key", "ca.crt") if (self.files / "node1" / name).read_bytes() != before[name]],
+                         ["node.crt"])
+
+    @harness.margin
+    def test_expiry(self):
+        """init: `why` names a certificate that has expired under a running node, and a renewal ends the outage"""
+        port = self.reserve_ports(3)
+        self.follow(self.succeeds(f"pyralog cluster init --port={port} localhost localhost localhost"))
+        self.environment["PYRALOG_PROFILE"] = "pyralog-cluster/profile.json"
+        self.redate("node2/node", -825 * DAY_S, 6)  # The node must load the file before it expires.
+
+        harness.wait_for("the diagnosis", lambda: "its TLS certificate has expired" in self.execute("pyralog why --json").stdout, 30)
+        self.fails(f"pyralog why --timeout=2s -b localhost:{port + 10}", "pyralog cluster renew")
+        self.succeeds("pyralog cluster renew")
+        harness.wait_for("a healthy cluster", lambda: self.execute("pyralog why").returncode == 0)
+
+    def test_old_authority(self):
+        """init: a renewal extends an authority that would expire first, and its old certificate still works"""
+        self.succeeds("pyralog cluster init a.example")
+        self.redate("ca", -3600 * DAY_S, 50 * DAY_S)
+
+        self.assertIn("was extended", self.succeeds("cp pyralog-cluster/ca.crt old.crt; pyralog cluster renew"))
+
+        self.succeeds("openssl verify -CAfile old.crt pyralog-cluster/node1/node.crt")
+        self.succeeds(f"cd pyralog-cluster/node1; openssl verify -attime {int(time.time()) + 800 * DAY_S} -CAfile ca.crt node.crt")
 
     def test_dev(self):
         """init: dev --secure requires a login, and keeps its data and password when its ports change"""

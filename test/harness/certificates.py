@@ -2,6 +2,8 @@
 """Issues certificates for tests, with the openssl command."""
 import ssl
 import subprocess
+import tempfile
+import time
 from pathlib import Path
 
 NEW_KEY = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-noenc"]
@@ -9,6 +11,21 @@ NEW_KEY = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-noenc"]
 
 def openssl(*words, stdin=b""):
     return subprocess.run(["openssl", *map(str, words)], input=stdin, capture_output=True, check=True, timeout=60).stdout
+
+
+def redate(cert, key, ca_cert, ca_key, from_s, until_s):
+    """Issue the certificate in the file @cert again, valid from @from_s until @until_s seconds from now."""
+    request = openssl("x509", "-x509toreq", "-in", cert, "-key", key, "-copy_extensions", "copy")
+    start, end = (time.strftime("%y%m%d%H%M%SZ", time.gmtime(time.time() + seconds)) for seconds in (from_s, until_s))
+    with tempfile.TemporaryDirectory() as directory:
+        config, index = Path(directory, "config"), Path(directory, "index")
+        index.touch()
+        config.write_text(f'[ca]\ndatabase = "{index}"\nrand_serial = yes\npolicy = names\ncopy_extensions = copy\n'
+                          "[names]\ncommonName = supplied\n")
+        Path(f"{cert}.new").write_bytes(openssl("ca", "-batch", "-notext", "-config", config, "-name", "ca", "-md", "sha256", "-outdir", directory,
+                                                "-cert", ca_cert, "-keyfile", ca_key, "-startdate", start, "-enddate", end, "-in", "/dev/stdin",
+                                                stdin=request))
+    Path(f"{cert}.new").replace(cert)
 
 
 class Identity:

@@ -11,7 +11,6 @@
 #include "base/json.h"
 #include "config/validate.h"
 #include "io/by_path.h"
-#include "io/full_io.h"
 #include "security/certificate.h"
 #include "security/credential.h"
 #include "server/load_config.h"
@@ -26,6 +25,8 @@ struct setup_writer {
     char root[PATH_MAX];    /* The absolute path of setup->dir. */
     char dir[2 * PATH_MAX]; /* The directory that is being written. */
     char path[3 * PATH_MAX];
+    char path_new[4 * PATH_MAX];
+    bool is_renewal;
     char ca_cert[PEM_BYTES];
     char ca_key[PEM_BYTES];
     char node_key[PEM_BYTES];
@@ -97,32 +98,27 @@ static bool file_begin(struct setup_writer *writer, const char *name)
     struct io_stat stat;
     (void)snprintf(writer->path, sizeof writer->path, "%s/%s", writer->dir, name);
     writer->text = strbuf_of(writer->data, sizeof writer->data);
-    return writer->error.code == PYR_OK && io_stat(writer->io, writer->path, &stat) != 0;
+    bool is_renewed = writer->is_renewal && strstr(name, ".crt");
+    return writer->error.code == PYR_OK &&
+           (is_renewed || io_stat(writer->io, writer->path, &stat) != 0);
 }
 
-static int write_durably(const struct setup_writer *writer, struct io_file **ret_file)
-{
-    TRY_ERRNO(io_open(writer->io, writer->path, IO_OPEN_WRITE | IO_OPEN_CREATE | IO_OPEN_EXCLUSIVE,
-                      ret_file));
-    TRY_ERRNO(io_write_whole(writer->io, *ret_file, bytes_of_text(writer->data), 0, false));
-    TRY_ERRNO(io_sync(writer->io, *ret_file));
-    return io_sync_dir(writer->io, writer->dir);
-}
-
+/* Write the file atomically, because a running node may read it at any time. */
 static void file_end(struct setup_writer *writer)
 {
-    struct io_file *file = NULL;
     if (writer->error.code != PYR_OK) {
         err_wrap(&writer->error, "cannot create '%s'", writer->path);
         return;
     }
     ASSERT(!writer->text.is_truncated);
-    int error = write_durably(writer, &file);
-    writer->error.code = err_check_errno(&writer->error, error, "cannot write '%s'", writer->path);
-    if (error != 0 && file) {
-        (void)remove(writer->path); /* The next run would keep a partial file. */
+
+    (void)snprintf(writer->path_new, sizeof writer->path_new, "%s.new", writer->path);
+    writer->error.code = io_path_replace(writer->io, writer->path, writer->path_new,
+                                         bytes_of_text(writer->data), true, &writer->error);
+    if (writer->error.code == PYR_OK) {
+        writer->error.code = err_check_errno(&writer->error, io_sync_dir(writer->io, writer->dir),
+                                             "cannot sync '%s'", writer->dir);
     }
-    io_close(writer->io, file);
 }
 
 static void file_write(struct setup_writer *writer,
@@ -171,10 +167,15 @@ static void write_certificate(struct setup_writer *writer,
 
 /* -- Parts -- */
 
-static void write_authority(struct setup_writer *writer)
+static void write_ca_certificate(struct setup_writer *writer)
 {
     write_certificate(writer, "ca.crt", "ca.key",
                       (struct certificate_request){.subject = "Pyralog CA", .days = CA_DAYS});
+}
+
+static void write_authority(struct setup_writer *writer)
+{
+    write_ca_certificate(writer);
     if (file_begin(writer, "admin.password")) {
         if (!secret_generate("", &writer->text)) {
             (void)err_set(&writer->error, PYR_ERR_FAILED, "OpenSSL has no random numbers");
@@ -318,6 +319,12 @@ static void write_parts(struct setup_writer *writer, uint32_t parts)
     }
     pem_read(writer, "ca.crt", writer->ca_cert);
     pem_read(writer, "ca.key", writer->ca_key);
+    writer->is_renewal = parts & SETUP_RENEWAL;
+    if (writer->is_renewal &&
+        certificate_expires_within(writer->ca_cert, (int)writer->setup->days)) {
+        write_ca_certificate(writer);
+        pem_read(writer, "ca.crt", writer->ca_cert);
+    }
     (void)file_begin(writer, "admin.password");
     if (writer->error.code == PYR_OK) {
         writer->error.code = secret_read_file(writer->path, writer->password, &writer->error);

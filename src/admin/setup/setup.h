@@ -6,8 +6,8 @@
  *      profile.json  kafka.properties  kcat.conf       for clients
  *      nodeN/                                          everything that node N needs
  *
- * Only files that are missing are written. The same call therefore completes an interrupted run,
- * adds a node, and renews a certificate that was deleted. Only the owner can read the files.
+ * Only files that are missing are written, except in a renewal. The same call therefore completes
+ * an interrupted run, and adds a node. Only the owner can read the files.
  *
  * Threads: blocks the calling thread.
  */
@@ -37,6 +37,9 @@ enum setup_part {
     SETUP_CERTIFICATES = 1 << 1,
     SETUP_CONFIGS = 1 << 2,
     SETUP_CLIENTS = 1 << 3,
+    /* With SETUP_CERTIFICATES: replace the nodes' certificates, and also that of the CA if it would
+     * expire before them. The keys stay, so old and new certificates work together. */
+    SETUP_RENEWAL = 1 << 4,
 };
 
 enum setup_port { SETUP_PORT_CLIENTS, SETUP_PORT_PEERS, SETUP_PORT_HTTP, SETUP_PORT_KAFKA };

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * `pyralog cluster init`: writes the files of a secure cluster (admin/setup/setup.h).
+ * `pyralog cluster renew` replaces the certificates among them.
  *
  * The directory's file `arguments` has the options and hosts, one per line. --update appends to it,
  * so that a later node gets the same name, ports and paths as the first ones.
@@ -133,7 +134,8 @@ static enum pyr_err load_arguments(struct init *init, char **argv, struct pyr_er
     FILE *file = fopen(init->arguments_path, "re");
     if (!file) {
         return err_set_errno(
-            reterr, errno, "--update needs a directory from pyralog cluster init: cannot read '%s'",
+            reterr, errno,
+            "--dir must name a directory from pyralog cluster init: cannot read '%s'",
             init->arguments_path);
     }
     init->saved[fread(init->saved, 1, SAVED_BYTES - 1, file)] = '\0';
@@ -270,6 +272,60 @@ static enum pyr_err init_run(struct cli_session *session, struct pyr_error *rete
     return PYR_OK;
 }
 
+/* Return the inode of the CA's certificate, which changes when that file is replaced. */
+static ino_t authority_inode(const struct setup *setup)
+{
+    char path[PATH_BYTES_MAX];
+    struct stat file;
+
+    (void)snprintf(path, sizeof path, "%s/ca.crt", setup->dir);
+    return stat(path, &file) == 0 ? file.st_ino : 0;
+}
+
+static void print_renewal_steps(const struct init *init)
+{
+    const struct setup *setup = &init->setup;
+
+    (void)printf("Renewed %s for %s.\n", plural(setup->host_count, "certificate").text,
+                 plural((uint64_t)setup->days, "day").text);
+    if (strcmp(setup->config_dir, init->own_dirs[0].text) != 0) {
+        (void)printf("\n");
+        for (size_t index = 0; index < setup->host_count; index++) {
+            (void)printf("  %s/node%zu/*.crt goes to %s:%s/\n", setup->dir, index + 1,
+                         setup->hosts[index], setup_path(setup->config_dir, index + 1).text);
+        }
+        (void)printf("\n");
+    }
+    if (strcmp(setup->config_dir, PACKAGE_DIR) == 0) {
+        (void)printf("  With the Debian package, on each host:\n"
+                     "    sudo install -g pyralog -m 640 nodeN/*.crt " PACKAGE_DIR "\n\n");
+    }
+    (void)printf("A running node loads its new files within a few seconds.\n");
+}
+
+static enum pyr_err renew_run(struct cli_session *session, struct pyr_error *reterr)
+{
+    struct init *init = session->options;
+    struct setup *setup = &init->setup;
+
+    (void)snprintf(init->arguments_path, sizeof init->arguments_path, "%s/arguments", setup->dir);
+    TRY(load_arguments(init, session->argv, reterr));
+    setup->hosts = init->found.operands;
+    setup->host_count = init->found.operand_count;
+    TRY(check_hosts(setup, reterr));
+    TRY(choose_paths(init, reterr));
+
+    ino_t old_authority = authority_inode(setup);
+    TRY(setup_write(setup, SETUP_CERTIFICATES | SETUP_RENEWAL, reterr));
+    print_renewal_steps(init);
+    if (authority_inode(setup) != old_authority) {
+        (void)printf("\nThe certificate authority was extended too. Give %s/ca.crt to all\n"
+                     "clients before their copy of it expires.\n",
+                     setup->dir);
+    }
+    return PYR_OK;
+}
+
 #define FIELD(name) .field = offsetof(struct init, name)
 
 static const struct args_option init_table[] = {
@@ -315,6 +371,22 @@ const struct args_command cluster_init_command = {
                       "pyralog cluster init --update d.example",
                       "pyralog cluster init --dir=trial localhost localhost localhost"),
     .run = init_run,
+};
+
+static const struct args_option renew_table[] = {
+    {"dir", "DIR", "pyralog-cluster", "directory that pyralog cluster init wrote", ARGS_TEXT,
+     FIELD(setup.dir)},
+};
+
+const struct args_command cluster_renew_command = {
+    .words = "pyralog cluster renew",
+    .summary = "renew the certificates that cluster init wrote",
+    .usage = LINES("pyralog cluster renew [--dir=DIR]"),
+    .about = LINES("Replaces each node's certificate in DIR, also after it has expired, and says",
+                   "where to copy the files. The keys stay the same, and no node needs a restart."),
+    OPTIONS(renew_table, struct init),
+    .examples = LINES("pyralog cluster renew --dir=pyralog-cluster"),
+    .run = renew_run,
 };
 
 #undef FIELD
