@@ -14,6 +14,7 @@ import time
 from chroot import released, wait_for
 from control_plane import ControlPlane
 from engine import EngineCase
+from shared import ROOT
 
 POD_MONITOR = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": "podmonitors.monitoring.coreos.com"},
                "spec": {"group": "monitoring.coreos.com", "scope": "Namespaced", "names": {"plural": "podmonitors", "kind": "PodMonitor"},
@@ -43,22 +44,30 @@ class Chart(EngineCase):
 
     def project(self, pod, volume):
         """Write the secrets of the projected @volume, with the owner and mode that the kubelet gives them, and return their directory."""
-        directory = self.directory / pod["metadata"]["uid"]
-        for source in volume["sources"]:
+        directory = self.directory / pod["metadata"]["uid"] / volume["name"]
+        for source in volume["projected"]["sources"]:
             data = self.get("secret", source["secret"]["name"])["data"]
             for item in source["secret"]["items"]:
                 path = directory / item["path"]
                 path.parent.mkdir(parents=True, exist_ok=True)
                 path.write_bytes(base64.b64decode(data[item["key"]]))
                 os.chown(path, 0, pod["spec"]["securityContext"]["fsGroup"])
-                path.chmod(volume["defaultMode"])
+                path.chmod(volume["projected"]["defaultMode"])
         return directory
+
+    def refresh_volumes(self):
+        """Write changed secrets to the running pods. A mount of a subpath is never updated."""
+        for pod in self.running.values():
+            whole = {mount["name"] for mount in pod["spec"]["containers"][0]["volumeMounts"] if "subPathExpr" not in mount}
+            for volume in pod["spec"]["volumes"]:
+                if "projected" in volume and volume["name"] in whole:
+                    self.project(pod, volume)
 
     def start_pod(self, pod):
         (container,) = pod["spec"]["containers"]
         fields = {f"metadata.labels['{name}']": value for name, value in pod["metadata"]["labels"].items()}
         environment = {item["name"]: item.get("value") or fields[item["valueFrom"]["fieldRef"]["fieldPath"]] for item in container["env"]}
-        volumes = {volume["name"]: self.project(pod, volume["projected"]) if "projected" in volume
+        volumes = {volume["name"]: self.project(pod, volume) if "projected" in volume
                    else self.volume(volume["persistentVolumeClaim"]["claimName"]) for volume in pod["spec"]["volumes"]}
 
         def expand(text):
@@ -112,6 +121,11 @@ class Chart(EngineCase):
         first, files = "log-1.log.shop.svc", self.directory / "pyralog-cluster"
         self.pyralog(first, "topic", "create", "orders", "-p3")
         self.pyralog(first, "produce", "orders", lines="hello\n")
+
+        guide = (ROOT / "docs/guides/kubernetes.md").read_text()
+        self.tool("sh", "-ec", re.search(r"pyralog cluster renew\n.*?done", guide, re.S)[0])
+        self.refresh_volumes()
+        wait_for("the renewed certificate", lambda: "tls_reloaded" in self.servers[first].output())
 
         self.pyralog(first, "topic", "create", "fragile", "-r1")
         old = set(self.running)

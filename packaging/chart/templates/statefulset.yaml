@@ -49,7 +49,9 @@ spec:
           args:
             - serve
             - --config=/etc/pyralog/node.json
-            {{- if not $secure }}
+            {{- if $secure }}
+            - --set=tls.cert_file=/etc/pyralog-certificates/node$(NODE).crt
+            {{- else }}
             - --set=node.node_id=$(NODE)
             - --set=node.cluster_nodes={{ include "pyralog.forEachNode" (dict "root" . "pattern" (printf "%%n=%s:9193" $host) "separator" ",") }}
             - --set=network.peer_address=0.0.0.0:9193
@@ -100,9 +102,20 @@ spec:
             {{- if $secure }}
             # All pods have the same volumes, but a node sees only its own files.
             - {name: secrets, mountPath: /etc/pyralog, subPathExpr: node$(NODE), readOnly: true}
+            # Kubernetes never updates a subpath, so the certificates, which are public, have their own volume.
+            - {name: certificates, mountPath: /etc/pyralog-certificates, readOnly: true}
             {{- end }}
       {{- if $secure }}
       volumes:
+        - name: certificates
+          projected:
+            sources:
+              {{- range $id := splitList " " (include "pyralog.ids" .) }}
+              - secret:
+                  name: {{ $.Release.Name }}-{{ $id }}
+                  items:
+                    - {key: node.crt, path: node{{ $id }}.crt}
+              {{- end }}
         - name: secrets
           projected:
             # A node refuses a key or a password that other users can read.
@@ -112,7 +125,7 @@ spec:
               - secret:
                   name: {{ $.Release.Name }}-{{ $id }}
                   items:
-                    {{- range list "node.json" "node.crt" "node.key" "ca.crt" "admin.password" "profile.json" }}
+                    {{- range list "node.json" "node.key" "ca.crt" "admin.password" "profile.json" }}
                     - {key: {{ . }}, path: node{{ $id }}/{{ . }}}
                     {{- end }}
               {{- end }}
