@@ -5,7 +5,7 @@ scenarios = {
     'node/test_metadata.c', 'node/test_reassign.c', 'kafka/test_kafka_rules.c'],
   'leaders': ['node/test_failover.c', 'node/test_leaders.c', 'node/test_node_heartbeat.c'],
   'healing': ['node/test_healing.c'],
-  'loss': ['node/test_loss.c'],
+  'loss': ['node/loss_fixture.c', 'node/test_loss.c', 'node/test_loss_transactions.c'],
   'damage_matrix': ['node/damage_fixture.c', 'node/test_damage_matrix.c', 'node/test_lost_wal.c', 'node/test_mirror.c',
     'node/test_shared_loss.c'],
   'many_partitions': ['node/test_many_partitions.c'],

@@ -1,0 +1,467 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests that damage on a single node never changes the outcome of a transaction unnoticed. Covers
+ * segment/lost_markers.c.
+ */
+#include <stdio.h>
+
+#include "base/time_units.h"
+#include "lib/case.h"
+#include "partition/replica/internal.h"
+#include "segment/state_file.h"
+#include "sim/cluster/txn_client.h"
+#include "sim/io/damage.h"
+#include "sim/scenarios/node/loss_fixture.h"
+#include "txn/host/coordinator.h"
+
+enum { WRITERS = 3, TXN_STEPS = 450, TXN_RECORDS_MAX = 2 * TXN_STEPS };
+
+struct writer {
+    struct sim_txn_request request;
+    uint32_t first; /* The number of the first record of its open transaction, or 0. */
+    bool has_failed;
+};
+
+struct written {
+    int64_t offset;
+    uint32_t first; /* As in struct writer. */
+    bool is_committed;
+};
+
+/* Producers whose transactions overlap in one log. */
+struct workload {
+    struct fixture fixture;
+    struct txn_client client;
+    struct prng prng;
+    struct writer writers[WRITERS];
+    struct written records[TXN_RECORDS_MAX]; /* By number, from 1 on. */
+    uint32_t count;
+    uint32_t damaged_count; /* `count` when the loss was accepted. */
+};
+
+/* Send @request, with a few retries. Return whether it has succeeded. */
+static bool ask_kafka(struct workload *load, const struct sim_txn_request *request, int attempts)
+{
+    struct txn_client *client = &load->client;
+
+    for (int attempt = 0; attempt < attempts; attempt++) {
+        cluster_sim_run(load->fixture.cluster, attempt > 0 ? 100 * NS_PER_MS : 0);
+        txn_client_send(client, request);
+        while (client->is_busy) {
+            cluster_sim_run(load->fixture.cluster, NS_PER_MS);
+            txn_client_poll(client);
+        }
+        if (client->response.error == KAFKA_NONE) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Send a request of @writer that starts a new producer epoch. */
+static bool renew_writer(struct workload *load, struct writer *writer, int16_t api)
+{
+    writer->request.api = api;
+    if (!ask_kafka(load, &writer->request, 30)) {
+        return false;
+    }
+    writer->request.producer = load->client.response.producer;
+    writer->request.epoch = load->client.response.epoch;
+    writer->request.sequence = 0;
+    return true;
+}
+
+static void init_writer(struct workload *load, uint32_t index)
+{
+    static const char *const ids[WRITERS] = {"a", "b", "c"};
+    struct writer *writer = &load->writers[index];
+
+    *writer = (struct writer){.request = {.id = ids[index],
+                                          .producer = -1,
+                                          .epoch = -1,
+                                          .is_v2 = true,
+                                          .timeout_ms = 600000,
+                                          .record_count = 1}};
+    CHECK(renew_writer(load, writer, KAFKA_API_InitProducerId));
+}
+
+static void write_record(struct workload *load, struct writer *writer)
+{
+    uint32_t number = ++load->count;
+    CHECK(number < TXN_RECORDS_MAX);
+
+    writer->first = writer->first > 0 ? writer->first : number;
+    writer->request.api = KAFKA_API_Produce;
+    writer->request.records[0] = (struct sim_txn_record){.number = number};
+    writer->has_failed = !ask_kafka(load, &writer->request, 10);
+    writer->request.sequence++;
+    load->records[number].first = writer->first;
+}
+
+static void end_transaction(struct workload *load, struct writer *writer, bool is_commit)
+{
+    writer->request.is_commit = is_commit;
+    CHECK(renew_writer(load, writer, KAFKA_API_EndTxn));
+    for (uint32_t number = writer->first; number <= load->count; number++) {
+        if (load->records[number].first == writer->first) {
+            load->records[number].is_committed = is_commit;
+        }
+    }
+    writer->first = 0;
+}
+
+/* Take @steps, in which @abort_percent of the transactions abort. The last writer is slow, so that
+ * its transactions span segments. */
+static void run_writers(struct workload *load, int steps, uint64_t abort_percent)
+{
+    for (int step = 0; step < steps; step++) {
+        uint64_t index = prng_below(&load->prng, 40) == 0 ? WRITERS - 1 : (uint64_t)step % 2;
+        struct writer *writer = &load->writers[index];
+        if (writer->has_failed) {
+            continue;
+        }
+        if (writer->first > 0 && prng_below(&load->prng, 3) == 0) {
+            end_transaction(load, writer, prng_below(&load->prng, 100) >= abort_percent);
+        } else {
+            write_record(load, writer);
+        }
+    }
+}
+
+static void note_read_records(struct workload *load, const struct sim_txn_response *read)
+{
+    for (uint32_t index = 0; index < read->record_count; index++) {
+        if (read->records[index].number == 0) {
+            continue; /* It is not from a transaction. */
+        }
+        struct written *record = &load->records[read->records[index].number];
+        CHECK(record->is_committed); /* LOS-2 */
+        record->offset = read->records[index].offset;
+    }
+}
+
+/* Read committed records from @offset on, and set their offsets in the workload. Return the offset
+ * at which a fetch has failed, or -1. */
+static int64_t read_committed(struct workload *load, int64_t offset, int32_t bytes_max)
+{
+    const struct sim_txn_response *read = &load->client.response;
+    struct sim_txn_request fetch = {.api = KAFKA_API_Fetch, .offset = -1, .bytes_max = bytes_max};
+
+    for (; offset > fetch.offset; offset = read->offset) {
+        fetch.offset = offset;
+        if (!ask_kafka(load, &fetch, 1)) {
+            return offset;
+        }
+        note_read_records(load, read);
+    }
+    return -1;
+}
+
+/* Read the whole log, and return how many committed records it lacks. Those that were written after
+ * the loss was accepted must all be there. */
+static uint32_t count_missing(struct workload *load)
+{
+    uint32_t count = 0;
+
+    for (uint32_t number = 1; number <= load->count; number++) {
+        load->records[number].offset = -1;
+    }
+    CHECK_INT(read_committed(load, 0, 2 * BLOCK_BYTES), -1);
+    CHECK_INT(load->client.response.stable, load->client.response.high_watermark);
+    for (uint32_t number = 1; number <= load->count; number++) {
+        bool is_missing = load->records[number].is_committed && load->records[number].offset < 0;
+        CHECK(!is_missing || number <= load->damaged_count);
+        count += is_missing;
+    }
+    return count;
+}
+
+static void workload_start(struct workload *load, uint64_t seed)
+{
+    *load = (struct workload){.prng = prng_of(seed, 0)};
+    fixture_start(&load->fixture, txn_client_topic(SIM_TXN_LEFT), (struct sim_settings){0});
+    CHECK_INT(ask_create(load->fixture.cluster, 1, TXN_TOPIC, 2), PYR_OK);
+    fixture_run_s(&load->fixture, 2);
+    load->client =
+        (struct txn_client){.cluster = load->fixture.cluster, .nodes = 1, .prng = prng_of(1, 0)};
+    for (uint32_t index = 0; index < WRITERS; index++) {
+        init_writer(load, index);
+    }
+}
+
+/* Let the producers go on, accept all losses, and check what a consumer gets throughout. */
+static void workload_finish(struct workload *load, uint64_t abort_percent)
+{
+    struct fixture *fixture = &load->fixture;
+    int64_t lost_count = 0;
+
+    run_writers(load, 12, abort_percent);
+    for (int64_t failed = read_committed(load, 0, 1); failed >= 0 && failed < TXN_STEPS;) {
+        failed = read_committed(load, failed + 1, 1);
+    }
+    for (uint32_t index = 0; index < WRITERS; index++) {
+        if (load->writers[index].first > 0 && !load->writers[index].has_failed) {
+            end_transaction(load, &load->writers[index], true);
+        }
+    }
+    for (int turn = 0; turn < 3; turn++) { /* A read finds the next damaged segment. */
+        (void)read_committed(load, 0, MIB);
+        lost_count += fixture_accept_loss(fixture);
+    }
+    load->damaged_count = load->count;
+    for (uint32_t index = 0; index < WRITERS; index++) {
+        init_writer(load, index);
+        for (int turn = 0; turn < 2; turn++) {
+            write_record(load, &load->writers[index]);
+            end_transaction(load, &load->writers[index], turn == 1);
+        }
+    }
+    fixture_run_s(fixture, 1);
+    uint32_t missing_count = count_missing(load);
+    CHECK(missing_count <= lost_count || fixture->has_aborted);
+    cluster_sim_crash(fixture->cluster, 0);
+    fixture_resume(fixture);
+    CHECK_INT(count_missing(load), missing_count);
+    txn_client_deinit(&load->client);
+    cluster_sim_destroy(fixture->cluster);
+}
+
+static void damage_anywhere(struct workload *load, const char *path)
+{
+    struct sim_disk *disk = cluster_sim_disk(load->fixture.cluster, 0);
+    uint32_t number = 0;
+
+    CHECK_INT(disk_find(disk, path, &number), 0);
+    int64_t bytes = disk_bytes(disk, number);
+    int64_t position = (int64_t)prng_below(&load->prng, (uint64_t)MAX(bytes - BLOCK_BYTES, 1));
+    enum damage damage = (enum damage)prng_below(&load->prng, DAMAGE_DELETED);
+    if (bytes >= BLOCK_BYTES) {
+        fixture_inflict(&load->fixture, path, damage, position);
+    }
+}
+
+/* Delete both copies of the snapshot of the log whose segment is at @path. */
+static void lose_snapshot(struct fixture *fixture, const char *path)
+{
+    char dir[PATH_BYTES_MAX];
+    struct sim *sim =
+        sim_create(&(struct sim_options){.disk = cluster_sim_disk(fixture->cluster, 0)});
+
+    (void)snprintf(dir, sizeof dir, "%.*s", (int)(strrchr(path, '/') - path), path);
+    CHECK_INT(state_file_remove(sim_io(sim), dir, SNAPSHOT_FILE_NAME, NULL), PYR_OK);
+    sim_destroy(sim);
+}
+
+/* LOS-2, LOS-3 */
+TEST(loss, a_gap_among_transactions_can_be_accepted_and_reveals_no_aborted_record)
+{
+    static struct workload load;
+    uint32_t aborted_count = 0;
+
+    for (uint64_t turn = 0; turn < (uint64_t)case_scale(60); turn++) {
+        char paths[2][PATH_BYTES_MAX];
+        uint64_t abort_percent = turn % 3 == 2 ? 0 : 40;
+        bool is_running = turn % 4 == 3;
+        bool has_snapshot = turn % 4 >= 2;
+        workload_start(&load, case_seed(turn));
+        run_writers(&load, TXN_STEPS, abort_percent);
+        fixture_run_s(&load.fixture, 2);
+        for (size_t index = 0; index < COUNT_OF(paths); index++) {
+            int64_t offset = (int64_t)prng_below(&load.prng, TXN_STEPS - 50);
+            fixture_find_segment(&load.fixture, offset, paths[index]);
+        }
+        fixture_stop(&load.fixture);
+        if (is_running) {
+            fixture_resume(&load.fixture);
+        } else if (!has_snapshot) {
+            lose_snapshot(&load.fixture, paths[0]);
+        }
+
+        for (size_t index = 0; index <= turn % 2; index++) {
+            damage_anywhere(&load, paths[index]);
+        }
+        if (!is_running) {
+            fixture_resume(&load.fixture);
+        }
+
+        workload_finish(&load, abort_percent);
+        /* The index and the producer state show that every lost marker was a commit. */
+        CHECK(abort_percent > 0 || !has_snapshot || !load.fixture.has_aborted);
+        aborted_count += load.fixture.has_aborted;
+    }
+    CHECK_REACHED(aborted_count > 0);
+}
+
+/* Return a position within the first batch of @kind in the first segment, whose file is @path. */
+static int64_t find_batch(struct workload *load, enum batch_kind kind, char path[PATH_BYTES_MAX])
+{
+    struct sim_disk *disk = cluster_sim_disk(load->fixture.cluster, 0);
+    uint8_t block[BLOCK_BYTES];
+    uint32_t number = 0;
+
+    fixture_run_s(&load->fixture, 2);
+    fixture_find_segment(&load->fixture, 0, path);
+    CHECK_INT(disk_find(disk, path, &number), 0);
+    size_t count = disk_read(disk, number, 0, (struct bytes_mut){block, sizeof block});
+    for (struct batch_iter iter = {.rest = {block, count}}; batch_iter_next(&iter);) {
+        if (batch_kind(&iter.header) == kind) {
+            return iter.data.data - block + BATCH_HEADER_BYTES;
+        }
+    }
+    fail_msg("'%s' has no such batch", path);
+    return -1;
+}
+
+/* Abort a transaction of one record. Return a position within its marker, in the file @path. */
+static int64_t write_abort(struct workload *load, char path[PATH_BYTES_MAX])
+{
+    write_record(load, &load->writers[0]);
+    end_transaction(load, &load->writers[0], false);
+    load->fixture.end += 2;
+    return find_batch(load, BATCH_MARKER, path);
+}
+
+/* Take the node down after a checkpoint, flip a bit at @position of @path, and start it again. */
+static void damage_after_checkpoint(struct fixture *fixture,
+                                    const char *path,
+                                    int64_t position,
+                                    bool is_crash)
+{
+    fixture_produce(fixture, BLOCK_RECORDS); /* The checkpoint has a copy of the last block. */
+    if (is_crash) {
+        shard_checkpoint_request(fixture_partition(fixture)->shard);
+        fixture_produce(fixture, 1);
+        fixture_run_s(fixture, 2);
+        cluster_sim_crash(fixture->cluster, 0);
+    } else {
+        fixture_stop(fixture);
+    }
+    fixture_inflict(fixture, path, DAMAGE_BIT, position);
+    fixture_resume(fixture);
+}
+
+TEST(loss, an_abort_covers_a_first_batch_that_was_unreadable_at_startup)
+{
+    static struct workload load;
+    char path[PATH_BYTES_MAX];
+
+    for (int is_crash = 0; is_crash < 2; is_crash++) {
+        workload_start(&load, 1);
+        write_record(&load, &load.writers[0]);
+        load.fixture.end++;
+        int64_t position = find_batch(&load, BATCH_DATA, path);
+        damage_after_checkpoint(&load.fixture, path, position, is_crash);
+
+        end_transaction(&load, &load.writers[0], false);
+        fixture_run_s(&load.fixture, 1);
+        fixture_inflict(&load.fixture, path, DAMAGE_BIT,
+                        position); /* The sector is readable again. */
+
+        CHECK_INT(count_missing(&load), 0);
+        workload_finish(&load, 0);
+    }
+}
+
+TEST(loss, a_transaction_stays_committed_if_the_last_marker_is_lost)
+{
+    static struct workload load;
+    char path[PATH_BYTES_MAX];
+
+    for (int is_crash = 0; is_crash < 2; is_crash++) {
+        workload_start(&load, 1);
+        write_record(&load, &load.writers[0]);
+        end_transaction(&load, &load.writers[0], true);
+        load.fixture.end += 2;
+        int64_t position = find_batch(&load, BATCH_MARKER, path);
+
+        damage_after_checkpoint(&load.fixture, path, position, is_crash);
+
+        workload_finish(&load, 0);
+        CHECK(!load.fixture.has_aborted);
+        CHECK(load.records[1].offset >= 0);
+    }
+}
+
+/* LOS-3: without a snapshot, nothing says that the transaction has ended. */
+TEST(loss, a_transaction_whose_last_marker_is_lost_does_not_merge_with_the_next)
+{
+    static struct workload load;
+    char path[PATH_BYTES_MAX];
+
+    for (int is_transient = 0; is_transient < 2; is_transient++) {
+        struct writer *writer = &load.writers[0];
+        workload_start(&load, 1);
+        int64_t position = write_abort(&load, path);
+        fixture_produce(&load.fixture,
+                        BLOCK_RECORDS); /* The checkpoint has a copy of the last block. */
+        fixture_stop(&load.fixture);
+        lose_snapshot(&load.fixture, path);
+        fixture_inflict(&load.fixture, path, DAMAGE_BIT, position);
+        fixture_resume(&load.fixture);
+
+        write_record(&load, writer);
+        CHECK(writer->has_failed);
+        fixture_run_s(&load.fixture, 20);
+        CHECK(strstr(load.fixture.message, "also aborts any transaction"));
+        if (is_transient) {
+            fixture_inflict(&load.fixture, path, DAMAGE_BIT, position);
+            fixture_run_s(&load.fixture, 20);
+        }
+
+        workload_finish(&load, 0);
+        CHECK_INT(load.fixture.has_aborted, !is_transient);
+    }
+}
+
+TEST(loss, records_before_a_transaction_without_an_outcome_can_be_read)
+{
+    static struct workload load;
+    char path[PATH_BYTES_MAX];
+
+    workload_start(&load, 1);
+    fixture_produce(&load.fixture, 1);
+    int64_t position = write_abort(&load, path);
+    fixture_produce(&load.fixture, BLOCK_RECORDS);
+    write_record(&load, &load.writers[0]); /* Its marker shows that the first one has ended. */
+    end_transaction(&load, &load.writers[0], true);
+
+    fixture_damage_while_stopped(&load.fixture, 0, DAMAGE_BIT, position);
+
+    struct wire_message fetch = {.kind = WIRE_FETCH,
+                                 .as.fetch = {.log = load.fixture.log, .bytes_max = 1 << 20}};
+    const struct wire_message first = fixture_ask(&load.fixture, fetch);
+    CHECK_INT(first.as.fetch_response.error, PYR_OK);
+    CHECK(begins_with_record(first.payload, 0));
+    CHECK_INT(batch_header_of(first.payload).bytes, first.payload.count);
+    fetch.as.fetch.offset = 1;
+    CHECK_INT(fixture_ask(&load.fixture, fetch).as.fetch_response.error, PYR_ERR_CORRUPT);
+    workload_finish(&load, 0);
+}
+
+TEST(loss, a_gap_from_the_wal_among_transactions_can_be_accepted)
+{
+    static struct workload load;
+
+    for (uint64_t turn = 0; turn < (uint64_t)case_scale(20) + 1; turn++) {
+        workload_start(&load, case_seed(turn));
+        run_writers(&load, 40, 40);
+        fixture_stop(&load.fixture);
+        fixture_resume(&load.fixture);
+        run_writers(&load, 40, 40);
+        cluster_sim_run(load.fixture.cluster, turn % 2 * 2 * NS_PER_S);
+
+        fixture_lose_wal(&load.fixture);
+
+        CHECK(load.fixture.has_lost_wal);
+        if (turn % 3 == 0) {
+            fixture_stop(&load.fixture);
+            fixture_resume(&load.fixture);
+        }
+        int64_t producer = load.writers[0].request.producer;
+        for (uint32_t index = 0; index < WRITERS; index++) {
+            load.writers[index].has_failed = true; /* They restart after the loss is accepted. */
+        }
+        workload_finish(&load, 40);
+        CHECK(load.writers[0].request.producer > producer);
+    }
+}
