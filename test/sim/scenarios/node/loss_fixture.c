@@ -85,7 +85,7 @@ void fixture_resume(struct fixture *fixture)
     fixture_run_s(fixture, 3);
 }
 
-static struct bytes value_at(int64_t offset)
+struct bytes fixture_value_at(int64_t offset)
 {
     static uint8_t value[VALUE_BYTES];
 
@@ -100,7 +100,7 @@ void fixture_produce(struct fixture *fixture, int count)
 
     for (int index = 0; index < count; index++, fixture->end++) {
         const uint8_t key = (uint8_t)(fixture->end % KEYS);
-        const struct record record = {.key = {&key, 1}, .value = value_at(fixture->end)};
+        const struct record record = {.key = {&key, 1}, .value = fixture_value_at(fixture->end)};
         struct builder builder;
         builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
         CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
@@ -127,7 +127,7 @@ bool begins_with_record(struct bytes data, int64_t offset)
     if (!record_iter_next(&walk, &record)) {
         return false;
     }
-    CHECK(record.offset >= offset && bytes_equal(record.value, value_at(record.offset)));
+    CHECK(record.offset >= offset && bytes_equal(record.value, fixture_value_at(record.offset)));
     return record.offset == offset;
 }
 

@@ -73,3 +73,6 @@ int64_t fixture_accept_loss(struct fixture *fixture);
 
 /** Crash the node, delete its WAL files, and start it again. */
 void fixture_lose_wal(struct fixture *fixture);
+
+/** Return the value of the record at @offset, which is valid until the next call. */
+struct bytes fixture_value_at(int64_t offset);

@@ -292,7 +292,7 @@ static int64_t version_of(struct fixture *fixture, uint8_t key)
         CHECK_INT(found.error, PYR_ERR_CORRUPT);
         return -1;
     }
-    CHECK(bytes_equal(found.rows[0].value, value_at(found.rows[0].version)));
+    CHECK(bytes_equal(found.rows[0].value, fixture_value_at(found.rows[0].version)));
     return found.rows[0].version;
 }
 
