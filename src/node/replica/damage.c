@@ -189,7 +189,7 @@ static void report_unrepaired(struct hosted_partition *hosted)
     struct pyr_error obstacle;
 
     enum pyr_err err = replica_check_loss(hosted->replica, &obstacle);
-    if (err == PYR_ERR_FAILED) {
+    if (err == PYR_ERR_CORRUPT) {
         record_problem(hosted, CAUSE_UNKNOWN, obstacle.message);
     } else if (err == PYR_ERR_UNSUPPORTED || damage.loss.record_count == 0) {
         record_problem(

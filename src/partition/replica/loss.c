@@ -267,7 +267,7 @@ enum pyr_err replica_check_loss(const struct replica *replica, struct pyr_error 
         return err_set(reterr, PYR_ERR_BUSY, "the damage in log '%s' is being examined", name);
     }
     if (loss->error.code != PYR_OK) {
-        return err_set(reterr, PYR_ERR_FAILED, "cannot drop the damaged records of log '%s': %s",
+        return err_set(reterr, PYR_ERR_CORRUPT, "cannot drop the damaged records of log '%s': %s",
                        name, loss->error.message);
     }
     bool has_other_work = replica->repair || replica->damage != loss->offset;

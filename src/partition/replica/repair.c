@@ -276,6 +276,7 @@ static void repair_release_buffers(struct replica *replica)
 void repair_record_failure(struct replica *replica)
 {
     remember_damage(replica->partition, replica->damage);
+    replica->repair_ns = replica_now_ns(replica) + REPAIR_RETRY_NS;
     replica->counts.repairs_failed++;
     if (replica->options.changed) {
         replica->options.changed(replica->options.ctx);

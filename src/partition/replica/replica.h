@@ -635,7 +635,8 @@ const struct segment_loss *replica_loss(const struct replica *replica);
 bool replica_may_drop_loss(const struct replica *replica);
 
 /** Check that the loss of @replica can be accepted. Errors: PYR_ERR_NOT_FOUND if no damage is
- * known, PYR_ERR_BUSY while it is being examined, PYR_ERR_UNSUPPORTED, and PYR_ERR_FAILED. */
+ * known, PYR_ERR_BUSY while it is being examined, PYR_ERR_UNSUPPORTED, and PYR_ERR_CORRUPT if
+ * the last attempt has failed. */
 MUST_CHECK enum pyr_err replica_check_loss(const struct replica *replica, struct pyr_error *reterr);
 
 /** Start to drop the records of replica_loss(), unless that has begun. Errors as above. */
