@@ -390,7 +390,9 @@ static enum pyr_err recover_tail(struct recovery *recovery, int64_t offset_base)
     TRY(add_segment(recovery, &rebuild.info, SEGMENT_STATE_OPEN));
     uint8_t *tails = NULL;
     TRY(segment_tails_load(log->io, log->dir, &rebuild.info, &tails, recovery->reterr));
-    segment_log_set_tails(log, segment_log_last(log), tails);
+    struct segment *last = segment_log_last(log);
+    ASSERT(last);
+    segment_log_set_tails(log, last, tails);
     return PYR_OK;
 }
 
