@@ -9,6 +9,7 @@
 #include "node/shard/health.h"
 
 #define EXPIRY_LOG_INTERVAL_NS (86400 * NS_PER_S)
+#define TLS_ACTIVITY           "accepting TLS connections"
 #define RENEWAL_ADVICE         "replace the file, for example with 'pyralog cluster renew'"
 
 enum pyr_err certificates_load(const struct server_options *server,
@@ -54,10 +55,11 @@ void certificates_reload(struct certificates *certificates, struct logger *logge
         uint64_t version = tls_files_version(status.files);
         struct pyr_error error;
 
-        if (!is_forced && version == status.files_version) {
+        if (!is_forced && !watched->is_refused && version == status.files_version) {
             continue;
         }
-        if (tls_context_reload(watched->tls, &error) == PYR_OK) {
+        watched->is_refused = tls_context_reload(watched->tls, &error) != PYR_OK;
+        if (!watched->is_refused) {
             LOG(logger, LOGGER_INFO, "tls_reloaded",
                 LOGGER_STRING("certificate", status.files->cert));
         } else if (is_forced || version != watched->refused_version) {
@@ -105,14 +107,30 @@ static void report_due(struct certificates *certificates,
                    due->is_issuer_first ? "issuer of the certificate" : "certificate",
                    due->files->cert, has_expired ? "expired" : "expires", date);
     health_warn(broker, "certificate_expiring", text, now_ns);
-    if (has_expired) {
-        health_on_refusal(broker, "TLS", text);
-    }
+    health_on_job(broker, NULL, TLS_ACTIVITY, has_expired ? text : NULL);
     if (now_ns >= certificates->log_ns) {
         certificates->log_ns = now_ns + EXPIRY_LOG_INTERVAL_NS;
         broker_log_warning(broker, "certificate_expiring",
                            "%s From then on, no client or node can connect; " RENEWAL_ADVICE, text);
     }
+}
+
+static void report_refused(const struct certificates *certificates,
+                           struct broker_shard *broker,
+                           uint64_t now_ns)
+{
+    for (size_t index = 0; index < certificates->count; index++) {
+        const struct watched_certificate *watched = &certificates->all[index];
+        if (watched->is_refused) {
+            char text[PYR_ERROR_MESSAGE_MAX];
+            (void)snprintf(text, sizeof text,
+                           "It still uses the previous '%s', but could not start again.",
+                           tls_context_status(watched->tls).files->cert);
+            health_warn(broker, "certificate_unusable", text, now_ns);
+            return;
+        }
+    }
+    health_record_success(broker, &health_no_log, "certificate_unusable");
 }
 
 void certificates_report(struct certificates *certificates,
@@ -129,5 +147,9 @@ void certificates_report(struct certificates *certificates,
     const struct tls_status due = first_due(certificates, wall_s);
     if (due.files) {
         report_due(certificates, broker, &due, due.expiry_s < wall_s, now_ns);
+    } else {
+        health_record_success(broker, &health_no_log, "certificate_expiring");
+        health_record_success(broker, &health_no_log, TLS_ACTIVITY);
     }
+    report_refused(certificates, broker, now_ns);
 }

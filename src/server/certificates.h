@@ -20,6 +20,7 @@ struct broker_shard;
 struct watched_certificate {
     struct tls_context *tls;
     uint64_t refused_version; /* The version of the files whose error was last logged. */
+    _Atomic bool is_refused;  /* The last reload has failed. */
 };
 
 /* A zeroed struct has no certificates. */

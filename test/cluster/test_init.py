@@ -159,12 +159,14 @@ class Init(unittest.TestCase):
         self.await_log("certificate_expiring")
         harness.wait_for("the advice", lambda: "run pyralog cluster renew" in self.execute("pyralog why --json").stdout)
 
-        before = files_of(self.files / "node1")
+        (self.files / "node1/node.crt").write_text("garbage")
+        harness.wait_for("the warning", lambda: "certificate_unusable" in self.execute("pyralog why --json").stdout)
+
+        before = {name: (self.files / "node1" / name).read_bytes() for name in ("node.crt", "node.key", "ca.crt")}
         self.succeeds("pyralog cluster renew")
         self.await_log("tls_reloaded")
-        harness.wait_for("the end of the warning", lambda: "certificate" not in self.succeeds("pyralog why"))
-        self.assertEqual([name for name in ("node.crt", "node.key", "ca.crt") if (self.files / "node1" / name).read_bytes() != before[name]],
-                         ["node.crt"])
+        harness.wait_for("the end of the warning", lambda: "certificate" not in self.succeeds("pyralog why --json"))
+        self.assertEqual([name for name in before if (self.files / "node1" / name).read_bytes() != before[name]], ["node.crt"])
 
     @harness.margin
     def test_expiry(self):
