@@ -602,6 +602,15 @@ void cluster_sim_step_clock(struct cluster_sim *cluster, int32_t number, int64_t
     }
 }
 
+void cluster_sim_suspend(struct cluster_sim *cluster, int32_t number, uint64_t ns)
+{
+    struct cluster_sim_node *node = &cluster->nodes[number];
+    ASSERT(node->is_up);
+
+    node->wall_ms += (int64_t)(ns / NS_PER_MS);
+    sim_suspend(node->sim, ns);
+}
+
 uint64_t cluster_sim_now_ns(const struct cluster_sim *cluster)
 {
     return cluster->now_ns;

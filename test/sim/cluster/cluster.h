@@ -162,6 +162,10 @@ void cluster_sim_free_state(struct cluster_sim *cluster, int32_t number);
 /** Step the wall clock of node @number permanently by @ms, which may be negative. */
 void cluster_sim_step_clock(struct cluster_sim *cluster, int32_t number, int64_t ms);
 
+/** Suspend the machine of the running node @number for @ns, in no simulated time. Its data ages,
+ * but its timers do not advance. */
+void cluster_sim_suspend(struct cluster_sim *cluster, int32_t number, uint64_t ns);
+
 /** Limit node @number, which is down, to peer protocol versions up to @version. */
 void cluster_sim_set_version(struct cluster_sim *cluster, int32_t number, uint8_t version);
 
