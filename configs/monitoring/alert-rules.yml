@@ -219,14 +219,6 @@ groups:
           summary: "Node {{ $labels.instance }} found corrupt data in the last hour"
           description: "The node's log names the files. The disk is probably failing; plan to replace it."
 
-      - alert: PyralogRetentionDelayed
-        expr: sum by (job, instance) (pyralog_retention_delayed_partitions) > 0
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "Retention by time is delayed on {{ $labels.instance }}"
-          description: "No majority of the nodes agrees on the time. Start all nodes and synchronize their clocks."
-
       - alert: PyralogCompactionFailing
         expr: sum by (job, instance) (increase(pyralog_compaction_errors_total[1h])) > 0
         for: 1m

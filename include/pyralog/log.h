@@ -65,7 +65,7 @@ struct pyr_store_options {
     uint64_t scrub_bytes_per_s;      /* Read rate of the background scrub; 0 disables it. */
     uint64_t scrub_interval_ms;      /* Time from the start of one scrub pass to the next. */
     uint64_t compaction_bytes_per_s; /* Read rate limit of compaction; 0: unlimited. */
-    bool accept_clock_step; /* Accept a jump of the wall clock that has paused retention. */
+    bool accept_clock_step;          /* Let past steps of the system clock age the data. */
     /* Number of shards, each with its own WAL and a share of the logs. 0 keeps the current number
      * (1 for a new store). Any other number reshards the store; see pyr_store_open. */
     uint32_t shards;

@@ -60,6 +60,7 @@ struct pyr_kv {
     /* True if the table reflects its whole log: no record was appended to the log without going
      * through the table. */
     bool is_complete;
+    bool has_clock;           /* The log has been told to write clock records. */
     int64_t snapshot_version; /* Log offset at which replay starts after loading the snapshot. */
     uint64_t snapshot_bytes;  /* Size of the last snapshot. */
     uint64_t bytes_since_snapshot; /* Bytes written to the log since the last snapshot. */

@@ -280,10 +280,13 @@ enum pyr_err pyr_kv_partition_open_as_of(struct pyr_kv *kv,
     struct pyr_kv_options defaults;
     pyr_kv_options_init(&defaults);
     const struct pyr_kv_options *effective = options ? options : &defaults;
-    const struct kv_table_options table_options = {.io = io,
-                                                   .seed = io_random_seed(io),
-                                                   .bytes_max = effective->memory_max_size,
-                                                   .is_ordered = effective->is_ordered};
+    struct kv_table_options table_options = {.io = io,
+                                             .seed = io_random_seed(io),
+                                             .bytes_max = effective->memory_max_size,
+                                             .is_ordered = effective->is_ordered};
+    if (!kv->served) {
+        table_options.log = kv->engine.log;
+    }
     version = kv->served ? served_snapshot_decode(version).end : version;
     struct replay replay = {.partition = partition, .version = version, .is_gapless = true};
     struct pyr_kv *view = io_alloc(io, sizeof *view, _Alignof(struct pyr_kv));

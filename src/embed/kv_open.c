@@ -51,6 +51,7 @@ static enum pyr_err load_table(struct pyr_kv *kv,
         .is_cache = effective->is_cache,
         .is_larger_than_memory = effective->is_larger_than_memory,
         .name = kv->log->partition->name,
+        .log = kv->log->partition->id,
     };
     store_lock(store);
     kv->offset_start = kv->log->partition->offset_start;

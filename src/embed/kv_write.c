@@ -51,13 +51,15 @@ static enum pyr_err append_staged(struct pyr_kv *kv,
     return PYR_OK;
 }
 
-static int64_t log_now_ms(void *arg)
+/* Make the log record the time, once the table has a key with a TTL. */
+static void require_clock(struct pyr_kv *kv)
 {
-    struct pyr_log *log = arg;
-    store_lock(log->store);
-    int64_t now_ms = partition_now_ms(log->partition);
-    store_unlock(log->store);
-    return now_ms;
+    if (!kv->has_clock && kv->engine.write.ttl_start_ms != 0) {
+        store_lock(kv->log->store);
+        partition_require_clock(kv->log->partition);
+        store_unlock(kv->log->store);
+        kv->has_clock = true;
+    }
 }
 
 /* Delete a few keys that have expired, or cold keys of a full cache, and return whether there were
@@ -65,8 +67,7 @@ static int64_t log_now_ms(void *arg)
 static bool sweep(struct pyr_kv *kv)
 {
     struct pyr_receipt receipt;
-    return kv_engine_begin_sweep(&kv->engine, log_now_ms, kv->log) &&
-           append_staged(kv, &receipt, NULL) == PYR_OK;
+    return kv_engine_begin_sweep(&kv->engine) && append_staged(kv, &receipt, NULL) == PYR_OK;
 }
 
 /* Prefetch the hash bucket of change number @index, if there is one. Without this, the cache miss
@@ -124,6 +125,7 @@ static enum pyr_err stage_and_append(struct pyr_kv *kv,
         kv_engine_rollback(engine);
         return err;
     }
+    require_clock(kv);
     TRY(append_staged(kv, ret_receipt, reterr));
     kv->accepted += (uint64_t)(ret_receipt->offset_end - ret_receipt->offset);
     return PYR_OK;

@@ -22,9 +22,9 @@
 /* How often timeouts are checked. */
 #define GROUP_POLL_NS UINT64_C(50000000)
 
-/* A consumer group without members expires GROUP_IDLE_MS after its last commit. Expiry is checked
- * every GROUP_EXPIRY_CHECK_NS. */
-#define GROUP_IDLE_MS         INT64_C(604800000)
+/* No group expires this soon after its node has started, so that consumers can return after a long
+ * downtime. Expiry is checked every GROUP_EXPIRY_CHECK_NS. */
+#define GROUP_RETURN_MS       INT64_C(600000)
 #define GROUP_EXPIRY_CHECK_NS UINT64_C(10000000000)
 
 /* How long new offset commits may be delayed while the deletion of a consumer group waits for

@@ -50,6 +50,7 @@ void io_init(struct io *io, const struct io_ops *ops, uint64_t seed)
     memset(&io->usage, 0, sizeof io->usage);
     (void)pthread_mutex_init(&io->usage.lock, NULL);
     budget_init(io);
+    io->expiry_clock = (struct expiry_clock){0};
     atomic_init(&io->allocations_until_failure, 0);
     io->description[0] = 0;
 }
@@ -91,7 +92,10 @@ uint64_t io_now_mono_ns(struct io *io)
 
 uint64_t io_suspended_ns(struct io *io)
 {
-    return io->ops->suspended_ns(io);
+    /* In this order, a delay between the two reads cannot make the result too small. */
+    uint64_t mono_ns = io->ops->now_mono_ns(io);
+    uint64_t boot_ns = io->ops->now_boot_ns(io);
+    return boot_ns > mono_ns ? boot_ns - mono_ns : 0;
 }
 
 int64_t io_now_wall_ms(struct io *io)

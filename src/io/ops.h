@@ -15,6 +15,7 @@
 #include <stdatomic.h>
 
 #include "io/budget_internal.h"
+#include "io/expiry_clock.h"
 #include "io/io.h"
 #include "io/usage.h"
 
@@ -28,8 +29,8 @@ struct io_ops {
     /* Return the monotonic time, which never goes backward. Any thread; never blocks or fails. */
     uint64_t (*now_mono_ns)(struct io *io);
 
-    /* Return the total time spent in system suspend. Any thread; never blocks or fails. */
-    uint64_t (*suspended_ns)(struct io *io);
+    /* Return the monotonic time including system suspends. Any thread; never blocks or fails. */
+    uint64_t (*now_boot_ns)(struct io *io);
 
     /* Return the wall clock time, which may jump. Any thread; never blocks or fails. */
     int64_t (*now_wall_ms)(struct io *io);
@@ -188,6 +189,7 @@ struct io {
     char description[IO_DESCRIPTION_BYTES_MAX];
     struct usage_state usage;
     struct budget budget;
+    struct expiry_clock expiry_clock;
 };
 
 /* The part of an open file that all implementations share. */

@@ -47,17 +47,14 @@ uint64_t kernel_now_mono_ns(struct io *io)
     return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
 }
 
-static uint64_t kernel_suspended_ns(struct io *io)
+static uint64_t kernel_now_boot_ns(struct io *io)
 {
+    (void)io;
     struct timespec now;
 
-    /* The time spent suspended is CLOCK_BOOTTIME minus CLOCK_MONOTONIC. Read CLOCK_MONOTONIC first,
-     * so that a delay between the two reads cannot make the result too small. */
-    uint64_t mono_ns = kernel_now_mono_ns(io);
     int result = clock_gettime(CLOCK_BOOTTIME, &now);
     ASSERT(result == 0);
-    uint64_t boot_ns = ((uint64_t)now.tv_sec * NS_PER_S) + (uint64_t)now.tv_nsec;
-    return boot_ns > mono_ns ? boot_ns - mono_ns : 0;
+    return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
 }
 
 int64_t kernel_now_wall_ms(struct io *io)
@@ -176,7 +173,7 @@ static void set_backend(struct kernel *kernel, bool is_posix, int refusal)
     kernel->ops = is_posix ? posix_ops : uring_ops;
     kernel->ops.destroy = kernel_destroy;
     kernel->ops.now_mono_ns = kernel_now_mono_ns;
-    kernel->ops.suspended_ns = kernel_suspended_ns;
+    kernel->ops.now_boot_ns = kernel_now_boot_ns;
     kernel->ops.now_wall_ms = kernel_now_wall_ms;
     kernel->ops.job_start = kernel_job_start;
     file_posix_set_ops(&kernel->ops);

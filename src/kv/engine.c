@@ -78,6 +78,7 @@ enum pyr_err kv_engine_init(struct kv_engine *engine,
 {
     ASSERT(!engine->table);
     engine->io = options->io;
+    engine->log = options->log;
     TRY(prepare_definitions(engine, indexes, index_count, reterr));
     TRY(kv_table_create(options, &engine->table, reterr));
     char *at = engine->strings;

@@ -35,7 +35,7 @@
 
 struct kv_staged;
 
-/* The write in progress. The host may read the first four fields until it ends the write. */
+/* The write in progress. The host may read the fields before `staged` until it ends the write. */
 struct kv_engine_write {
     /* The records to append. They point into the staged keys and values, which the host must keep
      * valid. A change that has no effect, such as deleting a missing key, has no record. */
@@ -44,6 +44,7 @@ struct kv_engine_write {
     uint64_t bytes;         /* Approximate size of the records. */
     int64_t depends_on_end; /* The outcome depends on versions below this one. */
     int64_t now_ms;
+    int64_t ttl_start_ms;     /* The expiry clock when the write first needed it, or 0. */
     struct kv_staged *staged; /* One element for each record. */
     size_t capacity;
 };
@@ -51,6 +52,7 @@ struct kv_engine_write {
 /* The host may read the fields, but only the engine changes them. */
 struct kv_engine {
     struct io *io;
+    struct log_id log;
     struct kv_table *table;
     struct kv_secondary indexes[KV_FIELDS_MAX];
     struct pyr_kv_index definitions[KV_FIELDS_MAX];
@@ -168,11 +170,8 @@ void kv_engine_rollback(struct kv_engine *engine);
  * Check the next few keys for expiry, or choose keys to evict from a full cache. If any must be
  * deleted, begin a write that stages their tombstones, and return true. Repeated calls cycle
  * through all keys. No write may be in progress.
- *
- * A key must have expired by both the wall clock and the log's clock, which ignores jumps of the
- * wall clock. @log_now_ms reads the latter, and is called with @arg only if there are candidates.
  */
-bool kv_engine_begin_sweep(struct kv_engine *engine, int64_t (*log_now_ms)(void *arg), void *arg);
+bool kv_engine_begin_sweep(struct kv_engine *engine);
 
 /** Make all versions below @version_end visible to readers. Thread-safe. */
 void kv_engine_publish(struct kv_engine *engine, int64_t version_end);
@@ -197,7 +196,9 @@ MUST_CHECK enum pyr_err kv_engine_discard(struct kv_engine *engine,
 
 /** Convert @record to @ret_change, which points into it. Returns false if tables ignore the record,
  * because it has no key or a key that is too large. */
-bool kv_change_of_record(const struct record_view *record, struct kv_change *ret_change);
+bool kv_change_of_record(const struct kv_engine *engine,
+                         const struct record_view *record,
+                         struct kv_change *ret_change);
 
 /** Apply @change at @version without publishing it. Versions must not decrease, and no write may be
  * in progress. Can fail with PYR_ERR_NO_MEMORY, which leaves the table unchanged. */

@@ -4,12 +4,18 @@
  *
  * Readers skip a value as soon as it expires. A sweep later deletes it with an ordinary tombstone,
  * so that replay and watchers see the same state, and compaction needs no clock.
+ *
+ * A key expires on the expiry clock, at its record's timestamp plus the TTL. But timestamps are
+ * dates, so if that clock differs from the wall clock, a second header holds the expiry time. It
+ * names its log, because a copy of the record in another cluster is on another clock.
  */
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/endian.h"
 #include "base/mutant.h"
+#include "io/expiry_clock.h"
 #include "kv/engine.h"
 #include "kv/internal.h"
 #include "kv/pending.h"
@@ -24,13 +30,17 @@ enum {
     PRUNE_INTERVAL = 256,       /* A replay frees overwritten versions after this many records. */
 };
 
+#define EXPIRY_HEADER       "pyr.expiry"
+#define EXPIRY_HEADER_BYTES (LOG_ID_BYTES + sizeof(int64_t))
+
 /* A longer TTL means that the key never expires. */
 #define TTL_MS_MAX INT64_C(999999999999999999)
 
 /* A staged change, and the memory that its record points to. */
 struct kv_staged {
     struct kv_entry *entry; /* NULL if the record does not change the table. */
-    struct pyr_header ttl;
+    struct pyr_header headers[2];
+    uint8_t expiry[EXPIRY_HEADER_BYTES];
     char ttl_text[TTL_TEXT_BYTES];
     uint8_t counter[sizeof(int64_t)];
     struct kv_secondary_staged updates[KV_FIELDS_MAX];
@@ -97,6 +107,7 @@ enum pyr_err kv_engine_begin(struct kv_engine *engine,
     write->bytes = 0;
     write->depends_on_end = 0;
     write->now_ms = now_ms;
+    engine->write.ttl_start_ms = 0;
     if (change_count > KV_SWEEP_MAX) { /* Values cannot be evicted in the middle of a write. */
         kv_values_make_space(engine->table,
                              change_count * KEY_BYTES_TYPICAL * (1 + engine->index_count));
@@ -328,6 +339,43 @@ static struct pyr_record *append_record(struct kv_engine_write *write,
     return record;
 }
 
+/* Return the time from which the TTLs of the current write count. */
+static int64_t ttl_start_ms(struct kv_engine *engine)
+{
+    if (engine->write.ttl_start_ms == 0) {
+        engine->write.ttl_start_ms = expiry_clock_now_ms(engine->io);
+    }
+    return engine->write.ttl_start_ms;
+}
+
+/* Give @record a TTL, with headers that are stored in @staged. */
+static void set_record_ttl(struct kv_engine *engine,
+                           struct pyr_record *record,
+                           struct kv_staged *staged,
+                           int64_t ttl_ms)
+{
+    int64_t start_ms = ttl_start_ms(engine);
+    int bytes = snprintf(staged->ttl_text, TTL_TEXT_BYTES, "%" PRId64, ttl_ms);
+
+    staged->headers[0] = (struct pyr_header){.key = RECORD_TTL_HEADER,
+                                             .key_bytes = strlen(RECORD_TTL_HEADER),
+                                             .value = staged->ttl_text,
+                                             .value_bytes = (size_t)bytes};
+    record->headers = staged->headers;
+    record->header_count = 1;
+    if (llabs(record->timestamp_ms - start_ms) <= CLOCK_TOLERANCE_MS) {
+        record->timestamp_ms = start_ms;
+        return;
+    }
+    memcpy(staged->expiry, engine->log.value, LOG_ID_BYTES);
+    put_be64(staged->expiry + LOG_ID_BYTES, (uint64_t)(start_ms + ttl_ms));
+    staged->headers[1] = (struct pyr_header){.key = EXPIRY_HEADER,
+                                             .key_bytes = strlen(EXPIRY_HEADER),
+                                             .value = staged->expiry,
+                                             .value_bytes = sizeof staged->expiry};
+    record->header_count = 2;
+}
+
 /* Stage the valid @change regardless of its condition, and add its record to the write. */
 static enum pyr_err stage_record(struct kv_engine *engine,
                                  const struct pyr_kv_write *change,
@@ -339,20 +387,14 @@ static enum pyr_err stage_record(struct kv_engine *engine,
     const struct kv_change wanted = {.key = {change->key, change->key_bytes},
                                      .value = {change->value, change->value_bytes},
                                      .is_deletion = !change->value,
-                                     .expiry_ms = ttl_ms > 0 ? write->now_ms + ttl_ms : 0};
+                                     .expiry_ms = ttl_ms > 0 ? ttl_start_ms(engine) + ttl_ms : 0};
     staged->entry = NULL;
     if (!change->is_event) {
         TRY(stage_change(engine, &wanted, staged, reterr));
     }
     struct pyr_record *record = append_record(write, change);
     if (ttl_ms > 0) {
-        int bytes = snprintf(staged->ttl_text, TTL_TEXT_BYTES, "%" PRId64, ttl_ms);
-        staged->ttl = (struct pyr_header){.key = RECORD_TTL_HEADER,
-                                          .key_bytes = strlen(RECORD_TTL_HEADER),
-                                          .value = staged->ttl_text,
-                                          .value_bytes = (size_t)bytes};
-        record->headers = &staged->ttl;
-        record->header_count = 1;
+        set_record_ttl(engine, record, staged, ttl_ms);
     }
     return PYR_OK;
 }
@@ -413,8 +455,8 @@ enum pyr_err kv_engine_stage_add(struct kv_engine *engine,
     put.value = counter;
     put.value_bytes = sizeof(int64_t);
     if (live && live->has_expiry) {
-        /* The host's clock may be ahead of the one by which the counter is still live. */
-        int64_t left_ms = kv_entry_expiry_ms(live) - engine->write.now_ms;
+        /* The counter may have expired since it was looked up. */
+        int64_t left_ms = kv_entry_expiry_ms(live) - ttl_start_ms(engine);
         put.ttl_ms = left_ms > 0 ? left_ms : 1;
     } else if (live) {
         put.ttl_ms = 0;
@@ -424,12 +466,12 @@ enum pyr_err kv_engine_stage_add(struct kv_engine *engine,
     return PYR_OK;
 }
 
-bool kv_engine_begin_sweep(struct kv_engine *engine, int64_t (*log_now_ms)(void *arg), void *arg)
+bool kv_engine_begin_sweep(struct kv_engine *engine)
 {
     const struct kv_entry *entries[KV_SWEEP_MAX];
     size_t expired = kv_table_find_expired(engine->table, entries);
     size_t count = expired > 0 ? expired : kv_table_find_cold(engine->table, entries);
-    if (count == 0 || kv_engine_begin(engine, count, log_now_ms(arg), NULL) != PYR_OK) {
+    if (count == 0 || kv_engine_begin(engine, count, io_now_wall_ms(engine->io), NULL) != PYR_OK) {
         return false;
     }
     /* If a tombstone cannot be staged, a later sweep finds its key again. */
@@ -437,9 +479,8 @@ bool kv_engine_begin_sweep(struct kv_engine *engine, int64_t (*log_now_ms)(void 
     for (size_t index = 0; index < count && err == PYR_OK; index++) {
         const struct kv_entry *entry = entries[index];
         const struct pyr_kv_write deletion = {.key = entry->data, .key_bytes = entry->key_bytes};
-        bool is_due = expired == 0 || kv_entry_expiry_ms(entry) <= engine->write.now_ms;
         /* A tombstone would also delete the value that an open transaction has written. */
-        if (is_due && !kv_pending_has_key(engine, kv_entry_key(entry))) {
+        if (!kv_pending_has_key(engine, kv_entry_key(entry))) {
             err = stage_record(engine, &deletion, NULL);
         }
     }
@@ -448,21 +489,39 @@ bool kv_engine_begin_sweep(struct kv_engine *engine, int64_t (*log_now_ms)(void 
 
 /* -- Applying records of the log -- */
 
-bool kv_change_of_record(const struct record_view *record, struct kv_change *ret_change)
+/* Return when @record expires, or 0 for never. */
+static int64_t expiry_of_record(const struct kv_engine *engine, const struct record_view *record)
+{
+    struct record_header header;
+    int64_t ttl_ms = 0;
+    int64_t expiry_ms = 0;
+
+    if (!record_ttl_ms(record, &ttl_ms)) {
+        return 0;
+    }
+    bool has_own_expiry = record_header_find(record, bytes_of_text(EXPIRY_HEADER), &header) &&
+                          header.value.count == EXPIRY_HEADER_BYTES &&
+                          memcmp(header.value.data, engine->log.value, LOG_ID_BYTES) == 0;
+    if (has_own_expiry) {
+        return (int64_t)get_be64(header.value.data + LOG_ID_BYTES);
+    }
+    if (__builtin_add_overflow(record->timestamp, ttl_ms, &expiry_ms)) {
+        return 0;
+    }
+    return expiry_ms;
+}
+
+bool kv_change_of_record(const struct kv_engine *engine,
+                         const struct record_view *record,
+                         struct kv_change *ret_change)
 {
     if (record_is_null(record->key) || record->key.count > KV_KEY_BYTES_MAX) {
         return false;
     }
-    int64_t ttl_ms = 0;
-    int64_t expiry_ms = 0;
-    if (record_ttl_ms(record, &ttl_ms) &&
-        __builtin_add_overflow(record->timestamp, ttl_ms, &expiry_ms)) {
-        expiry_ms = 0; /* On overflow, never expire. */
-    }
     *ret_change = (struct kv_change){.key = record->key,
                                      .value = record->value,
                                      .is_deletion = record_is_null(record->value),
-                                     .expiry_ms = expiry_ms};
+                                     .expiry_ms = expiry_of_record(engine, record)};
     return true;
 }
 
@@ -487,7 +546,7 @@ enum pyr_err kv_engine_apply(struct kv_engine *engine,
                              struct pyr_error *reterr)
 {
     struct kv_change change;
-    if (!kv_change_of_record(record, &change)) {
+    if (!kv_change_of_record(engine, record, &change)) {
         return PYR_OK;
     }
     if (engine->pending) {

@@ -102,7 +102,7 @@ static inline _Atomic(struct kv_entry *) *kv_entry_older_link(struct kv_entry *e
     return entry->has_older ? (void *)(entry->data + at) : NULL;
 }
 
-/** Return the expiry time of @entry, in wall-clock milliseconds. The entry must have one. */
+/** Return the expiry time of @entry, on the expiry clock. The entry must have one. */
 static inline int64_t kv_entry_expiry_ms(const struct kv_entry *entry)
 {
     ASSERT(entry->has_expiry);

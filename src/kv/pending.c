@@ -153,7 +153,7 @@ enum pyr_err kv_pending_add(struct kv_engine *engine,
                                     .value = {(const uint8_t *)&batch_start, sizeof batch_start}};
         TRY(row_write(engine, &change, version, reterr));
     }
-    if (!kv_change_of_record(record, &change)) {
+    if (!kv_change_of_record(engine, record, &change)) {
         return PYR_OK;
     }
     if (!row_find(engine, ROW_WRITE, first, record->key)) {

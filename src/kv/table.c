@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/mutant.h"
+#include "io/expiry_clock.h"
 #include "kv/internal.h"
 
 enum {
@@ -517,7 +518,7 @@ void kv_table_stat(const struct kv_table *table, struct kv_table_stat *ret_stat)
 bool kv_table_is_live(const struct kv_table *table, const struct kv_entry *entry)
 {
     return entry && !entry->is_deleted &&
-           (!entry->has_expiry || io_now_wall_ms(table->io) < kv_entry_expiry_ms(entry));
+           (!entry->has_expiry || expiry_clock_now_ms(table->io) < kv_entry_expiry_ms(entry));
 }
 
 const struct kv_entry *kv_table_visible_version(const struct kv_table *table,

@@ -34,6 +34,7 @@
 #pragma once
 
 #include "base/err.h"
+#include "base/log_id.h"
 #include "kv/entry.h"
 #include "kv/ordered_index.h"
 #include "kv/queue.h"
@@ -50,6 +51,7 @@ struct kv_table_options {
     bool can_discard;           /* Allow kv_table_discard. */
     bool is_larger_than_memory; /* Evict values, but keep their keys; see kv/values.h. */
     const char *name;           /* Names a cache in traces, and must outlive it. May be NULL. */
+    struct log_id log;          /* For an engine: the table's log. */
     /* For a secondary index, its primary table; otherwise NULL. The index shares the primary's
      * memory limit and must be destroyed before the primary. It keeps old versions of its entries
      * while a reader of the primary still needs them. */
@@ -61,7 +63,7 @@ struct kv_change {
     struct bytes key;
     struct bytes value;
     bool is_deletion;
-    int64_t expiry_ms; /* Wall-clock expiry time; 0 for never. */
+    int64_t expiry_ms; /* Expiry time on the expiry clock; 0 for never. */
     bool is_on_disk;   /* Internal: `value` is a summary (kv/values.h). */
     uint8_t frequency; /* Internal: how often the key is read. */
     bool has_offset;   /* Internal: the record is at `offset`, below the version (kv/pending.h). */

@@ -702,7 +702,6 @@ bool view_publish(struct view_publisher *publisher,
     next->view.controller = status->controller;
     next->view.received_end = status->received_end;
     next->view.applied_end = status->applied_end;
-    next->view.clock_offset_ms = status->clock_offset_ms;
     next->view.is_current = status->is_current;
     next->view.not_ready = status->not_ready[0] ? next->status.not_ready : NULL;
     if (has_changes) {

@@ -90,7 +90,6 @@ struct metadata_view {
      * yet. */
     int64_t received_end;
     int64_t applied_end;
-    int64_t clock_offset_ms; /* See struct cluster_clock. */
 
     const struct cluster_node *nodes; /* Sorted by id. */
     /* Indexed like `nodes`: how many replicas each node hosts, including those of deleted

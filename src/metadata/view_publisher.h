@@ -40,7 +40,6 @@ struct view_publisher {
 struct view_status {
     int64_t received_end;
     int64_t applied_end;
-    int64_t clock_offset_ms;
     struct cluster_id cluster;
     struct node_id controller;
     uint32_t is_current;

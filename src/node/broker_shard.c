@@ -180,7 +180,9 @@ void broker_step(struct broker_shard *broker)
         return;
     }
     broker->turns++;
-    cluster_clock_step(broker, broker->manager ? broker->manager->node_list.nodes : NULL);
+    if (broker->manager) {
+        cluster_clock_step(broker, broker->manager->node_list.nodes);
+    }
     disk_space_step(broker);
     shard_step(broker->shard);
     report_lost_wal_files(broker);

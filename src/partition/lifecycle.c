@@ -161,6 +161,7 @@ enum pyr_err shard_open(struct io_loop *loop,
     }
     (void)snprintf(shard->describe, sizeof shard->describe, "%s, %s", io_describe(io),
                    wal_describe(shard->wal));
+    shard_clock_start(shard);
     progress_file_load(shard);
     shard_scrub_start(shard);
     shard_idle_start(shard);
@@ -264,6 +265,7 @@ void shard_close(struct shard *shard)
     wal_stop(shard->wal);
     shard_run_until(shard, shard_is_quiet);
     progress_file_save(shard);
+    shard_clock_stop(shard);
     shard_free(shard);
 }
 

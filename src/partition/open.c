@@ -266,7 +266,7 @@ enum pyr_err shard_partition_open(struct shard *shard,
     }
     partition->options = *options;
     apply_roll_options(partition);
-    clock_start(partition, shard->options.accepts_clock_step);
+    clock_start(partition);
     partition->is_open = true;
     shard_check_soon(shard); /* The new options may make maintenance due. */
     *ret_partition = partition;

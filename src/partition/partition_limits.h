@@ -192,11 +192,9 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* Time until a failed compaction is tried again. */
 #define COMPACT_RETRY_MS 30000
 
-/* The progress file is written at this interval or, between scrub passes, every 1/64 of the grace
- * period if that is longer. Deleted logs beyond the row limit restart their grace period at each
- * startup. */
+/* The progress file is written at most at this interval. Deleted logs beyond the row limit restart
+ * their grace period at each startup. */
 #define PROGRESS_FILE_INTERVAL_NS UINT64_C(60000000000)
-#define PROGRESS_FILE_GRACE_SHARE 64
 #define PROGRESS_FILE_ROWS_MAX    65536
 
 /* Background corruption scan: bytes read per step, minimum bytes that a step counts against the
@@ -210,7 +208,7 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define WAL_CHECK_NS UINT64_C(1000000000)
 
 /* Minimum and maximum interval between retention checks. The maximum applies while waiting for an
- * expiry time, in case the wall clock jumps forward. */
+ * expiry time, in case the machine is suspended. */
 #define RETENTION_CHECK_NS     UINT64_C(1000000000)
 #define RETENTION_CHECK_MAX_NS UINT64_C(60000000000)
 

@@ -184,7 +184,7 @@ static enum pyr_err check_timestamps(const struct batch_validation *validation,
 
 /* Check the keys of the valid, uncompressed @records. A reader looks for a key in only one
  * partition, so it would never find a key that a producer had sent to another. */
-static enum pyr_err check_table_keys(const struct batch_validation *validation,
+static enum pyr_err check_table_keys(struct batch_validation *validation,
                                      struct bytes records,
                                      struct pyr_error *reterr)
 {
@@ -194,6 +194,8 @@ static enum pyr_err check_table_keys(const struct batch_validation *validation,
 
     record_iter_init(&walk, &validation->header, records);
     while (record_iter_next(&walk, &view)) {
+        int64_t ttl_ms = 0;
+        validation->has_ttl |= record_ttl_ms(&view, &ttl_ms);
         if (view.key.count > KV_KEY_BYTES_MAX) {
             return err_set(reterr, PYR_ERR_INVALID,
                            "record %" PRId32 " has a key of %zu bytes, but a table allows %zu",

@@ -58,6 +58,7 @@ struct batch_validation {
     bool is_compacted;
     /* If the caller sets this, every key must fit in a table and belong to this partition. */
     struct table_partition table;
+    bool has_ttl; /* A result, only for a table: some record has a TTL. */
     /* If the caller sets this, no record of a compressed batch may be larger. */
     uint32_t decompressed_bytes_max;
     /* If the caller sets this, every timestamp must lie between earliest_ms and latest_ms. */

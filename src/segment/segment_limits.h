@@ -64,9 +64,8 @@
 /* Maximum entries in an epoch table: one for each leader epoch that wrote data. */
 #define SEGMENT_EPOCHS_MAX 65536
 
-/* CLOCK_RECORD_INTERVAL_MS is the interval between control records that store the time in a log. If
- * the wall clock jumps by more than CLOCK_STEP_MS_MAX relative to the monotonic clock, the operator
- * must confirm the jump. */
+/* CLOCK_RECORD_INTERVAL_MS is the interval between control records that store the time in a log.
+ * Two stored times that differ by more than CLOCK_STEP_MS_MAX are not from the same clock. */
 #define CLOCK_RECORD_INTERVAL_MS INT64_C(1000)
 #define CLOCK_STEP_MS_MAX        INT64_C(3600000)
 

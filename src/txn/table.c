@@ -27,8 +27,9 @@ enum {
     AT_OWNER = 80,
     AT_PARTITION_COUNT = 88,
     AT_DROPPED_NUMBER = 92,
-    AT_OWNER_NAME_BYTES = 100,
-    AT_PARTITIONS = 101,
+    AT_USED = 100,
+    AT_OWNER_NAME_BYTES = 108,
+    AT_PARTITIONS = 109,
 };
 
 enum {
@@ -102,6 +103,7 @@ static void encode_value(const struct txn *txn, uint8_t *data)
     put_le64(data + AT_START, (uint64_t)txn->start_ms);
     put_le64(data + AT_START_WALL, (uint64_t)txn->start_wall_ms);
     put_le64(data + AT_UPDATED, (uint64_t)txn->updated_ms);
+    put_le64(data + AT_USED, (uint64_t)txn->used_ms);
     put_le64(data + AT_CONNECTION, txn->connection.opened_ns);
     put_le32(data + AT_CONNECTION_EPOCH, (uint32_t)txn->connection.coordinator_epoch);
     put_le32(data + AT_TIMEOUT, (uint32_t)txn->timeout_ms);
@@ -142,6 +144,7 @@ static struct txn decode_value(struct bytes id, struct bytes value)
                         .start_ms = (int64_t)get_le64(data + AT_START),
                         .start_wall_ms = (int64_t)get_le64(data + AT_START_WALL),
                         .updated_ms = (int64_t)get_le64(data + AT_UPDATED),
+                        .used_ms = (int64_t)get_le64(data + AT_USED),
                         .connection = {(int32_t)get_le32(data + AT_CONNECTION_EPOCH),
                                        get_le64(data + AT_CONNECTION)},
                         .timeout_ms = (int32_t)get_le32(data + AT_TIMEOUT),
@@ -174,6 +177,7 @@ static enum pyr_err check_record(struct bytes key, struct bytes value, struct py
                     (value.count >= AT_PARTITIONS && data[AT_STATE] < TXN_STATE_COUNT &&
                      get_le64(data + AT_PRODUCER) <= INT64_MAX &&
                      (get_le64(data + AT_START) | get_le64(data + AT_UPDATED)) <= INT64_MAX / 2 &&
+                     get_le64(data + AT_USED) <= INT64_MAX / 2 &&
                      ((uint64_t)get_le32(data + AT_PARTITION_COUNT) * LOG_ID_BYTES) +
                              data[AT_OWNER_NAME_BYTES] <=
                          value.count - AT_PARTITIONS);
@@ -219,7 +223,7 @@ static struct bytes make_task_key(struct index_key *key, const struct txn *txn, 
     }
     return txn_state_is_prepared(txn->state)
                ? make_key(key, TXN_ORDER_PREPARED, offset, txn)
-               : make_key(key, TXN_ORDER_EXPIRY, txn->updated_ms + TXN_IDLE_MS, txn);
+               : make_key(key, TXN_ORDER_EXPIRY, txn->used_ms + TXN_IDLE_MS, txn);
 }
 
 struct txn_charge txn_charge_of(const struct txn *txn)

@@ -9,7 +9,7 @@
  *
  * The table has its own clock, which runs on from the time in the latest record at the rate of the
  * node's monotonic clock. A follower that was up therefore has the leader's deadlines, and neither
- * downtime nor a wrong wall clock aborts a transaction or expires an id.
+ * downtime nor a wrong wall clock aborts a transaction. Idle ids expire by the expiry clock.
  *
  * A struct txn from the table is valid until the table changes.
  *

@@ -368,5 +368,6 @@ struct txn_decision txn_decide(const struct txn *txn, const struct txn_request *
     decision.result = run_action(&decision, request);
     set_current_producer(&decision);
     decision.next.updated_ms = request->now_ms;
+    decision.next.used_ms = request->expiry_clock_ms;
     return decision;
 }

@@ -56,6 +56,7 @@ struct txn {
     int64_t start_ms;
     int64_t start_wall_ms; /* By the wall clock, for display. */
     int64_t updated_ms;
+    int64_t used_ms;                             /* The same moment on the expiry clock. */
     struct txn_connection connection;            /* The newest that the producer has used. */
     const struct wire_txn_partition *partitions; /* Sorted by log id. */
     uint32_t partition_count;
@@ -82,6 +83,7 @@ struct txn_request {
     struct txn_connection connection; /* Zero unless the producer itself has sent the request. */
     int64_t now_ms;
     int64_t wall_ms;
+    int64_t expiry_clock_ms;
     int64_t timeout_ms_max; /* The longest transaction timeout that a producer may ask for. */
     int64_t spare_producer; /* An unused producer id, or -1. */
     /* For TXN_ACTION_ADD: space for the partitions of the transaction and of the request. */

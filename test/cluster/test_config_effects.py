@@ -467,6 +467,14 @@ def refuses_and_hides_consumer_groups(cluster):
     return lambda: is_refused() and described() == "classic,share"
 
 
+@key("groups.offsets_retention_minutes", 60)
+def reports_the_offsets_retention(cluster):
+    """The effect takes at least a minute, so test_cluster_clock.c checks it in the simulator."""
+    cluster.start()
+    resource = {"resource_type": 4, "resource_name": "1", "configuration_keys": ["offsets.retention.minutes"]}
+    return lambda: kafka_call(cluster, "describe_configs", resources=[resource])["results"][0]["configs"][0]["value"] == "60"
+
+
 @key("groups.classic_delay_ms", 3000)
 def delays_the_first_rebalance(cluster):
     def is_delayed():
@@ -574,7 +582,6 @@ def accepts_clock_jump(cluster):
     node = begin(cluster, 10, 5)
     cluster.stop()
     preload.give(node, preload.CLOCK)
-    preload.give(cluster.nodes[2], preload.CLOCK.replace("365", "730"))  # Clocks that agree need no confirmation.
     cluster.start()
     return lambda: append(cluster) and partition(cluster)["start"] > 0
 

@@ -39,7 +39,6 @@ SAMPLES = {
     "LongTransaction": {"pyralog_transaction_oldest_seconds": "0+60x60"},
     "UploadsDelayed": {"pyralog_remote_delayed_partitions": "1+0x60", "pyralog_remote_backlog_bytes": "0+1000x60"},
     "MemoryShort": {"pyralog_memory_refusals_total": "0+5x60"},
-    "RetentionDelayed": {"pyralog_retention_delayed_partitions": "1+0x60"},
     "CompactionFailing": {"pyralog_compaction_errors_total": "0+0x50 1+0x10"},
     "DataCorruption": {"pyralog_scrub_corruptions_total": "0+0x50 1+0x10", "pyralog_repairs_total": "0+0x60"},
     "CertificateExpiring": {"pyralog_tls_certificate_expiry_seconds": "86400-60x60", "pyralog_tls_enabled": "1+0x60"},

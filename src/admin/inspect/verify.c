@@ -9,6 +9,7 @@
 
 #include "base/assert.h"
 #include "io/by_path.h"
+#include "io/expiry_clock.h"
 #include "io/mirror.h"
 #include "segment/verify.h"
 
@@ -179,6 +180,7 @@ enum pyr_err offline_verify(const struct offline *offline,
     copies_verify(&verification, NULL, offline->dir.path, DIR_MARKER_NAME);
     copies_verify(&verification, NULL, offline->dir.path, DIR_NODE_NAME);
     copies_verify(&verification, NULL, offline->dir.path, DIR_PEERS_NAME);
+    copies_verify(&verification, NULL, offline->dir.path, EXPIRY_CLOCK_FILE_NAME);
     wals_verify(&verification);
     for (size_t index = 0; index < offline->log_count && err == PYR_OK; index++) {
         err = log_verify(&verification, &offline->logs[index], reterr);

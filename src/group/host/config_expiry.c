@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Deletes the settings of groups that do not exist, once neither the group nor its settings have
- * changed for GROUP_IDLE_MS.
+ * changed for offsets.retention.minutes.
  *
  * The controller stores the settings, but only the coordinator knows whether a group is in use. It
  * keeps the times in memory, so a new coordinator waits the full time for a group that is gone.
@@ -36,7 +36,8 @@ static bool has_expired(struct config_expiry *expiry, const struct cluster_group
 
     used_ms = MAX(used_ms, offsets_written_ms(groups->offsets, config->group));
     return kv_map_put(&expiry->uses, config->group, value, used_ms, NULL) == PYR_OK &&
-           used_ms <= now_ms - GROUP_IDLE_MS && !groups_presence(groups, config->group).exists;
+           used_ms <= now_ms - groups_retention_ms(groups) &&
+           !groups_presence(groups, config->group).exists;
 }
 
 static void forget_deleted_configs(struct config_expiry *expiry, const struct metadata_view *view)

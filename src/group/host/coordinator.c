@@ -3,8 +3,11 @@
 
 #include <string.h>
 
+#include "base/time_units.h"
 #include "group/group_limits.h"
+#include "io/expiry_clock.h"
 #include "node/service/backlog.h"
+#include "node/service/settings.h"
 
 /* -- Applying the log -- */
 
@@ -217,8 +220,14 @@ struct bytes_mut groups_alloc_deletion(const struct groups *groups, struct bytes
     return (struct bytes_mut){io_alloc_raw(broker->io, bytes, 1), bytes};
 }
 
+int64_t groups_retention_ms(const struct groups *groups)
+{
+    return service_setting(groups->hosted->broker, CLUSTER_CONFIG_OFFSETS_RETENTION_MINUTES) * 60 *
+           MS_PER_S;
+}
+
 /* Check the group that has gone longest without a commit. If that is longer than
- * GROUP_IDLE_MS, delete the group, or restart its idle timer if it still has members. */
+ * the retention time, delete the group, or restart its idle timer if it still has members. */
 static void expire_idle_group(struct groups *groups)
 {
     const struct hosted_partition *hosted = groups->hosted;
@@ -232,7 +241,9 @@ static void expire_idle_group(struct groups *groups)
     int64_t now_ms = partition_now_ms(hosted->partition);
     struct bytes name;
     struct bytes_mut memory = {0};
-    if (offsets_find_idle(groups->offsets, now_ms, GROUP_IDLE_MS, &name) &&
+    int64_t retention_ms = groups_retention_ms(groups);
+    bool has_just_started = expiry_clock_uptime_ms(io) < MIN(retention_ms, GROUP_RETURN_MS);
+    if (!has_just_started && offsets_find_idle(groups->offsets, now_ms, retention_ms, &name) &&
         !group_is_joining(groups, name)) {
         memory = groups_alloc_deletion(groups, name);
     }

@@ -84,7 +84,7 @@ MUST_CHECK enum status group_authorize_offsets(const struct op *op,
 /** Start the task that expires the settings of @groups, unless it runs or no group has any. */
 void config_expiry_start(struct groups *groups);
 
-/** Keep the settings of the group @name for another GROUP_IDLE_MS. */
+/** Keep the settings of the group @name for another retention time. */
 void config_expiry_restart(struct groups *groups, struct bytes name);
 
 /* -- lag.c -- */
@@ -94,6 +94,9 @@ void config_expiry_restart(struct groups *groups, struct bytes name);
 bool groups_report_lag(struct list *all, struct stats_rows *rows);
 
 /* -- coordinator.c -- */
+
+/** Return how long an idle group is kept. */
+int64_t groups_retention_ms(const struct groups *groups);
 
 /** Return a buffer for the batch that deletes or expires the group @name, or as much of it as the
  * log accepts at a time. The caller frees it. Its data is NULL if memory runs out. */

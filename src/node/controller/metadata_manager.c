@@ -614,7 +614,6 @@ static void read_view_status(struct broker_shard *broker, struct view_status *re
     }
     ret_status->received_end = manager->log ? replica_status(manager->log->replica).end : 0;
     ret_status->applied_end = metadata_image_end(manager->meta);
-    ret_status->clock_offset_ms = broker->clock.offset_ms;
     ret_status->controller = manager_controller(manager);
     ret_status->is_current =
         !reason && ret_status->controller.value != 0 &&

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "io/expiry_clock.h"
 #include "io/grow.h"
 #include "node/data/validator.h"
 #include "node/internal.h"
@@ -292,8 +293,14 @@ void produce_set_time(const struct hosted_partition *hosted,
                       struct produce_op *produce,
                       struct bytes_mut copy)
 {
-    if (hosted->limits.sets_append_time && !produce->is_restored && produce->append_time_ms < 0) {
-        produce->append_time_ms = io_now_wall_ms(hosted->broker->io);
+    struct io *io = hosted->broker->io;
+    bool may_set_time = !produce->is_restored && produce->append_time_ms < 0;
+
+    if (may_set_time && produce->validation.has_ttl && expiry_clock_skew_ms(io) != 0) {
+        /* A TTL counts from the record's timestamp, which must be on the expiry clock. */
+        produce->append_time_ms = expiry_clock_now_ms(io);
+    } else if (may_set_time && hosted->limits.sets_append_time) {
+        produce->append_time_ms = io_now_wall_ms(io);
     }
     if (produce->append_time_ms >= 0) {
         batch_set_append_time(copy, produce->append_time_ms);

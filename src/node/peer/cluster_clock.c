@@ -1,40 +1,55 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/peer/cluster_clock.h"
 
+#include <inttypes.h>
+#include <stdlib.h>
+
 #include "base/time_units.h"
+#include "io/expiry_clock.h"
 #include "node/internal.h"
-#include "node/peer/leaders.h"
 #include "node/shard/metadata_view.h"
-#include "partition/cleanup/cleanup.h"
 
-enum { TOLERANCE_MS = 5 * 60 * 1000 };
-
-static int64_t offset_of(const struct broker_shard *broker, int64_t wall_ms)
+void cluster_clock_on_peer(struct broker_shard *broker,
+                           struct peer *peer,
+                           const struct wire_leaders *report)
 {
-    return wall_ms - (int64_t)(broker->now_ns / NS_PER_MS);
-}
+    struct io *io = broker->io;
 
-static bool clocks_agree(int64_t left_ms, int64_t right_ms)
-{
-    return left_ms - right_ms <= TOLERANCE_MS && right_ms - left_ms <= TOLERANCE_MS;
-}
-
-void cluster_clock_on_peer(struct broker_shard *broker, struct peer *peer, int64_t wall_ms)
-{
-    if (wall_ms <= 0 || wall_ms > INT64_MAX / 4) {
+    if (report->clock_ms < EXPIRY_CLOCK_MS_MIN || report->clock_ms > EXPIRY_CLOCK_MS_MAX) {
         return;
     }
-    if (peer->clock_offset_ms == 0) {
-        broker->clock.due_ns = 0; /* After a restart, agree before the first append. */
+    if (!report->is_clock_confirmed) {
+        peer->clock_offset_ms = report->clock_ms - (int64_t)(io_now_mono_ns(io) / NS_PER_MS);
+        return;
     }
-    peer->clock_offset_ms = offset_of(broker, wall_ms);
+    expiry_clock_confirm(io, report->clock_ms);
+    /* Without the tolerance, rounding would let two nodes push each other ahead. */
+    if (report->clock_ms - expiry_clock_now_ms(io) > CLOCK_TOLERANCE_MS) {
+        expiry_clock_advance(io, report->clock_ms);
+    }
 }
 
-/* Return the offset of a clock that a majority of all nodes agrees with, or 0. */
-static int64_t majority_offset_ms(struct broker_shard *broker, const struct cluster_peer *nodes)
+/* Return the latest time that more than half of the @count @estimates have reached. */
+static int64_t majority_time_ms(const int64_t *estimates, uint32_t count)
 {
-    int64_t offsets[CONFIG_NODES_MAX] = {offset_of(broker, io_now_wall_ms(broker->io))};
-    uint32_t clock_count = 1;
+    int64_t time_ms = 0;
+
+    for (uint32_t index = 0; index < count; index++) {
+        uint32_t votes = 0;
+        for (uint32_t other = 0; other < count; other++) {
+            votes += estimates[other] >= estimates[index];
+        }
+        if (2 * votes > count) {
+            time_ms = MAX(time_ms, estimates[index]);
+        }
+    }
+    return time_ms;
+}
+
+static void confirm_by_vote(struct broker_shard *broker, const struct cluster_peer *nodes)
+{
+    int64_t estimates[CONFIG_NODES_MAX] = {expiry_clock_estimate_ms(broker->io)};
+    uint32_t count = 1;
     uint32_t node_count = 1;
 
     for (int32_t id = 1; id < EPOCH_NODES; id++) {
@@ -43,42 +58,39 @@ static int64_t majority_offset_ms(struct broker_shard *broker, const struct clus
         }
         const struct peer *peer = broker_find_peer(broker, (struct node_id){id});
         node_count++;
-        if (peer && peer->clock_offset_ms != 0 && leaders_node_is_up(broker, peer)) {
-            offsets[clock_count++] = peer->clock_offset_ms;
+        if (peer && peer->clock_offset_ms != 0) {
+            estimates[count++] = peer->clock_offset_ms + (int64_t)(broker->now_ns / NS_PER_MS);
         }
     }
-    for (uint32_t index = 0; index < clock_count; index++) {
-        uint32_t votes = 0;
-        for (uint32_t other = 0; other < clock_count; other++) {
-            votes += clocks_agree(offsets[index], offsets[other]);
-        }
-        if (2 * votes > node_count) {
-            return offsets[index];
-        }
+    /* New nodes know nothing of the cluster's skew, so they must not outvote its members. */
+    bool is_member = broker->node->identity->state == IDENTITY_FORMED;
+    bool has_majority = 2 * count > node_count;
+    /* A large cluster can serve with a minority of its nodes. */
+    bool is_serving = count > 1 && service_metadata(broker)->controller.value != 0;
+    if (count == node_count || (is_member && (has_majority || is_serving))) {
+        expiry_clock_confirm(broker->io, majority_time_ms(estimates, count));
     }
-    return 0;
+}
+
+static void log_clock_step(struct broker_shard *broker)
+{
+    int64_t skew_ms = expiry_clock_skew_ms(broker->io);
+
+    if (llabs(skew_ms - broker->clock.logged_skew_ms) > CLOCK_TOLERANCE_MS) {
+        broker->clock.logged_skew_ms = skew_ms;
+        broker_log(broker, "clock_stepped",
+                   "the system clock differs by %+" PRId64 " s from the clock that retention and "
+                   "TTLs use; the difference does not count toward the age of any data",
+                   skew_ms / MS_PER_S);
+    }
 }
 
 void cluster_clock_step(struct broker_shard *broker, const struct cluster_peer *nodes)
 {
-    struct cluster_clock *clock = &broker->clock;
-
-    shard_set_agreed_clock(broker->shard, service_metadata(broker)->clock_offset_ms);
-    if (broker->now_ns < clock->due_ns) {
-        return;
+    if (!expiry_clock_is_confirmed(broker->io)) {
+        confirm_by_vote(broker, nodes);
+    } else if (broker->now_ns >= broker->clock.due_ns) {
+        broker->clock.due_ns = broker->now_ns + NS_PER_S;
+        log_clock_step(broker);
     }
-    clock->due_ns = broker->now_ns + NS_PER_S;
-    int64_t offset_ms = nodes ? majority_offset_ms(broker, nodes) : 0;
-    if (!clocks_agree(offset_ms, clock->offset_ms)) {
-        clock->offset_ms = offset_ms;
-    }
-    bool is_delayed = shard_retention_delayed_count(broker->shard) > 0;
-    const char *warning = "retention by time is delayed: no majority of the nodes confirms that "
-                          "the clock has advanced by over an hour; start all nodes and "
-                          "synchronize their clocks";
-    if (is_delayed && !clock->has_warned) {
-        broker_log_warning(broker, "retention_delayed", "%s", warning);
-    }
-    health_on_job(broker, NULL, "retention", is_delayed ? warning : NULL);
-    clock->has_warned = is_delayed;
 }

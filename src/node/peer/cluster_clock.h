@@ -1,11 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The time on which a majority of the nodes' wall clocks agree. Retention follows it across
- * downtime and clock jumps (partition/log/clock.c). A single node is its own majority.
+ * Keeps the expiry clocks (io/expiry_clock.h) of all nodes equal. Every LEADERS message carries its
+ * sender's clock.
  *
- * Every LEADERS message carries its sender's wall clock. Each clock is kept as an offset from this
- * node's monotonic clock, so a later jump of the local wall clock cannot pass for the agreed time.
- * Shard 0 compares the clocks, and publishes the result with the cluster metadata.
+ * A node takes over the time of any peer whose clock is confirmed and ahead of its own. After a
+ * restart of the whole cluster there is no such peer. The first nodes that meet then confirm the
+ * latest time that most of their estimates have reached, so one wrong wall clock deletes nothing.
+ * They do not wait for the others, because a later jump would age the records written meanwhile.
+ *
+ * Threads: shard 0.
  */
 #pragma once
 
@@ -13,17 +16,18 @@
 
 struct cluster_peer;
 struct peer;
+struct wire_leaders;
 
 struct cluster_clock {
-    int64_t offset_ms; /* On shard 0: the agreed time minus the monotonic clock, or 0. */
-    uint64_t due_ns;
-    bool has_warned;
+    int64_t logged_skew_ms; /* The skew of the wall clock that the server log last reported. */
+    uint64_t due_ns;        /* When to look for a step of the wall clock again. */
 };
 
-/** Record the untrusted wall clock @wall_ms of @peer. It is 0 if the peer's version sends none. */
-void cluster_clock_on_peer(struct broker_shard *broker, struct peer *peer, int64_t wall_ms);
+/** Handle the untrusted clock in the @report of @peer. */
+void cluster_clock_on_peer(struct broker_shard *broker,
+                           struct peer *peer,
+                           const struct wire_leaders *report);
 
-/** Compare the clocks if that is due, pass the result to the shard's logs, and log a warning when
- * their retention is delayed. @nodes lists the cluster by node id on shard 0, and is NULL on the
- * other shards. */
+/** Confirm the clock once enough of the @nodes, which are indexed by id, have reported theirs. Also
+ * log steps of the wall clock. */
 void cluster_clock_step(struct broker_shard *broker, const struct cluster_peer *nodes);

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/time_units.h"
+#include "io/expiry_clock.h"
 #include "io/grow.h"
 #include "kv/skiplist.h"
 #include "metadata/view_publisher.h"
@@ -237,7 +238,8 @@ static void rows_send(struct broker_shard *broker, uint32_t index, struct wire_l
     body.sequence = ++link->sent;
     link->disk_state = broker->node->disk->states[broker->node->self.node.value];
     body.disk_state = link->disk_state;
-    body.wall_ms = io_now_wall_ms(broker->io);
+    body.is_clock_confirmed = expiry_clock_is_confirmed(broker->io);
+    body.clock_ms = expiry_clock_estimate_ms(broker->io);
     peer_memory_describe(broker, &body);
     body.is_stopping = leaders_announces_stop(broker);
     body.leaders = table->rows;
@@ -373,6 +375,7 @@ void leaders_on_message(struct broker_shard *broker, const struct wire_message *
     }
     uint32_t number = (uint32_t)(link - broker->leaders->links);
     broker->peers[number].heard_ns = broker->now_ns;
+    cluster_clock_on_peer(broker, &broker->peers[number], body);
     link_update(broker, number);
     if (body->is_stopping && link->boot_id == message->sender.boot_id) {
         link->is_stopping = true;
@@ -390,7 +393,6 @@ void leaders_on_message(struct broker_shard *broker, const struct wire_message *
         link_set_stale(broker, link);
     }
     link->received = body->sequence;
-    cluster_clock_on_peer(broker, &broker->peers[number], body->wall_ms);
     peer_memory_on_report(broker, &broker->peers[number], body);
     broker->node->disk->states[from.value] = MIN(body->disk_state, DISK_EXHAUSTED + DISK_TIGHT);
     for (uint32_t index = 0; index < body->leader_count; index++) {

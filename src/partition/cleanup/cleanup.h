@@ -22,13 +22,6 @@ MUST_CHECK enum pyr_err partition_delete_before(struct partition *partition,
                                                 int64_t offset,
                                                 struct pyr_error *reterr);
 
-/** Tell the logs of @shard that the cluster agrees on the time: the monotonic clock plus
- * @offset_ms. 0 means that there is no agreement. */
-void shard_set_agreed_clock(struct shard *shard, int64_t offset_ms);
-
-/** Return how many logs that @shard leads ignore a clock jump that would expire their records. */
-uint32_t shard_retention_delayed_count(const struct shard *shard);
-
 /** For the next few seconds, compact every log that has new records, to free disk space. */
 void shard_hurry_compaction(struct shard *shard);
 

@@ -37,6 +37,7 @@
 #include "base/time_units.h"
 #include "config/config_limits.h"
 #include "io/budget.h"
+#include "io/expiry_clock.h"
 #include "partition/cleanup/internal.h"
 #include "partition/log/internal.h"
 #include "partition/log/loss_scan.h"
@@ -135,7 +136,7 @@ static void tombstones_age(struct partition *partition)
 {
     uint64_t retention_ms = partition->options.compaction.delete_retention_ms;
     retention_ms = retention_ms > 0 ? retention_ms : TOMBSTONE_RETENTION_MS_DEFAULT;
-    if (retention_ms == PYR_FOREVER) {
+    if (retention_ms == PYR_FOREVER || !expiry_clock_is_confirmed(partition->shard->io)) {
         return;
     }
     /* `retaining_since_ms` is when the tombstones below `retaining_to` began their retention time.

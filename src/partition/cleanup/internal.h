@@ -9,6 +9,15 @@
 #include "partition/cleanup/cleanup.h"
 #include "partition/shard/internal.h"
 
+/** Let the expiry clock resume after the clock records of the recovered @shard. */
+void shard_clock_start(struct shard *shard);
+
+/** Start saving the expiry clock if that is due. */
+void shard_clock_check(struct shard *shard);
+
+/** Save the expiry clock when @shard closes. Errors are ignored. Blocks. */
+void shard_clock_stop(struct shard *shard);
+
 /** Apply retention if a check is due, and start removing expired segments. */
 void shard_retention_step(struct shard *shard);
 

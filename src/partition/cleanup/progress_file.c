@@ -4,7 +4,7 @@
  *
  *   header          "PNOT", version (2), has scrub position (2), entry count (4)
  *   scrub position  log id (16), offset (8)
- *   each entry      log id (16), elapsed grace period in milliseconds (8)
+ *   each entry      log id (16), time of the deletion on the expiry clock (8)
  *   trailer         CRC32C of all the above (4)
  */
 #include "partition/cleanup/progress_file.h"
@@ -15,6 +15,7 @@
 #include "base/checksum.h"
 #include "base/endian.h"
 #include "io/by_path.h"
+#include "io/expiry_clock.h"
 #include "partition/cleanup/internal.h"
 #include "partition/cleanup/trash.h"
 #include "segment/writer.h"
@@ -22,7 +23,7 @@
 static const uint8_t progress_magic[4] = {'P', 'N', 'O', 'T'};
 
 enum {
-    PROGRESS_FILE_VERSION = 1,
+    PROGRESS_FILE_VERSION = 2,
     PROGRESS_HEAD_BYTES = 4 + 2 + 2 + 4,
     POSITION_BYTES = LOG_ID_BYTES + 8,
     PROGRESS_ROW_BYTES = LOG_ID_BYTES + 8,
@@ -57,9 +58,9 @@ static void progress_file_decode(struct shard *shard, struct bytes body)
     for (uint32_t row = 0; row < rows; row++) {
         struct log_id id;
         memcpy(id.value, at, LOG_ID_BYTES);
-        uint64_t waited_ms = get_le64(at + LOG_ID_BYTES);
-        waited_ms = MIN(waited_ms, (uint64_t)TIMEOUT_MS_MAX);
-        progress_file->may_list_live_logs |= !deleted_set_waited(shard, &id, waited_ms * 1000000);
+        int64_t since_ms = (int64_t)MIN(get_le64(at + LOG_ID_BYTES), (uint64_t)EXPIRY_CLOCK_MS_MAX);
+        expiry_clock_advance(shard->io, since_ms);
+        progress_file->may_list_live_logs |= !deleted_set_time(shard, &id, since_ms);
         at += PROGRESS_ROW_BYTES;
     }
 }
@@ -86,6 +87,7 @@ void progress_file_load(struct shard *shard)
     char dir[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
     struct bytes_mut body = {0};
+    deleted_restart_grace(shard); /* Recovery has listed them before the clock was known. */
     progress_file_dir(shard, dir);
     segment_path_join(path, dir, PROGRESS_FILE_NAME);
     int error = io_path_load(
@@ -119,12 +121,11 @@ static uint8_t *progress_file_encode(struct shard *shard, size_t *ret_count)
     memcpy(at, shard->scrub.position.log.value, LOG_ID_BYTES);
     put_le64(at + LOG_ID_BYTES, (uint64_t)shard->scrub.position.offset);
     at += POSITION_BYTES;
-    uint64_t now_ns = io_now_mono_ns(shard->io);
     const struct deleted *deleted = shard->deleted;
     for (uint32_t row = 0; row < rows; row++) {
         ASSERT(deleted);
         memcpy(at, deleted->id.value, LOG_ID_BYTES);
-        put_le64(at + LOG_ID_BYTES, deleted_waited_ns(deleted, now_ns) / 1000000);
+        put_le64(at + LOG_ID_BYTES, (uint64_t)deleted->since_ms);
         at += PROGRESS_ROW_BYTES;
         deleted = deleted->next;
     }
@@ -176,14 +177,7 @@ static void progress_file_apply(struct shard *shard, struct work *work)
 
 static bool progress_file_need_write(const struct shard *shard)
 {
-    return shard->deleted || shard->scrub.is_in_pass || shard->progress_file.is_stale;
-}
-
-static uint64_t progress_file_interval_ns(const struct shard *shard)
-{
-    uint64_t grace_ns = shard->options.delete_grace_ns / PROGRESS_FILE_GRACE_SHARE;
-    bool is_slow = !shard->scrub.is_in_pass && grace_ns > PROGRESS_FILE_INTERVAL_NS;
-    return is_slow ? grace_ns : PROGRESS_FILE_INTERVAL_NS;
+    return shard->scrub.is_in_pass || shard->progress_file.is_stale;
 }
 
 void shard_progress_file_step(struct shard *shard)
@@ -199,7 +193,6 @@ void shard_progress_file_step(struct shard *shard)
         return;
     }
     uint64_t now_ns = io_now_mono_ns(shard->io);
-    uint64_t wait_ns = progress_file_interval_ns(shard);
     if (progress_file->due_ns != 0 && now_ns >= progress_file->due_ns) {
         struct work *work = shard->is_disk_full ? NULL : shard_work_free(shard);
         if (work && progress_file_plan(shard, &work->as.progress_file)) {
@@ -211,7 +204,9 @@ void shard_progress_file_step(struct shard *shard)
         }
         progress_file->due_ns = 0;
     }
-    progress_file->due_ns = progress_file->due_ns == 0 ? now_ns + wait_ns : progress_file->due_ns;
+    if (progress_file->due_ns == 0) {
+        progress_file->due_ns = now_ns + PROGRESS_FILE_INTERVAL_NS;
+    }
     shard_wake_by(shard, &progress_file->timer, progress_file->due_ns);
 }
 
@@ -245,8 +240,5 @@ void progress_file_on_removed(struct shard *shard)
     progress_file->may_exist = false;
     progress_file->may_list_live_logs = false;
     /* Write the file again soon, or a restart would reset the other logs' grace periods. */
-    uint64_t soon_ns = io_now_mono_ns(shard->io) + PROGRESS_FILE_INTERVAL_NS;
-    if (progress_file->due_ns == 0 || progress_file->due_ns > soon_ns) {
-        progress_file->due_ns = soon_ns;
-    }
+    progress_file->is_stale = true;
 }

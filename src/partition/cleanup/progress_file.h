@@ -2,14 +2,10 @@
 /*
  * The progress file: optional state that a shard keeps across restarts.
  *
- * A deleted log can be restored during a grace period. The file records how much of each grace
- * period has elapsed, and the position of the scrub (the background scan for corruption). If the
+ * A deleted log can be restored during a grace period. The file records when each grace
+ * period started, and the position of the scrub (the background scan for corruption). If the
  * file is missing, damaged or of another version, grace periods and the scrub start over. It is
  * written at most once a minute, and again on close.
- *
- * Grace periods count monotonic time while the store is open. Wall time is not used, because a
- * clock set forward would end a grace period early and destroy data. Monotonic time can only err on
- * the late side.
  *
  * A log that is deleted, restored and deleted again must start a full new grace period. So the
  * progress file is removed durably before a restore. An operator who restores a log by hand skips

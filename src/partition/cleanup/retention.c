@@ -163,25 +163,6 @@ static void propose_log_start(struct partition *partition, int64_t start)
     }
 }
 
-void shard_set_agreed_clock(struct shard *shard, int64_t offset_ms)
-{
-    shard->needs_check |= offset_ms != shard->retention.agreed_offset_ms;
-    shard->retention.agreed_offset_ms = offset_ms;
-}
-
-uint32_t shard_retention_delayed_count(const struct shard *shard)
-{
-    return (uint32_t)shard->counters.retention_delayed_count;
-}
-
-static bool retention_is_delayed(struct partition *partition)
-{
-    return partition->shard->retention.agreed_offset_ms == 0 &&
-           partition->options.retention_ms > 0 &&
-           (!partition->is_replicated || replica_can_propose(partition->replica)) &&
-           io_now_wall_ms(partition->shard->io) - partition_now_ms(partition) > CLOCK_STEP_MS_MAX;
-}
-
 static void retention_apply(struct partition *partition)
 {
     const struct partition_options *options = &partition->options;
@@ -191,10 +172,6 @@ static void retention_apply(struct partition *partition)
     segment_memory_update(partition);
     if (partition->is_inline && inline_end_ms(partition) <= partition_now_ms(partition)) {
         inline_request_dir(partition);
-    }
-    if (retention_is_delayed(partition)) {
-        partition->shard->counters.retention_delayed_count++;
-        partition->shard->needs_check = true;
     }
     retention_advance_clock(partition);
     replica_expire_producers(partition->replica);
@@ -299,7 +276,7 @@ void shard_retention_step(struct shard *shard)
     uint64_t now_ns = io_now_mono_ns(shard->io);
     bool is_due = shard_check_begin(shard, now_ns);
     if (is_due) {
-        shard->counters.retention_delayed_count = 0;
+        shard_clock_check(shard);
     }
     shard_compaction_step(shard, is_due);
     uint64_t due_ns = shard->cleaner.wake_ns;

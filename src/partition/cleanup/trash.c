@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A deleted log is kept for a grace period. The elapsed time is measured on the monotonic clock, so
- * a wall clock jump never removes data early. It is saved to disk (progress_file.h), so that the
- * count continues after a restart.
+ * A deleted log is kept for a grace period on the expiry clock. The time of its deletion is saved
+ * in the progress file (progress_file.h).
  */
 #include "partition/cleanup/trash.h"
 
@@ -14,8 +13,10 @@
 #include "base/assert.h"
 #include "base/checksum.h"
 #include "base/endian.h"
+#include "base/time_units.h"
 #include "config/config_limits.h"
 #include "io/by_path.h"
+#include "io/expiry_clock.h"
 #include "partition/shard/internal.h"
 #include "segment/state_file.h"
 #include "segment/writer.h"
@@ -159,7 +160,8 @@ struct deleted *deleted_add(struct shard *shard, const char *name, const struct 
     }
     deleted->id = *id;
     (void)snprintf(deleted->name, sizeof deleted->name, "%s", name);
-    deleted->since_ns = io_now_mono_ns(shard->io);
+    deleted->since_ms = expiry_clock_now_ms(shard->io);
+    shard->progress_file.is_stale = true;
     deleted->checkpoint = shard->checkpoint.count + 1;
     /* All WAL entries of the deleted log precede this position. */
     deleted->position = shard->position_end;
@@ -186,12 +188,19 @@ void deleted_remove(struct shard *shard, struct deleted *deleted)
     io_free(shard->io, deleted);
 }
 
-bool deleted_set_waited(struct shard *shard, const struct log_id *id, uint64_t waited_ns)
+void deleted_restart_grace(struct shard *shard)
+{
+    for (struct deleted *at = shard->deleted; at; at = at->next) {
+        at->since_ms = expiry_clock_now_ms(shard->io);
+    }
+}
+
+bool deleted_set_time(struct shard *shard, const struct log_id *id, int64_t since_ms)
 {
     bool is_deleted = false;
     for (struct deleted *at = shard->deleted; at; at = at->next) {
         if (log_id_equal(&at->id, id)) {
-            at->waited_ns = waited_ns;
+            at->since_ms = since_ms;
             shard->deleted_soonest = NULL;
             is_deleted = true;
         }
@@ -211,23 +220,14 @@ void deleted_set_expired(struct shard *shard, struct deleted *deleted)
     shard->deleted_soonest = NULL;
 }
 
-uint64_t deleted_waited_ns(const struct deleted *deleted, uint64_t now_ns)
+/* Return the time on the expiry clock from which @deleted may be removed. */
+static int64_t deleted_due_ms(const struct shard *shard, const struct deleted *deleted)
 {
-    ASSERT(deleted->waited_ns <= UINT64_MAX - now_ns);
-
-    /* since_ns is in the future while a removal waits to be retried. */
-    return deleted->waited_ns + (now_ns > deleted->since_ns ? now_ns - deleted->since_ns : 0);
-}
-
-/* Return when the grace period of @deleted ends. */
-static uint64_t deleted_due_ns(const struct shard *shard, const struct deleted *deleted)
-{
-    uint64_t grace_ns = shard->options.delete_grace_ns;
-
     if (deleted->is_expired) {
-        return deleted->since_ns;
+        return deleted->retry_ms;
     }
-    return deleted->since_ns + (grace_ns > deleted->waited_ns ? grace_ns - deleted->waited_ns : 0);
+    int64_t grace_ms = (int64_t)(shard->options.delete_grace_ns / NS_PER_MS);
+    return MAX(deleted->since_ms + grace_ms, deleted->retry_ms);
 }
 
 void deleted_free(struct shard *shard)
@@ -480,11 +480,9 @@ static void trash_remove_apply(struct shard *shard, struct work *work)
         shard->progress++;
         return;
     }
-    uint64_t now_ns = io_now_mono_ns(shard->io);
-    deleted->waited_ns = deleted_waited_ns(deleted, now_ns);
     shard_report_job(shard, NULL, "removing deleted logs", work->as.clear.error.message);
     /* Retry the removal later; the next startup also retries it. */
-    deleted->since_ns = now_ns + TRASH_RETRY_NS;
+    deleted->retry_ms = expiry_clock_now_ms(shard->io) + (int64_t)(TRASH_RETRY_NS / NS_PER_MS);
     shard->deleted_soonest = NULL;
 }
 
@@ -505,7 +503,7 @@ static struct deleted *find_soonest(struct shard *shard)
         if (at->is_removing) {
             return at;
         }
-        bool is_sooner = !first || deleted_due_ns(shard, at) < deleted_due_ns(shard, first);
+        bool is_sooner = !first || deleted_due_ms(shard, at) < deleted_due_ms(shard, first);
         first = is_sooner && !at->is_restoring ? at : first;
     }
     return first;
@@ -546,7 +544,9 @@ void shard_deleted_step(struct shard *shard)
     if (!first || first->is_removing) {
         return;
     }
-    uint64_t due_ns = deleted_due_ns(shard, first);
+    int64_t wait_ms = deleted_due_ms(shard, first) - expiry_clock_now_ms(shard->io);
+    wait_ms = MIN(MAX(wait_ms, 0), (int64_t)(RETENTION_CHECK_MAX_NS / NS_PER_MS));
+    uint64_t due_ns = now_ns + (uint64_t)wait_ms * NS_PER_MS;
     bool is_forgotten = now_ns >= due_ns && deleted_is_forgotten(shard, first);
     struct work *work = is_forgotten ? shard_work_free(shard) : NULL;
     if (work) {

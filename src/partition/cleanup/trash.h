@@ -48,10 +48,8 @@ struct deleted {
     /* The log's name. If the file deleted.state, which stores it, is missing, the name is taken
      * from the directory name and may be truncated. */
     char name[LOG_NAME_BYTES_MAX];
-    /* When the log was deleted or, if that was in an earlier run, when this run started. */
-    uint64_t since_ns;
-    /* Part of the deletion grace period that had elapsed before since_ns, in earlier runs. */
-    uint64_t waited_ns;
+    int64_t since_ms; /* The start of the grace period, on the expiry clock. */
+    int64_t retry_ms; /* When to retry a removal that has failed, or 0. */
     /* Number of checkpoints that the shard must have completed before this deleted log's directory
      * may be removed. */
     uint64_t checkpoint;
@@ -104,18 +102,17 @@ struct deleted *deleted_add(struct shard *shard, const char *name, const struct 
  * directory must not be in the middle of being removed from disk. */
 void deleted_remove(struct shard *shard, struct deleted *deleted);
 
-/** The files of a deleted log are kept for a grace period. Record that @waited_ns of that period
- * had passed for log @id before this startup. Returns false if @id is not a deleted log. */
-bool deleted_set_waited(struct shard *shard, const struct log_id *id, uint64_t waited_ns);
+/** Let the grace periods of all deleted logs start now. */
+void deleted_restart_grace(struct shard *shard);
+
+/** Record that the log @id was deleted at @since_ms. Returns false if it is not a deleted log. */
+bool deleted_set_time(struct shard *shard, const struct log_id *id, int64_t since_ms);
 
 /** Set whether @deleted is being restored, which postpones its removal. */
 void deleted_set_restoring(struct shard *shard, struct deleted *deleted, bool is_restoring);
 
 /** End the grace period of @deleted. */
 void deleted_set_expired(struct shard *shard, struct deleted *deleted);
-
-/** Return how much of the grace period of @deleted has elapsed at @now_ns. */
-uint64_t deleted_waited_ns(const struct deleted *deleted, uint64_t now_ns);
 
 /** Free all entries for deleted logs. */
 void deleted_free(struct shard *shard);

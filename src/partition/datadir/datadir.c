@@ -18,6 +18,7 @@
 #include "base/checksum.h"
 #include "base/endian.h"
 #include "io/by_path.h"
+#include "io/expiry_clock.h"
 #include "io/full_io.h"
 #include "io/mirror.h"
 
@@ -362,7 +363,7 @@ static enum pyr_err open_locked(struct dir *dir,
     if (dir->is_new) {
         TRY(create_wal_dir(dir, reterr));
     }
-    return PYR_OK;
+    return expiry_clock_load(dir->io, dir->path, options->is_read_only, reterr);
 }
 
 /* Check FLD-6. Every version of pyralog.node has its number at the same position, and ends with a

@@ -1,19 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The log's clock. A log keeps time with clock records, each of which holds a timestamp. A
+ * Clock records, which store the time of the expiry clock (io/expiry_clock.h) in a log. A
  * replicated log stores them as entries that consumers never see (record/control.h). An
  * unreplicated log writes them only to the WAL, so they take no offset.
  *
- * Retention measures time with this clock, and never with the raw wall clock. The clock is the
- * newest clock record and never goes backward. A clock record is written before an append if the
- * newest is over a second old. One is also written when advancing the clock would expire or roll a
- * segment, unless the log holds nothing but clock records.
- *
- * A new clock record normally holds the wall clock time. If that is over an hour away from the
- * expected time (the last record plus the monotonic time since), the expected time is used instead.
- * A badly wrong wall clock can thus delay expiry, but cannot expire data much too early. Downtime
- * looks like such a jump. The clock follows it if a majority of the cluster's nodes agrees on the
- * time (node/peer/cluster_clock.h), or if the operator accepts it when opening the store.
+ * A clock record is written before an append if the newest is over a second old. One is also
+ * written when that would expire or roll a segment, unless the log holds nothing but clock records.
  *
  * A log without time-based retention or rolling needs no clock records. But a log that already has
  * one keeps writing them, because a batch's age is measured from the clock record before it.
@@ -23,6 +15,7 @@
  */
 #include "base/assert.h"
 #include "base/mutant.h"
+#include "io/expiry_clock.h"
 #include "partition/log/internal.h"
 #include "partition/state/clock_record.h"
 #include "record/control.h"
@@ -43,22 +36,10 @@ static bool is_single_clock_record(const struct partition *partition, const stru
            header.base_offset == end->segment && clock_read(batch, &header, &clock_ms);
 }
 
-/* Let the clock run on from the newest clock record, or from the wall clock if there is none or the
- * operator has accepted a jump. */
-static void clock_set_base(struct partition *partition, bool accepts_step)
-{
-    struct io *io = partition->shard->io;
-
-    bool has_none = partition->clock.newest_ms == 0 || accepts_step;
-    partition->clock.mono_ns = io_now_mono_ns(io);
-    partition->clock.base_ms = has_none ? io_now_wall_ms(io) : partition->clock.newest_ms;
-}
-
-void clock_start(struct partition *partition, bool accepts_step)
+void clock_start(struct partition *partition)
 {
     ASSERT(partition->clock.newest_ms >= 0);
 
-    clock_set_base(partition, accepts_step);
     /* Recognize a log without data to expire. Missing one only costs an extra clock record. */
     struct segment_end end = segment_log_end(partition->segments);
     if (partition->clock.idle_end == 0 && partition->clock.newest_ms > 0 &&
@@ -68,39 +49,17 @@ void clock_start(struct partition *partition, bool accepts_step)
     }
 }
 
-static bool is_jump(int64_t step_ms)
-{
-    return step_ms > CLOCK_STEP_MS_MAX || step_ms < -CLOCK_STEP_MS_MAX;
-}
-
 int64_t partition_now_ms(struct partition *partition)
 {
-    ASSERT(partition->clock.newest_ms >= 0);
+    int64_t now_ms = expiry_clock_now_ms(partition->shard->io);
 
-    struct io *io = partition->shard->io;
-    uint64_t mono_ns = io_now_mono_ns(io);
-    ASSERT(mono_ns >= partition->clock.mono_ns);
-    int64_t wall_ms = io_now_wall_ms(io);
-    int64_t expected_ms =
-        partition->clock.base_ms + (int64_t)((mono_ns - partition->clock.mono_ns) / 1000000);
-    /* Following the agreed time to before the newest clock record would stop the clock. Logs
-     * without a retention time ignore it, so that a jump expires no group offsets or deleted
-     * topics. */
-    int64_t agreed_ms = partition->shard->retention.agreed_offset_ms + (int64_t)(mono_ns / 1000000);
-    bool expires = partition->options.retention_ms > 0 || partition->options.is_tiered;
-    if (expires && partition->shard->retention.agreed_offset_ms != 0 &&
-        agreed_ms > partition->clock.newest_ms && is_jump(agreed_ms - expected_ms)) {
-        partition->clock.base_ms = agreed_ms;
-        partition->clock.mono_ns = mono_ns;
-        expected_ms = agreed_ms;
-    }
-    partition->clock.is_held = is_jump(wall_ms - expected_ms);
-    if (!partition->clock.is_held || MUTANT(clock_believes_wall)) {
-        partition->clock.base_ms = wall_ms;
-        partition->clock.mono_ns = mono_ns;
-        expected_ms = wall_ms;
-    }
-    return MAX(expected_ms, partition->clock.newest_ms);
+    /* The previous leader's clock may have been slightly ahead. */
+    return MAX(now_ms, partition->clock.newest_ms);
+}
+
+void partition_require_clock(struct partition *partition)
+{
+    partition->clock.is_required = true;
 }
 
 bool clock_is_due(struct partition *partition)
@@ -110,7 +69,7 @@ bool clock_is_due(struct partition *partition)
                    options->compaction.max_compaction_lag_ms > 0;
     bool has_use = (options->is_compacted && has_lag) || options->retention_ms > 0 ||
                    options->is_tiered || options->segment_age_ms > 0 ||
-                   partition->clock.newest_ms > 0;
+                   partition->clock.is_required || partition->clock.newest_ms > 0;
     return has_use &&
            partition_now_ms(partition) - partition->clock.newest_ms > CLOCK_RECORD_INTERVAL_MS;
 }
@@ -171,7 +130,6 @@ void clock_follow(struct partition *partition, int64_t clock_ms)
 
     if (clock_ms > partition->clock.newest_ms) {
         partition->clock.newest_ms = clock_ms;
-        clock_set_base(partition, false);
     }
 }
 
@@ -183,7 +141,6 @@ void clock_rewind(struct partition *partition, int64_t clock_ms)
     if (clock_ms < partition->clock.newest_ms) {
         partition->clock.newest_ms = clock_ms;
         flush_rewind_clock(partition, clock_ms);
-        clock_set_base(partition, false);
     }
 }
 
@@ -196,7 +153,6 @@ void clock_reset(struct partition *partition, int64_t clock_ms)
     partition->clock.newest_ms = clock_ms;
     partition->clock.idle_start = 0;
     partition->clock.idle_end = 0;
-    clock_set_base(partition, false);
 }
 
 void clock_on_truncate(struct partition *partition)
@@ -218,6 +174,5 @@ void clock_on_truncate(struct partition *partition)
     }
     if (clock_ms < partition->clock.newest_ms && !MUTANT(truncate_keeps_clock)) {
         partition->clock.newest_ms = clock_ms;
-        clock_set_base(partition, false);
     }
 }

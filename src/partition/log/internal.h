@@ -79,8 +79,8 @@ MUST_CHECK enum pyr_err reset_replay(struct partition *partition,
                                      const struct wal_entry *entry,
                                      struct pyr_error *reterr);
 
-/** Start the log's clock; see clock.c. If @accepts_step, it may jump to the wall clock. */
-void clock_start(struct partition *partition, bool accepts_step);
+/** Prepare the log, which is being opened, for writing clock records. */
+void clock_start(struct partition *partition);
 
 /** Return whether the log needs clock records, and its newest is over a second old. */
 bool clock_is_due(struct partition *partition);

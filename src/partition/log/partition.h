@@ -37,9 +37,12 @@
 #include "partition/log/offsets.h"
 #include "partition/shard/shard.h"
 
-/** Return the current time for retention. It ignores large wall-clock jumps and is never below the
- * newest time stored in the log. */
+/** Return the time of the expiry clock, or the newest time stored in the log if that is later. */
 int64_t partition_now_ms(struct partition *partition);
+
+/** Record the time of all further appends, even if the log's options do not need that. The expiry
+ * clock can then resume from there after a crash. */
+void partition_require_clock(struct partition *partition);
 
 /* -- Append -- */
 

@@ -807,7 +807,7 @@ static void flush_finish_all(struct shard *shard)
         struct work *work = &shard->works[index];
         if (work->state == WORK_STATE_FINISHED &&
             (work->kind == WORK_CLEAR || work->kind == WORK_PROGRESS_FILE ||
-             work->kind == WORK_CREATE)) {
+             work->kind == WORK_CLOCK_FILE || work->kind == WORK_CREATE)) {
             work_release(work);
             work->apply(shard, work);
         } else if (work->state == WORK_STATE_FINISHED && work->kind != WORK_SYNC) {

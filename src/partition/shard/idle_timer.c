@@ -13,8 +13,7 @@
  *      an append is not checkpointed        -> an hour after that append
  *      none of these                        -> never
  *
- * The one-minute cap exists because segment age follows the wall clock, which may jump forward
- * while the monotonic timer runs.
+ * The one-minute cap exists because the expiry clock counts a suspend, and the timer does not.
  */
 #include "base/assert.h"
 #include "partition/shard/internal.h"
@@ -70,6 +69,7 @@ void shard_check_done(struct shard *shard, uint64_t due_ns)
     shard->needs_check = false;
     io_timer_stop(shard->loop, &shard->idle_timer);
     if (due_ns != IO_TIME_NEVER) {
+        due_ns = MIN(due_ns, io_now_mono_ns(shard->io) + RETENTION_CHECK_MAX_NS);
         idle_wake(shard, MAX(due_ns, shard->check_due_ns));
     }
 }

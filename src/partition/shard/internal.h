@@ -70,7 +70,7 @@ struct shard_wal_check {
 /* See cleanup/progress_file.h. */
 struct shard_progress_file {
     bool may_exist;
-    bool is_stale; /* Signal: the last write failed, or the scrub has finished its pass. */
+    bool is_stale;           /* Signal: the file lacks a deleted log or the end of a scrub pass. */
     bool may_list_live_logs; /* The file may list a log that is no longer in the trash. */
     bool is_running;         /* A job is writing the file. */
     uint64_t due_ns;         /* When to write it next; 0 if there is nothing to save. */
@@ -140,7 +140,6 @@ struct shard_inline_logs {
 
 struct shard_retention {
     uint64_t removal_start_ns;      /* When the current pass of segment removals began. */
-    int64_t agreed_offset_ms;       /* See shard_set_agreed_clock(). */
     bool has_removals;              /* Signal: some log has segments to remove. */
     struct partition *removal_next; /* Where the search for those logs continues; may be NULL. */
 };
@@ -235,6 +234,7 @@ struct shard {
     struct shard_scrub scrub;                 /* Owner: cleanup/scrub.c. */
     struct shard_wal_check wal_check;         /* Owner: cleanup/lost_files.c. */
     struct shard_progress_file progress_file; /* Owner: cleanup/progress_file.c. */
+    bool is_saving_clock;                     /* Owner: cleanup/clock_file.c. */
     struct shard_orphans orphans;             /* Owner: recovery/orphans.c. */
 
     bool is_recreating; /* Owner: cleanup/lost_files.c. A log may await its deleted files. */

@@ -88,6 +88,7 @@ static void work_run(struct io_job *job)
         return;
     case WORK_CLEAR:
     case WORK_PROGRESS_FILE:
+    case WORK_CLOCK_FILE:
     case WORK_CREATE:
     case WORK_RECREATE:
         work->run(work);

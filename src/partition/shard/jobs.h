@@ -43,8 +43,9 @@ enum work_kind {
     WORK_CLEAR,   /* Remove a deleted log's directory. A shard-wide job. */
     /* Save the progress of the corruption scan and of deleted logs' grace periods. Shard-wide. */
     WORK_PROGRESS_FILE,
-    WORK_CREATE,   /* Create the directory of an inline log (inline_log.h). */
-    WORK_RECREATE, /* Recreate deleted files (cleanup/lost_files.c). */
+    WORK_CLOCK_FILE, /* Save the expiry clock. Shard-wide. */
+    WORK_CREATE,     /* Create the directory of an inline log (inline_log.h). */
+    WORK_RECREATE,   /* Recreate deleted files (cleanup/lost_files.c). */
     WORK_KINDS,
 };
 
@@ -114,6 +115,7 @@ struct work {
         struct deleted_clear clear;
         struct progress_file_write progress_file;
         struct pyr_error create;
+        struct pyr_error clock_file;
     } as;
 };
 

@@ -168,14 +168,12 @@ struct segment_memory {
     uint64_t full_tail_bytes; /* The log's part of the shard's field of the same name. */
 };
 
-/* The clock by which retention measures ages; log/clock.c explains it and its clock records. */
+/* A log's clock records; see log/clock.c. */
 struct partition_clock {
-    int64_t newest_ms; /* The newest clock record. */
-    int64_t base_ms;   /* The time when the monotonic clock read `mono_ns`. */
-    uint64_t mono_ns;
+    int64_t newest_ms;  /* The newest clock record. */
     int64_t idle_start; /* The newest offset range that holds only clock records. */
     int64_t idle_end;
-    bool is_held; /* The wall clock has jumped, so the clock follows monotonic time. */
+    bool is_required; /* See partition_require_clock(). */
 };
 
 /* How far the log is compacted, and what the next compaction may drop. */

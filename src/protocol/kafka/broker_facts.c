@@ -52,7 +52,6 @@ static void add_constants(struct kafka_facts *facts)
         {"group.share.min.partition.max.record.locks", 1},
         {"group.share.max.partition.max.record.locks", SHARE_LOCKS_LIMIT_MAX},
         {"offset.metadata.max.bytes", WIRE_METADATA_BYTES_MAX},
-        {"offsets.retention.minutes", GROUP_IDLE_MS / MS_PER_MINUTE},
         {"offsets.retention.check.interval.ms", GROUP_EXPIRY_CHECK_NS / NS_PER_MS},
         {"offsets.topic.num.partitions", OFFSETS_PARTITIONS},
         {"producer.id.expiration.ms", PRODUCER_EXPIRY_MS},

@@ -160,7 +160,8 @@ static void engine_create(struct table_host *table, struct table_position start)
         .is_ordered = true,
         .can_discard = true,
         .is_larger_than_memory = true,
-        .name = table->hosted->name};
+        .name = table->hosted->name,
+        .log = table->hosted->partition->id};
 
     engine_destroy(table);
     table->applied = start;

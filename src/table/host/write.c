@@ -523,11 +523,6 @@ void table_write_complete(struct hosted_partition *hosted,
 
 /* -- Expiry -- */
 
-static int64_t log_clock(void *arg)
-{
-    return partition_now_ms(arg);
-}
-
 /* Append the tombstones that a sweep has staged. Return false if the log does not take them. */
 static bool sweep_append(struct table_host *table)
 {
@@ -553,7 +548,7 @@ static int sweep_steps(struct table_host *table)
     int found_count = 0;
 
     for (int step = 0; may_append && step < SWEEP_STEPS; step++) {
-        if (kv_engine_begin_sweep(&table->engine, log_clock, table->hosted->partition)) {
+        if (kv_engine_begin_sweep(&table->engine)) {
             may_append = sweep_append(table);
             found_count += may_append;
         }

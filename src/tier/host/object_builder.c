@@ -229,7 +229,8 @@ static enum task_result find_aborts(struct task *task)
     return error->code == PYR_OK ? TASK_NEXT : TASK_DONE;
 }
 
-/* Return when @block was written, by the rules of segment/retention.c. */
+/* Return when @block was written. If the expiry clock is far behind the date, return the date:
+ * a cluster that attaches the objects would otherwise delete them early. */
 static int64_t written_ms(const struct hosted_partition *hosted, const struct tier_entry *block)
 {
     int64_t clock_ms = replica_suffix(hosted->replica, block->end - 1).clock_ms;

@@ -79,7 +79,7 @@ bool txn_host_store(struct txn_host *txns, const struct txn *txn)
     ASSERT(txn->is_remainder); /* Any other id changes only through txn_decide. */
 
     next.updated_ms = txn_table_now_ms(&txns->table, hosted->broker->now_ns);
-    return txn_table_write(&txns->table, &next, partition_now_ms(hosted->partition),
+    return txn_table_write(&txns->table, &next, io_now_wall_ms(hosted->broker->io),
                            append_txn_batch, hosted) == PYR_OK;
 }
 
@@ -208,7 +208,8 @@ static enum status run_request(struct txn_host *txns,
         }
     }
     request->now_ms = txn_table_now_ms(&txns->table, broker->now_ns);
-    request->wall_ms = partition_now_ms(txns->host.hosted->partition);
+    request->wall_ms = io_now_wall_ms(broker->io);
+    request->expiry_clock_ms = partition_now_ms(txns->host.hosted->partition);
     request->timeout_ms_max = service_setting(broker, CLUSTER_CONFIG_TXN_TIMEOUT_MS);
     request->spare_producer = txns->spare_producer;
 
@@ -237,7 +238,8 @@ bool txn_host_run(struct txn_host *txns, enum txn_action action, struct bytes id
 static void run_due(struct txn_host *txns, enum txn_order order, enum txn_action action)
 {
     struct broker_shard *broker = txns->host.hosted->broker;
-    int64_t now_ms = txn_table_now_ms(&txns->table, broker->now_ns);
+    int64_t now_ms = order == TXN_ORDER_EXPIRY ? partition_now_ms(txns->host.hosted->partition)
+                                               : txn_table_now_ms(&txns->table, broker->now_ns);
     struct txn_cursor cursor = {.order = order};
 
     for (int count = 0; count < TXN_DUE_MAX && txn_table_next(&txns->table, &cursor); count++) {
@@ -277,7 +279,7 @@ static void sweep_idle_ids(struct txn_host *txns)
 {
     struct hosted_partition *hosted = txns->host.hosted;
     uint64_t now_ns = hosted->broker->now_ns;
-    int64_t idle_since_ms = txn_table_now_ms(&txns->table, now_ns) - TXN_IDLE_MS_MIN;
+    int64_t idle_since_ms = partition_now_ms(hosted->partition) - TXN_IDLE_MS_MIN;
     struct txn_cursor cursor = {.order = TXN_ORDER_EXPIRY, .position = txns->sweep_position};
     int expired_count = 0;
 
@@ -288,8 +290,7 @@ static void sweep_idle_ids(struct txn_host *txns)
         bool has_more = true;
         for (int count = 0; has_more && count < TXN_SWEEP_MAX && expired_count < TXN_DUE_MAX;
              count++) {
-            has_more =
-                txn_table_next(&txns->table, &cursor) && cursor.txn.updated_ms <= idle_since_ms;
+            has_more = txn_table_next(&txns->table, &cursor) && cursor.txn.used_ms <= idle_since_ms;
             expired_count += has_more && expire_early(txns, &cursor.txn);
         }
         txns->sweep_position = has_more ? cursor.position + (expired_count == 0) : 0;

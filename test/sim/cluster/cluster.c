@@ -238,6 +238,7 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
     settings[CLUSTER_CONFIG_DELETE_TOPICS] = true;
     settings[CLUSTER_CONFIG_FETCH_BYTES] = INT32_MAX;
     settings[CLUSTER_CONFIG_TXN_TIMEOUT_MS] = 3600000;
+    settings[CLUSTER_CONFIG_OFFSETS_RETENTION_MINUTES] = 10080;
     settings[CLUSTER_CONFIG_BALANCE_LEADERS] = true;
     settings[CLUSTER_CONFIG_DELETE_GRACE_MS] = (int64_t)(cluster->options.grace_ns / NS_PER_MS);
     settings[CLUSTER_CONFIG_REPLACE_AFTER_MS] =

@@ -27,9 +27,9 @@ static uint64_t sim_now_mono_ns(struct io *io)
     return sim_of(io)->now_ns;
 }
 
-static uint64_t sim_slept_ns(struct io *io)
+static uint64_t sim_now_boot_ns(struct io *io)
 {
-    return sim_of(io)->slept_ns;
+    return sim_of(io)->now_ns + sim_of(io)->slept_ns;
 }
 
 static int64_t sim_now_wall_ms(struct io *io)
@@ -272,7 +272,7 @@ uint64_t sim_drop_count(const struct sim *sim)
 static const struct io_ops sim_ops = {
     .destroy = sim_io_destroy,
     .now_mono_ns = sim_now_mono_ns,
-    .suspended_ns = sim_slept_ns,
+    .now_boot_ns = sim_now_boot_ns,
     .now_wall_ms = sim_now_wall_ms,
     .open = sim_file_open,
     .close = sim_file_close,

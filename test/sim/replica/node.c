@@ -150,8 +150,8 @@ static void sim_begin(struct world *world, struct world_node *node)
                                                  .latency_ns_min = options->disk_ns_min,
                                                  .latency_ns_max = options->disk_ns_max,
                                                  .now_ns = node->local_ns});
-    sim_step_wall(node->sim, node->wall_ms - (int64_t)(node->local_ns / NS_PER_MS) +
-                                 (int64_t)(world->now_ns / NS_PER_MS));
+    sim_step_wall(node->sim,
+                  (int64_t)(world->now_ns / NS_PER_MS) - (int64_t)(node->local_ns / NS_PER_MS));
 }
 
 /* Crash the node at a random point of its recovery, which was recorded from event @first on. */
@@ -195,6 +195,8 @@ static void node_start(struct world *world, struct world_node *node)
     }
     node->state = NODE_OPENING;
     bool is_open = world_disk_open(world->options, node, &error);
+    /* The store opens with the right time, which a real node would get from its peers. */
+    sim_step_wall(node->sim, node->wall_ms);
     if (is_recorded) {
         sim_record_stop(node->disk);
     }

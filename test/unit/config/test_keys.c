@@ -117,6 +117,8 @@ static const struct expected_key expected_keys[] = {
      "-1", "2147483648"},
     {"groups.classic_delay_ms", AT(node.classic_delay_ms), "\"200ms\"", "0", "30m", 1800000, "-1",
      "31m"},
+    {"groups.offsets_retention_minutes", AT(node.offsets_retention_minutes), "10080", "1",
+     "2147483647", INT32_MAX, "0", "2147483648"},
     {"groups.migration_policy", AT(node.migration_policy), "\"bidirectional\"", "upgrade",
      "disabled", 3, "never", "3"},
     {"groups.protocols", AT(node.group_protocols), "\"classic,consumer,share\"", "classic,share",

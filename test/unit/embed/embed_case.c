@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "embed/kv_txn.h"
+#include "io/expiry_clock.h"
 #include "io/system.h"
 #include "partition/shard/internal.h"
 
@@ -273,18 +274,7 @@ void embed_trigger_cleanup(struct pyr_kv *kv)
     store_unlock(kv->log->store);
 }
 
-static int64_t half_an_hour_later_ms(struct io *io)
-{
-    return kernel_now_wall_ms(io) + INT64_C(1800000);
-}
-
 void embed_skip_half_an_hour(struct pyr_store *store)
 {
-    static struct io_ops ops;
-
-    store_lock(store);
-    ops = *store->io->ops;
-    ops.now_wall_ms = half_an_hour_later_ms;
-    store->io->ops = &ops;
-    store_unlock(store);
+    expiry_clock_advance(store->io, expiry_clock_now_ms(store->io) + 1800000);
 }

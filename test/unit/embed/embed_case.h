@@ -99,5 +99,5 @@ struct pyr_reader *embed_reader(struct pyr_log *log, int64_t offset);
 /** Make the shard of @kv write a checkpoint and look for work for the cleaner at once. */
 void embed_trigger_cleanup(struct pyr_kv *kv);
 
-/** Set the wall clock of @store half an hour ahead. A log would ignore a step of over an hour. */
+/** Advance the expiry clock of @store by half an hour. */
 void embed_skip_half_an_hour(struct pyr_store *store);

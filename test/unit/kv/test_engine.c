@@ -270,7 +270,8 @@ TEST(kv_engine, gives_a_ttl_only_to_a_new_counter)
     CHECK_BYTES(engine->write.records[1].headers[0].value, "3600000", 7);
     kv_engine_confirm(engine, 0);
     kv_engine_publish(engine, 2);
-    CHECK_INT(kv_entry_expiry_ms(kv_engine_get(engine, bytes_of_text("n"))), now_ms + 3600000);
+    CHECK_INT(kv_entry_expiry_ms(kv_engine_get(engine, bytes_of_text("n"))),
+              engine->write.ttl_start_ms + 3600000);
     close_engine(&fixture);
 }
 

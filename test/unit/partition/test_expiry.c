@@ -126,14 +126,12 @@ TEST(clock, that_jumps_by_years_deletes_nothing)
         open_store(&life, disk);
         struct partition *log = life.logs[0];
         log->options.retention_ms = (uint64_t)DAY_MS;
-        (void)partition_now_ms(log);
         int64_t before_ms = partition_now_ms(log);
 
         sim_step_wall(life.sim, steps_ms[index]);
         run_for(&life, 3);
 
         int64_t after_ms = partition_now_ms(log);
-        CHECK(log->clock.is_held);
         CHECK(after_ms >= before_ms);
         CHECK(after_ms < before_ms + 60000);
         CHECK_INT(log->offset_start, 0);
@@ -151,15 +149,14 @@ TEST(clock, follows_small_steps_and_never_goes_back)
     struct partition *log = life.logs[0];
     int64_t first_ms = partition_now_ms(log);
 
-    sim_step_wall(life.sim, 60000);
+    sim_step_wall(life.sim, 1500);
+    run_for(&life, 2);
     int64_t forward_ms = partition_now_ms(log);
-    log->clock.newest_ms = forward_ms;
-    sim_step_wall(life.sim, -60000);
+    sim_step_wall(life.sim, -1500);
     int64_t backward_ms = partition_now_ms(log);
 
-    CHECK(forward_ms >= first_ms + 60000);
+    CHECK(forward_ms >= first_ms + 3500);
     CHECK(backward_ms >= forward_ms);
-    CHECK(!log->clock.is_held);
     shard_case_destroy(&life);
 }
 

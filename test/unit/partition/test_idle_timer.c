@@ -151,8 +151,7 @@ TEST(idle, writes_the_first_clock_record)
     shard_case_destroy(&life);
 }
 
-/* A forward step below the limit is followed within a minute. */
-TEST(idle, follows_a_wall_clock_that_is_set_forward)
+TEST(idle, notices_a_suspend_within_a_minute)
 {
     struct shard_fixture life;
     setup(&life, 1U << ORDERS);
@@ -161,7 +160,7 @@ TEST(idle, follows_a_wall_clock_that_is_set_forward)
     (void)shard_case_idle(&life, 600);
     CHECK_INT(log->offset_start, 0);
 
-    sim_step_wall(life.sim, 55 * HOUR_MS / 60);
+    sim_suspend(life.sim, 3300 * SECOND_NS);
     (void)shard_case_idle(&life, 70);
 
     CHECK(log->offset_start > 300);
@@ -179,7 +178,6 @@ TEST(idle, lets_nothing_expire_by_a_clock_that_jumps)
     sim_step_wall(life.sim, 3650 * DAY_MS);
     (void)shard_case_idle(&life, 600);
 
-    CHECK(log->clock.is_held);
     CHECK_INT(log->offset_start, 0);
     CHECK_INT(log->offset_end, end);
     shard_case_destroy(&life);

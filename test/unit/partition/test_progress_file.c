@@ -5,6 +5,7 @@
  */
 #include "base/limits.h"
 #include "fault/shard_case.h"
+#include "io/expiry_clock.h"
 #include "lib/case.h"
 #include "partition/cleanup/trash.h"
 #include "partition/shard/internal.h"
@@ -19,6 +20,20 @@ enum { LOG = 0, OTHER = 2, TURNS_MAX = 1000 };
 
 /* -- Helpers -- */
 
+/* The wall clock with which the next run starts, or 0 for the simulator's default. */
+static int64_t stopped_ms;
+
+static void end_run(struct shard_fixture *life)
+{
+    stopped_ms = io_now_wall_ms(life->io);
+    shard_case_end(life);
+}
+
+static int64_t deleted_minutes(const struct shard_fixture *life)
+{
+    return (expiry_clock_now_ms(life->io) - life->shard->deleted->since_ms) / 60000;
+}
+
 /* Open a store with a one-hour grace period that scrubs at @rate. */
 static void open_store(struct shard_fixture *life,
                        struct sim_disk *disk,
@@ -26,6 +41,9 @@ static void open_store(struct shard_fixture *life,
                        uint64_t rate)
 {
     shard_case_init(life, disk, 5);
+    if (stopped_ms != 0) {
+        sim_step_wall(life->sim, stopped_ms - io_now_wall_ms(life->io));
+    }
     life->mask = mask;
     life->scrub_bytes_per_s = rate;
     life->scrub_interval_ns = 24 * HOUR_S * SECOND_NS;
@@ -34,7 +52,7 @@ static void open_store(struct shard_fixture *life,
 
 static void reopen(struct shard_fixture *life, uint32_t mask, uint64_t rate)
 {
-    shard_case_end(life);
+    end_run(life);
     open_store(life, life->disk, mask, rate);
 }
 
@@ -42,6 +60,7 @@ static void reopen(struct shard_fixture *life, uint32_t mask, uint64_t rate)
 static void crash_and_reopen(struct shard_fixture *life, enum sim_crash crash, uint32_t mask)
 {
     struct sim_disk *image = sim_disk_crash(life->disk, crash, 1);
+    stopped_ms = io_now_wall_ms(life->io);
     shard_case_crash(life);
     sim_disk_destroy(life->disk);
     open_store(life, image, mask, 0);
@@ -86,7 +105,7 @@ TEST(progress_file, accumulate_grace_time_across_restarts)
     deleted_begin(&life);
     for (int day = 0; day < 5; day++) {
         shard_case_idle(&life, 10 * MINUTE_S);
-        shard_case_end(&life);
+        end_run(&life);
         CHECK_INT(life.allocations_live, 0);
         open_store(&life, life.disk, 1U << OTHER, 0);
     }
@@ -98,12 +117,11 @@ TEST(progress_file, accumulate_grace_time_across_restarts)
     shard_case_destroy(&life);
 }
 
-/* A crash loses only a minute or two of the elapsed grace period. */
 TEST(progress_file, survive_a_kill)
 {
     struct shard_fixture life;
     deleted_begin(&life);
-    for (int day = 0; day < 6; day++) {
+    for (int day = 0; day < 5; day++) {
         shard_case_idle(&life, 10 * MINUTE_S);
         CHECK_INT(shard_partitions_deleted(life.shard), 1);
         crash_and_reopen(&life, SIM_CRASH_NONE, 1U << OTHER);
@@ -159,7 +177,7 @@ TEST(progress_file, of_other_logs_are_written_soon_after_a_restore)
     CHECK(has_progress_file(&life));
     crash_and_reopen(&life, SIM_CRASH_NONE, 1U << LOG);
     CHECK_INT(shard_partitions_deleted(life.shard), 1);
-    CHECK(life.shard->deleted->waited_ns >= 2 * HOUR_S * SECOND_NS);
+    CHECK(deleted_minutes(&life) >= 120);
     shard_case_crash(&life);
     sim_disk_destroy(life.disk);
 }
@@ -174,7 +192,7 @@ TEST(progress_file, forget_a_log_that_is_restored_by_hand)
     deleted_name_format(shard_case_name(LOG), &life.shard->deleted->id, name);
     dir_path(&life.dir, name, path);
     shard_case_idle(&life, 50 * MINUTE_S);
-    shard_case_end(&life);
+    end_run(&life);
     shard_case_init(&life, life.disk, 5);
     CHECK_INT(io_rename(life.io, path, "/data/orders-0"), 0);
     CHECK_INT(io_sync_dir(life.io, "/data"), 0);
@@ -215,20 +233,20 @@ TEST(progress_file, block_a_restore_while_being_written)
     CHECK_INT(life.allocations_live, 0);
 }
 
-/* Setting the wall clock ten years ahead while the store is closed ends no grace period. */
-TEST(progress_file, ignore_the_wall_clock)
+/* CLK-1: the idle store notices the step only when it closes. */
+TEST(progress_file, count_downtime_but_no_step_of_the_wall_clock)
 {
     struct shard_fixture life;
     deleted_begin(&life);
-    shard_case_end(&life);
-    shard_case_init(&life, life.disk, 5);
-    life.mask = 1U << OTHER;
     sim_step_wall(life.sim, 10 * YEAR_MS);
-    CHECK_INT(shard_case_open(&life), PYR_OK);
+    end_run(&life);
+    stopped_ms += INT64_C(50) * 60000;
+    open_store(&life, life.disk, 1U << OTHER, 0);
 
-    shard_case_idle(&life, 59 * MINUTE_S);
-
+    shard_case_idle(&life, 9 * MINUTE_S);
     CHECK_INT(shard_partitions_deleted(life.shard), 1);
+    shard_case_idle(&life, 2 * MINUTE_S);
+    CHECK_INT(shard_partitions_deleted(life.shard), 0);
     shard_case_destroy(&life);
 }
 
@@ -238,20 +256,20 @@ TEST(progress_file, are_ignored_if_damaged)
     struct shard_fixture life;
     deleted_begin(&life);
     shard_case_idle(&life, 50 * MINUTE_S);
-    shard_case_end(&life);
+    end_run(&life);
     int64_t bytes = 0;
     open_store(&life, life.disk, 1U << OTHER, 0);
     struct io_stat stat;
     CHECK_INT(io_stat(life.io, PROGRESS_FILE_PATH, &stat), 0);
     bytes = stat.bytes;
-    CHECK(life.shard->deleted->waited_ns >= 49 * MINUTE_S * SECOND_NS);
-    CHECK(life.shard->deleted->waited_ns <= 51 * MINUTE_S * SECOND_NS);
+    CHECK(deleted_minutes(&life) >= 49);
+    CHECK(deleted_minutes(&life) <= 51);
     shard_case_crash(&life);
 
     for (int64_t at = 0; at < bytes; at++) {
         CHECK(sim_disk_flip(life.disk, PROGRESS_FILE_PATH, at, (uint32_t)at % 8));
         open_store(&life, life.disk, 1U << OTHER, 0);
-        CHECK_INT(life.shard->deleted->waited_ns, 0);
+        CHECK_INT(deleted_minutes(&life), 0);
         CHECK(!life.shard->scrub.has_position);
         shard_case_crash(&life);
         CHECK(sim_disk_flip(life.disk, PROGRESS_FILE_PATH, at, (uint32_t)at % 8));
@@ -264,7 +282,7 @@ TEST(progress_file, are_ignored_if_damaged)
         io_close(life.io, file);
         shard_case_crash(&life);
         open_store(&life, life.disk, 0, 0);
-        CHECK_INT(life.shard->deleted->waited_ns, 0);
+        CHECK_INT(deleted_minutes(&life), 0);
         shard_case_crash(&life);
     }
     sim_disk_destroy(life.disk);
@@ -296,7 +314,7 @@ static uint64_t scrubbed_begin(struct sim_disk *disk)
     struct shard_scrub_report report;
     shard_scrub_report(life.shard, &report);
     CHECK_INT(report.passes, 1);
-    shard_case_end(&life);
+    end_run(&life);
     return report.bytes;
 }
 
@@ -316,7 +334,7 @@ TEST(progress_file, keep_the_scrub_position)
         shard_scrub_report(life.shard, &report);
         read += report.bytes;
         CHECK_INT(report.damages + report.errors, 0);
-        shard_case_end(&life);
+        end_run(&life);
     }
 
     CHECK(runs > 10);

@@ -73,6 +73,7 @@ static enum txn_result run(struct fixture *test,
     request.args.producer = producer;
     request.args.epoch = epoch;
     request.now_ms = txn_table_now_ms(&test->leader, test->now_ns);
+    request.expiry_clock_ms = request.now_ms;
     test->last = txn_decide(&txn, &request);
     test->request.spare_producer += test->last.uses_spare;
     if (test->last.is_changed) {

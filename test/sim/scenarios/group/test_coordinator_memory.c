@@ -20,7 +20,7 @@
 
 /* -- Fixture -- */
 
-enum { NODES_MAX = 3, FREE_BYTES = 96 << 10, HALF_HOUR_MS = 1800000, OTHER_SERIAL = 100000 };
+enum { NODES_MAX = 3, FREE_BYTES = 96 << 10, DAY_MS = 86400000, OTHER_SERIAL = 100000 };
 
 #define HOG    "10.0.0.1"
 #define VICTIM "10.0.0.2"
@@ -642,8 +642,8 @@ TEST(coordinator_memory, a_listing_of_settings_resumes_and_names_the_owners)
 
 static void pass_days(int days)
 {
-    for (int step = 0; step < days * 48; step++) { /* The log's clock ignores larger steps. */
-        cluster_sim_step_clock(world.cluster, 0, HALF_HOUR_MS);
+    for (int day = 0; day < days; day++) {
+        cluster_sim_suspend(world.cluster, 0, DAY_MS * NS_PER_MS);
         CHECK_INT(commit(VICTIM, OTHER_SERIAL), STATUS_OK);
     }
     pass_ms(2 * GROUP_EXPIRY_CHECK_NS / NS_PER_MS + 1000);
@@ -690,7 +690,7 @@ TEST(coordinator_memory, only_a_full_account_loses_transactional_ids_early)
 
     pass_ms(TXN_SWEEP_NS / NS_PER_MS + 1000);
     CHECK_INT(table->rows.count, count);
-    table->clock_offset_ms += TXN_IDLE_MS_MIN;
+    cluster_sim_suspend(world.cluster, 0, TXN_IDLE_MS_MIN * NS_PER_MS);
     pass_ms(TXN_SWEEP_NS / NS_PER_MS + 1000);
     CHECK(table->rows.count < count && table->rows.count > 1);
     CHECK(txn_table_committed(table, name_of(OTHER_SERIAL)).producer >= 0);

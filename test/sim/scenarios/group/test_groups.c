@@ -20,8 +20,8 @@
 #define MS UINT64_C(1000000)
 #define S  (1000 * MS)
 
-#define BUSY_GROUP   "busy-9" /* In the same partition as "orders-app". */
-#define HALF_HOUR_MS 1800000
+#define BUSY_GROUP "busy-9" /* In the same partition as "orders-app". */
+#define WEEK_NS    UINT64_C(604800000000000)
 
 /* Step the first @count members until all have their assignments. */
 static void settle(struct readers *readers, uint32_t count)
@@ -245,13 +245,8 @@ SLOW_TEST(groups, expire_beside_busy_ones)
     struct cluster_sim *cluster = cluster_with_group(&readers, 6);
     CHECK_INT(call(&readers, WIRE_GROUP_DESCRIBE).as.group_describe_response.verdict,
               WIRE_VERDICT_DONE);
-    /* The log's clock ignores larger steps. */
-    for (uint64_t number = 0; number < (uint64_t)GROUP_IDLE_MS / HALF_HOUR_MS; number++) {
-        for (int32_t node = 0; node < 3; node++) {
-            sim_step_wall(sim_of(cluster_sim_broker(cluster, node, 0)->io), HALF_HOUR_MS);
-        }
-        commit_post(&readers, BUSY_GROUP, number);
-        cluster_sim_run(cluster, MS);
+    for (int32_t node = 0; node < 3; node++) {
+        cluster_sim_suspend(cluster, node, WEEK_NS);
     }
 
     for (uint64_t number = 1; number < 80000; number++) {

@@ -1,107 +1,442 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests retention by time across downtime and clock jumps. Covers node/peer/cluster_clock.c.
+ * Tests that everything expires on time across downtime, suspends and steps of the wall clock. Each
+ * case creates one of everything that lives for a week, and checks it on days 6 and 8.
+ *
+ * Covers io/expiry_clock.c, partition/cleanup/clock_file.c and node/peer/cluster_clock.c.
  */
+#include <stdio.h>
+
 #include "base/time_units.h"
+#include "group/host/coordinator.h"
+#include "io/expiry_clock.h"
 #include "lib/case.h"
-#include "node/internal.h"
-#include "partition/cleanup/cleanup.h"
-#include "record/builder.h"
+#include "partition/replica/internal.h"
 #include "sim/cluster/client.h"
+#include "table/host/table.h"
+#include "txn/host/coordinator.h"
 
-#define DAY_MS INT64_C(86400000)
+#define HOUR_MS       INT64_C(3600000)
+#define DAY_MS        (24 * HOUR_MS)
+#define WEEK_MS       (7 * DAY_MS)
+#define YEAR_MS       (365 * DAY_MS)
+#define SINCE_1970_MS (56 * YEAR_MS)
 
-static struct partition *leader_log(struct cluster_sim *cluster, int32_t *ret_leader)
+#define EVERYTHING "record overwritten-value key produced-key offsets txn-id deleted-topic "
+
+/* -- The machines -- */
+
+static struct {
+    struct cluster_sim *cluster;
+    int32_t nodes;
+    uint8_t request;
+    char name[16]; /* Of a group and a transactional id that belong to partition 0. */
+} site;
+
+static void run_seconds(uint64_t seconds)
 {
-    struct log_id log;
-    CHECK(ask_partition(cluster, 0, ASK_TOPIC, &log, ret_leader));
-    uint32_t shard = dir_shard_of(ASK_TOPIC "-0", cluster_sim_shard_count(cluster, *ret_leader));
-    return hosted_find(cluster_sim_broker(cluster, *ret_leader, shard), &log)->partition;
+    cluster_sim_run(site.cluster, seconds * NS_PER_S);
 }
 
-/* Append a record that has the time of node 0. */
-static void append(struct cluster_sim *cluster)
+static struct io *io_on(int32_t number)
 {
+    return cluster_sim_broker(site.cluster, number, 0)->io;
+}
+
+static void step_clocks(int64_t ms)
+{
+    for (int32_t number = 0; number < site.nodes; number++) {
+        cluster_sim_step_clock(site.cluster, number, ms);
+    }
+    run_seconds(3);
+}
+
+static void suspend_all(int64_t ms)
+{
+    for (int32_t number = 0; number < site.nodes; number++) {
+        cluster_sim_suspend(site.cluster, number, (uint64_t)ms * NS_PER_MS);
+    }
+    run_seconds(3);
+}
+
+static void power_off(void)
+{
+    for (int32_t number = 0; number < site.nodes; number++) {
+        cluster_sim_crash(site.cluster, number);
+    }
+}
+
+static void power_on(void)
+{
+    cluster_sim_start_nodes(site.cluster, site.nodes);
+    run_seconds(4);
+}
+
+/* Cut the power, and boot with wall clocks that have moved by @ms. */
+static void reboot_after(int64_t ms)
+{
+    power_off();
+    step_clocks(ms);
+    power_on();
+}
+
+static void site_open(int32_t nodes, int64_t clock_error_ms)
+{
+    const struct cluster_sim_options options = {.nodes = nodes,
+                                                .seed = 1,
+                                                .grace_ns = WEEK_MS * NS_PER_MS};
+
+    site.cluster = cluster_sim_create(&options);
+    site.nodes = nodes;
+    site.request = 0;
+    step_clocks(clock_error_ms);
+    power_on();
+}
+
+/* -- The things that expire -- */
+
+static struct hosted_partition *leader_of(const char *topic)
+{
+    struct log_id log;
+    int32_t leader = 0;
+
+    CHECK(ask_partition(site.cluster, 0, topic, &log, &leader));
+    return hosted_find(cluster_sim_broker(site.cluster, leader, 0), &log);
+}
+
+static int32_t node_of(const struct hosted_partition *hosted)
+{
+    return hosted->broker->node->self.node.value - 1;
+}
+
+static void create_topic(const char *name, struct sim_settings settings)
+{
+    struct wire_message create = {.kind = WIRE_TOPIC_CREATE,
+                                  .as.topic_create = {.request = {{++site.request}},
+                                                      .name = ask_text(name),
+                                                      .partition_count = 1,
+                                                      .timeout_ms = 5000}};
+
+    sim_put_settings(&create, settings);
+    CHECK_INT(ask_topic_change(site.cluster, site.nodes, &create), PYR_OK);
+}
+
+/* Produce a record with a TTL of a week, as a new producer on the leader's machine. */
+static void produce_to(const char *topic)
+{
+    const struct hosted_partition *hosted = leader_of(topic);
+    const struct record_header ttl = {ask_text(RECORD_TTL_HEADER), ask_text("604800000")};
+    const struct record record = {.timestamp = io_now_wall_ms(hosted->broker->io),
+                                  .key = ask_text("produced-key"),
+                                  .value = ask_text("1"),
+                                  .headers = &ttl,
+                                  .header_count = 1};
+    const struct batch_identity producer = {.producer_id = ask_producer_id(site.cluster, 0),
+                                            .epoch = -1};
     uint8_t memory[256];
     struct builder builder;
     struct wire_message response;
-    int32_t leader = 0;
-    const struct record record = {.timestamp =
-                                      io_now_wall_ms(cluster_sim_broker(cluster, 0, 0)->io)};
+
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
     CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
-    struct wire_message request = {
-        .kind = WIRE_PRODUCE,
-        .shard = ASK_SHARD,
-        .payload = {memory, builder_seal(&builder, &BATCH_IDENTITY_NONE).count},
-        .as.produce = {.log = leader_log(cluster, &leader)->id,
-                       .acks = ACKS_ALL,
-                       .timeout_ms = 5000,
-                       .token = -1,
-                       .expected_end = -1}};
-    CHECK(cluster_sim_request(cluster, leader, &request, 6 * NS_PER_S, &response));
+    struct wire_message request = {.kind = WIRE_PRODUCE,
+                                   .payload = {memory, builder_seal(&builder, &producer).count},
+                                   .as.produce = {.log = hosted->partition->id,
+                                                  .acks = ACKS_ALL,
+                                                  .timeout_ms = 5000,
+                                                  .token = -1,
+                                                  .expected_end = -1}};
+    CHECK(cluster_sim_request(site.cluster, node_of(hosted), &request, 6 * NS_PER_S, &response));
     CHECK_INT(response.as.produce_response.error, PYR_OK);
 }
 
-/* Append a record that expires in a day. Then restart each node with its clock @days ahead. */
-static struct cluster_sim *restart_after(int32_t nodes, const int *days)
+static void put_key(int64_t ttl_ms)
 {
-    struct cluster_sim *cluster = cluster_sim_bootstrap(nodes, 1);
-    struct wire_message create = {
-        .kind = WIRE_TOPIC_CREATE,
-        .as.topic_create = {.name = ask_text(ASK_TOPIC), .partition_count = 1, .timeout_ms = 5000}};
-    sim_put_settings(&create, (struct sim_settings){.retention_ms = DAY_MS});
-    CHECK_INT(ask_topic_change(cluster, nodes, &create), PYR_OK);
-    cluster_sim_run(cluster, 5 * NS_PER_S);
-    append(cluster);
-    for (int32_t number = 0; number < nodes; number++) {
-        cluster_sim_crash(cluster, number);
-        cluster_sim_step_clock(cluster, number, days[number] * DAY_MS);
+    const struct hosted_partition *hosted = leader_of("table");
+    const struct wire_table_change change = {.key = ask_text("key"),
+                                             .value = ask_text("1"),
+                                             .ttl_ms = ttl_ms};
+    struct wire_message response;
+    struct wire_message request = {.kind = WIRE_TABLE_WRITE,
+                                   .as.table_write = {.log = hosted->partition->id,
+                                                      .producer = ask_producer_id(site.cluster, 0),
+                                                      .timeout_ms = 5000,
+                                                      .changes = &change,
+                                                      .change_count = 1}};
+
+    CHECK(cluster_sim_request(site.cluster, node_of(hosted), &request, 6 * NS_PER_S, &response));
+    CHECK_INT(response.as.table_write_response.error, PYR_OK);
+}
+
+static void on_op_done(struct op *op)
+{
+    op->done = NULL;
+}
+
+static void ask_coordinator(const char *topic, struct op *op)
+{
+    const struct hosted_partition *hosted = leader_of(topic);
+    struct session session;
+
+    session_init(&session, hosted->broker, "test");
+    op->log = hosted->partition->id;
+    op->done = on_op_done;
+    op->timeout_ms = 900;
+    cluster_sim_wake(site.cluster, node_of(hosted));
+    service_submit(&session, op);
+    run_seconds(1);
+    CHECK(!op->done);
+    CHECK_INT(op->status, STATUS_OK);
+    service_release(op);
+    session_deinit(&session);
+}
+
+static void use_coordinators(void)
+{
+    int salt = 0;
+    do {
+        (void)snprintf(site.name, sizeof site.name, "n%d", salt++);
+    } while (offsets_partition(ask_text(site.name), OFFSETS_PARTITIONS) != 0);
+
+    struct wire_group_offset row = {0};
+    struct group_op commit = {.op.kind = OP_OFFSETS_COMMIT,
+                              .group = ask_text(site.name),
+                              .generation = -1,
+                              .args.offsets = {.offsets = &row, .offset_count = 1}};
+    struct message_op init = {.op.kind = OP_TXN_INIT,
+                              .args.txn = {.id = ask_text(site.name),
+                                           .producer = -1,
+                                           .epoch = -1,
+                                           .txn_timeout_ms = 60000}};
+    row.topic = cluster_log_topic(&leader_of("events")->partition->id, &row.partition);
+    ask_coordinator(OFFSETS_TOPIC, &commit.op);
+    ask_coordinator(TXN_TOPIC, &init.op);
+}
+
+static void create_everything(void)
+{
+    create_topic("events", (struct sim_settings){.retention_ms = WEEK_MS});
+    create_topic("states", (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT,
+                                                 .max_compaction_lag_ms = WEEK_MS});
+    create_topic("table", (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT,
+                                                .table = SIM_TABLE_ON});
+    create_topic("deleted", (struct sim_settings){0});
+    create_topic(OFFSETS_TOPIC, (struct sim_settings){0});
+    create_topic(TXN_TOPIC, (struct sim_settings){0});
+    run_seconds(3);
+    produce_to("events");
+    produce_to("states");
+    produce_to("states");
+    produce_to("table");
+    produce_to("deleted");
+    put_key(WEEK_MS);
+    use_coordinators();
+    CHECK_INT(ask_delete_or_restore(site.cluster, site.nodes, WIRE_TOPIC_DELETE, "deleted",
+                                    ++site.request),
+              PYR_OK);
+    run_seconds(2);
+}
+
+static bool has_key(const char *key)
+{
+    return kv_engine_get(&table_of(leader_of("table"))->engine, ask_text(key)) != NULL;
+}
+
+static int64_t table_record_count(void)
+{
+    return partition_record_bounds(leader_of("table")->partition).end.value;
+}
+
+static bool has_offsets(void)
+{
+    return groups_presence(groups_of(leader_of(OFFSETS_TOPIC)), ask_text(site.name)).exists;
+}
+
+static uint32_t producer_count(void)
+{
+    return leader_of("states")->replica->state.producers.table.producer_count;
+}
+
+/* Wait for the periodic checks, and list what has not expired. */
+static const char *survivors(void)
+{
+    static char text[sizeof EVERYTHING];
+
+    run_seconds(12);
+    (void)snprintf(
+        text, sizeof text, "%s%s%s%s%s%s%s",
+        leader_of("events")->partition->record_start.value == 0 ? "record " : "",
+        leader_of("states")->partition->cleaned.end == 0 ? "overwritten-value " : "",
+        has_key("key") ? "key " : "", has_key("produced-key") ? "produced-key " : "",
+        has_offsets() ? "offsets " : "",
+        txn_host_of(leader_of(TXN_TOPIC))->table.rows.count > 0 ? "txn-id " : "",
+        shard_partitions_deleted(leader_of("events")->broker->shard) > 0 ? "deleted-topic " : "");
+    return text;
+}
+
+/* Let eight days pass through calls of @pass, and destroy the cluster. */
+static void check_lives_for_a_week(void (*pass)(int64_t ms))
+{
+    CHECK_INT(producer_count(), 2);
+    for (int day = 2; day <= 6; day += 2) {
+        pass(2 * DAY_MS);
     }
-    cluster_sim_start_nodes(cluster, nodes);
-    return cluster;
+    suspend_all(GROUP_RETURN_MS);
+    CHECK_TEXT(survivors(), EVERYTHING);
+    CHECK_INT(producer_count(), 0);
+    CHECK_INT(table_record_count(), 2);
+
+    pass(2 * DAY_MS);
+    suspend_all(GROUP_RETURN_MS);
+    CHECK_TEXT(survivors(), "");
+    CHECK_INT(table_record_count(), 4); /* Watchers get both tombstones. */
+    cluster_sim_destroy(site.cluster);
 }
 
-static void check_retention(struct cluster_sim *cluster, int64_t start, uint32_t delayed_count)
-{
-    int32_t leader = 0;
-    cluster_sim_run(cluster, 20 * NS_PER_S);
-    const struct partition *log = leader_log(cluster, &leader);
-    CHECK_INT(log->record_start.value, start);
-    CHECK_INT(shard_retention_delayed_count(log->shard), delayed_count);
-}
+/* -- Cases -- */
 
-TEST(cluster_clock, single_node_counts_downtime)
+TEST(expiry_clock, counts_downtime)
 {
-    struct cluster_sim *cluster = restart_after(1, (const int[]){10});
-    check_retention(cluster, 1, 0);
-    cluster_sim_destroy(cluster);
-}
-
-TEST(cluster_clock, majority_outvotes_any_node)
-{
-    for (int wrong = 0; wrong < 3; wrong++) {
-        for (int down = 0; down <= 10; down += 10) {
-            int days[] = {down, down, down};
-            days[wrong] = 10 - down;
-            struct cluster_sim *cluster = restart_after(3, days);
-            check_retention(cluster, down > 0, 0);
-            cluster_sim_destroy(cluster);
-        }
+    for (int32_t nodes = 1; nodes <= 3; nodes += 2) {
+        site_open(nodes, 0);
+        create_everything();
+        check_lives_for_a_week(reboot_after);
     }
 }
 
-TEST(cluster_clock, records_from_before_the_agreement_do_not_expire_early)
+TEST(expiry_clock, deletes_a_new_key_on_time_after_a_weekend)
 {
-    struct cluster_sim *cluster = restart_after(3, (const int[]){10, 20, 30});
-    check_retention(cluster, 0, 1);
-    append(cluster);
+    site_open(1, 0);
+    create_everything();
+    reboot_after(3 * DAY_MS);
+    put_key(5000);
+    run_seconds(4);
+    CHECK_INT(table_record_count(), 3);
+    run_seconds(5);
+    CHECK_INT(table_record_count(), 4);
+    CHECK_INT(expiry_clock_skew_ms(io_on(0)), 0);
+    cluster_sim_destroy(site.cluster);
+}
 
-    cluster_sim_step_clock(cluster, 1, -10 * DAY_MS);
-    check_retention(cluster, 0, 0);
+TEST(expiry_clock, ignores_ntp_after_a_boot_in_1970)
+{
+    for (int32_t nodes = 1; nodes <= 3; nodes += 2) {
+        site_open(nodes, 0);
+        reboot_after(-SINCE_1970_MS);
+        create_everything();
+        step_clocks(SINCE_1970_MS + 30 * DAY_MS);
+        check_lives_for_a_week(suspend_all);
+    }
+}
 
-    cluster_sim_step_clock(cluster, 0, 2 * DAY_MS);
-    cluster_sim_step_clock(cluster, 1, 2 * DAY_MS);
-    check_retention(cluster, 2, 0);
-    cluster_sim_destroy(cluster);
+TEST(expiry_clock, ignores_a_clock_that_is_first_set_between_two_runs)
+{
+    site_open(1, -SINCE_1970_MS);
+    create_everything();
+    reboot_after(SINCE_1970_MS);
+    check_lives_for_a_week(reboot_after);
+}
+
+static void run_and_boot_in_1970(int64_t ms)
+{
+    suspend_all(ms);
+    reboot_after(-SINCE_1970_MS);
+    step_clocks(SINCE_1970_MS + 12 * HOUR_MS);
+}
+
+TEST(expiry_clock, counts_the_running_time_without_a_clock_battery)
+{
+    site_open(1, 0);
+    run_and_boot_in_1970(0);
+    create_everything();
+    check_lives_for_a_week(run_and_boot_in_1970);
+}
+
+/* CLK-1 */
+TEST(expiry_clock, remembers_a_step_across_restarts)
+{
+    for (int32_t nodes = 1; nodes <= 3; nodes += 2) {
+        site_open(nodes, 0);
+        create_everything();
+        step_clocks(YEAR_MS);
+        check_lives_for_a_week(reboot_after);
+    }
+}
+
+TEST(expiry_clock, expires_what_was_written_during_a_wrong_step)
+{
+    site_open(1, 0);
+    step_clocks(YEAR_MS);
+    create_everything();
+    step_clocks(-YEAR_MS);
+    check_lives_for_a_week(reboot_after);
+}
+
+TEST(expiry_clock, counts_no_downtime_if_its_file_is_damaged)
+{
+    site_open(1, 0);
+    create_everything();
+    step_clocks(YEAR_MS);
+    power_off();
+    CHECK(sim_disk_flip(cluster_sim_disk(site.cluster, 0), "/data/pyralog.clock", 20, 1));
+    CHECK(sim_disk_flip(cluster_sim_disk(site.cluster, 0), "/data/pyralog.clock.copy", 20, 1));
+    power_on();
+    check_lives_for_a_week(reboot_after);
+}
+
+static void check_clocks_near(int64_t time_ms)
+{
+    for (int32_t number = 0; number < site.nodes; number++) {
+        CHECK(expiry_clock_is_confirmed(io_on(number)));
+        CHECK_INT((expiry_clock_now_ms(io_on(number)) - time_ms) / HOUR_MS, 0);
+    }
+}
+
+TEST(expiry_clock, outvotes_any_node_that_boots_in_the_future)
+{
+    site_open(3, 0);
+    for (int32_t wrong = 0; wrong < site.nodes; wrong++) {
+        int64_t before_ms = expiry_clock_now_ms(io_on(0));
+        power_off();
+        step_clocks(DAY_MS);
+        cluster_sim_step_clock(site.cluster, wrong, YEAR_MS);
+        power_on();
+        check_clocks_near(before_ms + DAY_MS);
+    }
+    cluster_sim_destroy(site.cluster);
+}
+
+TEST(expiry_clock, reaches_a_node_with_a_new_disk)
+{
+    site_open(3, 0);
+    int64_t before_ms = expiry_clock_now_ms(io_on(0));
+    step_clocks(YEAR_MS);
+    power_off();
+    cluster_sim_disk_replace(site.cluster, 2);
+    power_on();
+    check_clocks_near(before_ms);
+    cluster_sim_destroy(site.cluster);
+}
+
+TEST(expiry_clock, groups_follow_their_setting_and_can_return_after_downtime)
+{
+    const struct wire_config_change change = {.name = ask_text("offsets.retention.minutes"),
+                                              .value = ask_text("43200"),
+                                              .action = TOPIC_CONFIG_ACTION_SET};
+    struct wire_message alter = {.kind = WIRE_CONFIG_ALTER,
+                                 .as.config_alter = {.request = {{99}},
+                                                     .timeout_ms = 5000,
+                                                     .configs = &change,
+                                                     .config_count = 1}};
+
+    site_open(1, 0);
+    create_everything();
+    CHECK_INT(ask_topic_change(site.cluster, 1, &alter), PYR_OK);
+    suspend_all(29 * DAY_MS);
+    CHECK_TEXT(survivors(), "offsets ");
+    reboot_after(2 * DAY_MS);
+    CHECK_TEXT(survivors(), "offsets ");
+    suspend_all(GROUP_RETURN_MS);
+    CHECK_TEXT(survivors(), "");
+    cluster_sim_destroy(site.cluster);
 }

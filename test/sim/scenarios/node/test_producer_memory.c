@@ -113,15 +113,14 @@ static uint64_t agreed_bytes(const char *host)
     return bytes;
 }
 
-/* Let @count steps of 20 minutes pass on all wall clocks, and wait for the idle shards to
+/* Let @count steps of 20 minutes pass on all nodes, and wait for the idle shards to
  * notice. */
 static void skip_time(int count)
 {
     for (int step = 0; step < count; step++) {
         for (int32_t number = 0; number < NODES; number++) {
-            cluster_sim_step_clock(world.cluster, number, 20 * (int64_t)MINUTE_MS);
+            cluster_sim_suspend(world.cluster, number, 20 * NS_PER_MS * MINUTE_MS);
         }
-        (void)partition_now_ms(hosted_on(world.leader)->partition);
     }
     cluster_sim_run(world.cluster, RETENTION_CHECK_MAX_NS + NS_PER_S);
 }

@@ -98,14 +98,14 @@ static enum pyr_err write_record(int32_t gap)
     return (enum pyr_err)response.as.produce_response.error;
 }
 
-/* Write @count records. After each one, wait for its flush, and step the clocks by @step_ms. */
+/* Write @count records. After each one, wait for its flush, and let @step_ms pass. */
 static void write_slowly(int count, int64_t step_ms)
 {
     for (int index = 0; index < count; index++) {
         CHECK_INT(write_record(0), PYR_OK);
         cluster_sim_run(world.cluster, NS_PER_S / 2);
         for (int32_t node = 0; node < world.nodes; node++) {
-            cluster_sim_step_clock(world.cluster, node, step_ms);
+            cluster_sim_suspend(world.cluster, node, (uint64_t)step_ms * NS_PER_MS);
         }
     }
 }

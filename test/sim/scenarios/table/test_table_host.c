@@ -319,7 +319,7 @@ TEST(table_host, scan_resumes_among_expired_keys)
     }
     /* The keys expire only on a follower, so nothing deletes them. */
     int32_t follower = (world.leader + 1) % NODES;
-    cluster_sim_step_clock(world.cluster, follower, 7200000);
+    cluster_sim_suspend(world.cluster, follower, 7200 * NS_PER_S);
     int pages = 0;
     for (int kind = 0; kind < 4; kind++) {
         const struct wire_table_scan args = {.index = ask_text(kind < 2 ? "" : "v"),

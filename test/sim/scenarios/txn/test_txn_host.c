@@ -141,7 +141,7 @@ TEST(txn_host, lists_ends_and_expires_many_ids)
     cluster_sim_run(world->cluster, TIMEOUT_MS * NS_PER_MS);
     CHECK_INT(count_listed(world, true), 0);
 
-    world->txns->table.clock_offset_ms += TXN_IDLE_MS - 60000;
+    cluster_sim_suspend(world->cluster, 0, (TXN_IDLE_MS - 60000) * NS_PER_MS);
     CHECK_INT(count_listed(world, false), IDS);
     cluster_sim_run(world->cluster, 61 * NS_PER_S);
     CHECK_INT(count_listed(world, false), 0);

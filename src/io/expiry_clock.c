@@ -1,0 +1,187 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "io/expiry_clock.h"
+
+#include <stdlib.h>
+
+#include "base/assert.h"
+#include "base/checksum.h"
+#include "base/endian.h"
+#include "base/mutant.h"
+#include "base/time_units.h"
+#include "io/mirror.h"
+#include "io/ops.h"
+
+/* A wall clock that is further behind than this has not been set, or is wrong. */
+#define WALL_BEHIND_MS_MAX INT64_C(3600000)
+
+/* The file starts with these bytes, the last four of which are its version. */
+static const uint8_t clock_file_head[] = {'P', 'C', 'L', 'K', 1, 0, 0, 0};
+
+enum { CLOCK_AT_TIME = 8, CLOCK_AT_SKEW = 16, CLOCK_AT_CRC = 24, CLOCK_FILE_BYTES = 28 };
+
+static int64_t boot_clock_ms(struct io *io)
+{
+    return (int64_t)(io->ops->now_boot_ns(io) / NS_PER_MS);
+}
+
+int64_t expiry_clock_now_ms(struct io *io)
+{
+    int64_t offset_ms = atomic_load(&io->expiry_clock.offset_ms);
+
+    if (offset_ms == 0 || MUTANT(clock_believes_wall)) {
+        return io_now_wall_ms(io);
+    }
+    return boot_clock_ms(io) + offset_ms;
+}
+
+int64_t expiry_clock_skew_ms(struct io *io)
+{
+    int64_t skew_ms = io_now_wall_ms(io) - expiry_clock_now_ms(io);
+
+    return llabs(skew_ms) > CLOCK_TOLERANCE_MS ? skew_ms : 0;
+}
+
+int64_t expiry_clock_estimate_ms(struct io *io)
+{
+    int64_t now_ms = expiry_clock_now_ms(io);
+
+    if (expiry_clock_is_confirmed(io)) {
+        return now_ms;
+    }
+    int64_t estimate_ms = boot_clock_ms(io) + io->expiry_clock.estimate_offset_ms;
+    return MAX(now_ms, estimate_ms);
+}
+
+void expiry_clock_advance(struct io *io, int64_t time_ms)
+{
+    if (time_ms < EXPIRY_CLOCK_MS_MIN || time_ms > EXPIRY_CLOCK_MS_MAX) {
+        return;
+    }
+    int64_t wanted_ms = time_ms - boot_clock_ms(io);
+    int64_t offset_ms = atomic_load(&io->expiry_clock.offset_ms);
+    while (offset_ms < wanted_ms) {
+        if (atomic_compare_exchange_weak(&io->expiry_clock.offset_ms, &offset_ms, wanted_ms)) {
+            return;
+        }
+    }
+}
+
+void expiry_clock_confirm(struct io *io, int64_t time_ms)
+{
+    if (!expiry_clock_is_confirmed(io)) {
+        expiry_clock_advance(io, time_ms);
+        expiry_clock_align(io);
+        atomic_store(&io->expiry_clock.is_confirmed, true);
+    }
+}
+
+bool expiry_clock_is_confirmed(struct io *io)
+{
+    return atomic_load(&io->expiry_clock.is_confirmed);
+}
+
+int64_t expiry_clock_uptime_ms(struct io *io)
+{
+    return boot_clock_ms(io) - io->expiry_clock.loaded_ms;
+}
+
+void expiry_clock_align(struct io *io)
+{
+    int64_t wall_ms = io_now_wall_ms(io);
+
+    if (wall_ms - expiry_clock_now_ms(io) <= CLOCK_TOLERANCE_MS) {
+        expiry_clock_advance(io, wall_ms);
+    }
+}
+
+/* -- The file -- */
+
+static enum pyr_err decode_clock_file(void *ctx,
+                                      struct bytes file,
+                                      const char *path,
+                                      struct pyr_error *reterr)
+{
+    struct expiry_clock *clock = ctx;
+    const struct bytes body = {file.data, CLOCK_AT_CRC};
+
+    if (file.count != CLOCK_FILE_BYTES ||
+        memcmp(file.data, clock_file_head, sizeof clock_file_head) != 0 ||
+        get_le32(file.data + CLOCK_AT_CRC) != checksum_crc32c(0, body)) {
+        return err_set(reterr, PYR_ERR_CORRUPT, "'%s' is damaged", path);
+    }
+    clock->saved_ms = (int64_t)get_le64(file.data + CLOCK_AT_TIME);
+    clock->saved_skew_ms = (int64_t)get_le64(file.data + CLOCK_AT_SKEW);
+    return PYR_OK;
+}
+
+enum pyr_err expiry_clock_load(struct io *io,
+                               const char *dir,
+                               bool is_read_only,
+                               struct pyr_error *reterr)
+{
+    struct expiry_clock *clock = &io->expiry_clock;
+    const struct io_mirror mirror = {.io = io,
+                                     .dir = dir,
+                                     .name = EXPIRY_CLOCK_FILE_NAME,
+                                     .reserves_space = true,
+                                     .is_read_only = is_read_only,
+                                     .bytes_max = CLOCK_FILE_BYTES,
+                                     .check = decode_clock_file,
+                                     .ctx = clock};
+    struct io_mirror_contents contents;
+    struct pyr_error error;
+
+    *clock = (struct expiry_clock){.loaded_ms = boot_clock_ms(io)};
+    enum pyr_err err = io_mirror_read(&mirror, &contents, &error);
+    if (err == PYR_OK) {
+        io_free(io, contents.data.data);
+    } else if (err_is_shortage(err)) {
+        return err_set(reterr, err, "%s", error.message);
+    } else if (err != PYR_ERR_NOT_FOUND) {
+        clock->saved_skew_ms = -EXPIRY_CLOCK_MS_MAX; /* As if the wall clock had not been set. */
+    }
+    expiry_clock_advance(io, MAX(clock->saved_ms, EXPIRY_CLOCK_MS_MIN));
+
+    /* A wall clock that was behind may have been corrected since, which is not downtime. */
+    bool can_measure_downtime = clock->saved_skew_ms >= -WALL_BEHIND_MS_MAX;
+    if (can_measure_downtime) {
+        int64_t estimate_ms = io_now_wall_ms(io) - MAX(clock->saved_skew_ms, 0); /* CLK-1 */
+        clock->estimate_offset_ms = estimate_ms - boot_clock_ms(io);
+    }
+    return PYR_OK;
+}
+
+bool expiry_clock_needs_save(struct io *io, int64_t age_ms_max)
+{
+    const struct expiry_clock *clock = &io->expiry_clock;
+
+    if (!expiry_clock_is_confirmed(io)) {
+        return false; /* The skew still includes the downtime. */
+    }
+    int64_t skew_ms = expiry_clock_skew_ms(io);
+    bool has_changed = llabs(skew_ms - clock->saved_skew_ms) > CLOCK_TOLERANCE_MS;
+    bool is_old = expiry_clock_now_ms(io) - clock->saved_ms > age_ms_max;
+    return has_changed || (skew_ms != 0 && is_old);
+}
+
+enum pyr_err expiry_clock_save(struct io *io, const char *dir, struct pyr_error *reterr)
+{
+    ASSERT(expiry_clock_is_confirmed(io));
+
+    const struct io_mirror mirror = {.io = io,
+                                     .dir = dir,
+                                     .name = EXPIRY_CLOCK_FILE_NAME,
+                                     .reserves_space = true};
+    int64_t now_ms = expiry_clock_now_ms(io);
+    int64_t skew_ms = expiry_clock_skew_ms(io);
+    uint8_t file[CLOCK_FILE_BYTES];
+
+    memcpy(file, clock_file_head, sizeof clock_file_head);
+    put_le64(file + CLOCK_AT_TIME, (uint64_t)now_ms);
+    put_le64(file + CLOCK_AT_SKEW, (uint64_t)skew_ms);
+    put_le32(file + CLOCK_AT_CRC, checksum_crc32c(0, (struct bytes){file, CLOCK_AT_CRC}));
+    TRY(io_mirror_write(&mirror, (struct bytes){file, sizeof file}, reterr));
+    io->expiry_clock.saved_ms = now_ms;
+    io->expiry_clock.saved_skew_ms = skew_ms;
+    return PYR_OK;
+}

@@ -1,0 +1,82 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The expiry clock: the one time by which everything in a data directory ages and expires.
+ *
+ * While the process runs, the clock advances with the kernel's boot clock, which counts suspends
+ * and cannot be set. The wall clock is used only at startup, to measure the downtime.
+ *
+ * Normally the expiry clock equals the wall clock. A step of the wall clock leaves a difference,
+ * the skew. It is saved in the file pyralog.clock, or the next start would take it for downtime. A
+ * data directory that has never seen a step has no such file.
+ *
+ * At startup, the clock resumes at the latest time that the file or any log has recorded. The time
+ * that includes the downtime is only an estimate until the owner confirms it. An embedded store or
+ * a single node does that at once, and other nodes ask their peers (node/peer/cluster_clock.h).
+ *
+ * Invariants:
+ *   CLK-1  a step of the wall clock that the process observes ages nothing, even after a restart
+ *
+ * Threads: any, except that only one thread at a time may load or save the clock.
+ */
+#pragma once
+
+#include "io/io.h"
+
+#define EXPIRY_CLOCK_FILE_NAME "pyralog.clock"
+
+/* Two clocks that differ by no more than this count as equal. */
+#define CLOCK_TOLERANCE_MS INT64_C(2000)
+
+/* The range of the expiry clock, from 2025 to 9999. An earlier wall clock has not been set. */
+#define EXPIRY_CLOCK_MS_MIN INT64_C(1735689600000)
+#define EXPIRY_CLOCK_MS_MAX INT64_C(253370764800000)
+
+/* A part of struct io. Only expiry_clock.c uses the fields. */
+struct expiry_clock {
+    /* The expiry clock minus the boot clock, or 0 if no data directory has been opened. */
+    _Atomic int64_t offset_ms;
+    int64_t estimate_offset_ms; /* The same, if the estimated downtime is right. */
+    _Atomic bool is_confirmed;
+    int64_t loaded_ms;     /* The boot clock when the data directory was opened. */
+    int64_t saved_ms;      /* The time in the file. */
+    int64_t saved_skew_ms; /* The skew in the file. */
+};
+
+/** Start the clock of the data directory @dir, unconfirmed. If both copies of its file are
+ * damaged, the downtime does not count. Blocks. */
+MUST_CHECK enum pyr_err expiry_clock_load(struct io *io,
+                                          const char *dir,
+                                          bool is_read_only,
+                                          struct pyr_error *reterr);
+
+/** Return the time in milliseconds. It never decreases. Without a data directory, as in a client,
+ * this is the wall clock. */
+int64_t expiry_clock_now_ms(struct io *io);
+
+/** Return the wall clock minus the expiry clock, or 0 if they count as equal. */
+int64_t expiry_clock_skew_ms(struct io *io);
+
+/** Return the time including the estimated downtime, or just the time once it is confirmed. */
+int64_t expiry_clock_estimate_ms(struct io *io);
+
+/** Advance the clock to @time_ms, unless that is in its past or outside its range. */
+void expiry_clock_advance(struct io *io, int64_t time_ms);
+
+/** Advance the clock to @time_ms and discard the estimate, unless it is already confirmed. */
+void expiry_clock_confirm(struct io *io, int64_t time_ms);
+
+/** Return whether the downtime has been decided. Until then, the clock may be far behind. */
+bool expiry_clock_is_confirmed(struct io *io);
+
+/** Return the time since the data directory was opened. */
+int64_t expiry_clock_uptime_ms(struct io *io);
+
+/** Catch up with a wall clock that is ahead by at most CLOCK_TOLERANCE_MS, so that small
+ * corrections do not add up to a skew. */
+void expiry_clock_align(struct io *io);
+
+/** Return whether the skew has changed, or there is one and the file is over @age_ms_max old. */
+bool expiry_clock_needs_save(struct io *io, int64_t age_ms_max);
+
+/** Durably replace the clock's file in the data directory @dir. Blocks. */
+MUST_CHECK enum pyr_err expiry_clock_save(struct io *io, const char *dir, struct pyr_error *reterr);
