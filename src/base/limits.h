@@ -73,14 +73,11 @@
 #define WAL_CHECKPOINT_BYTES_MAX (160 * MIB)
 
 /* epoch = round * EPOCH_NODES + leader's node id. Kafka batches store epochs as signed 32-bit,
- * which allows two million rounds: four years at one election per minute. */
-#define EPOCH_NODES         1024
+ * which allows eight million rounds: almost 16 years at one election per minute. Embedded stores of
+ * version 0.3.0 used 1024, and their epochs are valid only with a divisor of that. */
+#define EPOCH_NODES         256
 #define EPOCH_NODE_EMBEDDED 1
 #define EPOCH_ROUNDS_MAX    ((INT32_MAX / EPOCH_NODES) - 1)
-
-/* An epoch more than this many election rounds ahead of the receiver's is rejected, so that one bad
- * value cannot use up all epochs. Election backoff keeps legitimate gaps smaller. */
-#define EPOCH_ROUNDS_AHEAD_MAX 65536
 
 /* Voters per configuration. Nine tolerate four failures, and more only slow down commits. Joint
  * consensus uses two configurations. A reconfiguration needs at most one learner per voter. */
@@ -175,7 +172,7 @@
 #define GROUP_REBALANCE_MS_MAX  INT32_MAX
 
 /* Nodes in a cluster. Allocate per-node state by the actual count, not by this limit. */
-#define CONFIG_NODES_MAX 256
+#define CONFIG_NODES_MAX (EPOCH_NODES - 1)
 
 /* Default ports. Each further node on the same machine adds PORT_STEP to them. */
 #define PORT_KAFKA   9092

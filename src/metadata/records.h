@@ -139,7 +139,7 @@ struct topic_overrides {
 };
 
 /* An empty replica must find the epochs of a recreated topic plausible (QUO-2). */
-enum { TOPIC_ROUND_FLOOR_MAX = EPOCH_ROUNDS_AHEAD_MAX / 8 };
+enum { TOPIC_ROUND_FLOOR_MAX = EPOCH_ROUNDS_MAX / 16 };
 
 /* The user or address that pays for a topic, or for the settings of a group. */
 struct cluster_owner {

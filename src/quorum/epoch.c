@@ -41,8 +41,10 @@ bool epoch_is_plausible(int32_t epoch, int32_t own)
 {
     ASSERT(own == EPOCH_NONE || epoch_is_valid(own));
 
-    return epoch_is_valid(epoch) && /* QUO-2 */
-           epoch_round(epoch) - epoch_round(own) <= EPOCH_ROUNDS_AHEAD_MAX;
+    int32_t rounds_left = EPOCH_ROUNDS_MAX - epoch_round(own);
+    int32_t round_max = EPOCH_ROUNDS_MAX - (rounds_left / 4);
+
+    return epoch_is_valid(epoch) && epoch_round(epoch) <= round_max; /* QUO-2 */
 }
 
 void epoch_put_text(struct strbuf *text, int32_t epoch)

@@ -2,11 +2,11 @@
 /*
  * Leader epochs (terms, in Raft). Each epoch encodes the id of the node that leads it.
  *
- * An epoch is round * 1024 + node id, and is displayed as `round.node`:
+ * An epoch is round * 256 + node id, and is displayed as `round.node`:
  *
- *      31            10 9        0
+ *      31             8 7        0
  *     +----------------+----------+
- *     |     round      |   node   |      7 * 1024 + 3 = 7171, shown as 7.3
+ *     |     round      |   node   |      7 * 256 + 3 = 1795, shown as 7.3
  *     +----------------+----------+
  *
  * Raft lets a majority decide which node owns a term, so its election quorums must intersect. Ours
@@ -16,15 +16,16 @@
  * contains a voter that has promised the higher one.
  *
  * A candidate advances to the next round rather than the next number, so that a high node id gives
- * no lasting advantage. There are only two million rounds. To conserve them, failed elections back
+ * no lasting advantage. There are eight million rounds. To conserve them, failed elections back
  * off and a round far above the receiver's is rejected; otherwise one corrupt or forged number
- * could prevent all future elections.
+ * could prevent all future elections. The permitted distance is still large, because a new replica
+ * must catch up with all the elections in the life of its log.
  *
  * Invariants:
  *   QUO-1  Two nodes never use the same epoch. When a node derives a new epoch from an existing
  *          one, the new epoch is higher.
- *   QUO-2  A replica never adopts an epoch that is invalid or more than EPOCH_ROUNDS_AHEAD_MAX
- *          rounds above its own.
+ *   QUO-2  A replica never adopts an epoch that is invalid or that uses up more than three
+ *          quarters of the rounds above its own.
  *
  * Threads: pure functions.
  * Reference: H. Howard, D. Malkhi, A. Spiegelman, "Flexible Paxos", 2016, on why quorums of the

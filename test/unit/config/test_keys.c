@@ -31,9 +31,9 @@ struct expected_key {
 #define LONG_TEXT "sixty-five-symbols-are-one-too-many-for-the-name-of-a-whole-cluster"
 
 static const struct expected_key expected_keys[] = {
-    {"node.node_id", AT(node.node_id), "1", "1", "1023", 1023, "0", "1024"},
+    {"node.node_id", AT(node.node_id), "1", "1", "255", 255, "0", "256"},
     {"node.data_dir", AT(node.data_dir), "\"pyralog-data\"", "a", "/var/lib/pyralog", 16, "", NULL},
-    {"node.cluster_nodes", AT(node.cluster_nodes), "[]", "", "1=a:1,2=[::1]:9193,1023=c:3", 3, "0",
+    {"node.cluster_nodes", AT(node.cluster_nodes), "[]", "", "1=a:1,2=[::1]:9193,255=c:3", 3, "0",
      "1,1"},
     {"node.prefer_configured_addresses", AT(node.prefer_configured_addresses),
      FLAG("false", "true", 1)},

@@ -52,8 +52,8 @@ TEST(config_nodes, reject_invalid_lists)
         config_case_init(&one);
         config_case_read(&one, buffer);
         config_case_check(&one, "c.json:1:28: node.cluster_nodes: found a list; allowed: a list of "
-                                "up to 256 nodes, such as [1, 2, 3] or [{\"id\": 1, \"address\": "
-                                "\"host:9193\"}], numbered from 1 to 1023");
+                                "up to 255 nodes, such as [1, 2, 3] or [{\"id\": 1, \"address\": "
+                                "\"host:9193\"}], numbered from 1 to 255");
         CHECK_INT(nodes()->count, 0);
     }
 }

@@ -117,8 +117,8 @@ TEST(config_override, rejects_invalid_and_unknown_keys)
         {"topics.defaults.sync=\"os\"", "--set: topics.defaults.sync: found '\"os\"'; allowed: "
                                         "\"always\", \"batch\" or \"os\""},
         {"node.cluster_nodes=[1, 2]",
-         "--set: node.cluster_nodes: found '[1, 2]'; allowed: up to 256 nodes with commas between, "
-         "such as 1,2,3 or 1=a:9193,2=b:9193,3=c:9193, numbered from 1 to 1023"},
+         "--set: node.cluster_nodes: found '[1, 2]'; allowed: up to 255 nodes with commas between, "
+         "such as 1,2,3 or 1=a:9193,2=b:9193,3=c:9193, numbered from 1 to 255"},
     };
 
     for (size_t index = 0; index < sizeof cases / sizeof *cases; index++) {

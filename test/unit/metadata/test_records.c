@@ -36,7 +36,7 @@ static struct metadata_record sample(enum metadata_record_kind kind)
     if (kind == METADATA_RECORD_CLUSTER) {
         decoded.as.self = (struct cluster_identity){.id = {{7, 8}}, .name = "home"};
     } else if (kind == METADATA_RECORD_NODE) {
-        decoded.as.node = (struct cluster_node){.id = {258},
+        decoded.as.node = (struct cluster_node){.id = {254},
                                                 .storage = {{9}},
                                                 .shard_count = 4,
                                                 .peer_address = "a:1",
@@ -85,7 +85,7 @@ static const struct {
      "01"
      "07080000000000000000000000000000"
      "0400686f6d65"},
-    {METADATA_RECORD_NODE, "020102",
+    {METADATA_RECORD_NODE, "0200fe",
      "01"
      "09000000000000000000000000000000"
      "04000000"

@@ -95,7 +95,7 @@ TEST(identity, round_trips_all_fields)
         .cluster = {{1, 2, 3}},
         .proposer = {{4}},
         .initial_voter_count = 2,
-        .initial_voters = {{.node = {1}, .storage = {{4}}}, {.node = {900}, .storage = {{5}}}},
+        .initial_voters = {{.node = {1}, .storage = {{4}}}, {.node = {200}, .storage = {{5}}}},
     };
     fixture_open(&fixture);
 

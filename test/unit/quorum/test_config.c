@@ -58,10 +58,10 @@ TEST(quorum_config_check, reports_invalid_members)
 {
     struct quorum_config config = make_config("ABC", 2);
     config.voters[1].node.value = 0;
-    CHECK_TEXT(error_of(&config), "voter 0: node id must be between 1 and 1023");
+    CHECK_TEXT(error_of(&config), "voter 0: node id must be between 1 and 255");
 
-    config.voters[1].node.value = 1024;
-    CHECK_TEXT(error_of(&config), "voter 1024: node id must be between 1 and 1023");
+    config.voters[1].node.value = 256;
+    CHECK_TEXT(error_of(&config), "voter 256: node id must be between 1 and 255");
 
     config = make_config("ABC", 2);
     config.voters[2].storage = (struct storage_id){{0}};
@@ -69,7 +69,7 @@ TEST(quorum_config_check, reports_invalid_members)
 
     config = make_config("ABC", 2);
     config.learner_count = 1;
-    CHECK_TEXT(error_of(&config), "learner 0: node id must be between 1 and 1023");
+    CHECK_TEXT(error_of(&config), "learner 0: node id must be between 1 and 255");
 
     config.learner_count = QUORUM_LEARNERS_MAX + 1;
     CHECK_TEXT(error_of(&config), "10 learners: the count must be between 0 and 9");

@@ -13,7 +13,7 @@ static const int32_t last_round = EPOCH_ROUNDS_MAX;
 /* QUO-1: two concurrent candidates never choose the same epoch. */
 TEST(epoch_next, is_higher_and_unique_to_the_node)
 {
-    static const int32_t nodes[] = {1, 2, 511, 1022, 1023};
+    static const int32_t nodes[] = {1, 2, 127, 254, 255};
     static const int32_t rounds[] = {1, 2, 3, 65536, EPOCH_ROUNDS_MAX - 1};
 
     static const size_t node_count = sizeof nodes / sizeof nodes[0];
@@ -48,10 +48,10 @@ TEST(epoch_next, fails_when_rounds_are_exhausted)
 {
     int32_t epoch = 77;
 
-    CHECK_INT(epoch_next(epoch_of(last_round, NODE(1)), NODE(1023), &epoch), PYR_ERR_FAILED);
+    CHECK_INT(epoch_next(epoch_of(last_round, NODE(1)), NODE(255), &epoch), PYR_ERR_FAILED);
     CHECK_INT(epoch_next(INT32_MAX, NODE(1), &epoch), PYR_ERR_FAILED);
     CHECK_INT(epoch, 77);
-    CHECK_INT(epoch_next(epoch_of(last_round - 1, NODE(1)), NODE(1023), &epoch), PYR_OK);
+    CHECK_INT(epoch_next(epoch_of(last_round - 1, NODE(1)), NODE(255), &epoch), PYR_OK);
     CHECK(epoch > 0);
 }
 
@@ -65,12 +65,13 @@ TEST(epoch_is_valid, requires_a_round_and_a_node)
         {-1, false},
         {0, false},
         {1, false}, /* No round. */
-        {1023, false},
-        {1024, false}, /* No node. */
-        {1025, true},
+        {255, false},
+        {256, false}, /* No node. */
+        {257, true},
+        {1025, true}, /* The first epoch of an embedded store of version 0.3.0. */
         {2047, true},
         {2048, false},
-        {EPOCH_ROUNDS_MAX * EPOCH_NODES + 1023, true},
+        {EPOCH_ROUNDS_MAX * EPOCH_NODES + 255, true},
         {(EPOCH_ROUNDS_MAX + 1) * EPOCH_NODES + 1, false},
         {INT32_MAX, false},
     };
@@ -85,10 +86,11 @@ TEST(epoch_is_plausible, refuses_a_round_far_above_the_receivers)
 {
     int32_t own = epoch_of(10, NODE(5));
 
-    CHECK(epoch_is_plausible(epoch_of(10 + 65536, NODE(1023)), own));
-    CHECK(!epoch_is_plausible(epoch_of(10 + 65537, NODE(1)), own));
-    CHECK(epoch_is_plausible(epoch_of(65536, NODE(1)), EPOCH_NONE));
-    CHECK(!epoch_is_plausible(epoch_of(65537, NODE(1)), EPOCH_NONE));
+    CHECK(!epoch_is_plausible(epoch_of(last_round - 2000000, NODE(1)), own));
+    CHECK(!epoch_is_plausible(epoch_of(last_round - 2000000, NODE(1)), EPOCH_NONE));
+    CHECK(!epoch_is_plausible(epoch_of(last_round - 24, NODE(1)),
+                              epoch_of(last_round - 100, NODE(1))));
+    CHECK(epoch_is_plausible(epoch_of(last_round, NODE(1)), epoch_of(last_round - 1, NODE(1))));
     CHECK(!epoch_is_plausible(INT32_MAX, own));
     CHECK(!epoch_is_plausible(-1, own));
     CHECK(!epoch_is_plausible(EPOCH_NONE, own));
@@ -98,16 +100,24 @@ TEST(epoch_is_plausible, refuses_a_round_far_above_the_receivers)
     CHECK(epoch_is_plausible(epoch_of(1, NODE(1)), epoch_of(last_round, NODE(1))));
 }
 
+TEST(epoch_is_plausible, lets_a_replica_miss_ten_years_of_one_election_a_minute)
+{
+    int32_t epoch = epoch_of(10 * 366 * 24 * 60, NODE(255));
+
+    CHECK(epoch_is_plausible(epoch, EPOCH_NONE));
+    CHECK(epoch_is_plausible(epoch, epoch_of(1, NODE(1))));
+}
+
 TEST(epoch_put_text, shows_round_and_node)
 {
     static const struct {
         int32_t epoch;
         const char *expected;
     } cases[] = {
-        {7171, "7.3"},
+        {1795, "7.3"},
         {EPOCH_NONE, "none"},
         {-1, "invalid epoch -1"},
-        {EPOCH_ROUNDS_MAX * EPOCH_NODES + 1023, "2097150.1023"},
+        {EPOCH_ROUNDS_MAX * EPOCH_NODES + 255, "8388606.255"},
     };
 
     for (size_t index = 0; index < sizeof cases / sizeof cases[0]; index++) {

@@ -146,8 +146,7 @@ TEST(voter, compares_the_last_epoch_before_the_length)
         struct quorum_position log;
         bool is_granted;
     } table[] = {
-        {{1025, 10}, true}, {{1025, 9}, false}, {{1025, 11}, true},
-        {{2049, 3}, true},  {{0, 0}, false},
+        {{257, 10}, true}, {{257, 9}, false}, {{257, 11}, true}, {{513, 3}, true}, {{0, 0}, false},
     };
 
     for (size_t row = 0; row < sizeof table / sizeof table[0]; row++) {

@@ -233,7 +233,7 @@ TEST(http, serves_prometheus_metrics)
         "\nwal_fsync_duration_seconds_sum{shard=\"0\"} 0.006000000\n",
         "\npyralog_writes_total{shard=\"0\"} 100\n",
         "\npyralog_write_duration_seconds_bucket{shard=\"0\",le=\"+Inf\"} 100\n",
-        "\nepoch_number{topic=\"orders\",partition=\"7\"} 3074\n",
+        "\nepoch_number{topic=\"orders\",partition=\"7\"} 770\n",
         "\nisr_count{topic=\"orders\",partition=\"7\"} 2\n",
         ("\npyralog_replication_lag_seconds{topic=\"orders\",partition=\"7\",node=\"3\"} "
          "0.001500000\n"),
