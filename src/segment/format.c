@@ -512,7 +512,6 @@ size_t segment_epochs_put(char *text,
                           size_t count)
 {
     ASSERT(rows || count == 0);
-    ASSERT(count <= SEGMENT_EPOCHS_MAX);
 
     if (text_bytes < (count + 1) * SEGMENT_EPOCH_ROW_BYTES_MAX) {
         return 0;

@@ -169,7 +169,7 @@ bool segment_manifest_decode(struct bytes data, struct segment_manifest *ret_man
                                         .entry_number = get_le64(data.data + 40),
                                         .record_start = {(int64_t)get_le64(data.data + 48)}};
     size_t checked = epoch_position(manifest.segment_count, manifest.epoch_count);
-    if (manifest.epoch_count > SEGMENT_EPOCHS_MAX || checked + CRC_BYTES > data.count ||
+    if (manifest.epoch_count > EPOCH_ROUNDS_MAX || checked + CRC_BYTES > data.count ||
         get_le32(data.data + checked) != checksum_crc32c(0, (struct bytes){data.data, checked})) {
         return false;
     }

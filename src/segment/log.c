@@ -58,11 +58,7 @@ enum pyr_err segment_log_reserve(struct segment_log *log, size_t count)
 enum pyr_err segment_log_reserve_epochs(struct segment_log *log, size_t count)
 {
     ASSERT(count > 0);
-    ASSERT(log->epoch_count <= SEGMENT_EPOCHS_MAX);
 
-    if (log->epoch_count + count > SEGMENT_EPOCHS_MAX) {
-        return PYR_ERR_TOO_LARGE;
-    }
     bool has_space =
         IO_RESERVE(log->io, &log->epochs, &log->epoch_capacity, log->epoch_count + count);
     return has_space ? PYR_OK : PYR_ERR_NO_MEMORY;

@@ -61,9 +61,6 @@
 /* Read size for compaction and searches, unless a batch is larger. */
 #define SEGMENT_READ_BYTES (1 * MIB)
 
-/* Maximum entries in an epoch table: one for each leader epoch that wrote data. */
-#define SEGMENT_EPOCHS_MAX 65536
-
 /* CLOCK_RECORD_INTERVAL_MS is the interval between control records that store the time in a log.
  * Two stored times that differ by more than CLOCK_STEP_MS_MAX are not from the same clock. */
 #define CLOCK_RECORD_INTERVAL_MS INT64_C(1000)

@@ -71,6 +71,7 @@ void trio_start(int number)
     struct test_replica *node = &trio.nodes[number];
     shard_case_init(&node->fixture, node->disk, (uint64_t)number + 1 + 7 * node->starts);
     node->fixture.mask = 0;
+    node->fixture.wal_file_bytes = trio.wal_file_bytes;
     node->fixture.inline_from = trio.inline_mask >> number & 1;
     node->fixture.cache_bytes_max = trio.cache_bytes;
     const struct partition_options options = {.policy = PARTITION_POLICY_ALWAYS,
@@ -190,6 +191,7 @@ void trio_init_polling(int32_t write_quorum)
 
 void trio_deinit(void)
 {
+    trio.wal_file_bytes = 0;
     for (int number = 0; number < REPLICAS; number++) {
         trio_stop(number, false);
         sim_disk_destroy(trio.nodes[number].disk);

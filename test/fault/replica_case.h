@@ -59,6 +59,7 @@ struct trio {
     uint64_t cache_bytes;
     uint64_t state_save_bytes; /* See struct replica_options. Applies at the next start. */
     uint64_t segment_bytes;    /* Applies at the next start. */
+    uint32_t wal_file_bytes;   /* 0 for small files. Set it before the first start. */
     uint32_t inline_mask;      /* The replicas that create their log inline. */
     bool is_compacted;         /* Applies at the next start. */
     bool polls_heartbeats;     /* Replicas poll for heartbeats instead of being notified of each. */

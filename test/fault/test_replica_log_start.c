@@ -498,3 +498,65 @@ TEST(replica_log_start, keeps_tail_when_first_segment_is_corrupt)
     check_replicas(one);
     trio_deinit();
 }
+
+/* -- Many elections -- */
+
+/* Start three replicas, of which the first two have had one election a minute for ten years. */
+static int begin_after_ten_years(void)
+{
+    trio_init(2, 0);
+    node_of(2)->is_isolated = true;
+    for (int number = 0; number < 2; number++) {
+        consensus_set_epoch_floor(&node_of(number)->replica->consensus,
+                                  epoch_of(10 * 366 * 24 * 60, node_of(number)->self.node));
+    }
+    int leader = trio_await_leader();
+    node_of(2)->is_isolated = false;
+    trio_await_sync();
+    return leader;
+}
+
+static int elect_next(int leader)
+{
+    int next = (leader + 1) % REPLICAS;
+
+    replica_transfer_leadership(node_of(leader)->replica, &node_of(next)->self);
+    leader = trio_await_leader();
+    trio_await_sync();
+    return leader;
+}
+
+TEST(replica_epochs, are_dropped_with_their_records)
+{
+    int leader = begin_after_ten_years();
+
+    for (int election = 0; election < 20; election++) {
+        leader = elect_next(leader);
+        trio_append_many(leader, 0, 8);
+        trio_await_sync();
+        delete_before(leader, node_of(leader)->log->offset_committed);
+    }
+    for (int number = 0; number < REPLICAS; number++) {
+        CHECK(replica_status(node_of(number)->replica).epochs->count < 16);
+    }
+    trio_deinit();
+}
+
+SLOW_TEST(replica_epochs, have_no_limit_while_their_records_stay)
+{
+    trio.wal_file_bytes = 8 << 20; /* Each checkpoint writes all epochs, so make them rare. */
+    int leader = trio_init_small(64 << 20);
+
+    while (replica_status(node_of(leader)->replica).epochs->count < 66000) {
+        leader = elect_next(leader);
+    }
+    for (int number = 0; number < REPLICAS; number++) {
+        trio_stop(number, number == leader);
+    }
+    for (int number = 0; number < REPLICAS; number++) {
+        trio_start(number);
+    }
+    trio_append_many(trio_await_leader(), 0, 1);
+    trio_await_sync();
+    trio_deinit();
+}

@@ -6,8 +6,6 @@
  * If the start of the log has been deleted, the table also holds the epoch of the batch just before
  * the first remaining one, because peers ask about that position.
  */
-#include <inttypes.h>
-
 #include "io/grow.h"
 #include "partition/replica/internal.h"
 #include "record/batch.h"
@@ -30,29 +28,19 @@ static bool table_resize(struct replica *replica, uint32_t count_max)
     return true;
 }
 
-bool replica_epochs_grow(struct replica *replica)
+void replica_epochs_grow(struct replica *replica)
 {
     struct epoch_table *table = &replica->consensus.epochs;
     ASSERT(table->rows == replica->rows);
     ASSERT(table->count <= table->count_max);
 
     if (table->count_max - table->count >= ROWS_SPARE) {
-        return true;
-    }
-    if (table->count_max < SEGMENT_EPOCHS_MAX) {
-        (void)table_resize(replica, 2 * table->count_max);
-        return true;
+        return;
     }
     epochs_drop_before(table, replica->consensus.log_start.end);
     if (table->count_max - table->count < ROWS_SPARE) {
-        struct pyr_error error;
-        (void)err_set(&error, PYR_ERR_FAILED,
-                      "log '%s' has %" PRIu32 " leader epochs and cannot track any more",
-                      replica->partition->name, table->count);
-        replica_fail(replica, &error);
-        return false;
+        (void)table_resize(replica, 2 * table->count_max);
     }
-    return true;
 }
 
 bool replica_epochs_reserve(struct replica *replica, uint32_t count)

@@ -307,11 +307,9 @@ struct quorum_position replica_first_position(const struct partition *partition)
 /** Fill @table with the epochs of @partition. Its capacity must be replica_epochs_count(). */
 void replica_epochs_fill(const struct partition *partition, struct epoch_table *table);
 
-/** Grow @replica's table of leader epochs if it is nearly full. At its maximum size, drop the
- * epochs below the log start instead. If that frees too little, mark @replica as failed and return
- * false. Running out of memory is not an error: the replica just rejects appends and does not
- * campaign until a later call grows the table. */
-bool replica_epochs_grow(struct replica *replica);
+/** Make space for the epochs that one consensus step can add, first by dropping those of deleted
+ * records. If memory is short, the replica takes no part in a new epoch until a later call. */
+void replica_epochs_grow(struct replica *replica);
 
 /** Make space in the epoch table for the @count epochs of new segments. Returns false if out of
  * memory. */

@@ -385,9 +385,7 @@ static void core_step(struct replica *replica, struct consensus_event *event, st
     ASSERT(!replica_has_deferred(replica) || event->kind == CONSENSUS_EVENT_DURABLE);
     ASSERT(replica->failure.code == PYR_OK);
 
-    if (!replica_epochs_grow(replica)) {
-        return;
-    }
+    replica_epochs_grow(replica);
     event->now_ns = replica_now_ns(replica);
     consensus_step(&replica->consensus, event);
     if (event->kind == CONSENSUS_EVENT_CONFIG) {
