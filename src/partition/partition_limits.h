@@ -204,6 +204,10 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define SCRUB_FIRST_NS       UINT64_C(60000000000)
 #define SCRUB_YIELD_NS       UINT64_C(100000000)
 
+/* The scrub rate that may keep a disk busy all the time. A lower rate gets that share of the disk's
+ * time, so the default gets a tenth. */
+#define SCRUB_FULL_TIME_BYTES_PER_S ((uint64_t)(40 * MIB))
+
 /* How often a node checks that the files of a WAL still exist, while it writes to that WAL. */
 #define WAL_CHECK_NS UINT64_C(1000000000)
 

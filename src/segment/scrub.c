@@ -178,7 +178,9 @@ void segment_scrub_run(struct segment_scrub *scrub)
     ASSERT(scrub->view.segment);
     ASSERT(!scrub->view.handle);
 
+    uint64_t start_ns = io_now_mono_ns(scrub->view.io);
     scrub->err = step(scrub, &scrub->error);
+    scrub->duration_ns = io_now_mono_ns(scrub->view.io) - start_ns;
     scrub->offset_corrupt = scrub->offset;
     scrub->lacks_files =
         scrub->err != PYR_OK &&

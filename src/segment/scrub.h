@@ -35,6 +35,7 @@ struct segment_scrub {
     /* Results of a step. */
     uint64_t bytes;         /* Bytes that the step read and checked. */
     uint64_t batches;       /* Batches checked. */
+    uint64_t duration_ns;   /* How long the step ran. */
     int64_t segment;        /* Base offset of the segment. */
     int64_t offset_corrupt; /* First unreadable offset, after PYR_ERR_CORRUPT or PYR_ERR_IO. */
 };

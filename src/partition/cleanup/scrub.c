@@ -3,8 +3,9 @@
  * The scrub: periodically reads all logs of a shard to detect silent corruption.
  *
  * A pass reads the segments in small background jobs, spaced out to match the configured byte rate.
- * It yields while flushes or checkpoints need the disk or the job slots, and while the disk is
- * full.
+ * On a slow disk they are further apart, so that the scrub takes a bounded share of the disk's time
+ * even if there is so much data that one pass follows another. It yields while flushes or
+ * checkpoints need the disk or the job slots, and while the disk is full.
  *
  * Corruption and read errors are counted, the first message is kept, and the pass continues with
  * the next segment. The scrub changes nothing, because the damaged data may be the only copy; a
@@ -17,6 +18,7 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "partition/cleanup/internal.h"
 #include "partition/replica/replica.h"
 #include "segment/mirror.h"
@@ -201,6 +203,17 @@ static void scrub_record_error(struct partition *partition,
     partition_report_scrub_damage(partition, scrub->inner.segment, scrub->inner.offset_corrupt);
 }
 
+/* Return the time from the start of a step that read @bytes in @duration_ns to that of the next. */
+static uint64_t step_period_ns(const struct shard *shard, uint64_t bytes, uint64_t duration_ns)
+{
+    uint64_t rate = shard->options.scrub_bytes_per_s;
+    /* Opening many small files has a cost too. */
+    uint64_t by_bytes_ns = MAX(bytes, SCRUB_COST_BYTES_MIN) * NS_PER_S / rate;
+    uint64_t by_time_ns = duration_ns * (SCRUB_FULL_TIME_BYTES_PER_S / rate);
+
+    return MAX(by_bytes_ns, by_time_ns);
+}
+
 /* Record the result of a scrub step and schedule the next one. */
 static void scrub_apply(struct shard *shard, struct work *work)
 {
@@ -222,10 +235,7 @@ static void scrub_apply(struct shard *shard, struct work *work)
     if (shard->is_stopping || shard->options.scrub_bytes_per_s == 0) {
         return;
     }
-    /* Count each step as at least SCRUB_COST_BYTES_MIN against the scrub's rate limit, because
-     * opening many small files has a cost too. */
-    uint64_t cost_bytes = MAX(bytes, SCRUB_COST_BYTES_MIN);
-    uint64_t wait_ns = cost_bytes * UINT64_C(1000000000) / shard->options.scrub_bytes_per_s;
+    uint64_t wait_ns = step_period_ns(shard, bytes, scrub->inner.duration_ns);
     wait_ns = err_is_shortage(err) && wait_ns < SCRUB_YIELD_NS ? SCRUB_YIELD_NS : wait_ns;
     scrub_schedule(shard, scrub->step_ns + wait_ns);
 }

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "base/limits.h"
+#include "config/config_limits.h"
 #include "fault/shard_case.h"
 #include "io/testing.h"
 #include "lib/case.h"
@@ -185,6 +186,27 @@ TEST(scrub, keeps_its_rate)
     uint64_t read = report_of(&life).bytes - begin_bytes;
     CHECK(read <= (20 * 64 << 10) + 2 * SCRUB_STEP_BYTES);
     CHECK(read >= 10 * 64 << 10);
+    shard_case_destroy(&life);
+}
+
+/* The passes follow each other at once, as they do if one takes longer than the interval. */
+TEST(scrub, takes_a_tenth_of_the_time_of_a_slow_disk)
+{
+    struct shard_fixture life;
+    open_store(&life, sim_disk_create(), SCRUB_BYTES_PER_S_DEFAULT, 1);
+    fill(&life, 0, 30);
+    run_passes(&life, 1);
+    sim_fault_add(life.sim, &(struct sim_fault){.kind = SIM_READ,
+                                                .name = ".log",
+                                                .times = UINT64_MAX,
+                                                .effect = SIM_SLOW,
+                                                .delay_ns = SECOND_NS / 20});
+    uint64_t begin_ns = io_now_mono_ns(life.io);
+
+    run_passes(&life, 1);
+
+    uint64_t busy_ns = segment_log_segments(life.logs[0]->segments) * (SECOND_NS / 20);
+    CHECK(io_now_mono_ns(life.io) - begin_ns >= 10 * busy_ns);
     shard_case_destroy(&life);
 }
 
