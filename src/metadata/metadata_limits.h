@@ -41,3 +41,6 @@
 /* Recent metadata changes that are kept individually. A reader that is further behind rescans
  * everything. */
 #define CLUSTER_CHANGES_MAX 16384
+
+/* Topics that the controller compares with the defaults at a time. */
+#define INHERITANCE_TOPICS_PER_STEP 256

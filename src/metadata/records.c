@@ -168,8 +168,8 @@ static void code_overrides(struct codec *codec, struct topic_overrides *override
     code_bytes(codec, overrides->data, bytes);
     int last_key = -1;
     size_t at = 0;
-    while (at < bytes && (uint8_t)overrides->data[at] > last_key) {
-        last_key = (uint8_t)overrides->data[at];
+    while (at < bytes && (overrides->data[at] & TOPIC_OVERRIDE_KEY_MASK) > last_key) {
+        last_key = overrides->data[at] & TOPIC_OVERRIDE_KEY_MASK;
         at += strnlen(overrides->data + at + 1, bytes - at - 1) + 2;
     }
     require(codec, at == bytes);

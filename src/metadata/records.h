@@ -131,8 +131,11 @@ enum cluster_topic_state {
 /* How many settings a topic's record holds as numbers, apart from the quorums. */
 enum { TOPIC_NUMBER_COUNT = 12 };
 
-/* The topic settings that were set explicitly; see metadata/topic_settings.h. Each is stored as a
- * one-byte key followed by its value as a NUL-terminated string. They are sorted by key. */
+/* The first byte of a stored setting: its key, and whether the value is a copy of the default. */
+enum { TOPIC_OVERRIDE_KEY_MASK = 0x7f, TOPIC_OVERRIDE_INHERITED = 0x80 };
+
+/* The topic settings that are stored as text; see metadata/topic_settings.h. Each is one byte with
+ * its key, followed by its value as a NUL-terminated string. They are sorted by key. */
 struct topic_overrides {
     uint16_t bytes;
     char data[TOPIC_OVERRIDES_BYTES_MAX];

@@ -12,22 +12,37 @@
 
 /* -- Overrides -- */
 
+ASSERT_STATIC((int)TOPIC_CONFIG_COUNT <= TOPIC_OVERRIDE_KEY_MASK, "a key has seven bits");
+
+static uint32_t key_at(const struct topic_overrides *overrides, size_t at)
+{
+    return (uint8_t)overrides->data[at] & TOPIC_OVERRIDE_KEY_MASK;
+}
+
 /* Return the position of the first override whose key is at least @key, or the end. */
 static size_t find_override(const struct topic_overrides *overrides, uint32_t key)
 {
     size_t at = 0;
-    while (at < overrides->bytes && (uint8_t)overrides->data[at] < key) {
+    while (at < overrides->bytes && key_at(overrides, at) < key) {
         at += strlen(overrides->data + at + 1) + 2;
     }
     return at;
 }
 
-const char *topic_config_override(const struct cluster_topic *topic, enum topic_config key)
+/* Return the text that @topic stores for @key, which may be inherited, or NULL. */
+static const char *stored_text(const struct cluster_topic *topic, enum topic_config key)
 {
     const struct topic_overrides *overrides = &topic->overrides;
     size_t at = find_override(overrides, key);
-    bool is_set = at < overrides->bytes && (uint8_t)overrides->data[at] == key;
-    return is_set ? overrides->data + at + 1 : NULL;
+    bool is_stored = at < overrides->bytes && key_at(overrides, at) == key;
+    return is_stored ? overrides->data + at + 1 : NULL;
+}
+
+const char *topic_config_override(const struct cluster_topic *topic, enum topic_config key)
+{
+    const char *text = stored_text(topic, key);
+    bool is_inherited = text && (text[-1] & TOPIC_OVERRIDE_INHERITED) != 0;
+    return is_inherited ? NULL : text;
 }
 
 static void remove_override(struct cluster_topic *topic, uint32_t key)
@@ -63,6 +78,18 @@ static enum pyr_err put_override(struct cluster_topic *topic,
     return PYR_OK;
 }
 
+static enum pyr_err put_inherited(struct cluster_topic *topic,
+                                  uint32_t key,
+                                  const char *text,
+                                  struct pyr_error *reterr)
+{
+    struct topic_overrides *overrides = &topic->overrides;
+
+    TRY(put_override(topic, key, text, reterr));
+    overrides->data[find_override(overrides, key)] = (char)(key | TOPIC_OVERRIDE_INHERITED);
+    return PYR_OK;
+}
+
 /* -- The owner -- */
 
 uint64_t topic_account(const struct cluster_topic *topic)
@@ -74,10 +101,10 @@ uint64_t topic_account(const struct cluster_topic *topic)
 
 /* -- Values -- */
 
-/* Return the number of the override of @key, or else that of the built-in default. */
+/* Return the number of the stored text of @key, or else that of the built-in default. */
 static int64_t parse_override(const struct cluster_topic *topic, enum topic_config key)
 {
-    const char *text = topic_config_override(topic, key);
+    const char *text = stored_text(topic, key);
     const char *standard = topic_config_info(key)->standard;
     int64_t number = topic->rules.write_quorum; /* The default of min.insync.replicas. */
 
@@ -110,8 +137,10 @@ int64_t topic_config_number(const struct cluster_topic *topic, enum topic_config
 
 bool topic_config_has_configured_default(const struct cluster_topic *topic, enum topic_config key)
 {
-    return topic_number_index(key) >= 0 &&
-           topic_config_number(topic, key) != parse_override(topic, key);
+    if (topic_number_index(key) < 0) {
+        return stored_text(topic, key) != NULL;
+    }
+    return topic_config_number(topic, key) != parse_override(topic, key);
 }
 
 /* Store @number as the value of @key, if the record of @topic has a place for it. */
@@ -153,7 +182,7 @@ int32_t topic_config_quorum_min(const struct cluster_topic *topic)
 
 int32_t topic_config_in_sync_min(const struct cluster_topic *topic, int32_t count)
 {
-    bool is_set = topic_config_override(topic, TOPIC_CONFIG_MIN_IN_SYNC) != NULL;
+    bool is_set = stored_text(topic, TOPIC_CONFIG_MIN_IN_SYNC) != NULL;
     int64_t least = is_set ? topic_config_number(topic, TOPIC_CONFIG_MIN_IN_SYNC) : 1;
     return least < count ? (int32_t)least : count;
 }
@@ -237,7 +266,7 @@ struct cluster_topic topic_from_defaults(const struct topic_defaults *defaults, 
         } else if (number != built_in ||
                    (key == TOPIC_CONFIG_MIN_IN_SYNC && defaults->is_set[key])) {
             enum pyr_err err =
-                put_override(&topic, key, topic_config_format(key, number).text, NULL);
+                put_inherited(&topic, key, topic_config_format(key, number).text, NULL);
             ASSERT(err == PYR_OK);
         }
     }
@@ -283,10 +312,10 @@ static enum pyr_err apply_change(struct editor *editor,
     }
     editor->is_changed[key] = true;
     if (change->action == TOPIC_CONFIG_ACTION_DELETE) {
-        const char *inherited = topic_config_override(editor->edit->defaults, key);
+        const char *inherited = stored_text(editor->edit->defaults, key);
         remove_override(topic, key);
         if (inherited) {
-            TRY(put_override(topic, key, inherited, reterr));
+            TRY(put_inherited(topic, key, inherited, reterr));
         }
         return PYR_OK;
     }
@@ -345,6 +374,30 @@ static bool applies_retention(const struct cluster_topic *topic)
     const char *policy = topic_config_override(topic, TOPIC_CONFIG_CLEANUP);
     bool is_empty = policy && !policy[0];
     return !is_empty && topic_config_number(topic, TOPIC_CONFIG_CLEANUP) != PYR_CLEANUP_COMPACT;
+}
+
+bool topic_config_is_outdated(const struct cluster_topic *topic,
+                              const struct cluster_topic *defaults,
+                              enum topic_config key)
+{
+    bool is_limit = key == TOPIC_CONFIG_RETENTION_MS || key == TOPIC_CONFIG_RETENTION_BYTES;
+
+    if (topic_config_override(topic, key) || (is_limit && !applies_retention(topic))) {
+        return false;
+    }
+    if (topic_number_index(key) >= 0) {
+        int64_t number = topic_config_number(defaults, key);
+        if (key == TOPIC_CONFIG_CLEANUP && number == 0) {
+            number = PYR_CLEANUP_DELETE; /* A topic stores an empty policy as `delete`. */
+        }
+        return topic_config_number(topic, key) != number;
+    }
+    const char *current = stored_text(topic, key);
+    const char *wanted = stored_text(defaults, key);
+    if (current && wanted) {
+        return strcmp(current, wanted) != 0;
+    }
+    return current || wanted;
 }
 
 /* As in Kafka, the retention limit @key stays set but is not applied while cleanup.policy lacks

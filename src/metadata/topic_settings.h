@@ -4,12 +4,11 @@
  *
  * A topic's "overrides" are the settings that were set explicitly. They are kept as text, so that a
  * client reads back what it wrote, even if Pyralog ignores or rounds the value. Every change is a
- * change of overrides. The other settings keep the defaults that applied when the topic was
- * created.
+ * change of overrides. The other settings follow the cluster's defaults (metadata/inheritance.h).
  *
- * The topic's record also holds the numbers of the most common settings (`rules` and `numbers`),
- * which preserve those defaults. Any other setting whose default is not the built-in one becomes an
- * override instead.
+ * The topic's record holds a copy of those defaults, so that all nodes use the same values. The
+ * most common settings are there as numbers (`rules` and `numbers`). Any other default that is not
+ * the built-in one is stored among the overrides, and marked as inherited.
  *
  * Invariants:
  *   TCF-1  The numbers in a topic's record agree with its overrides.
@@ -52,6 +51,11 @@ int64_t topic_config_number(const struct cluster_topic *topic, enum topic_config
 
 /** Return whether @key, which has no override on @topic, differs from its built-in default. */
 bool topic_config_has_configured_default(const struct cluster_topic *topic, enum topic_config key);
+
+/** Return whether @topic has not set @key, and its value differs from that in @defaults. */
+bool topic_config_is_outdated(const struct cluster_topic *topic,
+                              const struct cluster_topic *defaults,
+                              enum topic_config key);
 
 /** Return min.insync.replicas of @topic, capped at its replication factor; 1 if it is unset. */
 int32_t topic_config_quorum_min(const struct cluster_topic *topic);

@@ -508,6 +508,23 @@ __attribute__((noinline)) static enum pyr_err check_replica_counts(
     return PYR_OK;
 }
 
+bool cluster_topic_try_reset(const struct controller_ctx *ctx,
+                             struct cluster_topic *topic,
+                             struct topic_config_changes resets)
+{
+    struct cluster_topic changed = *topic;
+
+    if (configure(ctx, &changed, (struct topic_edit){.configs = resets}, NULL) != PYR_OK) {
+        return false;
+    }
+    bool keeps_quorum = changed.rules.write_quorum == topic->rules.write_quorum;
+    if (!keeps_quorum || check_replica_counts(ctx->meta, &changed, NULL) != PYR_OK) {
+        return false;
+    }
+    *topic = changed;
+    return true;
+}
+
 /* A topic's settings are changing from @before to result->topic. Add to @result the metadata
  * records for the partitions that this creates or whose replicas it changes. */
 static enum pyr_err alter_replicas(const struct controller_ctx *ctx,

@@ -63,8 +63,7 @@ struct controller_ctx {
     uint64_t budget_bytes;   /* The smallest memory budget of any node, or 0 for no limit. */
     bool has_store;          /* This node has an object store. */
     struct bytes_mut memory; /* Buffer for the batch, of CLUSTER_DECISION_BYTES_MAX bytes. */
-    /* The node's defaults for new topics. A topic also reverts to these defaults when one of its
-     * configuration overrides is deleted. */
+    /* The node's defaults for the settings that a topic has not set. */
     struct topic_defaults defaults;
     const struct cluster_config *node_config; /* The node's own settings. May be NULL. */
     struct account_viewer requester;          /* The client that gets the error messages. */
@@ -167,6 +166,12 @@ MUST_CHECK enum pyr_err cluster_topic_alter(const struct controller_ctx *ctx,
                                             const struct cluster_alter_request *alteration,
                                             struct controller_result *ret_result,
                                             struct pyr_error *reterr);
+
+/** Apply @resets to @topic, and return true. Return false and change nothing if the result would be
+ * invalid, or have another write quorum. */
+bool cluster_topic_try_reset(const struct controller_ctx *ctx,
+                             struct cluster_topic *topic,
+                             struct topic_config_changes resets);
 
 /** Give the internal topic @name the default replication factor, or one replica per active node if
  * that is less. A single replica is not raised to two, which would tolerate no failure either.

@@ -110,7 +110,7 @@ class KafkaAdmin(unittest.TestCase):
         return [[replica["id"] for replica in row["replicas"]] for row in rows]
 
     def test_cluster_settings(self):
-        """cluster settings: changes are checked as a whole, reach every node and new topics, survive a restart, and can be undone"""
+        """cluster settings: changes are checked as a whole, reach every node and topic, survive a restart, and can be undone"""
         self.cluster = self.enterContext(harness.Cluster(3, {"kafka.default_partitions": 2}, with_proxy=False))
         self.cluster.start()
 
@@ -143,7 +143,9 @@ class KafkaAdmin(unittest.TestCase):
             self.assertEqual([topic[name][0] for name in ("retention.ms", "max.message.bytes", "min.insync.replicas")], ["7200000", "5000", "3"])
         self.assertNotIn("min.insync.replicas", self.native("topic", "alter", "new", "--write-quorum=1", "--read-quorum=3"))
         self.native("config", "set", "min.insync.replicas=2")
-        self.assertIn("min.insync.replicas=2", self.native("topic", "create", "newer"))
+        with Admin(self.cluster.kafka_bootstrap) as admin:
+            harness.wait_for("the older topic has the default", lambda: admin.describe("large")["min.insync.replicas"][0] == "2")
+            self.assertEqual(admin.describe("new")["min.insync.replicas"][0], "1")  # Its write quorum allows no more.
         self.assertRegex(self.native("config", "unset", *changed()), "kafka.default_partitions +2 +node")
         self.assertEqual(changed(), {})
 

@@ -25,7 +25,7 @@ static const char *scope_of(const struct wire_cluster_setting *row)
     if (memchr(row->name.data, '@', row->name.count)) {
         return "one node";
     }
-    return row->is_topic_default ? "new topics" : "all nodes";
+    return row->is_topic_default ? "topics" : "all nodes";
 }
 
 /* Send the request @alter and print the settings that it changed, or print all if it is NULL. */
@@ -107,7 +107,8 @@ const struct args_command config_set_command = {
     .summary = "change settings on all nodes, without a restart",
     .usage = LINES("pyralog config set SETTING=VALUE..."),
     .about = LINES("Makes all of the changes, or none. They survive restarts and override each",
-                   "node's configuration. A topic default does not change existing topics.",
+                   "node's configuration. A topic default also changes the existing topics that",
+                   "have no value of their own, so a lower retention limit deletes their records.",
                    "SETTING@NODE changes a setting for one node only."),
     COMMON_OPTIONS(settings_table),
     .operand = "SETTING",

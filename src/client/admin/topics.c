@@ -428,6 +428,14 @@ static enum pyr_err take_topic_options(struct client_topic_change *change,
     if (options->sync != PYR_SYNC_DEFAULT) {
         client_topic_ensure_number(change, TOPIC_CONFIG_SYNC, options->sync);
     }
+    /* What the creator has chosen must outlast a change of the default, even if it equals the
+     * current one. The options of an existing topic may merely have been read back. */
+    for (uint32_t index = 0; is_new && index < change->config_count; index++) {
+        struct wire_config_change *row = &change->configs[index];
+        if (topic_config_info(topic_config_find(row->name))->node_key) {
+            row->action = TOPIC_CONFIG_ACTION_SET;
+        }
+    }
     return PYR_OK;
 }
 

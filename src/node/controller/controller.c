@@ -7,7 +7,7 @@
  * appended only if the log has not grown meanwhile; otherwise the request is evaluated again. The
  * response and the next change wait until the records are committed and applied (DCN-1 in
  * metadata/result.h). Periodic tasks register the cluster and its nodes, advance reassignments,
- * replicate `__offsets` and purge deleted topics.
+ * replicate `__offsets`, purge deleted topics and pass changed defaults on to the topics.
  */
 #include <stdio.h>
 #include <string.h>
@@ -209,6 +209,7 @@ enum pyr_err controller_change_config(struct metadata_manager *manager,
         err = group_config_alter(ctx, &request, &alteration, &manager->change, reterr);
     } else {
         err = cluster_config_alter(ctx, &request, changes, &manager->change, reterr);
+        manager->periodic_ns = 0; /* The topics get a new default without delay. */
     }
     if (err == PYR_ERR_INVALID) {
         *ctx->ret_rejected = REQUEST_PART_CONFIG;
@@ -328,6 +329,17 @@ static enum pyr_err purge_topics(struct metadata_manager *manager,
     return cluster_purge_expired_topics(ctx, grace_ms, &manager->change, reterr);
 }
 
+static void apply_topic_defaults(struct metadata_manager *manager, const struct controller_ctx *ctx)
+{
+    uint32_t count = inheritance_continue(&manager->inheritance, ctx, &manager->change);
+
+    if (count > 0) {
+        broker_log(manager->broker, "topic_defaults_applied",
+                   "applying changed defaults to %s, including '%s'", plural(count, "topic").text,
+                   manager->change.topic.name);
+    }
+}
+
 static enum pyr_err evaluate_maintenance(struct metadata_manager *manager,
                                          const struct controller_ctx *ctx,
                                          struct pyr_error *reterr)
@@ -357,6 +369,9 @@ static enum pyr_err evaluate_maintenance(struct metadata_manager *manager,
     }
     if (manager->change.batch.count == 0) {
         TRY(features_maintain_metadata(manager->broker, ctx, &manager->change, reterr));
+    }
+    if (manager->change.batch.count == 0) {
+        apply_topic_defaults(manager, ctx);
     }
     return PYR_OK;
 }

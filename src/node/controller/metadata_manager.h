@@ -19,6 +19,7 @@
 #pragma once
 
 #include "metadata/decommission.h"
+#include "metadata/inheritance.h"
 #include "metadata/move_throttle.h"
 #include "metadata/nodes.h"
 #include "node/controller/bootstrap.h"
@@ -96,6 +97,7 @@ struct metadata_manager {
     bool has_down_timers;
     uint64_t periodic_ns; /* When periodic tasks run next. */
     bool was_periodic;    /* The last metadata change came from a periodic task, not a request. */
+    struct inheritance inheritance;
     uint32_t completed_move_count; /* Completed reassignments not yet recorded. */
     struct cluster_reassignment_done completed_moves[COMPLETED_MOVES_MAX];
     uint64_t open_ns; /* Earliest retry after the log failed to open. */

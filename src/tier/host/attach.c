@@ -115,7 +115,7 @@ static bool is_saved(const struct cluster_topic *topic, enum topic_config key, c
          topic_config_number(topic, key) > BATCH_BYTES_MAX)) {
         return false;
     }
-    return topic_config_override(topic, key) ||
+    return topic_config_override(topic, key) || topic_config_has_configured_default(topic, key) ||
            (info->standard && strcmp(text, info->standard) != 0);
 }
 

@@ -9,6 +9,7 @@
 #include "base/strbuf.h"
 #include "lib/case.h"
 #include "metadata/decommission.h"
+#include "metadata/inheritance.h"
 #include "metadata_case.h"
 #include "pyralog/client.h"
 #include "wire/topic_row.h"
@@ -479,17 +480,86 @@ TEST(topic_config, follows_native_changes)
     fixture_destroy(test.fixture);
 }
 
-TEST(topic_config, keeps_the_default_of_a_setting_that_has_no_number_in_the_record)
+/* Let a new controller pass the defaults on, and return the number of topics that change. Its first
+ * batch fails to commit. Covers metadata/inheritance.c. */
+static uint32_t inherit(struct config_case *test)
+{
+    struct inheritance walk = {0};
+    struct controller_result result;
+    uint32_t total = 0;
+
+    (void)inheritance_continue(&walk, &test->ctx, &result);
+    for (int step = 0; step < 8; step++) {
+        uint32_t count = inheritance_continue(&walk, &test->ctx, &result);
+        if (count > 0) {
+            commit(test, &result);
+        }
+        total += count;
+    }
+    return total;
+}
+
+TEST(topic_config, follows_the_defaults_unless_it_is_set)
 {
     struct config_case test;
     case_begin(&test);
     set_default(&test, TOPIC_CONFIG_MAX_MESSAGE_BYTES, 100);
     CHECK_INT(create(&test, (struct cluster_create_request){0}), PYR_OK);
+    CHECK_INT(change(&test, set("retention.bytes", "-1")), PYR_OK);
+    CHECK_INT(inherit(&test), 0);
+
     set_default(&test, TOPIC_CONFIG_MAX_MESSAGE_BYTES, 200);
-    CHECK_INT(change(&test, set("retention.ms", "5")), PYR_OK);
-    CHECK_VALUE(&test, MAX_MESSAGE_BYTES, "100");
-    CHECK_INT(change(&test, unset("max.message.bytes")), PYR_OK);
+    set_default(&test, TOPIC_CONFIG_MIN_IN_SYNC, 3);
+    set_default(&test, TOPIC_CONFIG_RETENTION_MS, 5000);
+    set_default(&test, TOPIC_CONFIG_RETENTION_BYTES, 9000);
+    CHECK_INT(inherit(&test), 1);
     CHECK_VALUE(&test, MAX_MESSAGE_BYTES, "200");
+    CHECK_VALUE(&test, RETENTION_MS, "5000");
+    CHECK_VALUE(&test, RETENTION_BYTES, "-1");
+    CHECK_INT(topic_config_quorum_min(&test.topic), 3);
+    CHECK(!topic_config_override(&test.topic, TOPIC_CONFIG_MAX_MESSAGE_BYTES));
+
+    CHECK_INT(change(&test, set("max.message.bytes", "200")), PYR_OK);
+    test.ctx.defaults = (struct topic_defaults){0};
+    CHECK_INT(inherit(&test), 1);
+    CHECK_VALUE(&test, MAX_MESSAGE_BYTES, "200");
+    CHECK_VALUE(&test, RETENTION_MS, "-1");
+    CHECK_INT(topic_config_quorum_min(&test.topic), 1);
+    fixture_destroy(test.fixture);
+}
+
+TEST(topic_config, follows_no_default_that_conflicts)
+{
+    struct config_case test;
+    case_begin(&test);
+    set_default(&test, TOPIC_CONFIG_CLEANUP, PYR_CLEANUP_COMPACT);
+    CHECK_INT(
+        create(&test, (struct cluster_create_request){.name = OFFSETS_TOPIC, .is_internal = true}),
+        PYR_OK);
+    CHECK_INT(create(&test, (struct cluster_create_request){0}), PYR_OK);
+    CHECK_INT(change(&test, set("pyralog.table", "true")), PYR_OK);
+
+    set_default(&test, TOPIC_CONFIG_CLEANUP, PYR_CLEANUP_DELETE);
+    set_default(&test, TOPIC_CONFIG_RETENTION_MS, 5000);
+    set_default(&test, TOPIC_CONFIG_SEGMENT_BYTES, 8192);
+    CHECK_INT(inherit(&test), 1);
+    CHECK_VALUE(&test, CLEANUP, "compact");
+    CHECK_VALUE(&test, RETENTION_MS, "-1");
+    CHECK_VALUE(&test, SEGMENT_BYTES, "8192");
+    fixture_destroy(test.fixture);
+}
+
+TEST(topic_config, follows_the_defaults_in_more_topics_than_one_step_checks)
+{
+    struct config_case test;
+    char name[16];
+    case_begin(&test);
+    for (int number = 0; number <= INHERITANCE_TOPICS_PER_STEP; number++) {
+        (void)snprintf(name, sizeof name, "t%d", number);
+        CHECK_INT(create(&test, (struct cluster_create_request){.name = name}), PYR_OK);
+    }
+    set_default(&test, TOPIC_CONFIG_RETENTION_MS, 5000);
+    CHECK_INT(inherit(&test), INHERITANCE_TOPICS_PER_STEP + 1);
     fixture_destroy(test.fixture);
 }
 
