@@ -87,6 +87,10 @@ struct pyr_group_partition {
     /* These two are -1 if they are unknown, or if the group is not a share group. */
     int64_t locked;       /* Records that members have acquired and not yet acknowledged. */
     int64_t dead_letters; /* Records that wait to be written to the dead-letter topic. */
+    int64_t lag_ms;  /* Age of the oldest unread record, by its timestamp; 0: none; -1: unknown. */
+    int64_t deleted; /* Offsets that were deleted before the group had read them. */
+    /* How much of retention.ms or retention.bytes the oldest unread record has used up. */
+    uint32_t retention_percent;
 };
 
 /* The description of a group. */

@@ -337,6 +337,7 @@ static void list_offsets(FILE *out, struct json *json, const struct pyr_group *g
         {"offset", is_share ? "START OFFSET" : "COMMITTED", 13, CELL_OFFSET},
         {"end", "END OFFSET", 13, CELL_OFFSET},
         {"lag", "LAG", 11, CELL_COUNT},
+        {"lag_ms", "TIME LAG", 12, CELL_NUMBER},
         {"member", NULL, 0, CELL_TEXT},
         {"locked", is_share ? "LOCKED" : NULL, 7, CELL_OPTIONAL},
         {"pending_dead_letters", is_share ? "PENDING DEAD LETTERS" : NULL, 21, CELL_OPTIONAL},
@@ -354,8 +355,10 @@ static void list_offsets(FILE *out, struct json *json, const struct pyr_group *g
             strbuf_format(&text, "%s%" PRIu32, place > 0 ? "," : "", row->assignees[place] + 1);
         }
         strbuf_format(&text, "%s", row->assignee_count > SHOWN_MAX ? ",..." : "");
+        const struct formatted age = format_span((uint64_t)MAX(row->lag_ms, 0));
         LISTING_ROW(&listing, {.text = log}, {.text = row->topic}, {.number = row->partition},
                     {.number = row->offset}, {.number = row->offset_end}, {.number = row->lag},
+                    {.number = row->lag_ms, .text = row->lag_ms > 0 ? age.text : NULL},
                     {.text = row->member ? row->member->id : ""}, {.number = row->locked},
                     {.number = row->dead_letters},
                     {.text = row->assignee_count > 0 ? members : "-"});

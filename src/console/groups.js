@@ -3,7 +3,7 @@
 import { send } from "./api.js";
 import { badge, button, h, link, meter, patch, path, stat, toast } from "./dom.js";
 import { ask, confirmDeletion, field, input, select, showChosen } from "./form.js";
-import { integer, label, max, plural, sum, total } from "./format.js";
+import { integer, label, max, milliseconds, plural, sum, total } from "./format.js";
 import { go } from "./page.js";
 import { partitionInput } from "./records.js";
 import { column, numeric, Table } from "./table.js";
@@ -67,6 +67,7 @@ function offsetsTable(isShare) {
     numeric(isShare ? "Start offset" : "Committed offset", (row) => known(row.offset)),
     numeric("End offset", (row) => known(row.end)),
     lagColumn,
+    numeric("Lag in time", (row) => row.lag_ms, (ms) => (ms === 0 ? "0" : milliseconds(ms))),
     ...(isShare ? [] : [column("Member", (row) => row.member, (id) => (id ? h("code", id) : "–"))]),
   ], { title: "Offsets", filter: "Filter partitions",
     none: ["The group has committed no offsets"] });

@@ -55,3 +55,13 @@
 
 /* How long one heartbeat matches topics. The next heartbeat continues the scan. */
 #define REGEX_SLICE_NS UINT64_C(2000000)
+
+/* Lag in time (host/time_lag.h): how long a leader looks for the oldest unread record, and how many
+ * such reads a shard runs at once. */
+#define LAG_SEARCH_MS 1000
+#define LAG_READS_MAX 4
+
+/* The lag of an offset that moves is measured at this interval, or less often to keep a shard
+ * within this rate. */
+#define LAG_REFRESH_S_MIN   UINT64_C(5)
+#define LAG_REFRESHES_PER_S 20

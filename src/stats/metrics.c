@@ -189,6 +189,8 @@ static const struct metric group_table[] = {
      "For a share group, its unfinished records."},
     {"pyralog_group_lag_max_records", "lag_max_records", NODE(lag_max),
      "Highest lag of the consumer group in any partition of the topic."},
+    {"pyralog_group_lag_seconds", "lag_ms", NODE(lag_ns),
+     "Age of the oldest record of the topic that the consumer group has not read."},
     {"pyralog_group_members", "members", NODE(members), "Members of the consumer group."},
     {"pyralog_group_type", "type", NODE(type),
      "Type of the group: 0 for classic, 1 for consumer (KIP-848), 2 for share."},

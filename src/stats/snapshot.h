@@ -182,6 +182,7 @@ struct stats_group {
     uint32_t type; /* An enum group_kind. */
     uint64_t lag;
     uint64_t lag_max;
+    uint64_t lag_ns;
     struct stats_rank rank;
 };
 

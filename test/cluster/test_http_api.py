@@ -360,7 +360,10 @@ class HttpApi(unittest.TestCase):
             self.assertEqual([row["offset"] for row in group["partitions"]], offsets)
         self.assertEqual(self.api("GET", "/groups"), {"groups": [{"group": "a/b c", "state": "empty", "members": 0, "lag": 3, "type": "classic",
                                                                   "owner": "127.0.0.1"}]})
-        self.assertEqual(self.api("GET", path), json.loads(self.cluster.type("group", "describe", "--json", "a/b c").stdout))
+        views = self.api("GET", path), json.loads(self.cluster.type("group", "describe", "--json", "a/b c").stdout)
+        for row in views[0]["partitions"] + views[1]["partitions"]:
+            del row["lag_ms"]  # It grows from one request to the next.
+        self.assertEqual(*views)
         self.api("POST", path + "/offsets", {"topic": "backlog", "partition": 1, "offset": 6}, 400)
         self.api("POST", path + "/offsets", {"topic": "backlog", "to": "end", "offset": 1}, 400)
         self.assertEqual([any(one["topic"] == "__offsets" for one in self.api("GET", "/topics" + query)["topics"])

@@ -108,6 +108,7 @@ class Metrics(unittest.TestCase):
 
         self.expect([321], "pyralog_group_lag_records", list, group="billing", topic="single")
         self.expect([300], "pyralog_group_lag_max_records", list, group="billing")
+        harness.wait_for("the lag in time", lambda: sum(self.values("pyralog_group_lag_seconds", group="billing")) > 0)
 
         def histories():
             return [json.loads(get(node, "/history")[1])["samples"] for node in self.running()]

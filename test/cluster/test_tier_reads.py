@@ -70,6 +70,7 @@ class TierReads(unittest.TestCase):
         rows = harness.wait_for("the lag is known", lambda: [
             row for row in objects(self.cluster, "group", "describe", "workers")[0]["partitions"] if row.get("lag")])
         self.assertEqual(rows[0]["lag"], COUNT)
+        harness.wait_for("the age of a remote record", lambda: objects(self.cluster, "group", "describe", "workers")[0]["partitions"][0]["lag_ms"])
 
     def test_native(self):
         """tiered reads: the CLI, HTTP, SQL and backups see the whole log"""

@@ -90,6 +90,11 @@ class Transactions(unittest.TestCase):
         self.assertEqual(self.read("read_uncommitted"), sorted(["committed", "aborted", "open"] * 3))
         offsets = json.loads(command(self.cluster, "group describe --json test"))["partitions"]
         self.assertEqual([(row["partition"], row["offset"]) for row in offsets], [(0, 1), (2, 1)])
+        # Each partition has the three records, each followed by its marker. Only records count for the lag in time.
+        self.assertTrue(all(row["lag_ms"] > 0 for row in offsets), offsets)
+        command(self.cluster, "group reset --to=5 finished orders")
+        offsets = json.loads(command(self.cluster, "group describe --json finished"))["partitions"]
+        self.assertEqual([(row["lag"], row["lag_ms"]) for row in offsets], [(1, 0)] * 3)
 
     def test_operator(self):
         """transactions: an operator finds and aborts the transaction that holds consumers back"""

@@ -10,6 +10,7 @@
 #include "client/consumer/fetcher.h"
 #include "client/consumer/internal.h"
 #include "client/result_arena.h"
+#include "io/io.h"
 #include "kv/entry.h"
 
 /* -- List -- */
@@ -577,6 +578,7 @@ static struct pyr_group *group_of(const struct description *description)
             .offset = row->offset,
             .offset_end = -1,
             .lag = -1,
+            .lag_ms = -1,
             .locked = -1,
             .dead_letters = -1,
             .assignees = assignees,
@@ -610,6 +612,36 @@ struct ends {
     bool is_share;
     struct bytes group;
 };
+
+/* Ask the leaders about the oldest unread records, as far as time allows. */
+static void add_time_lags(struct client *client,
+                          struct pyr_group_partition *rows,
+                          uint32_t count,
+                          const struct ends *ends)
+{
+    uint64_t deadline_ns = client_deadline_ns(client, CLIENT_DESCRIBE_MS_MAX);
+
+    for (uint32_t index = 0; index < count; index++) {
+        struct pyr_group_partition *row = &rows[index];
+        if (row->lag == 0) {
+            row->lag_ms = 0;
+        }
+        if (row->lag <= 0 || io_now_mono_ns(client_io(client)) >= deadline_ns) {
+            continue;
+        }
+        const struct client_route route = {.partition = ends->partitions[index],
+                                           .timeout_ms = CLIENT_DESCRIBE_MS_MAX};
+        struct wire_message message = {.kind = WIRE_LAG, .as.lag.offset = row->offset};
+        struct client_call call = {0};
+        if (client_run(client, &route, &message, &call, NULL) == PYR_OK) {
+            const struct wire_lag_response *lag = &call.response.as.lag_response;
+            row->lag_ms = lag->age_ms;
+            row->deleted = MAX(lag->log_start, row->offset) - row->offset;
+            row->retention_percent = lag->retention_percent;
+        }
+        client_call_release(client, &call);
+    }
+}
 
 /* Ask the leaders for a share group's records in flight. Also skip deleted records, which the
  * stored state does only after a fetch. */
@@ -680,6 +712,7 @@ static enum pyr_err ends_find(struct client *client,
             row->lag = MAX(row->offset_end - row->offset - ends->rows[index].finished, 0);
         }
     }
+    add_time_lags(client, rows, count, ends);
     add_share_stats(client, rows, count, ends);
 done:
     for (uint32_t index = 0; index < topics; index++) {

@@ -17,6 +17,7 @@
 #include "coordinator/host.h"
 #include "group/group_limits.h"
 #include "group/host/ops.h"
+#include "group/host/time_lag.h"
 #include "group/share_record.h"
 
 /* A consumer group whose membership record is appended and awaiting commit. */
@@ -63,6 +64,12 @@ struct groups {
     uint8_t lag_cursor[GROUP_ID_BYTES_MAX]; /* The name of the last group that was measured. */
 };
 
+/* The feature's state for a shard. */
+struct group_shard {
+    struct list all; /* Of the shard's struct groups. */
+    struct time_lags time_lags;
+};
+
 extern const struct feature group_feature;
 extern const struct coordinator_kind group_coordinator;
 
@@ -89,9 +96,11 @@ void config_expiry_restart(struct groups *groups, struct bytes name);
 
 /* -- lag.c -- */
 
-/** Continue the pass that adds the lag of each group in @all, a list of struct groups, to @rows.
+/** Continue the pass that adds the lag of each group of @shard to @rows.
  * Return whether it is complete. */
-bool groups_report_lag(struct list *all, struct stats_rows *rows);
+bool groups_report_lag(struct broker_shard *broker,
+                       struct group_shard *shard,
+                       struct stats_rows *rows);
 
 /* -- coordinator.c -- */
 

@@ -3,6 +3,7 @@
  * Binds consumer groups to the node: their operations, permissions and state.
  */
 #include "group/host/coordinator.h"
+#include "io/budget.h"
 #include "node/shard/metadata_view.h"
 
 /* -- Permissions -- */
@@ -78,6 +79,7 @@ static const struct op_handler group_handlers[] = {
     {OP_GROUP_LIST, ON_COORDINATOR},
     {OP_GROUP_DESCRIBE, ON_COORDINATOR},
     {OP_GROUP_DELETE, ON_COORDINATOR},
+    {OP_LAG, .start_on = time_lag_start},
     {OP_GROUP_CONFIG_LIST, .start = group_settings_list_start},
 };
 
@@ -97,7 +99,8 @@ static enum pyr_err open_group_partition(struct hosted_partition *hosted, struct
     if (!groups) {
         return PYR_ERR_NO_MEMORY;
     }
-    list_push_front(feature_shard_state(hosted->broker, &group_feature), &groups->link);
+    struct group_shard *shard = feature_shard_state(hosted->broker, &group_feature);
+    list_push_front(&shard->all, &groups->link);
     return coordinator_host_open(&groups->host, &group_coordinator, hosted, reterr);
 }
 
@@ -122,16 +125,34 @@ static void close_group_partition(struct hosted_partition *hosted, void *state)
     coordinator_host_close(&groups->host);
 }
 
+static void open_group_shard(struct broker_shard *broker, void *state)
+{
+    struct group_shard *shard = state;
+    uint64_t bytes_max =
+        budget_fraction(broker->io, FRACTION_TIME_LAGS) / broker->node->dir->shards;
+
+    kv_map_init(&shard->time_lags.samples, broker->io, broker->now_ns, bytes_max);
+}
+
+static void close_group_shard(struct broker_shard *broker, void *state)
+{
+    struct group_shard *shard = state;
+    (void)broker;
+
+    kv_map_clear(&shard->time_lags.samples);
+}
+
 static bool report_groups(struct broker_shard *broker, void *state, struct stats_rows *rows)
 {
-    (void)broker;
-    return groups_report_lag(state, rows);
+    return groups_report_lag(broker, state, rows);
 }
 
 const struct feature group_feature = {
     .handlers = group_handlers,
     .handler_count = COUNT_OF(group_handlers),
-    .shard_bytes = sizeof(struct list), /* Of the shard's struct groups. */
+    .shard_bytes = sizeof(struct group_shard),
+    .open_shard = open_group_shard,
+    .close_shard = close_group_shard,
     .report_shard = report_groups,
     .partition_bytes = sizeof(struct groups),
     .open = open_group_partition,

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "group/host/coordinator.h"
+#include "group/offsets_key.h"
 #include "io/budget.h"
 #include "node/shard/metadata_view.h"
 
@@ -32,6 +33,7 @@ static struct stats_group start_group_row(const struct groups *groups, struct by
 /* Add a row for each topic in which the group @name has offsets. Return the number of offsets. */
 static uint32_t collect_group(const struct groups *groups,
                               struct bytes name,
+                              struct time_lags *time_lags,
                               struct stats_rows *rows)
 {
     struct broker_shard *broker = groups->hosted->broker;
@@ -54,6 +56,7 @@ static uint32_t collect_group(const struct groups *groups,
             string_copy(topic->name, row.topic, sizeof row.topic);
             row.lag = 0;
             row.lag_max = 0;
+            row.lag_ns = 0;
             previous = topic;
         }
         /* The committed offset may be newer than the high watermark that the leader reported. */
@@ -63,6 +66,13 @@ static uint32_t collect_group(const struct groups *groups,
         rows->summary.group_lag += lag;
         row.lag += lag;
         row.lag_max = MAX(lag, row.lag_max);
+        if (lag > 0) {
+            const struct row_key key = offsets_row_key(name, &offset);
+            const struct lag_position position = {partition->log, offset.offset, end};
+            uint64_t lag_ns =
+                time_lag_ns(time_lags, row_key_bytes(&key), &position, broker->now_ns);
+            row.lag_ns = MAX(lag_ns, row.lag_ns);
+        }
     }
     if (previous) {
         stats_add_group(broker->io, rows, &row);
@@ -70,16 +80,18 @@ static uint32_t collect_group(const struct groups *groups,
     return count;
 }
 
-bool groups_report_lag(struct list *all, struct stats_rows *rows)
+bool groups_report_lag(struct broker_shard *broker,
+                       struct group_shard *shard,
+                       struct stats_rows *rows)
 {
     uint32_t count = 0;
-    LIST_FOREACH (link, all) {
+    LIST_FOREACH (link, &shard->all) {
         struct groups *groups = container_of(link, struct groups, link);
         struct bytes name = {groups->lag_cursor, groups->lag_cursor_bytes};
         while (count < LAG_OFFSETS_PER_CALL && !groups->is_lag_measured &&
                groups->host.state >= COORDINATOR_LOADING &&
                offsets_group_next(groups->offsets, &name)) {
-            count += 1 + collect_group(groups, name, rows);
+            count += 1 + collect_group(groups, name, &shard->time_lags, rows);
         }
         if (count >= LAG_OFFSETS_PER_CALL) {
             memcpy(groups->lag_cursor, name.data, name.count);
@@ -88,10 +100,11 @@ bool groups_report_lag(struct list *all, struct stats_rows *rows)
         }
         groups->is_lag_measured = true;
     }
-    LIST_FOREACH (link, all) {
+    LIST_FOREACH (link, &shard->all) {
         struct groups *groups = container_of(link, struct groups, link);
         groups->is_lag_measured = false;
         groups->lag_cursor_bytes = 0;
     }
+    time_lags_end_pass(&shard->time_lags, broker);
     return true;
 }

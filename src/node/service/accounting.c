@@ -9,6 +9,11 @@
 /* A check examines only this many of the oldest operations. */
 enum { CHECKED_OPS_MAX = 16384 };
 
+static bool is_probe(const struct op *op)
+{
+    return op->kind == OP_FETCH && ((const struct fetch_op *)op)->is_probe;
+}
+
 /* -- Statistics -- */
 
 void broker_count_op(struct broker_shard *broker, struct op *op)
@@ -21,7 +26,7 @@ void broker_count_op(struct broker_shard *broker, struct op *op)
 
     /* Do not count canceled fetches that returned nothing. One Kafka request can start a fetch on
      * each of many partitions, and cancel all but one. A watch is not a request either. */
-    if (!broker->counters ||
+    if (!broker->counters || is_probe(op) ||
         (op_is_fetch(op) && (op->is_canceled || fetch->is_watch) && fetch->bytes == 0)) {
         return;
     }
@@ -63,8 +68,9 @@ static bool is_delay_expected(struct broker_shard *broker, const struct op *op)
     const struct hosted_partition *hosted = hosted_find(broker, log_of(broker, op));
 
     /* Failed logins are slowed down, and changes to the cluster wait for earlier ones. */
-    return op->is_delay_expected || (op_handler_of(broker, op)->start_on && !hosted) ||
-           op->kind == OP_LOGIN || rule->operation == ACL_ALTER;
+    return op->is_delay_expected || is_probe(op) ||
+           (op_handler_of(broker, op)->start_on && !hosted) || op->kind == OP_LOGIN ||
+           rule->operation == ACL_ALTER;
 }
 
 /* Return whether a client that this node rejects as "not the leader" has nowhere else to go. */
@@ -104,6 +110,9 @@ void health_on_op(struct broker_shard *broker, const struct op *op)
                       op->status == STATUS_TXN_FULL || op->status == STATUS_TOO_MANY_PRODUCERS ||
                       op->status == STATUS_NOT_ENOUGH_REPLICAS;
 
+    if (is_probe(op)) {
+        return;
+    }
     switch ((int)status_error(op->status)) {
     case PYR_OK:
         if (!op_is_empty_watch(op) && !is_remote_miss(op)) {

@@ -21,7 +21,7 @@ scenarios = {
   'kafka_records': ['kafka/test_kafka_records.c'],
   'kafka_fuzz': ['kafka/test_kafka_fuzz.c'],
 
-  'groups': ['group/test_groups.c', 'group/test_group_fuzz.c', 'node/test_long_poll.c'],
+  'groups': ['group/test_groups.c', 'group/test_group_fuzz.c', 'group/test_time_lag.c', 'node/test_long_poll.c'],
   'kafka_group_apis': ['group/test_kafka_groups.c'],
   'coordinator_memory': ['group/test_coordinator_memory.c'],
   'group_invariants': ['group/test_group_invariants.c'],

@@ -23,6 +23,7 @@ from tidy.source import Source  # noqa: E402
 SCENARIOS = [
     ("share_invariants", ""),
     ("coordinator_memory", "settings_expire"),
+    ("groups", "time_lag"),
     ("txn_host", "no_coordinator_knows"),
     ("transactions_sim", "delet"),
     ("table_host", "repeated_increment"),
