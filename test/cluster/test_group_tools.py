@@ -5,7 +5,9 @@ Covers protocol/kafka/consumer_offsets.c.
 """
 import itertools
 import json
+import re
 import struct
+import time
 import unittest
 
 import harness
@@ -106,6 +108,31 @@ class Tools(unittest.TestCase):
                               ("group config --set=errors.deadletterqueue.topic.name=missing other", "is created with")):
             self.assertIn(text, self.cluster.type(*command.split()).stderr)
         self.assertIn("30000", self.cli("group", "config", "--set=share.record.lock.duration.ms=30s", "other"))
+
+    def test_retention(self):
+        """`why` warns before and after retention overtakes a group, and its advice ends the warning"""
+        name = self.name
+
+        def why():
+            return " ".join(self.cluster.type("why").stdout.split())
+
+        def row():
+            return json.loads(self.cli("group", "describe", "--json", name))["partitions"][0]
+
+        self.cli("topic", "alter", name, "--segment-bytes=4KiB", "--retention-ms=7d")
+        old = wire.batch_of([b"x" * 1000] * 8, timestamp_ms=int(time.time() - 4 * 86400) * 1000)
+        self.kafka.call("produce", 9, acks=-1, timeout_ms=60000, topic_data=[{"name": name, "partition_data": [{"records": old}]}])
+        self.cli("group", "reset", "--to=10", name, name)
+        harness.wait_for("the lag in time", lambda: "4 days" in self.cli("group", "describe", name))
+        self.assertNotIn(name, why())
+
+        self.cli("topic", "alter", name, "--retention-bytes=9000")
+        harness.wait_for("the early warning", lambda: f"will soon delete records of {name}-0" in why())
+        self.cli("topic", "alter", name, "--retention-ms=1")
+        harness.wait_for("the loss", lambda: f"Up to 8 records of {name}-0 were deleted" in why())
+        self.cli(*re.search(rf"run pyralog (group reset {name} \S+)\.", why())[1].split())
+        self.assertNotIn(name, why())
+        self.assertEqual((row()["lag"], row()["lag_ms"]), (0, 0))
 
     def test_consumer(self):
         """a KIP-848 group shows its type, member and lag"""

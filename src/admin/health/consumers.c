@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Finds what holds consumers back: open transactions, and offsets past the end of a partition.
+ * Finds what holds consumers back: open transactions, offsets past the end of a partition, and
+ * retention that overtakes a group.
  *
  * A partition's leader knows only the producer id of its oldest open transaction, so the
  * coordinators supply the transactional id and the client.
@@ -20,6 +21,8 @@ enum {
     LONG_MS = 5000,
     /* A transaction is a problem once it has outlived its timeout by this much. */
     OVERDUE_MS = 30000,
+    /* A group gets a warning once an unread record has used up this much of its retention. */
+    RETENTION_WARNING_PERCENT = 75,
 };
 
 /* Return the leader of the selected partition @index if it has a long transaction, or else NULL. */
@@ -147,6 +150,37 @@ static void check_group(const struct diagnosis *diagnosis,
     }
 }
 
+/* Report the partitions in which the group @name has lost the most, and is nearest to a loss. */
+static void check_retention(const struct diagnosis *diagnosis,
+                            const char *name,
+                            const struct pyr_group *group)
+{
+    static const struct pyr_group_partition none;
+    const struct pyr_group_partition *lost = &none;
+    const struct pyr_group_partition *nearest = &none;
+
+    for (size_t index = 0; index < group->partition_count; index++) {
+        const struct pyr_group_partition *row = &group->partitions[index];
+        if (row->deleted > lost->deleted) {
+            lost = row;
+        }
+        if (row->retention_percent > nearest->retention_percent) {
+            nearest = row;
+        }
+    }
+    /* A group that has read everything may stand before one transaction marker. */
+    if (lost->deleted > 1) {
+        REPORT(diagnosis, RULE_GROUP_OVERTAKEN, (struct node_id){0}, PRINTABLE(name), lost->topic,
+               format_number(lost->partition).text, plural((uint64_t)lost->deleted, "record").text);
+    }
+    if (nearest->retention_percent >= RETENTION_WARNING_PERCENT) {
+        REPORT(diagnosis, RULE_GROUP_NEAR_RETENTION, (struct node_id){0}, PRINTABLE(name),
+               nearest->topic, format_number(nearest->partition).text,
+               plural((uint64_t)nearest->lag, "record").text,
+               format_number(nearest->retention_percent).text);
+    }
+}
+
 /* The coordinators cannot do this check, because the end offsets that they know are not current. */
 void diagnose_groups(struct pyr_client *client, const struct diagnosis *diagnosis)
 {
@@ -163,6 +197,7 @@ void diagnose_groups(struct pyr_client *client, const struct diagnosis *diagnosi
         struct pyr_group *group = NULL;
         if (pyr_group_read(client, name, &group, &error) == PYR_OK) {
             check_group(diagnosis, name, group);
+            check_retention(diagnosis, name, group);
             pyr_group_free(group);
         }
     }
