@@ -138,6 +138,18 @@ static int socket_bind(int fd, const struct socket_address *address)
     return error;
 }
 
+/* Make the connections that @listener accepts send TCP keepalives. A NAT or load balancer may drop
+ * a silent connection after four minutes, and Kafka's protocol has no keepalive of its own. */
+static void enable_keepalive(int listener)
+{
+    const int on = 1;
+    const int idle_s = 60;
+
+    (void)setsockopt(listener, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof on);
+    (void)setsockopt(listener, IPPROTO_TCP, TCP_KEEPIDLE, &idle_s, sizeof idle_s);
+    (void)setsockopt(listener, IPPROTO_TCP, TCP_KEEPINTVL, &idle_s, sizeof idle_s);
+}
+
 int socket_open_at(const struct socket_address *address, bool is_listener, int *ret_fd)
 {
     int fd = socket_create(address);
@@ -145,6 +157,9 @@ int socket_open_at(const struct socket_address *address, bool is_listener, int *
         return errno;
     }
     int error = socket_bind(fd, address);
+    if (is_listener && address->storage.ss_family != AF_UNIX) {
+        enable_keepalive(fd);
+    }
     if (error == 0 && is_listener && listen(fd, SOMAXCONN) != 0) {
         error = errno;
     }

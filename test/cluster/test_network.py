@@ -569,3 +569,15 @@ class Startup(Case):
     def test_only_ipv6(self):
         """network: nodes and the client work on 127.0.0.1 where the only other address is IPv6"""
         self.check_isolated("ip address add fd00::1/128 dev lo")
+
+
+class Keepalive(Case):
+    def test_kafka(self):
+        """network: an idle Kafka connection gets a TCP keepalive within a minute, before a NAT forgets it"""
+        node = self.start(1, {}).nodes[1]
+        connection = self.open_socket(node.kafka, API_VERSIONS)
+        connection.recv(1)
+        # The node's end of the connection is established (01), and its keepalive timer (02) is running.
+        pattern = rf":{node.kafka.number:04X} \w+:{connection.getsockname()[1]:04X} 01 \S+ 02:(\w+)"
+        timer = harness.wait_for("the keepalive timer", lambda: re.search(pattern, Path("/proc/net/tcp").read_text()))
+        self.assertLessEqual(int(timer[1], 16) / os.sysconf("SC_CLK_TCK"), 60)
