@@ -17,6 +17,26 @@ int clock_gettime(clockid_t clock, struct timespec *time)
     return result;
 }
 """
+# A lookup of "localhost" hangs while a file named "no-dns" exists in the node's directory, and then fails. It creates "asked".
+HUNG_DNS = """#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <fcntl.h>
+#include <netdb.h>
+#include <string.h>
+#include <unistd.h>
+int getaddrinfo(const char *host, const char *port, const struct addrinfo *hints, struct addrinfo **found)
+{
+    int (*real)(const char *, const char *, const struct addrinfo *, struct addrinfo **) = dlsym(RTLD_NEXT, "getaddrinfo");
+    if (!host || strcmp(host, "localhost") != 0 || access("no-dns", F_OK) != 0) {
+        return real(host, port, hints, found);
+    }
+    close(creat("asked", 0600));
+    while (access("no-dns", F_OK) == 0) {
+        usleep(100000);
+    }
+    return EAI_AGAIN;
+}
+"""
 # Synchronous writes fail with EIO while a file named "broken" exists in the node's directory.
 BROKEN = """#define _GNU_SOURCE
 #include <dlfcn.h>

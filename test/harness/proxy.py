@@ -9,6 +9,8 @@ to all bytes that node 1 sends to node 2, whichever of them opened the connectio
     stall      hold data back and deliver it later, like TCP retransmission
     swallow    drop data; affected connections are reset when the link reopens, so that no
                node receives a partial frame
+    narrow     like a path with too small an MTU: forward small writes, but swallow a connection
+               from its first large one on
     cut        reset existing and new connections
 
 The proxy runs as a separate process, started by class Network, so that a busy test does not slow it down. It
@@ -27,7 +29,8 @@ import threading
 
 HOST = "127.0.0.1"
 WAITING_BYTES_MAX = 1 << 20  # Buffer limit per direction of a connection; beyond it the sender blocks.
-STATES = ("open", "stall", "swallow", "cut")
+STATES = ("open", "stall", "swallow", "narrow", "cut")
+NARROW_BYTES_MAX = 1400
 
 
 class Flow:
@@ -62,7 +65,8 @@ class Pump(asyncio.Protocol):
             self.on_made(self)
 
     def data_received(self, data):
-        if self.flow.state == "swallow":
+        is_too_large = self.flow.state == "narrow" and len(data) > NARROW_BYTES_MAX
+        if self.flow.state == "swallow" or is_too_large or self.has_lost:
             self.has_lost = True
         # Before Python 3.11.4, data can arrive while reading is paused for the other socket to connect.
         elif self.flow.state == "open" and not self.flow.delay_s and not self.waiting and self.other.transport:
@@ -80,7 +84,7 @@ class Pump(asyncio.Protocol):
         """Forward the data that is due, schedule the rest, and propagate end of stream."""
         if not self.other or not self.other.transport:
             return
-        loop, is_open = asyncio.get_running_loop(), self.flow.state == "open"
+        loop, is_open = asyncio.get_running_loop(), self.flow.state in ("open", "narrow")
         while is_open and self.waiting and self.waiting[0][0] <= loop.time():
             data = self.waiting.popleft()[1]
             self.waiting_bytes -= len(data)
