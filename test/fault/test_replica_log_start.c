@@ -318,6 +318,15 @@ static void await_config(int number)
     CHECK_INT(replica_counts(node_of(number)->replica)->configs_recovered, 1);
 }
 
+/* From now on, the replicas save a snapshot only to advance their log start. */
+static void stop_snapshots(void)
+{
+    trio.state_save_bytes = UINT32_MAX;
+    for (int number = 0; number < REPLICAS; number++) {
+        node_of(number)->replica->options.snapshot_interval_bytes = UINT32_MAX;
+    }
+}
+
 /* Change the read quorum, so that the configuration differs from the initial one. */
 static void change_config(int leader)
 {
@@ -344,6 +353,7 @@ static void change_config(int leader)
 TEST(replica_log_start, recovers_config_from_peer)
 {
     int leader = begin(0);
+    stop_snapshots();
     change_config(leader);
     trio_append_many(leader, 0, RECORDS);
     trio_await_sync();
@@ -403,6 +413,7 @@ TEST(replica_log_start, checkpoint_holds_the_newest_configuration)
 {
     int leader = begin(10);
     int one = (leader + 1) % REPLICAS;
+    stop_snapshots();
     change_config(leader);
     trio_append_many(leader, 10, RECORDS);
     trio_await_sync();
