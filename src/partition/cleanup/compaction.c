@@ -47,6 +47,7 @@
 
 enum {
     HURRY_MS = 10000,
+    HURRY_SEGMENT_BYTES = 128 * 1024,
     HURRY_REST_FACTOR = 4, /* A log rests this many times as long as its last compaction took. */
 };
 
@@ -421,7 +422,12 @@ static void limit_active_segment(struct partition *partition, uint64_t clean_byt
     if (bytes_max > 0 && bytes > bytes_max) {
         bytes = bytes_max;
     }
-    if (is_hurried(partition->shard)) {
+    if (is_hurried(partition->shard) && options->is_internal) {
+        /* The appends to this log never end. Rolling by size keeps the work of its compactions in
+         * proportion to them. */
+        uint64_t hurried_bytes = MAX(clean_bytes / COMPACT_SEGMENT_SHARE, HURRY_SEGMENT_BYTES);
+        bytes = MIN(bytes, hurried_bytes);
+    } else if (is_hurried(partition->shard)) {
         /* Roll at each clock record, as the other replicas do, unless the segments would pile up
          * waiting for a minimum lag. */
         uint64_t roll_ms = CLOCK_RECORD_INTERVAL_MS + options->compaction.min_compaction_lag_ms / 4;

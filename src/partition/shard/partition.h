@@ -43,6 +43,7 @@ struct partition_options {
     bool is_cached;     /* If false, every append is flushed to its segment at once. */
     bool use_mmap;      /* Read segments with mmap. */
     bool is_compacted;  /* Keep the newest record of each key. */
+    bool is_internal;   /* The node appends to this log even while its disk is full. */
     bool is_replicated; /* Consensus decides the commit offset; see commit.c. */
     /* The codec with which a node compresses batches that arrive uncompressed. */
     enum batch_codec compression;
