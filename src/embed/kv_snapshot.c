@@ -141,18 +141,18 @@ static enum pyr_err finish_snapshot(struct pyr_kv *kv,
 static enum pyr_err check_disk_space(struct pyr_kv *kv, struct pyr_error *reterr)
 {
     struct kv_table_stat stat;
-    uint64_t space = 0;
+    struct io_space space;
     kv_lock(kv);
     kv_table_stat(kv->table, &stat);
     kv_unlock(kv);
     int error = io_space(kv->log->store->io, kv->log->store->dir.path, &space);
-    if (error == 0 && space < SPACE_FACTOR * stat.bytes) {
+    if (error == 0 && space.free_bytes < SPACE_FACTOR * stat.bytes) {
         return err_set(
             reterr, PYR_ERR_DISK_FULL,
             "%" PRIu64
             " bytes of disk space are free, too few for a snapshot: the table has %" PRIu64
             " bytes, and %d times that much must be free",
-            space, stat.bytes, SPACE_FACTOR);
+            space.free_bytes, stat.bytes, SPACE_FACTOR);
     }
     return err_check_errno(reterr, error, "check free disk space");
 }

@@ -102,6 +102,66 @@ size_t io_dir_count(struct io *io, const char *dir)
     return count;
 }
 
+enum { WALK_DEPTH_MAX = 4 };
+
+/* The state of io_dir_bytes(): a stack of the directories that it is in. */
+struct dir_walk {
+    char path[PATH_BYTES_MAX];
+    int64_t bytes;
+    size_t depth;
+
+    struct walk_level {
+        struct io_entries entries;
+        size_t next;
+        size_t path_bytes;
+    } levels[WALK_DEPTH_MAX];
+};
+
+/* Count the file at the path of @walk, or enter the directory. */
+static int walk_visit(struct io *io, struct dir_walk *walk, enum io_kind kind)
+{
+    int error = 0;
+
+    if (kind == IO_KIND_FILE) {
+        struct io_stat stat = {0};
+        error = io_stat(io, walk->path, &stat);
+        walk->bytes += (int64_t)align_up((uint64_t)stat.bytes, BLOCK_BYTES);
+    } else if (kind == IO_KIND_DIR && walk->depth < WALK_DEPTH_MAX) {
+        struct walk_level level = {.path_bytes = strlen(walk->path)};
+        error = io_list(io, walk->path, &level.entries);
+        if (error == 0) {
+            walk->levels[walk->depth++] = level;
+        }
+    }
+    return error == ENOENT || error == EACCES ? 0 : error;
+}
+
+int io_dir_bytes(struct io *io, const char *dir, int64_t *ret_bytes)
+{
+    struct dir_walk walk = {.bytes = 0};
+    (void)snprintf(walk.path, sizeof walk.path, "%s", dir);
+    int error = walk_visit(io, &walk, IO_KIND_DIR);
+
+    while (walk.depth > 0) {
+        struct walk_level *level = &walk.levels[walk.depth - 1];
+        if (error != 0 || level->next == level->entries.count) {
+            io_entries_free(io, &level->entries);
+            walk.depth--;
+            continue;
+        }
+        const struct io_entry *entry = &level->entries.rows[level->next++];
+        size_t bytes_max = sizeof walk.path - level->path_bytes;
+        int bytes = snprintf(walk.path + level->path_bytes, bytes_max, "/%s", entry->name);
+        if ((size_t)bytes < bytes_max) {
+            error = walk_visit(io, &walk, entry->kind);
+        }
+    }
+    if (error == 0) {
+        *ret_bytes = walk.bytes;
+    }
+    return error;
+}
+
 enum pyr_err io_dir_sync(struct io *io, const char *dir, struct pyr_error *reterr)
 {
     return err_check_errno(reterr, io_sync_dir(io, dir), "cannot sync directory '%s'", dir);

@@ -44,6 +44,10 @@ MUST_CHECK enum pyr_err io_dir_list(struct io *io,
 /** Return the number of entries in @dir, or 0 if it cannot be listed. */
 size_t io_dir_count(struct io *io, const char *dir);
 
+/** Return the size of all files in @dir and in three levels of directories below it, each rounded
+ * up to a block. Files that disappear meanwhile or that are not accessible do not count. */
+MUST_CHECK int io_dir_bytes(struct io *io, const char *dir, int64_t *ret_bytes);
+
 /** Call io_sync_dir(), and describe a failure in @reterr. */
 MUST_CHECK enum pyr_err io_dir_sync(struct io *io, const char *dir, struct pyr_error *reterr);
 

@@ -252,14 +252,16 @@ static int file_posix_stat(struct io *io, const char *path, struct io_stat *ret_
     return 0;
 }
 
-static int file_posix_space(struct io *io, const char *path, uint64_t *ret_bytes)
+static int file_posix_space(struct io *io, const char *path, struct io_space *ret_space)
 {
     (void)io;
     struct statvfs info;
     if (TEMP_FAILURE_RETRY(statvfs(path, &info)) != 0) {
         return errno;
     }
-    *ret_bytes = (uint64_t)info.f_bavail * info.f_frsize;
+    *ret_space = (struct io_space){.free_bytes = (uint64_t)info.f_bavail * info.f_frsize,
+                                   .free_inodes = info.f_favail,
+                                   .total_inodes = info.f_files};
     return 0;
 }
 

@@ -378,10 +378,10 @@ int io_stat(struct io *io, const char *path, struct io_stat *ret_stat)
     return io->ops->stat(io, path, ret_stat);
 }
 
-int io_space(struct io *io, const char *path, uint64_t *ret_bytes)
+int io_space(struct io *io, const char *path, struct io_space *ret_space)
 {
     io_turn_count_blocking(__func__, path);
-    return io->ops->space(io, path, ret_bytes);
+    return io->ops->space(io, path, ret_space);
 }
 
 int io_lock(struct io *io, const char *path, int64_t *ret_holder, struct io_file **ret_file)

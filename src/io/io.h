@@ -255,8 +255,14 @@ void io_entries_free(struct io *io, struct io_entries *entries);
 /** Return the type, length and mode of @path. */
 MUST_CHECK int io_stat(struct io *io, const char *path, struct io_stat *ret_stat);
 
-/** Return the free bytes of the file system at @path. */
-MUST_CHECK int io_space(struct io *io, const char *path, uint64_t *ret_bytes);
+struct io_space {
+    uint64_t free_bytes;
+    uint64_t free_inodes;
+    uint64_t total_inodes; /* 0 if the file system has no limit. */
+};
+
+/** Return the free space of the file system at @path. */
+MUST_CHECK int io_space(struct io *io, const char *path, struct io_space *ret_space);
 
 /** Lock the file at @path until the returned handle is closed with io_close(). Return EWOULDBLOCK
  * if another handle holds the lock, with the holder's process ID in *@ret_holder (0 if unknown). */

@@ -130,7 +130,7 @@ struct io_ops {
     int (*stat)(struct io *io, const char *path, struct io_stat *ret_stat);
 
     /* Return the free disk space. Blocking, idempotent. Errors: ENOENT, EIO. */
-    int (*space)(struct io *io, const char *path, uint64_t *ret_bytes);
+    int (*space)(struct io *io, const char *path, struct io_space *ret_space);
 
     /* Open and lock a file. Blocking. If it is already locked, returns EWOULDBLOCK and the holder's
      * process ID. Otherwise fails like open. */

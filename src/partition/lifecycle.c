@@ -116,7 +116,7 @@ static enum pyr_err shard_start(struct shard *shard,
     TRY(shard_wal_open(shard->loop, options, shard->dir->wal_generation, shard->dir->is_new,
                        &shard->wal, reterr));
     if (options->spare_bytes > 0) {
-        shard_set_space(shard, 0, options->spare_bytes, false);
+        shard_set_space(shard, 0, 0, options->spare_bytes, false);
     }
     TRY(recovery_run(shard, report, reterr));
     shard->files.recreates_files = shard->dir->is_node;

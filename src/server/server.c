@@ -318,10 +318,8 @@ static enum pyr_err start_dir(struct server *server, struct pyr_error *reterr)
     TRY(create_parent_dirs(server->io, config->data_dir, reterr));
     TRY(dir_open(server->loop, &dir_options, &server->dir, reterr));
     server->is_dir_open = true;
-    server->disk.total_bytes = process_read_usage(config->data_dir).disk_total_bytes;
-    server->disk.reserve_bytes = config->reserve_bytes > 0
-                                     ? config->reserve_bytes
-                                     : disk_space_default_reserve(server->disk.total_bytes);
+    disk_space_configure(&server->disk, process_read_usage(config->data_dir).disk_total_bytes,
+                         config->disk_bytes_max, config->reserve_bytes);
     TRY(apply_memory_plan(server, reterr));
     return identity_start(&server->dir, (struct node_id){(int32_t)config->node_id},
                           (uint32_t)config->cluster_nodes.count, &server->identity, reterr);

@@ -568,6 +568,7 @@ def writes_segments(cluster):
 
 
 key("storage.reserve_bytes", 1 << 50)(says("disk_full"))
+key("limits.disk", 64 * MIB, beside={"storage.reserve_bytes": 64 * MIB})(says("disk_full"))
 
 
 @key("storage.delete_grace_ms", 1)

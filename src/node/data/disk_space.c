@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/time_units.h"
+#include "io/by_path.h"
 #include "node/internal.h"
 #include "partition/cleanup/cleanup.h"
 #include "partition/datadir/ballast.h"
@@ -12,6 +13,10 @@
 
 #define ADVICE "delete or trim topics, delete keys, or add disk space; see `pyralog why`"
 
+#define AMOUNT_MAX              ((uint64_t)INT64_MAX / 16) /* Of bytes or inodes, so that no sum overflows. */
+#define MEASURE_INTERVAL_NS_MAX (60 * NS_PER_S)
+
+#define RESERVE_BYTES_MIN  (16 * MIB)
 #define RESERVE_BYTES_MAX  GIB
 #define BALLAST_BYTES_MIN  (512 * KIB)
 #define BALLAST_BYTES_KEPT (64 * KIB) /* Left for the next start of the node. */
@@ -20,9 +25,29 @@
 #define WARN_AHEAD_NS      (3600 * NS_PER_S)
 #define WARN_INTERVAL_NS   (300 * NS_PER_S)
 
-int64_t disk_space_default_reserve(uint64_t total_bytes)
+static int64_t default_reserve(uint64_t total_bytes)
 {
-    return MIN((int64_t)(total_bytes / 8), RESERVE_BYTES_MAX);
+    int64_t bytes = MAX((int64_t)(total_bytes / 32), RESERVE_BYTES_MIN);
+
+    bytes = MIN(bytes, (int64_t)(total_bytes / 8));
+    return MIN(bytes, RESERVE_BYTES_MAX);
+}
+
+void disk_space_configure(struct disk_space *space,
+                          uint64_t volume_bytes,
+                          int64_t limit_bytes,
+                          int64_t reserve_bytes)
+{
+    bool is_limited =
+        limit_bytes > 0 && (volume_bytes == 0 || (uint64_t)limit_bytes < volume_bytes);
+    uint64_t total_bytes = is_limited ? (uint64_t)limit_bytes : volume_bytes;
+
+    *space = (struct disk_space){
+        .reserve_bytes = reserve_bytes > 0 ? reserve_bytes : default_reserve(total_bytes),
+        .total_bytes = total_bytes,
+        .is_limited = is_limited,
+        .budget_limit_bytes = is_limited ? limit_bytes : INT64_MAX,
+    };
 }
 
 int64_t disk_space_free_bytes(const struct disk_space *space)
@@ -62,15 +87,47 @@ static int64_t ballast_wanted(const struct disk_space *space)
     return wanted > bytes && has_space ? wanted : bytes;
 }
 
+/* After a failure, the previous result and the appends since then remain the best estimate. */
+static void measure_directory(const struct broker_node *node)
+{
+    struct disk_space *space = node->disk;
+    uint64_t start_ns = io_now_mono_ns(node->dir->io);
+    int64_t flushed_bytes = space->flushed_bytes;
+    int64_t used_bytes = 0;
+
+    if (io_dir_bytes(node->dir->io, node->dir->path, &used_bytes) == 0) {
+        space->budget_limit_bytes = flushed_bytes + (int64_t)space->total_bytes - used_bytes;
+    }
+    space->walk_ns = io_now_mono_ns(node->dir->io) - start_ns;
+}
+
 static void measure(const struct broker_node *node)
 {
     struct disk_space *space = node->disk;
-    int64_t flushed_bytes = space->flushed_bytes;
-    uint64_t bytes = 0;
-    if (io_space(node->dir->io, node->dir->path, &bytes) != 0 || bytes > INT64_MAX / 4) {
-        bytes = INT64_MAX / 4; /* Only failing writes will show that this disk is full. */
+    if (space->is_limited) {
+        measure_directory(node);
     }
-    space->limit_bytes = flushed_bytes + (int64_t)bytes;
+    int64_t flushed_bytes = space->flushed_bytes;
+    struct io_space volume;
+    if (io_space(node->dir->io, node->dir->path, &volume) != 0) {
+        /* Only failing writes will show that this disk is full. */
+        volume = (struct io_space){.free_bytes = AMOUNT_MAX};
+    }
+    int64_t volume_limit_bytes = flushed_bytes + (int64_t)MIN(volume.free_bytes, AMOUNT_MAX);
+    int64_t budget_limit_bytes = space->budget_limit_bytes;
+    space->limit_bytes = MIN(volume_limit_bytes, budget_limit_bytes);
+    space->free_inodes = (int64_t)MIN(volume.free_inodes, AMOUNT_MAX);
+    space->total_inodes = (int64_t)MIN(volume.total_inodes, AMOUNT_MAX);
+}
+
+/* Adding up the files may take 1% of a thread's time. */
+static uint64_t measure_interval_ns(const struct disk_space *space)
+{
+    uint64_t interval_ns = 100 * space->walk_ns;
+
+    interval_ns = MAX(interval_ns, NS_PER_S);
+    interval_ns = MIN(interval_ns, MEASURE_INTERVAL_NS_MAX);
+    return interval_ns;
 }
 
 static void measure_run(struct io_job *job)
@@ -216,7 +273,8 @@ void disk_space_step(struct broker_shard *broker)
         space->failing_count += (int32_t)use.is_failing - (int32_t)broker->disk_use.is_failing;
         broker->disk_use = use;
     }
-    shard_set_space(broker->shard, space->total_bytes, spare_bytes(space),
+    shard_set_space(broker->shard, space->total_bytes,
+                    (uint64_t)default_reserve(space->total_bytes), spare_bytes(space),
                     is_below(space, 2 * space->reserve_bytes));
     if (disk_space_state(broker, broker->node->self.node) == DISK_FULL) {
         shard_hurry_compaction(broker->shard);
@@ -229,7 +287,7 @@ void disk_space_step(struct broker_shard *broker)
         disk_space_free_bytes(space) < space->measured_bytes - space->measured_bytes / 16;
     if (!space->is_measuring && (broker->now_ns >= space->measure_ns || has_dropped)) {
         space->is_measuring = true;
-        space->measure_ns = broker->now_ns + NS_PER_S;
+        space->measure_ns = broker->now_ns + measure_interval_ns(space);
         space->job = (struct io_job){.run = measure_run, .done = measure_done, .ctx = broker};
         io_job_start(broker->loop, &space->job);
     }

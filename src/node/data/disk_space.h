@@ -9,6 +9,9 @@
  *     1/2 of it         keys cannot be deleted, and followers stop copying user records
  *     1/4 of it         the node shrinks the file `ballast`, which it has allocated for this case
  *
+ * The free space is that of the file system, or what the data directory leaves of limits.disk if
+ * that is less.
+ *
  * Shard 0 measures the free space in a background job. Each shard subtracts what it has appended
  * since, and data that is still in a write cache counts as written. Nodes report their state in
  * LEADERS messages, so a leader also refuses a produce that too few followers could store.
@@ -31,15 +34,20 @@ enum disk_state { DISK_OK = 0, DISK_LOW = 1, DISK_FULL = 2, DISK_EXHAUSTED = 3 }
 
 enum { DISK_TIGHT = 4 }; /* A flag that is added to the state. */
 
-/* Shared by the shards of a node. The host sets the first two fields, and zeroes the others. */
+/* Shared by the shards of a node. */
 struct disk_space {
     int64_t reserve_bytes;
-    uint64_t total_bytes; /* The size of the file system; 0 if unknown. */
+    uint64_t total_bytes; /* The disk budget; 0 if unknown. */
+    bool is_limited;      /* The budget is smaller than the file system. */
 
     /* The bytes that entered and left the write caches since the process started. */
     _Atomic int64_t appended_bytes;
     _Atomic int64_t flushed_bytes;
-    _Atomic int64_t limit_bytes;   /* The value of appended_bytes at which no space is left. */
+    _Atomic int64_t limit_bytes;        /* The value of appended_bytes at which no space is left. */
+    _Atomic int64_t budget_limit_bytes; /* The same for limits.disk alone. */
+    _Atomic int64_t free_inodes;
+    _Atomic int64_t total_inodes;
+    _Atomic uint64_t walk_ns;      /* How long it last took to add up the sizes of the files. */
     _Atomic int32_t failing_count; /* Shards whose writes fail for lack of space. */
     _Atomic uint8_t states[EPOCH_NODES]; /* For each node id: a disk_state, and DISK_TIGHT. */
 
@@ -67,8 +75,12 @@ struct disk_space {
 /* The time left on a disk that is not filling up: 30 days. */
 #define DISK_TIME_LEFT_NS_MAX UINT64_C(2592000000000000)
 
-/** Return the default reserve for a file system of @total_bytes. */
-int64_t disk_space_default_reserve(uint64_t total_bytes);
+/** Initialize @space for a file system of @volume_bytes, which is 0 if unknown. The other arguments
+ * are the settings limits.disk and storage.reserve_bytes. */
+void disk_space_configure(struct disk_space *space,
+                          uint64_t volume_bytes,
+                          int64_t limit_bytes,
+                          int64_t reserve_bytes);
 
 /** Measure the free space before a shard is opened. Return the bytes beyond the reserve, at least
  * 1. Blocks. */

@@ -417,8 +417,7 @@ static void limit_active_segment(struct partition *partition, uint64_t clean_byt
         age_ms = options->segment_age_ms;
     }
     /* A full node must be able to rewrite a segment in a quarter of its default reserve. */
-    uint64_t bytes_max = partition->shard->disk_total_bytes / 32;
-    bytes_max = MIN(bytes_max, 256 * MIB);
+    uint64_t bytes_max = partition->shard->disk_reserve_bytes / 4;
     if (bytes_max > 0 && bytes > bytes_max) {
         bytes = bytes_max;
     }

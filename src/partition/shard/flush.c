@@ -252,7 +252,7 @@ static uint64_t segment_bytes_max(const struct partition *partition)
     if ((uint64_t)segment_log_end(partition->segments).bytes >= bytes) {
         bytes += segment_log_bytes(partition->segments) / 16; /* A large log needs fewer files. */
     }
-    return MAX(bytes, FLUSH_BYTES_TARGET);
+    return MAX(bytes, ROLL_BYTES_MIN);
 }
 
 /* Take references to the cached batches for one segment write. There must be at least one. */

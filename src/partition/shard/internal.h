@@ -170,7 +170,8 @@ struct shard {
     uint64_t durable_seen;     /* The WAL's durable position at the last step. */
     uint64_t progress;         /* Signal: see shard_progress(). */
     struct file_cache files;
-    uint64_t disk_total_bytes; /* This field and the next come from shard_set_space(). */
+    uint64_t disk_total_bytes; /* This field and the next two come from shard_set_space(). */
+    uint64_t disk_reserve_bytes;
     bool is_space_low;
     struct pyr_error failure; /* Why the shard failed; the code is PYR_OK while it is healthy. */
 

@@ -273,10 +273,14 @@ struct shard_disk_use shard_disk_use(const struct shard *shard)
                                    .is_failing = shard->is_disk_full};
 }
 
-void shard_set_space(struct shard *shard, uint64_t total_bytes, uint64_t spare_bytes, bool is_low)
+void shard_set_space(struct shard *shard,
+                     uint64_t total_bytes,
+                     uint64_t reserve_bytes,
+                     uint64_t spare_bytes,
+                     bool is_low)
 {
     /* A WAL normally has a dozen files, and a busy log preallocates up to three steps. */
-    enum { WAL_FILE_SHARE = 96, STEP_SHARE = 16, BUSY_LOGS_MAX = 32 };
+    enum { WAL_FILE_SHARE = 512, STEP_SHARE = 16, BUSY_LOGS_MAX = 32 };
 
     uint64_t logs = (uint64_t)(shard->partition_count + 1) * shard->dir->shards;
     uint64_t step = spare_bytes / (STEP_SHARE * MIN(logs, BUSY_LOGS_MAX));
@@ -285,6 +289,7 @@ void shard_set_space(struct shard *shard, uint64_t total_bytes, uint64_t spare_b
                                           : SEGMENT_ALLOCATE_BYTES_MAX;
     wal_limit_files(shard->wal, spare_bytes / WAL_FILE_SHARE / shard->dir->shards);
     shard->disk_total_bytes = total_bytes;
+    shard->disk_reserve_bytes = reserve_bytes;
     shard->is_space_low = is_low;
 }
 

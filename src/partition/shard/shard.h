@@ -146,9 +146,12 @@ enum pyr_err shard_space(const struct shard *shard, struct pyr_error *reterr);
 /** Return the disk space that the appends to @shard take. */
 struct shard_disk_use shard_disk_use(const struct shard *shard);
 
-/** Scale segments to a disk of @total_bytes (0 if unknown), and preallocation to the @spare_bytes
- * that all shards together may still use. While @is_low is set, the shard frees space eagerly. */
-void shard_set_space(struct shard *shard, uint64_t total_bytes, uint64_t spare_bytes, bool is_low);
+/** Scale segments to a disk of @total_bytes that keeps @reserve_bytes free (both 0 if unknown), and preallocation to the @spare_bytes that all shards together may still use. While @is_low is set, the shard frees space eagerly. */
+void shard_set_space(struct shard *shard,
+                     uint64_t total_bytes,
+                     uint64_t reserve_bytes,
+                     uint64_t spare_bytes,
+                     bool is_low);
 
 /** Return the WAL position up to which everything has been written to the kernel. */
 uint64_t shard_written_position(const struct shard *shard);

@@ -122,10 +122,9 @@ static void close_writer(struct task *task)
 static enum pyr_err write_block(struct snapshot_save *save, struct pyr_error *reterr)
 {
     struct table_snapshot *snapshot = &save->snapshot;
-    uint64_t space = 0;
+    uint64_t space = (uint64_t)disk_space_free_bytes(snapshot->task.broker->node->disk);
 
-    if (!save->writer.file && io_space(save->writer.io, save->dir, &space) == 0 &&
-        space < SPACE_FACTOR * snapshot->bytes) {
+    if (!save->writer.file && space < SPACE_FACTOR * snapshot->bytes) {
         return err_set(reterr, PYR_ERR_DISK_FULL,
                        "only %" PRIu64 " bytes of disk space are free for a table snapshot", space);
     }

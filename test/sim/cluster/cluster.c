@@ -202,9 +202,8 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
     node->dir = (struct dir){0};
     node->heartbeats = (struct heartbeat_outbox){0};
     uint64_t disk_bytes = cluster->options.disk_bytes;
-    node->space = (struct disk_space){
-        .reserve_bytes = disk_bytes > 0 ? disk_space_default_reserve(disk_bytes) : 256 * KIB,
-        .total_bytes = disk_bytes};
+    disk_space_configure(&node->space, disk_bytes, cluster->options.disk_limit_bytes,
+                         disk_bytes > 0 ? 0 : 256 * KIB);
     enum pyr_err err = dir_open(loop, &options, &node->dir, reterr);
     if (err == PYR_OK) {
         err = identity_start(&node->dir, (struct node_id){node->number + 1}, cluster->seed_count,

@@ -47,6 +47,7 @@ struct cluster_sim_options {
     uint32_t mailbox_max;                         /* Mailbox capacity per shard; 0: ample. */
     uint64_t cache_bytes;                         /* Per shard; 0: 4 MiB. */
     uint64_t disk_bytes; /* The size that disks report; 0: unknown, with a reserve of 256 KiB. */
+    int64_t disk_limit_bytes;        /* The setting limits.disk. */
     uint64_t metadata_segment_bytes; /* This and the next: see struct broker_node. */
     uint32_t requests_max;
     uint32_t inline_from;                /* See struct shard_options. */

@@ -282,6 +282,12 @@ void sim_disk_set_space(struct sim_disk *disk, uint64_t blocks)
     disk->blocks_max = blocks == UINT64_MAX ? blocks : blocks_used(disk) + blocks;
 }
 
+void sim_disk_set_inodes(struct sim_disk *disk, uint64_t free_count, uint64_t total_count)
+{
+    disk->free_inodes = free_count;
+    disk->total_inodes = total_count;
+}
+
 uint64_t disk_blocks_free(const struct sim_disk *disk)
 {
     if (disk->blocks_max == UINT64_MAX) {

@@ -60,6 +60,9 @@ struct sim_disk *sim_disk_crash(const struct sim_disk *disk, enum sim_crash how,
 /** Limit the free space on @disk to @blocks of 4 KiB. UINT64_MAX removes the limit. */
 void sim_disk_set_space(struct sim_disk *disk, uint64_t blocks);
 
+/** Make @disk report these numbers of inodes until it crashes. They limit nothing. */
+void sim_disk_set_inodes(struct sim_disk *disk, uint64_t free_count, uint64_t total_count);
+
 /** Return the number of linked files on @disk, not counting directories. */
 size_t sim_disk_file_count(const struct sim_disk *disk);
 

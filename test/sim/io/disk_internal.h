@@ -98,6 +98,8 @@ struct sim_disk {
     size_t change_count;
     struct change *changes; /* Oldest first. */
     uint64_t blocks_max;
+    uint64_t free_inodes;
+    uint64_t total_inodes;
 
     bool is_recording;
     size_t snapshot_count;

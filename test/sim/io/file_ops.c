@@ -521,13 +521,16 @@ int sim_file_stat(struct io *io, const char *path, struct io_stat *ret_stat)
     return 0;
 }
 
-int sim_file_space(struct io *io, const char *path, uint64_t *ret_bytes)
+int sim_file_space(struct io *io, const char *path, struct io_space *ret_space)
 {
     uint32_t number = 0;
     int error = disk_find(sim_of(io)->disk, path, &number);
 
     if (error == 0) {
-        *ret_bytes = disk_blocks_free(sim_of(io)->disk) * BLOCK_BYTES;
+        const struct sim_disk *disk = sim_of(io)->disk;
+        *ret_space = (struct io_space){.free_bytes = disk_blocks_free(disk) * BLOCK_BYTES,
+                                       .free_inodes = disk->free_inodes,
+                                       .total_inodes = disk->total_inodes};
     }
     return error;
 }

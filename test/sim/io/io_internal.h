@@ -159,7 +159,7 @@ int sim_file_make_dir(struct io *io, const char *path);
 int sim_file_sync_dir(struct io *io, const char *path);
 int sim_file_list(struct io *io, const char *path, struct io_entries *ret_entries);
 int sim_file_stat(struct io *io, const char *path, struct io_stat *ret_stat);
-int sim_file_space(struct io *io, const char *path, uint64_t *ret_bytes);
+int sim_file_space(struct io *io, const char *path, struct io_space *ret_space);
 int sim_file_lock(struct io *io, const char *path, int64_t *ret_holder, struct io_file **ret_file);
 int sim_loop_create(struct io *io,
                     const struct io_loop_options *options,

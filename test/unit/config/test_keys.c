@@ -125,6 +125,8 @@ static const struct expected_key expected_keys[] = {
      "classic", 3, "share", "3"},
     {"limits.memory", AT(node.memory_bytes_max), "\"0B\"", "48MiB", "1024TiB", INT64_C(1) << 50,
      "50331647", "1125899906842625"},
+    {"limits.disk", AT(node.disk_bytes_max), "\"0B\"", "64MiB", "1024TiB", INT64_C(1) << 50,
+     "67108863", "1125899906842625"},
     {"limits.connections", AT(node.connections_max), "16384", "1", "1000000", 1000000, "0",
      "1000001"},
     {"limits.connections_per_address", AT(node.host_connections_max), "0", "0", "1000000", 1000000,

@@ -362,7 +362,7 @@ TEST(io_stat, reports_kind_length_mode_owner_and_block_bytes)
     struct io_file *file = open_new(io, backend_path(dir, "a"));
     CHECK_INT(io_write_whole(io, file, text("12345"), 0, false), 0);
     struct io_stat stat;
-    uint64_t space = 0;
+    struct io_space space;
 
     CHECK_INT(io_stat(io, backend_path(dir, "a"), &stat), 0);
     CHECK_INT(stat.kind, IO_KIND_FILE);
@@ -373,7 +373,8 @@ TEST(io_stat, reports_kind_length_mode_owner_and_block_bytes)
     CHECK_INT(io_stat(io, dir, &stat), 0);
     CHECK_INT(stat.kind, IO_KIND_DIR);
     CHECK_INT(io_space(io, dir, &space), 0);
-    CHECK(space > 0);
+    CHECK(space.free_bytes > 0);
+    CHECK(space.free_inodes <= space.total_inodes);
     io_close(io, file);
     io_destroy(io);
 }

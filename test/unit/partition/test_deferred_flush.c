@@ -110,7 +110,7 @@ TEST(deferred_flush, ends_when_disk_space_is_low)
 {
     crowd_open(sim_disk_create(), 16 * MIB);
     crowd_append(true);
-    shard_set_space(crowd.shard, GIB, MIB, true);
+    shard_set_space(crowd.shard, GIB, 0, MIB, true);
 
     (void)shard_case_idle(&crowd, 2);
 
@@ -125,7 +125,7 @@ TEST(paced_checkpoint, waits_for_many_changed_logs_unless_space_is_low)
         CHECK_INT(shard_save(crowd.shard, NULL), PYR_OK);
         uint64_t count = crowd.shard->checkpoint.count;
         crowd_append(true);
-        shard_set_space(crowd.shard, GIB, GIB, is_low);
+        shard_set_space(crowd.shard, GIB, 0, GIB, is_low);
 
         checkpoint_request_paced(crowd.shard);
         (void)shard_case_idle(&crowd, LOGS / CHECKPOINT_LOGS_PER_S - 1);
