@@ -103,6 +103,23 @@ struct segment_retention {
 int64_t segment_retention_start(const struct segment_log *log,
                                 const struct segment_retention *retention);
 
+/* The segments of a log that end after some offset. */
+struct segment_extent {
+    int64_t bytes;
+    int64_t count;
+    int64_t closed_bytes; /* Of those that could be deleted, which the last one cannot. */
+    int64_t since_ms;     /* The earliest time on the log's clock; 0 if it has no clock. */
+    /* The oldest of the segments that could be deleted: their size, which may be 0, and their end. */
+    int64_t oldest_bytes;
+    struct digest_entry oldest_end;
+};
+
+/** Describe the segments that end after @offset_start. As many count as the oldest as are needed to
+ * exceed @oldest_bytes_min. */
+struct segment_extent segment_log_extent(const struct segment_log *log,
+                                         int64_t offset_start,
+                                         int64_t oldest_bytes_min);
+
 /** Return when the oldest segment that ends after @offset_start becomes older than @age_max_ms.
  * Times are on the clock that the log stores for retention (partition/log/clock.c), not the wall
  * clock. Returns INT64_MAX if that segment is the log's last one or has no recorded time. */

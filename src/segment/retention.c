@@ -72,6 +72,34 @@ int64_t segment_retention_start(const struct segment_log *log,
     return start;
 }
 
+struct segment_extent segment_log_extent(const struct segment_log *log,
+                                         int64_t offset_start,
+                                         int64_t oldest_bytes_min)
+{
+    struct segment_extent extent = {0};
+
+    for (size_t index = 0; index < log->count; index++) {
+        const struct segment_info *info = &log->rows[index]->info;
+        if (info->end.offset <= offset_start) {
+            continue;
+        }
+        extent.bytes += info->end.position;
+        extent.count++;
+        if (extent.since_ms == 0) {
+            extent.since_ms = info->start.clock_ms;
+        }
+        if (index + 1 == log->count) {
+            break;
+        }
+        extent.closed_bytes = extent.bytes;
+        if (extent.oldest_bytes <= oldest_bytes_min) {
+            extent.oldest_bytes = extent.bytes;
+            extent.oldest_end = info->end;
+        }
+    }
+    return extent;
+}
+
 int64_t segment_retention_due_ms(const struct segment_log *log,
                                  int64_t offset_start,
                                  int64_t age_max_ms,

@@ -23,6 +23,8 @@
  *   STR-2  a new log start offset is checkpointed only after a saved snapshot of the replica's
  *          state covers the records below it
  */
+#include "partition/replica/log_start.h"
+
 #include <inttypes.h>
 
 #include "partition/log/internal.h"
@@ -140,7 +142,53 @@ enum pyr_err replica_delete_records(struct replica *replica,
     return start_propose(replica, offset, record_offset, ret_proposal, reterr);
 }
 
+enum pyr_err replica_delete_segments(struct replica *replica,
+                                     int64_t offset,
+                                     struct record_offset record_offset,
+                                     int64_t *ret_count,
+                                     struct pyr_error *reterr)
+{
+    const struct partition *partition = replica->partition;
+    const struct record_bounds bounds = partition_record_bounds(partition);
+    TRY(start_check(replica, offset, replica_deletion_limit(replica), reterr));
+    TRY(start_check(replica, record_offset.value, MIN(offset, bounds.committed.value), reterr));
+    /* There cannot be more records than entries between the boundary and the commit offset. */
+    if (bounds.committed.value - record_offset.value > partition->offset_committed - offset) {
+        return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                       "log '%s': record %" PRId64 " is not at the raw offset %" PRId64,
+                       partition->name, record_offset.value, offset);
+    }
+    if (offset <= MAX(partition->offset_start, replica->state.conditions.start)) {
+        *ret_count = 0;
+        return PYR_OK;
+    }
+    struct record_offset before =
+        record_offset_max(bounds.start, replica->state.conditions.record_start);
+    struct record_offset after = record_offset_max(before, record_offset);
+    struct replica_proposal proposal;
+    TRY(start_propose(replica, offset, after, &proposal, reterr));
+    *ret_count = after.value - before.value;
+    return PYR_OK;
+}
+
 /* -- Advancing the log start, on every replica -- */
+
+struct segment_extent replica_extent(const struct replica *replica, int64_t oldest_bytes_min)
+{
+    int64_t start = replica->partition->offset_start;
+
+    if (replica->state.is_known) {
+        start = MAX(start, replica->state.conditions.start);
+    }
+    return segment_log_extent(replica->partition->segments, start, oldest_bytes_min);
+}
+
+int64_t replica_extent_age_ms(const struct replica *replica, const struct segment_extent *extent)
+{
+    int64_t age_ms = replica->partition->clock.newest_ms - extent->since_ms;
+
+    return extent->since_ms > 0 ? MAX(age_ms, 0) : 0;
+}
 
 /* Tell the core when the first offset on disk advances. That offset can lag behind the log start
  * offset, because old records are deleted a whole segment at a time, and only once the next segment
