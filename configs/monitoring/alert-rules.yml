@@ -156,7 +156,7 @@ groups:
           description: "`pyralog why` names the user that holds the most. Delete what is not needed, or raise limits.memory."
 
       - alert: PyralogDiskSpaceLow
-        expr: pyralog_disk_free_bytes / pyralog_disk_total_bytes < 0.1
+        expr: pyralog_disk_free_bytes / pyralog_disk_total_bytes < 0.1 unless pyralog_disk_trimmable_bytes > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -164,7 +164,7 @@ groups:
           description: "pyralog_topic_bytes shows the largest topics. Lower their retention, or add space."
 
       - alert: PyralogDiskFillingUp
-        expr: pyralog_disk_time_left_seconds < 3600 and pyralog_disk_low == 1
+        expr: pyralog_disk_time_left_seconds < 7 * 86400 and pyralog_disk_low == 1
         for: 1m
         labels: {severity: warning}
         annotations:

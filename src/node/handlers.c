@@ -2,6 +2,7 @@
 #include "node/handlers.h"
 
 #include "node/controller/metadata_manager.h"
+#include "node/data/disk_trim.h"
 #include "node/data/fetch.h"
 #include "node/data/produce.h"
 #include "node/replica/damage.h"
@@ -22,6 +23,7 @@ static const struct op_handler node_handlers[] = {
     {OP_PRODUCE, .start_on = produce_start, .cancel = produce_cancel},
     {OP_RAISE_TOKEN, .start_on = produce_start, .cancel = produce_cancel},
     {OP_DELETE_RECORDS, .start_on = produce_start, .cancel = produce_cancel},
+    {OP_DISK_TRIM, .start_on = disk_trim_start},
     {OP_ACCEPT_LOSS, .start_on = accept_loss_start},
     {OP_FILL_LOSS, .start_on = fill_loss_start},
     {OP_FETCH, .start_on = fetch_start, .cancel = fetch_cancel},

@@ -109,7 +109,8 @@ struct segment_extent {
     int64_t count;
     int64_t closed_bytes; /* Of those that could be deleted, which the last one cannot. */
     int64_t since_ms;     /* The earliest time on the log's clock; 0 if it has no clock. */
-    /* The oldest of the segments that could be deleted: their size, which may be 0, and their end. */
+    /* The oldest of the segments that could be deleted: their size, which may be 0, and their
+     * end. */
     int64_t oldest_bytes;
     struct digest_entry oldest_end;
 };

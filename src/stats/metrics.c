@@ -78,9 +78,12 @@ static const struct metric node_table[] = {
 #define ROW struct stats_counters
 const struct metric metric_cluster_table[] = {
     {"pyralog_disk_time_left_seconds", NULL, NODE(disk_time_left_ns),
-     "Time until the node refuses produces, at the rate at which its disk has filled in the last "
-     "minute. At most 30 days."},
-    {"pyralog_disk_low", NULL, NODE(is_disk_low), "1 if the node's disk is full or about to be."},
+     "Time until the node refuses produces, forecast from the use of its disk in the last week. "
+     "At most 30 days."},
+    {"pyralog_disk_trimmable_bytes", NULL, NODE(disk_trimmable_bytes),
+     "Disk space that limits.disk_policy allows the node to free by deleting old records."},
+    {"pyralog_disk_low", NULL, NODE(is_disk_low),
+     "1 if the node's disk is full, or is forecast to be within a week."},
     {"pyralog_cluster_nodes", NULL, NODE(cluster.nodes), "Nodes in the cluster."},
     {"pyralog_cluster_live_nodes", "live_nodes", NODE(cluster.live_nodes),
      "Nodes that this node has recently heard from, including itself."},

@@ -129,7 +129,8 @@ struct stats_counters {
     uint64_t time_ns;           /* When the counters were published; 0 if never. */
 #define NODE_METRIC(member, ...) uint64_t member;
 #include "stats/metrics.def"
-    uint64_t disk_time_left_ns; /* This field and the next are set only on shard 0. */
+    uint64_t disk_time_left_ns; /* This field and the next two are set only on shard 0. */
+    uint64_t disk_trimmable_bytes;
     uint64_t is_disk_low;
     struct wal_counters wal;
     struct shard_counters storage;

@@ -9,8 +9,8 @@
 #include "program.h"
 
 static const char *const shipped_names[] = {
-    "single.json",  "node1.json",      "node2.json",      "node3.json",
-    "latency.json", "throughput.json", "durability.json", "memory.json",
+    "single.json",     "node1.json",      "node2.json",  "node3.json", "latency.json",
+    "throughput.json", "durability.json", "memory.json", "edge.json",
 };
 
 /* Return the path of the shipped configuration @name. */

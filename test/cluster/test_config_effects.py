@@ -571,6 +571,12 @@ key("storage.reserve_bytes", 1 << 50)(says("disk_full"))
 key("limits.disk", 64 * MIB, beside={"storage.reserve_bytes": 64 * MIB})(says("disk_full"))
 
 
+@key("limits.disk_policy", "delete_oldest", beside={**SEGMENTS, "limits.disk": 64 * MIB, "storage.reserve_bytes": 32 * MIB})
+def deletes_at_the_disk_limit(cluster):
+    node = begin(cluster, 10, 5)
+    return lambda: "disk_trimmed" in node.log.read_text()
+
+
 @key("storage.delete_grace_ms", 1)
 def forgets_deleted(cluster):
     node = begin(cluster)

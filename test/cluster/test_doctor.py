@@ -30,7 +30,7 @@ LIVE = {"node_unreachable", "too_many_shards", "fsync_slow", "fsync_per_write", 
 EDITS = {
     "oauth_keys_missing": {"pyralog_oauth_keys_missing": 1},
     "clients_throttled": {"pyralog_quota_throttled_seconds_total": [0, 1]},
-    "disk_space": {"pyralog_disk_free_bytes": GIB, "pyralog_disk_total_bytes": 20 * GIB},
+    "disk_space": {"pyralog_disk_free_bytes": GIB, "pyralog_disk_total_bytes": 20 * GIB, "pyralog_disk_trimmable_bytes": 0},
     "io_wait": {"machine_iowait_seconds": [0, 3], FSYNC + "_count": [0, 2], FSYNC + "_sum": [0, 0.02]},
     "slow_recovery": {"recovery_seconds": 42},
     "compaction_heavy": {"pyralog_compaction_processed_bytes_total": [0, 100 * MIB], FSYNC + "_count": [0, 100],

@@ -38,9 +38,9 @@ enum { NODES = 3, KINDS_END = 256, RULES_MAX = 8, ROWS_MAX = 20, RUN_MS = 5, RUN
 
 /* The requests that travel inside a LEADER_CALL. The next kind is the response. */
 static const enum wire_kind calls[] = {
-    WIRE_ALLOCATE_IDS,    WIRE_SHARE_STATE, WIRE_SHARE_END,       WIRE_DEAD_LETTER,
-    WIRE_TXN_VERIFY,      WIRE_TXN_LIST,    WIRE_TXN_MARKER,      WIRE_NODE_LEAVE,
-    WIRE_CLUSTER_UPGRADE, WIRE_QUORUM,      WIRE_METADATA_CHANGE, WIRE_LAG};
+    WIRE_ALLOCATE_IDS,    WIRE_SHARE_STATE, WIRE_SHARE_END,  WIRE_DEAD_LETTER,     WIRE_TXN_VERIFY,
+    WIRE_TXN_LIST,        WIRE_TXN_MARKER,  WIRE_NODE_LEAVE, WIRE_CLUSTER_UPGRADE, WIRE_QUORUM,
+    WIRE_METADATA_CHANGE, WIRE_LAG,         WIRE_DISK_TRIM};
 
 /* A message between two nodes. */
 struct sent {

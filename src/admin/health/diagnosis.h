@@ -126,7 +126,7 @@ bool node_is_seen_by_peers(const struct view *view, struct node_id node);
 enum { CONFIRM_MS = 4000, CONFIRM_PAUSE_MS = 500 };
 
 /* The longest time for which a finding predicts when a disk will be full. */
-enum { FORECAST_MS_MAX = 24 * 3600 * 1000 };
+enum { FORECAST_MS_MAX = 7 * 24 * 3600 * 1000 };
 
 /* Add a finding of the enum rule_id @rule about @node. The rule's values follow. */
 #define REPORT(diagnosis, rule, node, ...)                                 \

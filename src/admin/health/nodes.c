@@ -174,9 +174,14 @@ static void report_disk_space(const struct diagnosis *diagnosis, const struct vi
         REPORT(diagnosis, has_backlog ? RULE_DISK_FULL_OF_BACKLOG : RULE_DISK_FULL, node->row->node,
                format_span(node->counters.storage.full_ns / NS_PER_MS).text, topics);
     } else if (node->counters.is_disk_low) {
+        struct phrase when = {""};
+        if (left_ms > 0 && left_ms < FORECAST_MS_MAX) {
+            phrase_add(&when, "in about %s at the current rate", format_span(left_ms).text);
+        } else {
+            phrase_add(&when, "if the use keeps growing");
+        }
         REPORT(diagnosis, has_backlog ? RULE_DISK_LOW_FROM_BACKLOG : RULE_DISK_LOW, node->row->node,
-               format_bytes(node->counters.disk_free_bytes).text,
-               left_ms < FORECAST_MS_MAX ? format_span(left_ms).text : "more than a day", topics);
+               format_bytes(node->counters.disk_free_bytes).text, when.text, topics);
     }
 }
 

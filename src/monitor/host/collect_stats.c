@@ -239,8 +239,10 @@ void broker_collect_counters(struct broker_shard *broker)
         counters->disk_spare_bytes =
             (uint64_t)MAX(free_bytes - 2 * broker->node->disk->reserve_bytes, 1);
         counters->storage.full_ns = disk_space_full_ns(broker);
-        counters->disk_time_left_ns = broker->node->disk->time_left_ns;
-        counters->is_disk_low = broker->node->disk->is_running_out;
+        counters->disk_trimmable_bytes = (uint64_t)broker->node->disk->monitor.trimmable_bytes;
+        const struct disk_outlook outlook = disk_monitor_outlook(broker);
+        counters->disk_time_left_ns = outlook.time_left_ns;
+        counters->is_disk_low = outlook.is_running_out;
     }
     counters->replicas_loading = replica_manager_loading_count(broker);
     counters->requests_running = broker->service.running_count;

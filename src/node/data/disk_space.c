@@ -2,7 +2,6 @@
 #include "node/data/disk_space.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 
 #include "base/time_units.h"
 #include "io/by_path.h"
@@ -11,23 +10,19 @@
 #include "partition/datadir/ballast.h"
 #include "record/iterator.h"
 
-#define ADVICE "delete or trim topics, delete keys, or add disk space; see `pyralog why`"
+/* The limit on measured bytes and inodes, so that no sum overflows. */
+#define AMOUNT_MAX ((uint64_t)INT64_MAX / 16)
 
-#define AMOUNT_MAX              ((uint64_t)INT64_MAX / 16) /* Of bytes or inodes, so that no sum overflows. */
 #define MEASURE_INTERVAL_NS_MAX (60 * NS_PER_S)
 
 #define RESERVE_BYTES_MIN  (16 * MIB)
 #define RESERVE_BYTES_MAX  GIB
 #define BALLAST_BYTES_MIN  (512 * KIB)
 #define BALLAST_BYTES_KEPT (64 * KIB) /* Left for the next start of the node. */
-#define SAMPLE_NS          (30 * NS_PER_S)
-#define DISK_QUIET_NS      (10 * NS_PER_S)
-#define WARN_AHEAD_NS      (3600 * NS_PER_S)
-#define WARN_INTERVAL_NS   (300 * NS_PER_S)
 
 static int64_t default_reserve(uint64_t total_bytes)
 {
-    int64_t bytes = MAX((int64_t)(total_bytes / 32), RESERVE_BYTES_MIN);
+    int64_t bytes = MAX((int64_t)(total_bytes / 64), RESERVE_BYTES_MIN);
 
     bytes = MIN(bytes, (int64_t)(total_bytes / 8));
     return MIN(bytes, RESERVE_BYTES_MAX);
@@ -56,8 +51,7 @@ int64_t disk_space_free_bytes(const struct disk_space *space)
     return MAX(bytes, 0);
 }
 
-/* Return the free space at which a full node accepts produces again. */
-static int64_t resume_bytes(const struct disk_space *space)
+int64_t disk_space_resume_bytes(const struct disk_space *space)
 {
     return space->reserve_bytes + space->reserve_bytes / 4;
 }
@@ -120,14 +114,16 @@ static void measure(const struct broker_node *node)
     space->total_inodes = (int64_t)MIN(volume.total_inodes, AMOUNT_MAX);
 }
 
-/* Adding up the files may take 1% of a thread's time. */
+/* Adding up the files may take 1% of a thread's time, or 10% while producers may be waiting for the
+ * deletion of old records. */
 static uint64_t measure_interval_ns(const struct disk_space *space)
 {
     uint64_t interval_ns = 100 * space->walk_ns;
 
     interval_ns = MAX(interval_ns, NS_PER_S);
     interval_ns = MIN(interval_ns, MEASURE_INTERVAL_NS_MAX);
-    return interval_ns;
+    bool is_trimming = space->monitor.low_since_ns > 0 && space->monitor.trimmable_bytes > 0;
+    return is_trimming ? interval_ns / 10 : interval_ns;
 }
 
 static void measure_run(struct io_job *job)
@@ -144,64 +140,18 @@ static void measure_run(struct io_job *job)
 
 /* -- The node's state, on shard 0 -- */
 
-static void forecast(struct disk_space *space, uint64_t now_ns)
-{
-    int64_t bytes = disk_space_free_bytes(space);
-    struct disk_sample *samples = space->samples;
-    const struct disk_sample now = {now_ns, bytes};
-    if (imaxabs(bytes - space->last_change.free_bytes) > space->reserve_bytes / 64) {
-        space->last_change = now;
-    } else if (now_ns >= space->last_change.time_ns + DISK_QUIET_NS &&
-               samples[0].time_ns < space->last_change.time_ns) {
-        samples[0] = space->last_change; /* A burst that has ended predicts nothing. */
-    }
-    if (now_ns >= samples[1].time_ns + SAMPLE_NS || bytes > samples[0].free_bytes) {
-        samples[0] = bytes > samples[0].free_bytes ? now : samples[1];
-        samples[1] = now;
-    }
-    double left_ns = (double)DISK_TIME_LEFT_NS_MAX;
-    if (is_below(space, space->reserve_bytes)) {
-        left_ns = 0;
-    } else if (bytes < samples[0].free_bytes) {
-        left_ns = (double)(now_ns - samples[0].time_ns) * (double)(bytes - space->reserve_bytes) /
-                  (double)(samples[0].free_bytes - bytes);
-    }
-    space->time_left_ns =
-        left_ns < (double)DISK_TIME_LEFT_NS_MAX ? (uint64_t)left_ns : DISK_TIME_LEFT_NS_MAX;
-    /* A burst of writes to a mostly empty disk is no reason to warn. */
-    space->is_running_out =
-        is_below(space, 2 * space->reserve_bytes) ||
-        (space->time_left_ns < WARN_AHEAD_NS && (uint64_t)bytes < space->total_bytes / 5);
-}
-
 static void measure_done(struct io_job *job)
 {
     struct broker_shard *broker = job->ctx;
     struct disk_space *space = broker->node->disk;
     space->is_measuring = false;
     space->measured_bytes = disk_space_free_bytes(space);
-    forecast(space, broker->now_ns);
-    if (!space->is_running_out || space->time_left_ns == 0 || broker->now_ns < space->warn_ns) {
-        return;
-    }
-    space->warn_ns = broker->now_ns + WARN_INTERVAL_NS;
-    char span[32] = "more than an hour";
-    if (space->time_left_ns < WARN_AHEAD_NS) {
-        (void)snprintf(span, sizeof span, "about %" PRIu64 " min",
-                       space->time_left_ns / (60 * NS_PER_S) + 1);
-    }
-    broker_log_warning(broker, "disk_low",
-                       "%" PRId64
-                       " MiB of disk space are left, and this node refuses produces below %" PRId64
-                       " MiB, which at the current rate takes %s; " ADVICE,
-                       space->measured_bytes / MIB, space->reserve_bytes / MIB, span);
 }
 
 /* Each limit comes before one at which the node warns, alerts, or purges deleted topics. */
 static bool is_tight(const struct disk_space *space)
 {
-    int64_t share = (int64_t)space->total_bytes / (space->time_left_ns < 2 * WARN_AHEAD_NS ? 4 : 8);
-    return is_below(space, MAX(3 * space->reserve_bytes, share));
+    return is_below(space, MAX(3 * space->reserve_bytes, (int64_t)space->total_bytes / 8));
 }
 
 static void update_state(struct broker_shard *broker)
@@ -210,9 +160,8 @@ static void update_state(struct broker_shard *broker)
     _Atomic uint8_t *own = &space->states[broker->node->self.node.value];
     bool was_full = (*own & ~DISK_TIGHT) >= DISK_FULL;
     enum disk_state state = is_below(space, 2 * space->reserve_bytes) ? DISK_LOW : DISK_OK;
-    if (is_below(space, was_full ? resume_bytes(space) : space->reserve_bytes)) {
+    if (is_below(space, was_full ? disk_space_resume_bytes(space) : space->reserve_bytes)) {
         state = is_below(space, space->reserve_bytes / 2) ? DISK_EXHAUSTED : DISK_FULL;
-        space->time_left_ns = 0;
     }
     uint8_t flagged = (uint8_t)(is_tight(space) ? state + DISK_TIGHT : state);
     if (flagged == *own) {
@@ -224,8 +173,8 @@ static void update_state(struct broker_shard *broker)
         space->full_since_ns = broker->now_ns;
         broker_log_warning(broker, "disk_full",
                            "the disk is full: this node refuses produces until %" PRId64
-                           " MiB are free (now %" PRId64 " MiB); " ADVICE,
-                           (resume_bytes(space) + MIB - 1) / MIB,
+                           " MiB are free (now %" PRId64 " MiB); " DISK_ADVICE,
+                           (disk_space_resume_bytes(space) + MIB - 1) / MIB,
                            disk_space_free_bytes(space) / MIB);
     } else if (state < DISK_FULL && was_full) {
         broker_log(broker, "disk_recovered",
@@ -247,13 +196,17 @@ uint64_t disk_space_open(struct broker_shard *broker)
     measure(broker->node);
     if (broker->index == 0) {
         broker->node->disk->ballast_bytes = ballast_bytes(broker->node->dir);
+        disk_monitor_open(broker);
     }
     return spare_bytes(broker->node->disk);
 }
 
 void disk_space_close(struct broker_shard *broker)
 {
-    while (broker->index == 0 && broker->node->disk->is_measuring) {
+    const struct disk_space *space = broker->node->disk;
+
+    disk_survey_close(broker);
+    while (broker->index == 0 && (space->is_measuring || space->monitor.is_saving)) {
         io_loop_wait(broker->loop, io_now_mono_ns(broker->io) + BROKER_POLL_NS);
         (void)io_loop_dispatch(broker->loop);
     }
@@ -279,10 +232,12 @@ void disk_space_step(struct broker_shard *broker)
     if (disk_space_state(broker, broker->node->self.node) == DISK_FULL) {
         shard_hurry_compaction(broker->shard);
     }
+    disk_survey_step(broker);
     if (broker->index != 0) {
         return;
     }
     update_state(broker);
+    disk_monitor_step(broker);
     bool has_dropped =
         disk_space_free_bytes(space) < space->measured_bytes - space->measured_bytes / 16;
     if (!space->is_measuring && (broker->now_ns >= space->measure_ns || has_dropped)) {
@@ -351,9 +306,9 @@ static enum pyr_err check_reserve(const struct hosted_partition *hosted, struct 
     if (disk_space_state(broker, self) == DISK_FULL || is_below(space, space->reserve_bytes)) {
         return err_set(reterr, PYR_ERR_DISK_FULL,
                        "log '%s': the disk of node %" PRId32 " is full (%" PRId64
-                       " MiB free, %" PRId64 " MiB needed); " ADVICE,
+                       " MiB free, %" PRId64 " MiB needed); " DISK_ADVICE,
                        hosted->name, self.value, disk_space_free_bytes(space) / MIB,
-                       (resume_bytes(space) + MIB - 1) / MIB);
+                       (disk_space_resume_bytes(space) + MIB - 1) / MIB);
     }
     for (int32_t number = 0; number < status.voters->member_count; number++) {
         struct node_id node = status.voters->members[number].node;
@@ -362,7 +317,7 @@ static enum pyr_err check_reserve(const struct hosted_partition *hosted, struct 
             return err_set(reterr, PYR_ERR_DISK_FULL,
                            "log '%s': the disk of node %" PRId32
                            " is full, which leaves fewer replicas than the write quorum of %" PRId32
-                           "; " ADVICE,
+                           "; " DISK_ADVICE,
                            hosted->name, node.value, hosted_write_quorum(hosted));
         }
     }

@@ -4,7 +4,8 @@
  * commits group offsets, holds elections and deletes data. As the free space falls below
  *
  *     3 x the reserve   the disk is "tight": tiered topics delete their uploaded segments
- *     2 x the reserve   the controller purges deleted topics, and retention waits for no follower
+ *     2 x the reserve   the controller purges deleted topics, and retention waits for no follower;
+ *                       if limits.disk_policy says so, the oldest records go (disk_trim.h)
  *     the reserve       the node refuses produces, compacts early, and gives up its leaderships
  *     1/2 of it         keys cannot be deleted, and followers stop copying user records
  *     1/4 of it         the node shrinks the file `ballast`, which it has allocated for this case
@@ -23,7 +24,7 @@
 
 #include <stdatomic.h>
 
-#include "node/shard/node.h"
+#include "node/data/disk_monitor.h"
 
 struct hosted_partition;
 struct produce_op;
@@ -57,23 +58,11 @@ struct disk_space {
     int64_t measured_bytes; /* The free space at the last measurement. */
     bool is_measuring;
     uint64_t measure_ns; /* When the next measurement is due. */
-
-    /* Two earlier measurements, the older first, from which the fill rate is computed. */
-    struct disk_sample {
-        uint64_t time_ns;
-        int64_t free_bytes;
-    } samples[2];
-
-    struct disk_sample last_change; /* When the free space last changed noticeably. */
-
-    uint64_t time_left_ns; /* Until produces are refused; at most DISK_TIME_LEFT_NS_MAX. */
-    bool is_running_out;   /* The operator should be warned. */
-    uint64_t warn_ns;      /* The earliest time to log that warning again. */
     uint64_t full_since_ns;
+    struct disk_monitor monitor;
 };
 
-/* The time left on a disk that is not filling up: 30 days. */
-#define DISK_TIME_LEFT_NS_MAX UINT64_C(2592000000000000)
+#define DISK_ADVICE "delete or trim topics, delete keys, or add disk space; see `pyralog why`"
 
 /** Initialize @space for a file system of @volume_bytes, which is 0 if unknown. The other arguments
  * are the settings limits.disk and storage.reserve_bytes. */
@@ -86,7 +75,7 @@ void disk_space_configure(struct disk_space *space,
  * 1. Blocks. */
 uint64_t disk_space_open(struct broker_shard *broker);
 
-/** Wait for a measurement in progress. */
+/** Wait for the jobs in progress. */
 void disk_space_close(struct broker_shard *broker);
 
 /** Account for the shard's appends, and pass the free space on to its storage. On shard 0, also
@@ -95,6 +84,9 @@ void disk_space_step(struct broker_shard *broker);
 
 /** Return the free bytes, less those that the write caches have yet to write. */
 int64_t disk_space_free_bytes(const struct disk_space *space);
+
+/** Return the free space at which a full node accepts produces again. */
+int64_t disk_space_resume_bytes(const struct disk_space *space);
 
 /** Return the last known state of the disk of @node, which may be this node. Reports an
  * exhausted disk as DISK_FULL. */

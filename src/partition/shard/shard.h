@@ -146,7 +146,9 @@ enum pyr_err shard_space(const struct shard *shard, struct pyr_error *reterr);
 /** Return the disk space that the appends to @shard take. */
 struct shard_disk_use shard_disk_use(const struct shard *shard);
 
-/** Scale segments to a disk of @total_bytes that keeps @reserve_bytes free (both 0 if unknown), and preallocation to the @spare_bytes that all shards together may still use. While @is_low is set, the shard frees space eagerly. */
+/** Scale segments to a disk of @total_bytes that keeps @reserve_bytes free (both 0 if unknown), and
+ * preallocation to the @spare_bytes that all shards together may still use. While @is_low is set,
+ * the shard frees space eagerly. */
 void shard_set_space(struct shard *shard,
                      uint64_t total_bytes,
                      uint64_t reserve_bytes,

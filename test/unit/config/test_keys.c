@@ -127,6 +127,8 @@ static const struct expected_key expected_keys[] = {
      "50331647", "1125899906842625"},
     {"limits.disk", AT(node.disk_bytes_max), "\"0B\"", "64MiB", "1024TiB", INT64_C(1) << 50,
      "67108863", "1125899906842625"},
+    {"limits.disk_policy", AT(node.disk_policy), "\"refuse\"", "refuse", "delete_oldest", 1,
+     "delete", "1"},
     {"limits.connections", AT(node.connections_max), "16384", "1", "1000000", 1000000, "0",
      "1000001"},
     {"limits.connections_per_address", AT(node.host_connections_max), "0", "0", "1000000", 1000000,

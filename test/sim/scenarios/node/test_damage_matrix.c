@@ -84,6 +84,7 @@ static const struct file_kind kinds[] = {
     {"pyralog.node", "pyralog.node*", 0},
     {"pyralog.peers", "pyralog.peers*", KIND_IS_OPTIONAL},
     {"lock", "lock", KIND_IS_OPTIONAL},
+    {"disk-history", "disk-history", KIND_IS_OPTIONAL},
     {"ballast", "ballast", KIND_IS_OPTIONAL},
 };
 

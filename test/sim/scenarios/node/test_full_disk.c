@@ -25,7 +25,8 @@ struct fixture {
 static void on_log(void *ctx, int32_t number, const char *event, const char *text)
 {
     (void)number;
-    ((struct fixture *)ctx)->warnings += strcmp(event, "disk_low") == 0 && strstr(text, "about");
+    ((struct fixture *)ctx)->warnings +=
+        strcmp(event, "disk_low") == 0 && strstr(text, "will refuse");
 }
 
 static int32_t find_leader(struct fixture *fixture)
@@ -154,17 +155,6 @@ TEST(full_disk, deleting_a_topic_resumes_produces)
     run(&fixture, 6);
     CHECK_INT(produce(&fixture, 40), PYR_OK);
     check_converged(&fixture);
-}
-
-TEST(full_disk, forecast_ends_with_the_writes)
-{
-    struct fixture fixture;
-    start(&fixture);
-    limit_disks(&fixture, 7, 10 * MIB);
-    CHECK_INT(produce(&fixture, 60), PYR_OK);
-    run(&fixture, 20);
-    CHECK(cluster_sim_broker(fixture.cluster, 0, 0)->node->disk->time_left_ns > 600 * NS_PER_S);
-    cluster_sim_destroy(fixture.cluster);
 }
 
 TEST(full_disk, trim_frees_the_active_segment)

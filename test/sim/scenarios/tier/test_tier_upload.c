@@ -385,7 +385,8 @@ TEST(tier_upload, evicts_before_the_disk_of_a_follower_is_low)
     for (int step = 0; step < 160; step++) {
         produce(fixture, 1, 100);
         CHECK_INT(disk_space_find_low_node(leader_of(fixture)->broker).value, 0);
-        CHECK(!tiered_replica(fixture, follower)->broker->node->disk->is_running_out);
+        CHECK(!disk_monitor_outlook(cluster_sim_broker(fixture->cluster, follower, 0))
+                   .is_running_out);
         CHECK(step > 20 || tiered_status(fixture).local_start == 0);
     }
     CHECK(tiered_status(fixture).local_start > 0);

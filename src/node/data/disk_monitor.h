@@ -1,0 +1,46 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Watches the use of the disk over time. Shard 0 surveys the logs (disk_survey.h), warns if the
+ * bytes or the inodes are going to run out (disk_forecast.h), and has old records deleted if the
+ * user wants that (disk_trim.h).
+ *
+ * The week's history is kept in the file `disk-history`, so that it also grows on a node that is
+ * restarted every day. Losing the file only delays a warning.
+ */
+#pragma once
+
+#include "node/data/disk_trim.h"
+
+/* The time left on a disk that is not filling up: 30 days. */
+#define DISK_TIME_LEFT_NS_MAX UINT64_C(2592000000000000)
+
+struct disk_outlook {
+    uint64_t time_left_ns; /* At most DISK_TIME_LEFT_NS_MAX. */
+    bool is_running_out;   /* The operator should be warned. */
+};
+
+/* Belongs to shard 0, except for `parts`. */
+struct disk_monitor {
+    struct survey_part parts[STORE_SHARDS_MAX];
+    bool is_surveying;
+    uint64_t survey_ns; /* When the last survey started; 0 if one is due at once. */
+    int64_t trimmable_bytes;
+    uint64_t low_since_ns; /* Since when disk space has been low, or 0. */
+    struct disk_trimmer trimmer;
+
+    struct disk_history histories[HORIZONS];
+    struct disk_outlook forecasts[DISK_RESOURCES];
+    uint64_t warned_ns[DISK_RESOURCES]; /* When the log last had a warning, or 0. */
+
+    struct io_job job; /* Saves the week's history, which does not change meanwhile. */
+    bool is_saving;
+};
+
+/** On shard 0, load the history. Blocks. */
+void disk_monitor_open(struct broker_shard *broker);
+
+/** On shard 0, start or evaluate a survey. */
+void disk_monitor_step(struct broker_shard *broker);
+
+/** On shard 0, return when the node will refuse produces, and whether to warn of that. */
+struct disk_outlook disk_monitor_outlook(struct broker_shard *broker);
