@@ -17,6 +17,7 @@ modules = {
   'connect': [],
   'data_loss': [],
   'diagnostics': ['Diagnostics.test_top'],
+  'disk_budget': [],
   'disk_errors': [],
   'disk_replace': [],
   'doctor': [],
@@ -74,7 +75,7 @@ if dep_sqlite.found()
 endif
 
 needs_real_disk = ['catch_up', 'disk_replace', 'protocol']
-is_randomized = ['bad_sectors', 'http_api', 'http_auth', 'protocol', 'requests', 'sql', 'tls'] # These call harness.seed().
+is_randomized = ['bad_sectors', 'disk_budget', 'http_api', 'http_auth', 'protocol', 'requests', 'sql', 'tls'] # These call harness.seed().
 helpers = {
   'object_store': [objstore_tests],
   'sql': [sql_extension],
