@@ -2,6 +2,7 @@
 #include "io/process.h"
 
 #include <errno.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -49,6 +50,26 @@ struct process_usage process_read_usage(const char *path)
         usage.disk_free_bytes = (uint64_t)disk.f_bavail * disk.f_frsize;
     }
     return usage;
+}
+
+uint64_t process_volume_bytes(const char *path)
+{
+    /* Remove the last component, with any slashes that follow it. */
+    size_t bytes = strlen(path);
+    while (bytes > 0 && path[bytes - 1] == '/') {
+        bytes--;
+    }
+    while (bytes > 0 && path[bytes - 1] != '/') {
+        bytes--;
+    }
+    char parent[PATH_MAX];
+    (void)snprintf(parent, sizeof parent, "%.*s.", (int)bytes, path);
+
+    struct statvfs disk;
+    if (statvfs(path, &disk) != 0 && statvfs(parent, &disk) != 0) {
+        return 0;
+    }
+    return (uint64_t)disk.f_blocks * disk.f_frsize;
 }
 
 uint64_t process_thread_cpu_ns(void)

@@ -22,6 +22,9 @@ struct process_usage {
 /** Return the usage of this process, and of the file system that contains @path. May block. */
 struct process_usage process_read_usage(const char *path);
 
+/** Return the size of the file system in which @path is or would be created; 0 if unknown. */
+uint64_t process_volume_bytes(const char *path);
+
 /** Return the CPU time of the calling thread. */
 uint64_t process_thread_cpu_ns(void);
 

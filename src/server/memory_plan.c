@@ -13,6 +13,9 @@
 #define SHARD_BYTES_USUAL ((uint64_t)(128 * MIB))
 #define SHARD_BYTES_MIN   ((uint64_t)(32 * MIB))
 
+/* The same for its disk budget, because even the smallest WAL takes a dozen MiB. */
+#define SHARD_DISK_BYTES ((uint64_t)GIB)
+
 /* A larger write cache than this per core, or than CACHE_BYTES_DEFAULT, gains no throughput. */
 #define CACHE_BYTES_PER_CORE ((uint64_t)(64 * MIB))
 
@@ -30,9 +33,8 @@ static uint64_t default_budget(const struct host *host)
 /* A topic's partitions take the shards in turn. Tools assign their leaders to the nodes in turn
  * too, so if the two counts had a common divisor, each node would lead on only a part of its
  * shards. */
-static uint32_t default_shards(const struct host *host, uint64_t bytes_max, uint32_t node_count)
+static uint32_t default_shards(uint64_t fitting, uint32_t node_count)
 {
-    uint64_t fitting = MIN(host->cores - 1, bytes_max / SHARD_BYTES_USUAL);
     uint32_t shards = (uint32_t)MIN(MAX(fitting, 1), STORE_SHARDS_MAX);
 
     while (greatest_common_divisor(shards, MAX(node_count, 1)) > 1) {
@@ -54,13 +56,31 @@ struct memory_plan memory_plan(const struct config *config, const struct host *h
                       : host->memory_source == HOST_PHYSICAL ? "half of the physical memory"
                                                              : "half of ulimit -v";
     }
-    plan.shards = default_shards(host, plan.bytes_max, (uint32_t)node->cluster_nodes.count);
+    uint64_t fitting = MIN(host->cores - 1, plan.bytes_max / SHARD_BYTES_USUAL);
+    plan.shards = default_shards(fitting, (uint32_t)node->cluster_nodes.count);
     if (plan.cache_bytes == 0) {
         uint64_t useful = MAX(host->cores * CACHE_BYTES_PER_CORE, CACHE_BYTES_DEFAULT);
         plan.cache_bytes =
             MIN(useful, align_down(memory_fraction_of(plan.bytes_max, FRACTION_WRITE_CACHE), MIB));
     }
     return plan;
+}
+
+uint32_t memory_plan_new_shards(const struct memory_plan *plan,
+                                const struct config_node *node,
+                                uint64_t volume_bytes)
+{
+    if (node->shards > 0) {
+        return (uint32_t)node->shards;
+    }
+    uint64_t fitting = plan->shards;
+    if (volume_bytes > 0) {
+        fitting = MIN(fitting, volume_bytes / SHARD_DISK_BYTES);
+    }
+    if (node->disk_bytes_max > 0) {
+        fitting = MIN(fitting, (uint64_t)node->disk_bytes_max / SHARD_DISK_BYTES);
+    }
+    return default_shards(fitting, (uint32_t)node->cluster_nodes.count);
 }
 
 static bool has_memory_for_shards(const struct memory_plan *plan, uint32_t shards)

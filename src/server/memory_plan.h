@@ -12,12 +12,18 @@
 struct memory_plan {
     uint64_t bytes_max;   /* limits.memory, or its default for this host. */
     const char *source;   /* Where that comes from, for messages. */
-    uint32_t shards;      /* The default number of shards for a new data directory. */
+    uint32_t shards;      /* The default number of shards, if the disk is large. */
     uint64_t cache_bytes; /* storage.cache_config.max_size, or its default for this budget. */
 };
 
 /** Return the plan of a node with @config on @host. */
 struct memory_plan memory_plan(const struct config *config, const struct host *host);
+
+/** Return the number of shards for a new data directory of @node, on a file system of
+ * @volume_bytes (0 if unknown). */
+uint32_t memory_plan_new_shards(const struct memory_plan *plan,
+                                const struct config_node *node,
+                                uint64_t volume_bytes);
 
 /** Return how many shards a node runs if storage.shards is not set and its data directory has
  * @stored_shards: that number if the budget allows it, and otherwise the default. */

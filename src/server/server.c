@@ -309,17 +309,18 @@ static enum pyr_err start_dir(struct server *server, struct pyr_error *reterr)
     const struct config_node *config = &server->options.config->node;
     const struct io_loop_options loop_options = {.ops_max = STORE_OPS_MAX,
                                                  .helps_while_waiting = true};
-    const struct dir_options dir_options = {.path = config->data_dir,
-                                            .must_exist = config->must_exist,
-                                            .shards = config->shards > 0 ? (uint32_t)config->shards
-                                                                         : server->plan.shards};
     TRY(err_check_errno(reterr, io_loop_create(server->io, &loop_options, &server->loop),
                         "create an event loop"));
     TRY(create_parent_dirs(server->io, config->data_dir, reterr));
+    uint64_t volume_bytes = process_volume_bytes(config->data_dir);
+    const struct dir_options dir_options = {
+        .path = config->data_dir,
+        .must_exist = config->must_exist,
+        .shards = memory_plan_new_shards(&server->plan, config, volume_bytes)};
     TRY(dir_open(server->loop, &dir_options, &server->dir, reterr));
     server->is_dir_open = true;
-    disk_space_configure(&server->disk, process_read_usage(config->data_dir).disk_total_bytes,
-                         config->disk_bytes_max, config->reserve_bytes);
+    disk_space_configure(&server->disk, volume_bytes, config->disk_bytes_max,
+                         config->reserve_bytes);
     TRY(apply_memory_plan(server, reterr));
     return identity_start(&server->dir, (struct node_id){(int32_t)config->node_id},
                           (uint32_t)config->cluster_nodes.count, &server->identity, reterr);

@@ -101,3 +101,16 @@ TEST(memory_plan, says_what_to_change_if_the_budget_is_too_small)
     CHECK(strstr(error_for(512 * MIB, 1), "lower limits.memory"));
     CHECK_TEXT(error_for(GIB, 1), "");
 }
+
+TEST(memory_plan, gives_a_small_disk_few_shards)
+{
+    const struct memory_plan plan = {.shards = 15};
+    struct config_node node = {0};
+
+    CHECK_INT(memory_plan_new_shards(&plan, &node, 256 * MIB), 1);
+    CHECK_INT(memory_plan_new_shards(&plan, &node, 100 * GIB), 15);
+    node.disk_bytes_max = 2 * GIB;
+    CHECK_INT(memory_plan_new_shards(&plan, &node, 100 * GIB), 2);
+    node.shards = 7;
+    CHECK_INT(memory_plan_new_shards(&plan, &node, 256 * MIB), 7);
+}
