@@ -6,7 +6,7 @@
 #include "base/macros.h"
 #include "base/time_units.h"
 
-enum { HISTORY_VERSION = 1, HISTORY_HEADER_BYTES = 20, BURST_INTERVALS = 2, RECENT_INTERVALS = 16 };
+enum { HISTORY_VERSION = 1, HISTORY_HEADER_BYTES = 12, BURST_INTERVALS = 2, RECENT_INTERVALS = 16 };
 
 #define YEAR_MS (MS_PER_S * 3600 * 24 * 365)
 
@@ -34,27 +34,15 @@ void disk_headroom_add(struct disk_headroom *headroom,
     headroom->duration_ms = MAX(headroom->duration_ms, duration_ms);
 }
 
-int64_t disk_history_now_ms(const struct disk_history *history, int64_t wall_ms, int64_t mono_ms)
-{
-    if (history->count == 0) {
-        return 0;
-    }
-    int64_t elapsed_ms = mono_ms - history->mono_ms;
-    int64_t wall_elapsed_ms = wall_ms - history->wall_ms;
-    if (wall_elapsed_ms > elapsed_ms && wall_elapsed_ms < YEAR_MS) {
-        elapsed_ms = wall_elapsed_ms;
-    }
-    return history->samples[history->count - 1].time_ms + elapsed_ms;
-}
-
 bool disk_history_add(struct disk_history *history,
                       int64_t interval_ms,
-                      const struct disk_sample *sample,
-                      int64_t wall_ms,
-                      int64_t mono_ms)
+                      const struct disk_sample *sample)
 {
     struct disk_sample *samples = history->samples;
 
+    while (history->count > 0 && samples[history->count - 1].time_ms > sample->time_ms) {
+        history->count--;
+    }
     if (history->count > 0 && sample->time_ms - samples[history->count - 1].time_ms < interval_ms) {
         return false;
     }
@@ -63,8 +51,6 @@ bool disk_history_add(struct disk_history *history,
         memmove(samples, samples + 1, history->count * sizeof *samples);
     }
     samples[history->count++] = *sample;
-    history->wall_ms = wall_ms;
-    history->mono_ms = mono_ms;
     return true;
 }
 
@@ -165,7 +151,6 @@ void disk_history_encode(const struct disk_history *history, uint8_t *ret_data)
     memset(ret_data, 0, FORECAST_FILE_BYTES);
     put_le32(ret_data + 4, HISTORY_VERSION);
     put_le32(ret_data + 8, history->count);
-    put_le64(ret_data + 12, (uint64_t)history->wall_ms);
     uint8_t *at = ret_data + HISTORY_HEADER_BYTES;
     for (uint32_t index = 0; index < history->count; index++) {
         const struct disk_sample *sample = &history->samples[index];
@@ -199,7 +184,6 @@ struct disk_history disk_history_decode(struct bytes data)
         return history;
     }
     history.count = get_le32(at + 8);
-    history.wall_ms = history_number(at + 12);
     at += HISTORY_HEADER_BYTES;
     for (uint32_t index = 0; index < history.count; index++) {
         struct disk_sample *sample = &history.samples[index];

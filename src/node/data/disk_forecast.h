@@ -20,18 +20,16 @@ enum {
     FORECAST_INTERVALS_MIN = 8,      /* A shorter history predicts nothing. */
     FORECAST_HORIZON_INTERVALS = 56, /* How far a forecast looks back, and warns ahead. */
     FORECAST_SAMPLES_MAX = FORECAST_HORIZON_INTERVALS + 1,
-    FORECAST_FILE_BYTES = 20 + (FORECAST_SAMPLES_MAX * (8 + (16 * DISK_RESOURCES))),
+    FORECAST_FILE_BYTES = 12 + (FORECAST_SAMPLES_MAX * (8 + (16 * DISK_RESOURCES))),
 };
 
 struct disk_sample {
-    int64_t time_ms; /* Since the history began. */
+    int64_t time_ms; /* On the expiry clock, which includes downtime. */
     int64_t used[DISK_RESOURCES];
     int64_t bounded[DISK_RESOURCES]; /* The part of `used` that retention limits. */
 };
 
 struct disk_history {
-    int64_t wall_ms; /* The wall clock at the newest sample. */
-    int64_t mono_ms; /* The monotonic clock then, or at the node's start if that was later. */
     uint32_t count;
     struct disk_sample samples[FORECAST_SAMPLES_MAX]; /* The oldest is first. */
 };
@@ -55,16 +53,11 @@ void disk_headroom_add(struct disk_headroom *headroom,
                        const struct bounded_log *log,
                        int64_t interval_ms);
 
-/** Return the current time of @history. It includes downtime if the wall clock is plausible. */
-int64_t disk_history_now_ms(const struct disk_history *history, int64_t wall_ms, int64_t mono_ms);
-
-/** Append @sample, which was taken at @wall_ms and @mono_ms, and return true, unless the newest
- * sample is less than @interval_ms older. */
+/** Append @sample and return true, unless the newest sample is less than @interval_ms older.
+ * Later samples, from a run whose clock was ahead, are dropped. */
 bool disk_history_add(struct disk_history *history,
                       int64_t interval_ms,
-                      const struct disk_sample *sample,
-                      int64_t wall_ms,
-                      int64_t mono_ms);
+                      const struct disk_sample *sample);
 
 /** Return the time from @now until the use of @resource has grown by @available, or INT64_MAX. */
 int64_t disk_forecast_ms(const struct disk_history *history,

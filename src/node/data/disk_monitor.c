@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "io/by_path.h"
+#include "io/expiry_clock.h"
 #include "node/internal.h"
 
 #define HISTORY_NAME "disk-history"
@@ -12,7 +13,7 @@
 #define SURVEY_INTERVAL_NS   (10 * NS_PER_S)
 #define TRIM_INTERVAL_NS     (50 * NS_PER_MS)
 #define WARN_INTERVAL_NS_MIN (300 * NS_PER_S)
-/* After this time, a node has opened its replicas, and its machine has set the clock. */
+/* After this time, a node has opened its replicas, and knows how long it was down. */
 #define STARTUP_NS (600 * NS_PER_S)
 
 /* With fewer free inodes, rolling segments and taking snapshots may fail at any time. */
@@ -33,7 +34,6 @@ void disk_monitor_open(struct broker_shard *broker)
         *history = disk_history_decode((struct bytes){data, bytes});
     }
     monitor->survey_ns = io_now_mono_ns(broker->io);
-    history->mono_ms = (int64_t)(monitor->survey_ns / NS_PER_MS);
     monitor->forecasts[DISK_BYTES_USED].time_left_ns = DISK_TIME_LEFT_NS_MAX;
 }
 
@@ -71,9 +71,7 @@ static struct disk_sample take_sample(struct broker_shard *broker,
     struct disk_space *space = broker->node->disk;
     struct disk_monitor *monitor = &space->monitor;
     struct disk_history *history = &monitor->histories[horizon];
-    int64_t wall_ms = io_now_wall_ms(broker->io);
-    int64_t mono_ms = (int64_t)(broker->now_ns / NS_PER_MS);
-    struct disk_sample sample = {.time_ms = disk_history_now_ms(history, wall_ms, mono_ms)};
+    struct disk_sample sample = {.time_ms = expiry_clock_now_ms(broker->io)};
     sample.used[DISK_BYTES_USED] = (int64_t)space->total_bytes - disk_space_free_bytes(space);
     sample.used[DISK_INODES_USED] = space->total_inodes - space->free_inodes;
     memcpy(sample.bounded, survey->bounded, sizeof sample.bounded);
@@ -83,8 +81,7 @@ static struct disk_sample take_sample(struct broker_shard *broker,
     if (is_stored && (is_starting || monitor->is_saving)) {
         return sample;
     }
-    bool is_added =
-        disk_history_add(history, disk_horizon_interval_ms(horizon), &sample, wall_ms, mono_ms);
+    bool is_added = disk_history_add(history, disk_horizon_interval_ms(horizon), &sample);
     if (is_stored && is_added) {
         monitor->is_saving = true;
         monitor->job =

@@ -22,13 +22,12 @@ static int64_t observe(struct disk_history *history,
     disk_history_encode(history, data);
     *history = disk_history_decode((struct bytes){data, sizeof data});
 
-    int64_t wall_ms = TODAY_MS + (hour * HOUR_MS);
-    const struct disk_sample now = {.time_ms = disk_history_now_ms(history, wall_ms, 0),
+    const struct disk_sample now = {.time_ms = TODAY_MS + (hour * HOUR_MS),
                                     .used = {unbounded + log.amounts[0]},
                                     .bounded = {log.amounts[0]}};
     struct disk_headroom headroom = {0};
     disk_headroom_add(&headroom, &log, INTERVAL_MS);
-    (void)disk_history_add(history, INTERVAL_MS, &now, wall_ms, 0);
+    (void)disk_history_add(history, INTERVAL_MS, &now);
     return disk_forecast_ms(history, INTERVAL_MS, &now, &headroom, DISK_BYTES_USED,
                             CAPACITY - now.used[0]);
 }
@@ -108,9 +107,9 @@ TEST(disk_forecast, warns_only_of_retention_that_does_not_fit)
 TEST(disk_history, survives_a_wrong_clock_and_a_damaged_file)
 {
     struct disk_history history = {0};
-    CHECK(disk_history_add(&history, INTERVAL_MS, &(struct disk_sample){0}, TODAY_MS, 0));
-    CHECK_INT(disk_history_now_ms(&history, 0, 5), 5);
-    CHECK_INT(disk_history_now_ms(&history, 2 * TODAY_MS, 5), 5);
+    CHECK(disk_history_add(&history, INTERVAL_MS, &(struct disk_sample){.time_ms = 2 * TODAY_MS}));
+    CHECK(disk_history_add(&history, INTERVAL_MS, &(struct disk_sample){.time_ms = TODAY_MS}));
+    CHECK_INT(history.count, 1);
 
     uint8_t data[FORECAST_FILE_BYTES];
     disk_history_encode(&history, data);
