@@ -11,6 +11,7 @@
 #include "base/prng.h"
 #include "kv/engine.h"
 #include "lib/case.h"
+#include "record/builder.h"
 
 enum { KEYS = 40, FIELDS = 5, ABSENT = -1 };
 
@@ -273,6 +274,36 @@ TEST(kv_engine, gives_a_ttl_only_to_a_new_counter)
     CHECK_INT(kv_entry_expiry_ms(kv_engine_get(engine, bytes_of_text("n"))),
               engine->write.ttl_start_ms + 3600000);
     close_engine(&fixture);
+}
+
+/* A backup can be restored into a cluster whose expiry clock has another skew. */
+TEST(kv_engine, ignores_the_expiry_time_of_another_log)
+{
+    const uint8_t expiry[LOG_ID_BYTES + 8] = {[LOG_ID_BYTES + 7] = 77};
+    const struct record_header headers[] = {{bytes_of_text("pyr.ttl"), bytes_of_text("5")},
+                                            {bytes_of_text("pyr.expiry"), {expiry, sizeof expiry}}};
+    const struct record record = {.timestamp = 1000,
+                                  .key = bytes_of_text("k"),
+                                  .headers = headers,
+                                  .header_count = 2};
+    uint8_t memory[256];
+    struct builder builder;
+    struct batch_header header;
+    struct record_iter iter;
+    struct record_view view;
+    struct kv_change change;
+
+    builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
+    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    const struct bytes batch = {memory, builder_seal(&builder, &BATCH_IDENTITY_NONE).count};
+    CHECK_INT(batch_read_verified(batch, &header, NULL), PYR_OK);
+    record_iter_init(&iter, &header, bytes_after(batch, BATCH_HEADER_BYTES));
+    CHECK(record_iter_next(&iter, &view));
+
+    CHECK(kv_change_of_record(&(struct kv_engine){0}, &view, &change));
+    CHECK_INT(change.expiry_ms, 77);
+    CHECK(kv_change_of_record(&(struct kv_engine){.log = {{1}}}, &view, &change));
+    CHECK_INT(change.expiry_ms, 1005);
 }
 
 /* Any producer can write such a record to a compacted topic, and it must not stop the replica. */
