@@ -118,7 +118,7 @@ TEST(time_lag, is_the_age_of_the_oldest_unread_record)
     }
 }
 
-/* The topic gets its retention from a default that changes after its creation. */
+/* The topic gets its retention from a default that changes after the record was written. */
 TEST(time_lag, shows_retention_coming_by_the_time_of_the_append)
 {
     const struct wire_config_change limit = topic_config_pair("log.retention.ms", "20000");
@@ -127,14 +127,15 @@ TEST(time_lag, shows_retention_coming_by_the_time_of_the_append)
         const struct lag_case test = lag_case_begin(nodes);
         struct wire_message request = {.kind = WIRE_CONFIG_ALTER,
                                        .as.config_alter = {.configs = &limit, .config_count = 1}};
+        produce_aged(&test, 5000);
+        cluster_sim_run(test.cluster, 10 * NS_PER_S);
         CHECK_INT(ask_topic_change(test.cluster, nodes, &request), PYR_OK);
         cluster_sim_run(test.cluster, NS_PER_S);
-        produce_aged(&test, 5000);
-        CHECK(ask_lag(&test, 0).retention_percent < 25);
+        CHECK(ask_lag(&test, 0).retention_percent < 75);
 
         int warned_s = 0;
         for (int second = 0; ask_lag(&test, 0).log_start == 0; second++) {
-            CHECK(second < 2 * RETENTION_S);
+            CHECK(second < RETENTION_S); /* Half of the time passed before the change. */
             warned_s += ask_lag(&test, 0).retention_percent >= 75;
             cluster_sim_run(test.cluster, NS_PER_S);
         }
