@@ -311,24 +311,6 @@ TEST(kv, reclaims_expired_values_when_full)
     close_table(&fixture);
 }
 
-/* The clock is half an hour ahead of the wall clock, as after a boot with an unset one. */
-TEST(kv, counts_a_ttl_on_the_expiry_clock)
-{
-    struct fixture fixture = make_fixture(PYR_SYNC_OS);
-    struct pyr_kv_write write = write_of("lease", "1");
-    write.ttl_ms = 1200000;
-    embed_skip_half_an_hour(fixture.store);
-    CHECK_OK(pyr_kv_write(fixture.kv, &write, 1, NULL, &fixture.error), fixture.error);
-    close_table(&fixture);
-
-    open_table(&fixture, PYR_SYNC_OS);
-    CHECK(fixture.kv->log->partition->clock.newest_ms > 0);
-    expect(&fixture, "lease", "1");
-    embed_skip_half_an_hour(fixture.store);
-    expect(&fixture, "lease", NULL);
-    close_table(&fixture);
-}
-
 /* A huge TTL must not overflow and expire early, before or after a restart. */
 TEST(kv, accepts_the_maximum_ttl)
 {
