@@ -61,6 +61,7 @@ struct translation {
     struct config_target *target;
     struct config_problems *problems;
     struct bytes network[NETWORK_COUNT]; /* Empty if not set. */
+    bool may_have_peers;
 };
 
 static const char *value_of(const char *const *environment, const char *name)
@@ -285,6 +286,15 @@ static void apply_mounted_volume(struct translation *translation)
     }
 }
 
+/* Kafka's usual ids 0 and 1001 are out of range here, but nothing depends on a single node's id. */
+static bool ignores_id(const struct translation *translation, const char *value)
+{
+    const struct parse_range too_high = {EPOCH_NODES, INT32_MAX};
+    bool is_too_high = parse_number(value, too_high, &(int64_t){0}, NULL) == PYR_OK;
+
+    return strcmp(value, "0") == 0 || (is_too_high && !translation->may_have_peers);
+}
+
 static void apply_plain(struct translation *translation,
                         const struct plain_variable *row,
                         const char *value)
@@ -293,8 +303,7 @@ static void apply_plain(struct translation *translation,
     char number[sizeof "-9223372036854775808"];
     int64_t amount = 0;
 
-    /* Node ids start at 1 here, and nothing depends on the id of a single node. */
-    if (!value[0] || (strcmp(row->key, "node.node_id") == 0 && strcmp(value, "0") == 0)) {
+    if (!value[0] || (strcmp(row->key, "node.node_id") == 0 && ignores_id(translation, value))) {
         return;
     }
     if (row->unit_ms > 0) {
@@ -358,6 +367,8 @@ void kafka_variables_apply(struct config_target *target,
 {
     struct translation translation = {.target = target, .problems = problems};
 
+    translation.may_have_peers = strchr(value_of(environment, network_names[VOTERS]), ',') ||
+                                 value_of(environment, "KAFKA_ZOOKEEPER_CONNECT")[0];
     apply_mounted_volume(&translation);
     for (size_t index = 0; index < COUNT_OF(plain_variables); index++) {
         apply_plain(&translation, &plain_variables[index],

@@ -171,6 +171,15 @@ TEST(kafka_variables, accept_zookeeper_only_for_a_single_node)
     settings_free(load_kafka(environment + 1, PYR_OK));
 }
 
+TEST(kafka_variables, accept_a_high_id_only_for_a_single_node)
+{
+    static const char *const environment[] = {"KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:9093,2@b:9093",
+                                              "KAFKA_NODE_ID=1001", NULL};
+
+    settings_free(load_kafka(environment, PYR_ERR_INVALID));
+    settings_free(load_kafka(environment + 1, PYR_OK));
+}
+
 TEST(kafka_variables, refuse_a_scheme_in_an_advertised_address)
 {
     const char *variable = "PYRALOG_NETWORK_KAFKA_ADVERTISED_ADDRESS=PLAINTEXT://a:1";
