@@ -420,7 +420,7 @@ TEST(records, are_read_once_by_a_group)
     check_prints(PROGRAM("pyralog", "group", "list", server), "\nbilling ");
     check_prints(PROGRAM("pyralog", "group", "describe", "--json", "billing", server),
                  "\"partitions\":[{\"log\":\"orders-0\",\"topic\":\"orders\",\"partition\":0,"
-                 "\"offset\":2,\"end\":2,\"lag\":0,"
+                 "\"offset\":2,\"end\":2,\"lag\":0,\"lag_ms\":0,"
                  "\"member\":\"\"}]}\n");
     check_out(PROGRAM("pyralog", "group", "reset", "--to=1", "billing", "orders", server),
               "orders-0: reset to offset 1\n");
