@@ -171,6 +171,7 @@ struct segment_end segment_end_of(const struct segment_info *info)
         .digest = info->history_digest,
         .epoch = info->end.epoch,
         .internal_count = info->end.internal_count,
+        .timestamp_max = info->end.timestamp_max,
     };
 }
 

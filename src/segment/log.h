@@ -88,6 +88,7 @@ struct recovery_point {
     uint64_t digest;
     int32_t epoch;
     int64_t internal_count; /* Internal entries before offset_end. */
+    int64_t timestamp_max;  /* As in struct segment_end, or 0 if it is unknown. */
     /* The time to assign to batches whose index entries have to be rebuilt. It is 0 for a
      * replicated log, because such a log records the time in its own control batches. */
     int64_t clock_ms;
@@ -141,6 +142,7 @@ struct segment_end {
     uint64_t digest;        /* Running hash of every batch ever appended. */
     int32_t epoch;          /* Epoch of the last batch; -1 if none. */
     int64_t internal_count; /* Internal entries before `offset`. */
+    int64_t timestamp_max;  /* The highest record timestamp in the last segment. */
 };
 
 /** Durably create a log directory and its metadata file. The parent directory must exist. Blocks.

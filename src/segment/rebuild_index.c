@@ -523,6 +523,10 @@ static enum pyr_err pass_damaged_interval(struct walk *walk, bool is_new, struct
     info->end.digest = info->history_digest = known->digest;
     info->end.epoch = known->epoch;
     info->end.internal_count = known->internal_count;
+    if (known->timestamp_max > info->end.timestamp_max) {
+        info->end.timestamp_max = known->timestamp_max;
+        info->end.timestamp_offset = (uint32_t)(known->offset - 1 - info->identity.offset_base);
+    }
     info->end.abort_count++; /* The interval may have an abort marker, which no search may miss. */
     return PYR_OK;
 }

@@ -321,6 +321,7 @@ static enum pyr_err rebuild_known_tail(struct recovery *recovery, struct segment
     const struct digest_entry end = {.offset = point->offset_end,
                                      .position = point->position,
                                      .digest = point->digest,
+                                     .timestamp_max = point->timestamp_max,
                                      .epoch = point->epoch,
                                      .internal_count = point->internal_count};
     struct segment_rebuild fresh = *rebuild;

@@ -27,7 +27,8 @@ enum {
     ROW_COUNTED_EPOCH_BYTES = 20, /* With the number of internal entries. */
     ROW_EPOCHS_POSITION = 92,
     ROW_BOUNDARY_BYTES = 36,
-    ROW_BOUNDARIES_BYTES = (2 * ROW_BOUNDARY_BYTES) + 8, /* With the damaged offset. */
+    /* Two boundaries, the damaged offset and the highest timestamp. */
+    ROW_BOUNDARIES_BYTES = (2 * ROW_BOUNDARY_BYTES) + 16,
 };
 
 /* Flags in the epoch count. */
@@ -140,6 +141,7 @@ static void history_put(uint8_t *cursor, const struct log_state *state)
         cursor += ROW_BOUNDARY_BYTES;
         boundary_put(cursor, &state->uncompacted);
         put_le64(cursor + ROW_BOUNDARY_BYTES, (uint64_t)state->damage_offset);
+        put_le64(cursor + ROW_BOUNDARY_BYTES + 8, (uint64_t)state->timestamp_max);
     }
 }
 
@@ -258,6 +260,7 @@ static bool history_get(const uint8_t *data, struct log_state *state)
 
     state->epoch_rows = data;
     state->damage_offset = (int64_t)get_le64(uncompacted + ROW_BOUNDARY_BYTES);
+    state->timestamp_max = (int64_t)get_le64(uncompacted + ROW_BOUNDARY_BYTES + 8);
     return boundary_get(first, &state->first) && boundary_get(uncompacted, &state->uncompacted);
 }
 

@@ -97,6 +97,7 @@ struct log_state {
     struct digest_entry first;       /* BOUNDARY_FIRST in segment/log.h. */
     struct digest_entry uncompacted; /* BOUNDARY_UNCOMPACTED. */
     int64_t damage_offset;           /* An offset at which the segments are damaged, or -1. */
+    int64_t timestamp_max;           /* The highest record timestamp in the last segment. */
     struct tier_mark tier_mark;      /* Its phase is 0 if the log has none. */
     /* Copy of the segment's partial last disk block, up to segment_position. Borrowed. */
     struct bytes tail;

@@ -185,6 +185,7 @@ static enum pyr_err partition_segments_open(struct partition *partition,
         .digest = state->digest,
         .epoch = state->epoch_last,
         .internal_count = state->internal_count,
+        .timestamp_max = state->timestamp_max,
         .clock_ms = state->is_replicated ? 0 : state->clock_ms,
         .has_empty_segment = !state->is_replicated && state->offset_end > 0 &&
                              state->segment_base == state->offset_end,

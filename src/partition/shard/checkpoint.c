@@ -371,6 +371,7 @@ void checkpoint_entry_fill(const struct partition *partition, struct log_state *
     state->epoch_count = (uint32_t)epoch_count;
 
     state->has_boundaries = end.offset > 0;
+    state->timestamp_max = end.timestamp_max;
     state->first = segment_log_boundary(partition->segments, state->offset_start);
     state->uncompacted =
         segment_log_boundary(partition->segments, segment_log_cleaned_end(partition->segments));

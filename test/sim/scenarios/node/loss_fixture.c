@@ -100,7 +100,9 @@ void fixture_produce(struct fixture *fixture, int count)
 
     for (int index = 0; index < count; index++, fixture->end++) {
         const uint8_t key = (uint8_t)(fixture->end % KEYS);
-        const struct record record = {.key = {&key, 1}, .value = fixture_value_at(fixture->end)};
+        const struct record record = {.timestamp = fixture->end,
+                                      .key = {&key, 1},
+                                      .value = fixture_value_at(fixture->end)};
         struct builder builder;
         builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
         CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);

@@ -44,7 +44,7 @@ void fixture_stop(struct fixture *fixture);
 /** Start the node again. */
 void fixture_resume(struct fixture *fixture);
 
-/** Produce @count records, each in its own batch. They must get the next offsets. */
+/** Produce @count records, each in its own batch. They must get the next offsets, which are also their timestamps. */
 void fixture_produce(struct fixture *fixture, int count);
 
 /** Return whether the first batch of @data has the record at @offset. */

@@ -162,6 +162,28 @@ TEST(loss, records_come_back_from_the_wal_before_and_after_a_checkpoint)
     }
 }
 
+TEST(loss, a_lookup_by_time_finds_the_last_records_after_their_repair)
+{
+    enum { COUNT = 9, POSITION = 8000 }; /* In the last interval, before the last block. */
+    struct fixture fixture;
+    struct segment_view view;
+    char path[PATH_BYTES_MAX];
+    int64_t offset = -1;
+    fixture_start(&fixture, ASK_TOPIC, (struct sim_settings){0});
+    fixture_produce(&fixture, COUNT);
+    fixture_damage_while_stopped(&fixture, 0, DAMAGE_BIT, POSITION);
+    fixture_find_segment(&fixture, 0, path);
+    fixture_inflict(&fixture, path, DAMAGE_BIT, POSITION);
+    struct segment_log *segments = fixture_partition(&fixture)->segments;
+
+    CHECK_INT(segment_log_view_time(segments, COUNT - 1, &view, NULL), PYR_OK);
+    CHECK_INT(segment_view_find_time(&view, COUNT - 1, &offset, NULL), PYR_OK);
+
+    CHECK_INT(view.info.identity.offset_base, 0);
+    segment_log_view_release(segments, &view);
+    cluster_sim_destroy(fixture.cluster);
+}
+
 /* What a backup has: the batches of the whole log, as a consumer gets them. */
 struct copies {
     uint8_t data[RECORDS * (VALUE_BYTES + 256)];
