@@ -2,66 +2,17 @@
 #include "partition/log/loss_scan.h"
 
 #include "partition/log/internal.h"
-#include "wal/inspect.h"
+#include "partition/log/wal_cursor.h"
 
 enum { SCAN_READ_BYTES = 256 * KIB };
 
-/* -- Reading one log's batches from the WAL -- */
+/* -- Scanning -- */
 
-/* The shard goes on writing to its WAL, and may even recycle the files. That is harmless, because a
- * segment takes back only batches that reproduce its hashes (SEG-15). */
-struct wal_cursor {
-    const struct loss_scan *scan;
-    struct wal_inspect *inspect; /* NULL until the first batch is needed. */
-    uint64_t run;                /* The highest run number of the flushes so far. */
-    bool is_in_flush;
-    bool is_at_end;
-    struct wal_entry append; /* The log's append at which the cursor stands; zeroed at first. */
-    struct pyr_error error;  /* Why the cursor has ended early. */
-};
-
-/* Return the next entry of any log in @ret_entry, or false at the end. */
-static bool read_next_entry(struct wal_cursor *cursor, struct wal_inspect_entry *ret_entry)
-{
-    while (!cursor->is_in_flush || !wal_inspect_entry(cursor->inspect, ret_entry)) {
-        const struct wal_flush_header *header = NULL;
-        if (wal_inspect_next_lost(cursor->inspect, &header, &cursor->error) != PYR_OK || !header) {
-            return false;
-        }
-        /* A flush of an earlier run is left over from a torn write. */
-        cursor->is_in_flush = header->run >= cursor->run;
-        cursor->run = MAX(header->run, cursor->run);
-    }
-    return true;
-}
-
-/* A segment_source_fn. */
+/* A segment_source_fn. The shard goes on writing to its WAL, and may even recycle the files. That is harmless, because a segment takes back only batches that reproduce its hashes (SEG-15). */
 static struct bytes find_in_wal(void *ctx, int64_t offset)
 {
-    struct wal_cursor *cursor = ctx;
-    const struct segment_view *view = &cursor->scan->view;
-
-    if (!cursor->inspect && !cursor->is_at_end) {
-        cursor->is_at_end = wal_inspect_open(view->io, cursor->scan->wal_dir, NULL, NULL,
-                                             &cursor->inspect, &cursor->error) != PYR_OK;
-        if (cursor->inspect) {
-            wal_inspect_rewind(cursor->inspect);
-        }
-    }
-    while (!cursor->is_at_end &&
-           (cursor->append.kind != WAL_ENTRY_APPEND || cursor->append.offset < offset)) {
-        struct wal_inspect_entry next;
-        if (!read_next_entry(cursor, &next)) {
-            cursor->is_at_end = true;
-        } else if (log_id_equal(&next.entry.log, &view->info.identity.log)) {
-            cursor->append = next.entry;
-        }
-    }
-    bool is_found = !cursor->is_at_end && cursor->append.offset == offset;
-    return is_found ? cursor->append.parts[0] : (struct bytes){0};
+    return wal_cursor_find(ctx, offset);
 }
-
-/* -- Scanning -- */
 
 /* What loss_scan_run() needs while it runs. Many scans can wait for their next job, so they hold no
  * buffers meanwhile. */
@@ -119,7 +70,9 @@ static enum pyr_err pass_gap(struct scan_job *job, struct pyr_error *reterr)
 
 enum pyr_err loss_scan_run(struct loss_scan *scan, uint64_t bytes, struct pyr_error *reterr)
 {
-    struct scan_job job = {.scan = scan, .cursor.scan = scan};
+    struct scan_job job = {
+        .scan = scan,
+        .cursor = {.io = scan->view.io, .dir = scan->wal_dir, .log = scan->view.info.identity.log}};
     enum pyr_err err = PYR_OK;
     ASSERT(scan->view.segment);
 
@@ -129,7 +82,7 @@ enum pyr_err loss_scan_run(struct loss_scan *scan, uint64_t bytes, struct pyr_er
             err = pass_gap(&job, reterr);
         }
     }
-    wal_inspect_close(job.cursor.inspect);
+    wal_cursor_close(&job.cursor);
     io_free(scan->view.io, job.buffer.data);
     return err;
 }

@@ -1,0 +1,54 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "partition/log/wal_cursor.h"
+
+/* Return the next entry of any log in @ret_entry, or false at the end. */
+static bool read_next_entry(struct wal_cursor *cursor, struct wal_inspect_entry *ret_entry)
+{
+    while (!cursor->is_in_flush || !wal_inspect_entry(cursor->inspect, ret_entry)) {
+        const struct wal_flush_header *header = NULL;
+        if (wal_inspect_next_lost(cursor->inspect, &header, &cursor->error) != PYR_OK || !header) {
+            return false;
+        }
+        /* A flush of an earlier run is left over from a torn write. */
+        cursor->is_in_flush = header->run >= cursor->run;
+        cursor->run = MAX(header->run, cursor->run);
+    }
+    return true;
+}
+
+bool wal_cursor_next(struct wal_cursor *cursor)
+{
+    if (!cursor->inspect && !cursor->is_at_end) {
+        cursor->is_at_end = wal_inspect_open(cursor->io, cursor->dir, NULL, NULL, &cursor->inspect,
+                                             &cursor->error) != PYR_OK;
+        if (cursor->inspect) {
+            wal_inspect_rewind(cursor->inspect);
+        }
+    }
+    while (!cursor->is_at_end) {
+        struct wal_inspect_entry next;
+        if (!read_next_entry(cursor, &next)) {
+            cursor->is_at_end = true;
+        } else if (next.entry.kind == WAL_ENTRY_APPEND &&
+                   log_id_equal(&next.entry.log, &cursor->log)) {
+            cursor->append = next.entry;
+            return true;
+        }
+    }
+    return false;
+}
+
+struct bytes wal_cursor_find(struct wal_cursor *cursor, int64_t offset)
+{
+    while (!cursor->is_at_end && (!cursor->inspect || cursor->append.offset < offset)) {
+        (void)wal_cursor_next(cursor);
+    }
+    bool is_found = !cursor->is_at_end && cursor->append.offset == offset;
+    return is_found ? cursor->append.parts[0] : (struct bytes){0};
+}
+
+void wal_cursor_close(struct wal_cursor *cursor)
+{
+    wal_inspect_close(cursor->inspect);
+    *cursor = (struct wal_cursor){.io = cursor->io, .dir = cursor->dir, .log = cursor->log};
+}

@@ -1,0 +1,33 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Reads the appends of one log from all that the WAL's files still hold, oldest first. They include
+ * duplicates and batches that were truncated later, and their CRCs are not verified.
+ *
+ * Threads: any one; blocks.
+ */
+#pragma once
+
+#include "wal/inspect.h"
+
+struct wal_cursor {
+    /* Inputs. The other fields start as zeros. */
+    struct io *io;
+    const char *dir;
+    struct log_id log;
+
+    struct wal_inspect *inspect; /* NULL until the first batch is needed. */
+    uint64_t run;                /* The highest run number of the flushes so far. */
+    bool is_in_flush;
+    bool is_at_end;
+    struct wal_entry append; /* The append at which the cursor stands. */
+    struct pyr_error error;  /* Why the cursor has ended early. */
+};
+
+/** Advance @cursor to the next append, or return false if there is none. */
+bool wal_cursor_next(struct wal_cursor *cursor);
+
+/** Advance @cursor to the raw @offset, and return the batch that starts there, or no bytes. */
+struct bytes wal_cursor_find(struct wal_cursor *cursor, int64_t offset);
+
+/** Release what @cursor holds. If it is used again, it starts over. */
+void wal_cursor_close(struct wal_cursor *cursor);
