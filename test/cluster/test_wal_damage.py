@@ -1,6 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests that nodes start and serve after damage to the files outside their logs' directories."""
 import json
+import re
+import shutil
+import subprocess
 import unittest
 
 import harness
@@ -27,6 +30,10 @@ def zero_wal(node, value, blocks=1):
 
 def segments_of(node):
     return list(node.data.glob("orders-0/*.log"))
+
+
+def run_offline(*words):
+    return subprocess.run([harness.program(), *words], capture_output=True, text=True, check=False)
 
 
 class WalDamage(unittest.TestCase):
@@ -137,6 +144,20 @@ class WalDamage(unittest.TestCase):
         self.cluster.start()
 
         self.assertIn("payments", self.cluster.type("topic", "list").stdout)
+
+    def test_without_the_wal_directory(self):
+        """WAL damage: without wal/, the advice of `log verify` exports the records"""
+        self.start(1)
+        data = self.cluster.nodes[1].data
+        self.cluster.stop()
+        shutil.rmtree(data / "wal")
+
+        report = run_offline("log", "verify", data).stdout
+        export = run_offline(*re.search(r"'pyralog (log dump [^']*)'", report)[1].split())
+
+        self.assertIn("orders-0", report)
+        for round_ in range(ROUNDS):
+            self.assertIn(value_of(round_), export.stdout)
 
     def test_deleted_after_a_crash(self):
         """WAL damage: without the WAL of a crash, a single node keeps its segments and reports a possible loss"""

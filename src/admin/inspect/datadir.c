@@ -242,7 +242,16 @@ static enum pyr_err read_shard_wal(struct offline *offline,
     (void)snprintf(name, sizeof name, "wal/%u.%u", (unsigned)offline->dir.wal_generation,
                    (unsigned)index);
     dir_path(&offline->dir, name, wal->dir);
-    TRY(offline_wal_open(offline, index, &wal->inspect, reterr));
+    struct pyr_error error;
+    enum pyr_err err = offline_wal_open(offline, index, &wal->inspect, &error);
+    if (err == PYR_ERR_CORRUPT) { /* The segments can be read without it. */
+        wal->end.is_corrupt = true;
+        memcpy(wal->end.reason, error.message, sizeof wal->end.reason);
+        return PYR_OK;
+    }
+    if (err != PYR_OK) {
+        return err_set(reterr, err, "%s", error.message);
+    }
     wal_inspect_reject(wal->inspect, wal->missing.sequence, wal->missing.reason);
     wal_inspect_info(wal->inspect, &wal->info);
     if (wal->info.shard != index ||
@@ -252,7 +261,7 @@ static enum pyr_err read_shard_wal(struct offline *offline,
     }
     TRY(load_checkpoint_rows(offline, index, wal->info.checkpoint_body, reterr));
     const struct wal_flush_header *header = NULL;
-    enum pyr_err err = wal_inspect_flush(wal->inspect, &header, reterr);
+    err = wal_inspect_flush(wal->inspect, &header, reterr);
     while (err == PYR_OK && header) {
         TRY(apply_flush(offline, index, header, reterr));
         err = wal_inspect_flush(wal->inspect, &header, reterr);

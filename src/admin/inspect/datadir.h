@@ -89,7 +89,7 @@ struct offline_log {
 
 /* The result of reading one shard's WAL. */
 struct offline_wal {
-    struct wal_inspect *inspect;
+    struct wal_inspect *inspect; /* NULL if the checkpoint is lost. Only `end` and `dir` are set. */
     struct wal_inspect_info info;
     struct wal_inspect_end end;
     char dir[PATH_BYTES_MAX];

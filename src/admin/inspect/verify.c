@@ -77,7 +77,12 @@ static void wals_verify(struct verification *verification)
 
     for (uint32_t index = 0; index < offline->wal_count; index++) {
         const struct offline_wal *wal = &offline->wals[index];
-        if (wal->end.is_corrupt) {
+        if (!wal->inspect) {
+            report(verification, NULL,
+                   "%s, so the directory cannot be used again; export the records of its segments "
+                   "with 'pyralog log dump --records --json %s'",
+                   wal->end.reason, offline->dir.path);
+        } else if (wal->end.is_corrupt) {
             report(verification, NULL, "%s", wal->end.reason);
         }
         if (wal->info.checkpoint_copies_bad > 0) {

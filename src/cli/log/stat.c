@@ -71,6 +71,10 @@ static void stat_json(const struct offline *offline)
 static void wal_print(const struct offline_wal *wal, uint32_t index)
 {
     (void)printf("WAL %" PRIu32 "\n", index);
+    if (!wal->inspect) {
+        (void)printf("  CORRUPT     %s; run 'pyralog log verify'\n", wal->end.reason);
+        return;
+    }
     (void)printf("  files       %" PRIu32 " of %s\n", wal->info.files,
                  format_bytes(wal->info.file_bytes).text);
     (void)printf("  checkpoint  %s, at position %s; times started: %s\n",
