@@ -302,11 +302,11 @@ int64_t batch_internal_count(const uint8_t *header)
 
 void batch_build_lost(const struct batch_lost *lost, uint8_t data[BATCH_HEADER_BYTES])
 {
-    ASSERT(lost->offset_count == 1 || (lost->offset_count > 1 && !lost->is_internal));
+    ASSERT(lost->offset_count > 0);
 
     int64_t base_timestamp = -1;
     if (lost->is_internal) {
-        base_timestamp = 1; /* batch_internal_count() returns this. */
+        base_timestamp = lost->offset_count; /* batch_internal_count() returns this. */
     } else if (lost->is_margin) {
         base_timestamp = BATCH_TIME_MARGIN;
     }

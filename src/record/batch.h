@@ -240,7 +240,7 @@ struct bytes batch_records(struct bytes data, const struct batch_header *header)
  * batch, which hides as many offsets as the whole run did. */
 int64_t batch_internal_count(const uint8_t *header);
 
-/* A lost batch stands for offsets whose batches were destroyed before they reached a segment. It
+/* A lost batch stands for offsets whose batches were destroyed, and which no index describes. It
  * has no records and no producer, and its base sequence is BATCH_SEQUENCE_LOST. */
 struct batch_lost {
     int64_t offset;
@@ -248,7 +248,7 @@ struct batch_lost {
     int32_t epoch;
     /* No lost record is likely to be newer, so a lookup by time stops here instead of passing. */
     int64_t timestamp_max;
-    bool is_internal; /* It stands for one internal batch, and takes no record offset. */
+    bool is_internal; /* It stands for internal batches, and takes no record offsets. */
     /* It only skips offsets that may have been used. Its base timestamp is BATCH_TIME_MARGIN. */
     bool is_margin;
 };

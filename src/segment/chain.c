@@ -55,7 +55,7 @@ enum pyr_err segment_batch_verify(struct bytes data, struct pyr_error *reterr)
         return PYR_ERR_CORRUPT;
     }
     if (batch_is_lost(&header)) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "these records were lost to damage in the WAL");
+        return err_set(reterr, PYR_ERR_CORRUPT, "these records were lost to earlier damage");
     }
     return PYR_OK;
 }

@@ -117,7 +117,8 @@ enum digest_entry_kind {
     DIGEST_ENTRY_STRIDE = 1 << 2,
     DIGEST_ENTRY_START = 1 << 3, /* First entry of the segment. */
     DIGEST_ENTRY_END = 1 << 4,   /* Last entry of a sealed segment. */
-    /* In the first entry: the segment stands for one whose files were lost (reconstruct.h). */
+    /* In the first entry: the segment has lost its files, and is reconstructed with a batch or a
+     * gap for every offset (reconstruct.h). */
     DIGEST_ENTRY_LOST = 1 << 5,
 };
 

@@ -41,6 +41,7 @@
 
 struct segment_log;
 struct direct_reader;
+struct segment_copies;
 
 /* Optional protection against SIGBUS when a memory-mapped segment cannot be read. An application
  * that embeds the library does not get it, because the library installs no signal handlers
@@ -106,6 +107,8 @@ struct recovery_point {
     int64_t segment_base;
     const struct segment_epoch *epochs;
     size_t epoch_count;
+    const struct segment_copies *copies; /* Required with `is_only_copy` and `boundaries`. */
+    int64_t cleaned_to;                  /* Compaction has processed the offsets below this one. */
     /* Quarantine segments past the recovery point instead of deleting them. */
     bool quarantines_tail;
     /* Leave the bytes past the recovery point in the file, because WAL replay may need them
@@ -132,6 +135,7 @@ struct segment_report {
     /* Set even if recovery fails: the offset below which it found no damage. */
     int64_t offset_intact;
     int64_t offset_damaged; /* Offset of damaged batches that recovery left in place, or -1. */
+    bool has_reassembled;   /* A segment was written again, and has lost nothing. */
 };
 
 /* The end of a log, as saved in a checkpoint to serve as the recovery point. */

@@ -648,7 +648,10 @@ static enum pyr_err scan_whole_log(struct walk *walk,
                            "'%s/%020" PRId64 ".log' at position %" PRIu32 ": %s", rebuild->dir,
                            info->identity.offset_base, info->end.position, rebuild->why);
         }
-        rebuild->has_holes |= batch.offset_end - info->end.offset != batch.record_count;
+        const struct batch_header header = batch_header_of(data);
+        if (!batch_is_lost(&header)) {
+            rebuild->has_holes |= batch.offset_end - info->end.offset != batch.record_count;
+        }
         int64_t clock_ms = segment_clock_after(data, MAX(info->end.clock_ms, rebuild->clock_ms));
         if (writer) {
             TRY(segment_writer_add(writer, data, clock_ms, &batch, &why, reterr));

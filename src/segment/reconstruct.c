@@ -28,7 +28,36 @@ struct segment_outline segment_outline_of(struct io *io,
                                       .epoch_count = epoch_count};
 
     outline.end.digest = info->history_digest;
+    outline.is_compacted = segment_is_compacted(info);
     return outline;
+}
+
+int32_t segment_outline_epoch(const struct segment_outline *outline, int64_t offset)
+{
+    int32_t epoch = outline->start.epoch;
+    size_t low = 0;
+    size_t high = outline->epoch_count;
+
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        if (outline->epochs[middle].offset_start <= offset) {
+            epoch = MAX(outline->epochs[middle].epoch, epoch);
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return epoch;
+}
+
+int64_t segment_compacted_end(const struct segment_log *log)
+{
+    for (size_t index = log->count; index > 0; index--) {
+        if (segment_is_compacted(&log->rows[index - 1]->info)) {
+            return log->rows[index - 1]->info.end.offset;
+        }
+    }
+    return 0;
 }
 
 /* -- Writing the files -- */
@@ -57,7 +86,7 @@ static bool epoch_entry(const struct segment_outline *outline,
 }
 
 /* Write the entries of the epochs that start in the segment from @slot on, and return the next slot
- * in *@slot. Without @writer, only count them. */
+ * in *@slot. */
 static enum pyr_err write_epochs(const struct segment_outline *outline,
                                  struct segment_writer *writer,
                                  uint32_t *slot,
@@ -68,12 +97,39 @@ static enum pyr_err write_epochs(const struct segment_outline *outline,
         if (!epoch_entry(outline, row, &entry)) {
             continue;
         }
-        if (writer) {
-            TRY(segment_writer_entry(writer, *slot, &entry, reterr));
-        }
+        TRY(segment_writer_entry(writer, *slot, &entry, reterr));
         (*slot)++;
     }
     return PYR_OK;
+}
+
+void segment_outline_reserve_history(const struct segment_outline *outline,
+                                     struct segment_info *info)
+{
+    struct digest_entry entry;
+
+    info->is_cleaned = true;
+    info->history_digest = outline->end.digest;
+    info->history_count = 1;
+    for (size_t row = 0; row < outline->epoch_count; row++) {
+        if (epoch_entry(outline, row, &entry)) {
+            info->history_count++;
+        }
+    }
+    info->entry_count = info->history_count + 1;
+}
+
+enum pyr_err segment_outline_write_history(const struct segment_outline *outline,
+                                           struct segment_writer *writer,
+                                           struct pyr_error *reterr)
+{
+    struct digest_entry end = outline->end;
+    uint32_t slot = 0;
+
+    end.kind = DIGEST_ENTRY_END;
+    end.position = 0;
+    TRY(write_epochs(outline, writer, &slot, reterr));
+    return segment_writer_entry(writer, slot, &end, reterr);
 }
 
 /* Close @writer, whose work has ended with @err, and rename its files into place. */
@@ -120,14 +176,9 @@ static enum pyr_err write_compacted_index(const struct segment_outline *outline,
                                           struct pyr_error *reterr)
 {
     struct digest_entry *end = &scan->info.end;
-    struct digest_entry history_end = outline->end;
-    uint32_t slot = 0;
 
-    history_end.kind = DIGEST_ENTRY_END;
-    history_end.position = 0;
     TRY(segment_writer_create_files(writer, reterr));
-    TRY(write_epochs(outline, writer, &slot, reterr));
-    TRY(segment_writer_entry(writer, slot, &history_end, reterr));
+    TRY(segment_outline_write_history(outline, writer, reterr));
     TRY(segment_scan(scan, writer, reterr));
 
     /* Compaction keeps the number of internal entries, so a different one shows missing batches. */
@@ -155,10 +206,10 @@ enum pyr_err segment_reconstruct_index(const struct segment_outline *outline,
     struct io_file *log = NULL;
 
     scan.clock_ms = outline->end.clock_ms;
-    scan.info.history_digest = outline->end.digest;
-    scan.info.history_count = 1;
-    TRY(write_epochs(outline, NULL, &scan.info.history_count, reterr));
-    scan.info.entry_count = scan.info.history_count + 1;
+    segment_outline_reserve_history(outline, &scan.info);
+    if (!outline->is_compacted) {
+        scan.info.start.kind |= DIGEST_ENTRY_LOST;
+    }
 
     TRY(segment_file_open(outline->io, &name, IO_OPEN_READ | IO_OPEN_WRITE, &log, reterr));
     enum pyr_err err = segment_writer_open(&writer, outline->io, outline->dir,
@@ -208,12 +259,7 @@ static void limit_to_one_segment(struct segment_outline *outline)
     /* Where the internal entries were is unknown. Only their number matters for later offsets. */
     end->offset = start->offset + INT32_MAX;
     end->internal_count = MIN(end->internal_count, start->internal_count + INT32_MAX);
-    end->epoch = start->epoch;
-    for (size_t row = 0; row < outline->epoch_count; row++) {
-        if (outline->epochs[row].offset_start < end->offset) {
-            end->epoch = MAX(outline->epochs[row].epoch, end->epoch);
-        }
-    }
+    end->epoch = segment_outline_epoch(outline, end->offset - 1);
 }
 
 enum pyr_err segment_reconstruct_lost(const struct segment_outline *outline,
@@ -330,14 +376,13 @@ static enum pyr_err reconstruct_scanned(const struct segment_log *log,
                                         const struct recovery_point *point,
                                         struct segment_outline *outline,
                                         const struct segment_rebuild *scan,
-                                        bool was_compacted,
                                         struct pyr_error *reterr)
 {
     const struct digest_entry *found = &scan->info.end;
     int64_t offset_next = outline->end.offset;
     struct segment_info info;
 
-    if (found->offset < offset_next && !was_compacted) {
+    if (found->offset < offset_next && !outline->is_compacted) {
         outline->end.offset = found->offset; /* The records up to the next segment are missing. */
         return PYR_OK;
     }
@@ -349,7 +394,7 @@ static enum pyr_err reconstruct_scanned(const struct segment_log *log,
     } else {
         TRY(err);
     }
-    if (!was_compacted && found->digest == outline->end.digest) {
+    if (!outline->is_compacted && found->digest == outline->end.digest) {
         return PYR_OK;
     }
     return segment_reconstruct_index(outline, &info, reterr);
@@ -390,8 +435,8 @@ enum pyr_err segment_reconstruct_sealed(const struct segment_log *log,
     /* Compaction can remove the last batches of a segment and leave no other trace. */
     bool ends_early = scan.info.end.offset < *offset_end &&
                       start->offset < point->boundaries[BOUNDARY_UNCOMPACTED].offset;
-    bool was_compacted = seen.is_cleaned || scan.has_holes || ends_early;
-    TRY(reconstruct_scanned(log, point, &outline, &scan, was_compacted, reterr));
+    outline.is_compacted = segment_is_compacted(&seen) || scan.has_holes || ends_early;
+    TRY(reconstruct_scanned(log, point, &outline, &scan, reterr));
     if (outline.end.offset > start->offset) {
         *offset_end = outline.end.offset;
     }

@@ -6,9 +6,9 @@
  *   - The index of a compacted segment is rebuilt from its .log. The running hashes from before the
  *     compaction are then known only at the two boundaries, as in a segment that was copied from
  *     other replicas.
- *   - A segment whose files are gone is replaced with a lost segment. Its index has the true
- *     boundaries, and its .log holds only zeros. To all other code, that is a damaged segment whose
- *     gap covers all of its offsets (gap.h). The original files can be put back in its place.
+ *   - A segment that cannot be reassembled (reassemble.h) becomes a lost segment. Its index has the
+ *     true boundaries, and its .log holds only zeros. To all other code, that is a damaged segment
+ *     whose gap covers all of its offsets (gap.h). The original files can be put back in its place.
  *
  * Recovery does this only for a log without another replica. All calls block.
  *
@@ -17,7 +17,10 @@
  */
 #pragma once
 
+#include "record/batch.h"
 #include "segment/log.h"
+
+struct segment_writer;
 
 /* What is known about a segment apart from its own files. */
 struct segment_outline {
@@ -28,6 +31,7 @@ struct segment_outline {
     struct digest_entry end;            /* With the running hash from before any compaction. */
     const struct segment_epoch *epochs; /* Those of the whole log. */
     size_t epoch_count;
+    bool is_compacted; /* See segment_is_compacted(). */
 };
 
 /** Return the outline of the segment @info of an open log, which has @epochs. */
@@ -36,6 +40,18 @@ struct segment_outline segment_outline_of(struct io *io,
                                           const struct segment_info *info,
                                           const struct segment_epoch *epochs,
                                           size_t epoch_count);
+
+/** Return the epoch of the batch at @offset, which lies within @outline. */
+int32_t segment_outline_epoch(const struct segment_outline *outline, int64_t offset);
+
+/** Give the empty segment @info the format of a compacted one that has @outline. */
+void segment_outline_reserve_history(const struct segment_outline *outline,
+                                     struct segment_info *info);
+
+/** Write the index entries that segment_outline_reserve_history() has reserved. */
+MUST_CHECK enum pyr_err segment_outline_write_history(const struct segment_outline *outline,
+                                                      struct segment_writer *writer,
+                                                      struct pyr_error *reterr);
 
 /** Durably rebuild the index files of a compacted segment, and describe it in @ret_info. Returns
  * PYR_ERR_CORRUPT, and changes nothing, if its .log is damaged or does not fit @outline. */
@@ -58,8 +74,19 @@ MUST_CHECK enum pyr_err segment_set_aside(struct io *io,
 /** Return whether @info describes a lost segment. */
 static inline bool segment_is_lost(const struct segment_info *info)
 {
-    return (info->start.kind & DIGEST_ENTRY_LOST) != 0;
+    return (info->start.kind & DIGEST_ENTRY_LOST) && !info->is_cleaned &&
+           info->end.position == BATCH_HEADER_BYTES;
 }
+
+/** Return whether compaction may have removed records from the segment @info. A reconstructed
+ * segment can have the same format only because its running hash has changed. */
+static inline bool segment_is_compacted(const struct segment_info *info)
+{
+    return info->is_cleaned && !(info->start.kind & DIGEST_ENTRY_LOST);
+}
+
+/** Return the end of the last segment of @log for which segment_is_compacted() holds, or 0. */
+int64_t segment_compacted_end(const struct segment_log *log);
 
 /* -- Recovery -- */
 

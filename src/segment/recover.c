@@ -23,6 +23,7 @@
 #include "segment/digest_index.h"
 #include "segment/internal.h"
 #include "segment/read.h"
+#include "segment/reassemble.h"
 #include "segment/rebuild_index.h"
 #include "segment/reconstruct.h"
 #include "segment/remove.h"
@@ -47,6 +48,12 @@ static enum pyr_err no_memory(struct recovery *recovery)
 {
     return err_set(recovery->reterr, PYR_ERR_NO_MEMORY, "out of memory opening '%s'",
                    recovery->log->dir);
+}
+
+/* Return whether recovery must, and can, replace the segments that it cannot open. */
+static bool replaces_segments(const struct recovery_point *point)
+{
+    return point->is_only_copy && point->boundaries[BOUNDARY_END].offset > 0;
 }
 
 static void note_damage(struct recovery *recovery, int64_t offset)
@@ -334,12 +341,32 @@ static enum pyr_err rebuild_known_tail(struct recovery *recovery, struct segment
         rebuild->known_end = &end;
         rebuild->passes_damage = true;
         if (segment_rebuild(rebuild, &ignored) == PYR_OK) {
-            note_damage(recovery, rebuild->offset_damaged);
             err = PYR_OK;
+        }
+        if (err == PYR_OK && replaces_segments(point)) {
+            err = segment_check_last_interval(recovery->log, point, &rebuild->info,
+                                              rebuild->offset_damaged, recovery->reterr);
+        }
+        if (err == PYR_OK) {
+            note_damage(recovery, rebuild->offset_damaged);
         }
     }
     rebuild->known_end = NULL;
     return err;
+}
+
+/* Return whether the last segment, for which segment_probe() has returned @status, stays even if
+ * its end is damaged. Without an index, it is reassembled or fetched again, if that is possible. */
+static bool keeps_damaged_tail(const struct recovery_point *point,
+                               int64_t offset_base,
+                               enum segment_status status)
+{
+    bool is_end_known =
+        point->has_end_digest && point->segment_base == offset_base && point->position > 0;
+    bool is_irreplaceable = point->is_only_copy && !replaces_segments(point);
+    bool is_repairable = point->may_repair && status != SEGMENT_STATUS_BAD;
+
+    return is_end_known && (is_irreplaceable || is_repairable);
 }
 
 static enum pyr_err recover_tail(struct recovery *recovery, int64_t offset_base)
@@ -371,11 +398,7 @@ static enum pyr_err recover_tail(struct recovery *recovery, int64_t offset_base)
         .offset_end = MAX(recovery_point->offset_end, offset_base),
         .clock_ms = recovery_point->clock_ms,
     };
-    /* If the index is unusable too, a replica with peers fetches the whole segment again. */
-    bool keeps_damage = recovery_point->is_only_copy ||
-                        (recovery_point->may_repair && status != SEGMENT_STATUS_BAD);
-    if (keeps_damage && recovery_point->has_end_digest &&
-        recovery_point->segment_base == offset_base && recovery_point->position > 0) {
+    if (keeps_damaged_tail(recovery_point, offset_base, status)) {
         TRY(rebuild_known_tail(recovery, &rebuild));
     } else {
         TRY(rebuild_tail(recovery, &rebuild));
@@ -487,35 +510,46 @@ static enum pyr_err drop_beyond(struct recovery *recovery)
 
 /* -- The only copy -- */
 
-/* Add lost segments for the offsets that are missing before @offset_end. Returns PYR_ERR_CORRUPT
- * if the log's state at either end of them is unknown. */
-static enum pyr_err add_lost_segments(struct recovery *recovery, int64_t offset_end)
+/* Move the segments from `next` on that start before @offset_end to quarantine/. */
+static enum pyr_err set_aside_before(struct recovery *recovery, int64_t offset_end)
 {
-    const struct recovery_point *point = recovery->recovery_point;
-    struct segment_log *log = recovery->log;
-    struct segment_outline outline = {.io = log->io,
-                                      .dir = log->dir,
-                                      .log = log->log,
-                                      .epochs = point->epochs,
-                                      .epoch_count = point->epoch_count};
-    struct segment_info info;
+    const struct segment_bases *bases = &recovery->bases;
 
-    int64_t offset = recovery->end.offset;
-    if (log->count == 0) {
-        offset = point->boundaries[BOUNDARY_FIRST].offset;
-    }
-    if (offset >= offset_end || (log->count == 0 && offset_end <= point->offset_start)) {
-        return PYR_OK;
-    }
-    enum pyr_err err =
-        segment_find_boundary(log, point, offset_end, &outline.end, recovery->reterr);
-    TRY(err == PYR_ERR_NOT_FOUND ? err_recode(recovery->reterr, PYR_ERR_CORRUPT) : err);
-    for (; offset < offset_end; offset = recovery->end.offset) {
-        TRY(start_of(recovery, offset, &outline.start));
-        TRY(segment_reconstruct_lost(&outline, &info, recovery->reterr));
-        TRY(add_segment(recovery, &info, SEGMENT_STATE_SEALED));
+    while (recovery->next < bases->count && bases->rows[recovery->next] < offset_end) {
+        recovery->report->quarantine_total++;
+        TRY(segment_set_aside(recovery->log->io, recovery->log->dir, bases->rows[recovery->next++],
+                              recovery->reterr));
     }
     return PYR_OK;
+}
+
+/* Write a new segment at @offset, where the old one is missing or cannot be opened. */
+static enum pyr_err replace_segment(struct recovery *recovery, int64_t offset)
+{
+    struct segment_remains remains = {.bases = recovery->bases.rows + recovery->next,
+                                      .base_count = recovery->bases.count - recovery->next};
+    struct segment_reassembled segment;
+    struct segment_info *info = &segment.info;
+
+    TRY(start_of(recovery, offset, &remains.outline.start));
+    TRY(segment_remains_find(recovery->log, recovery->recovery_point, &remains, recovery->reterr));
+    enum pyr_err err = segment_reassemble(&remains, &segment, recovery->reterr);
+    /* The node must start before it can free space. */
+    if (err == PYR_ERR_CORRUPT || err == PYR_ERR_DISK_FULL) {
+        TRY(set_aside_before(recovery, remains.outline.end.offset));
+        TRY(segment_reconstruct_lost(&remains.outline, info, recovery->reterr));
+        return add_segment(recovery, info, SEGMENT_STATE_SEALED);
+    }
+    TRY(err);
+    for (size_t index = 0; index < remains.base_count && remains.bases[index] < info->end.offset;
+         index++) {
+        recovery->report->quarantine_total++;
+        recovery->next++;
+    }
+    note_damage(recovery, segment.offset_lost);
+    recovery->report->has_reassembled |= segment.offset_lost < 0;
+    return add_segment(recovery, info,
+                       info->is_cleaned ? SEGMENT_STATE_CLEANED : SEGMENT_STATE_SEALED);
 }
 
 /* Recover the segment at @base, which the one at index `next` follows. */
@@ -524,7 +558,6 @@ static enum pyr_err recover_only_segment(struct recovery *recovery, int64_t base
     const struct recovery_point *point = recovery->recovery_point;
     struct digest_entry start;
 
-    TRY(add_lost_segments(recovery, base));
     if (base >= point->segment_base) {
         bool is_sealed = base < point->offset_end && is_sealed_end(recovery, base);
         return is_sealed ? recover_sealed(recovery, base, point->offset_end)
@@ -539,7 +572,7 @@ static enum pyr_err recover_only_segment(struct recovery *recovery, int64_t base
     return recover_sealed(recovery, base, offset_end);
 }
 
-/* Like recover_segments(), but reach the recovery point whatever is missing. A segment is given up
+/* Like recover_segments(), but reach the recovery point whatever is missing. A segment is replaced
  * only if both its .log and its index are damaged, or if it does not belong to this log. */
 static enum pyr_err recover_only_copy(struct recovery *recovery)
 {
@@ -547,16 +580,29 @@ static enum pyr_err recover_only_copy(struct recovery *recovery)
     const struct segment_bases *bases = &recovery->bases;
     int64_t base_end = point->offset_end + point->has_empty_segment;
 
-    while (recovery->next < bases->count && bases->rows[recovery->next] < base_end) {
-        int64_t base = bases->rows[recovery->next++];
+    for (;;) {
+        bool is_first = recovery->log->count == 0;
+        bool has_file = recovery->next < bases->count && bases->rows[recovery->next] < base_end;
+        int64_t base = has_file ? bases->rows[recovery->next] : point->offset_end;
+        int64_t offset = is_first ? point->boundaries[BOUNDARY_FIRST].offset : recovery->end.offset;
+        bool is_missing = offset < base && (!is_first || base > point->offset_start);
+        if (is_missing) {
+            TRY(replace_segment(recovery, offset));
+            continue;
+        }
+        if (!has_file) {
+            return PYR_OK;
+        }
+        recovery->next++;
         enum pyr_err err = recover_only_segment(recovery, base);
         if (err == PYR_ERR_CORRUPT) {
-            recovery->report->quarantine_total++;
-            err = segment_set_aside(recovery->log->io, recovery->log->dir, base, recovery->reterr);
+            recovery->next--;
+            bool is_needed = base == offset && MAX(base, point->offset_start) < point->offset_end;
+            err =
+                is_needed ? replace_segment(recovery, base) : set_aside_before(recovery, base + 1);
         }
         TRY(err);
     }
-    return add_lost_segments(recovery, point->offset_end);
 }
 
 /* -- Any other log -- */
@@ -903,9 +949,8 @@ static enum pyr_err recover(struct recovery *recovery)
     TRY(segment_dir_cleanup(log, recovery->recovery_point, recovery->report, &recovery->bases,
                             recovery->reterr));
     TRY(drop_below_start(recovery));
-    bool has_boundaries = recovery->recovery_point->boundaries[BOUNDARY_END].offset > 0;
-    TRY(log->is_only_copy && has_boundaries ? recover_only_copy(recovery)
-                                            : recover_segments(recovery));
+    TRY(replaces_segments(recovery->recovery_point) ? recover_only_copy(recovery)
+                                                    : recover_segments(recovery));
     TRY(check_ends(recovery));
     TRY(drop_beyond(recovery));
     return recover_epochs(recovery);

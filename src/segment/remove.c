@@ -206,6 +206,18 @@ static enum pyr_err finish_swap(struct io *io,
     return sync_dir(io, dir, reterr);
 }
 
+enum pyr_err segment_swap_begin(struct io *io,
+                                const char *dir,
+                                int64_t offset_base,
+                                struct pyr_error *reterr)
+{
+    const enum segment_suffix suffixes[2] = {SEGMENT_SUFFIX_CLEANED, SEGMENT_SUFFIX_SWAP};
+
+    TRY(sync_dir(io, dir, reterr));
+    TRY(rename_kind(io, dir, offset_base, SEGMENT_KIND_LOG, suffixes, reterr));
+    return sync_dir(io, dir, reterr);
+}
+
 enum pyr_err segment_swap(struct io *io,
                           const char *dir,
                           const struct io_entries *entries,
@@ -213,11 +225,7 @@ enum pyr_err segment_swap(struct io *io,
                           int64_t offset_end,
                           struct pyr_error *reterr)
 {
-    const enum segment_suffix suffixes[2] = {SEGMENT_SUFFIX_CLEANED, SEGMENT_SUFFIX_SWAP};
-
-    TRY(sync_dir(io, dir, reterr));
-    TRY(rename_kind(io, dir, offset_base, SEGMENT_KIND_LOG, suffixes, reterr));
-    TRY(sync_dir(io, dir, reterr));
+    TRY(segment_swap_begin(io, dir, offset_base, reterr));
     return finish_swap(io, dir, entries, offset_base, offset_end, reterr);
 }
 
@@ -237,7 +245,8 @@ static enum pyr_err swap_end(struct io *io,
     /* Ignore `status`: it compares the new .digest file (the segment's checksum index) with the
      * .log, but the compacted .log is not in place yet. Check only `info`, which is read from the
      * .digest file alone. */
-    if (!info.is_cleaned || info.end.offset <= info.identity.offset_base) {
+    bool is_rewritten = info.is_cleaned || (info.start.kind & DIGEST_ENTRY_LOST);
+    if (!is_rewritten || info.end.offset <= info.identity.offset_base) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "'%s/%020" PRId64
                        ".digest' is damaged; cannot finish an interrupted compaction",

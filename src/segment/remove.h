@@ -49,6 +49,12 @@ MUST_CHECK enum pyr_err segment_swap(struct io *io,
                                      int64_t offset_end,
                                      struct pyr_error *reterr);
 
+/** Only make the swap at @offset_base irrevocable. segment_finish_swaps() does the rest. */
+MUST_CHECK enum pyr_err segment_swap_begin(struct io *io,
+                                           const char *dir,
+                                           int64_t offset_base,
+                                           struct pyr_error *reterr);
+
 /** Finish the swaps that a crash has interrupted in @dir, whose listing is @entries. */
 MUST_CHECK enum pyr_err segment_finish_swaps(struct io *io,
                                              const char *dir,

@@ -419,7 +419,8 @@ TEST(log_verify, detects_missing_wal)
 {
     store_make();
     CHECK_INT(rename("store/wal/1.0", "elsewhere"), 0);
-    check_end(PROGRAM("pyralog", "log", "verify", "store"), 3,
+    check_end(PROGRAM("pyralog", "log", "verify", "store"), 3, "");
+    check_end(PROGRAM("pyralog", "log", "dump", "--wal", "store"), 3,
               "'store/wal/1.0/checkpoint' is miss");
     check_end(PROGRAM("pyralog-load", "--embedded=store", "--mode=read"), 3,
               "the WAL directory 'store/wal/1.0' is missing");

@@ -144,6 +144,7 @@ TEST(serve, advises_on_a_damaged_directory)
     CHECK_INT(kill(node, SIGTERM), 0);
     CHECK_INT(program_wait(node), 0);
     CHECK_INT(rename("data/one/__meta-0", "elsewhere"), 0);
+    CHECK_INT(unlink("data/one/wal/1.0/00000000.wal"), 0);
 
     check_refused("--set=node.data_dir=data/one", "log '__meta-0'", 3);
     check_refused("--set=node.data_dir=data/one", "there is no other replica", 3);

@@ -273,10 +273,13 @@ class DiskErrors(unittest.TestCase):
             for path in directory.glob(first.stem + ".*"):
                 path.unlink()
 
+        # The checkpoint has a copy of the last segment, which is shorter than a block.
         for lose, lost, left in ((lose_segment, "the record at offset 0", "".join(lines[1:])),
-                                 (lambda: shutil.rmtree(directory), "the records at offsets 0 to 3", "")):
+                                 (lambda: shutil.rmtree(directory), "the records at offsets 0 to 2", "new\n")):
             cluster.stop()
             lose()
+            for path in directory.parent.glob("wal/*/*.wal"):
+                path.unlink()
             cluster.start()
             self.assertEqual(cluster.type("produce", "sole", lines="new\n").stderr, "")
             advice = harness.wait_for("a finding", lambda lost=lost: re.search(

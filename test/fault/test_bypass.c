@@ -431,6 +431,29 @@ TEST(bypass, damaged_batch_costs_only_its_own_records)
     }
 }
 
+TEST(bypass, batches_past_the_checkpoint_survive_the_reassembly_of_their_segment)
+{
+    static struct rig rig;
+    struct sim_disk *disk = sim_disk_create();
+    rig_prepare(&rig, disk, false);
+    int64_t offset = rig.log->offset_end;
+    int64_t position = bypass_position(rig.log);
+    append(&rig, LARGE, 1);
+    append(&rig, LARGE, 1);
+    CHECK_INT(shard_case_settle(&rig.fixture), PYR_OK);
+    shard_case_crash(&rig.fixture);
+    CHECK(sim_disk_flip(disk, SEGMENT_PATH, position - 8 * KIB, 3));
+    CHECK(sim_disk_flip(disk, "/data/log-0/00000000000000000000.digest", 20, 3));
+
+    for (int turn = 0; turn < 2; turn++) {
+        CHECK_INT(rig_open(&rig, disk, false, 3), PYR_OK);
+        CHECK_INT(rig.log->offset_end, offset + LARGE + LARGE);
+        CHECK(shard_case_check_from(&rig.fixture, 0, offset, false));
+        shard_case_end(&rig.fixture);
+    }
+    sim_disk_destroy(disk);
+}
+
 TEST(bypass, failed_write_or_sync_is_not_acknowledged)
 {
     static struct rig rig;

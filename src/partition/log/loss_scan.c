@@ -8,7 +8,9 @@ enum { SCAN_READ_BYTES = 256 * KIB };
 
 /* -- Scanning -- */
 
-/* A segment_source_fn. The shard goes on writing to its WAL, and may even recycle the files. That is harmless, because a segment takes back only batches that reproduce its hashes (SEG-15). */
+/* A segment_source_fn. The shard goes on writing to its WAL, and may even recycle the files.
+ * That is harmless, because a segment takes back only batches that reproduce its hashes
+ * (SEG-15). */
 static struct bytes find_in_wal(void *ctx, int64_t offset)
 {
     return wal_cursor_find(ctx, offset);

@@ -9,11 +9,13 @@
 #include "io/full_io.h"
 #include "partition/cleanup/internal.h"
 #include "partition/log/internal.h"
+#include "partition/log/wal_cursor.h"
 #include "partition/recovery/recovery.h"
 #include "partition/replica/internal.h"
 #include "partition/shard/flushed_config.h"
 #include "segment/install.h"
 #include "segment/mirror.h"
+#include "segment/reassemble.h"
 #include "segment/rebuild_index.h"
 #include "segment/reconstruct.h"
 #include "segment/repair.h"
@@ -32,7 +34,7 @@ static void report_add(struct shard_report *report, const struct segment_report 
 }
 
 /* Return whether the .log at the recovery point must keep a last block that differs from the copy
- * in @state. It was then repaired from a peer after the checkpoint, or replaced as lost. */
+ * in @state. It was then repaired from a peer after the checkpoint, or reconstructed. */
 static bool tail_is_newer(struct io *io,
                           const char *dir,
                           const struct log_state *state,
@@ -45,11 +47,11 @@ static bool tail_is_newer(struct io *io,
     enum segment_status status;
     struct segment_info info;
 
-    if (is_whole && segment_tail_is_intact(io, dir, &identity, &end)) {
+    if (state->is_replicated && is_whole && segment_tail_is_intact(io, dir, &identity, &end)) {
         return true;
     }
     return segment_probe(io, dir, &identity, &status, &info, NULL) == PYR_OK &&
-           segment_is_lost(&info);
+           (segment_is_lost(&info) || info.is_cleaned);
 }
 
 /* Restore the segment's partly filled last disk block, which a later append may have torn, from the
@@ -87,8 +89,7 @@ static enum pyr_err partition_tail_restore(struct partition *partition,
         error = io_read_whole(io, file, span, position, &count);
     }
     bool is_torn = error == 0 && !bytes_equal(state->tail, (struct bytes){found, count});
-    if (is_torn && state->is_replicated &&
-        tail_is_newer(io, dir, state, count == state->tail.count)) {
+    if (is_torn && tail_is_newer(io, dir, state, count == state->tail.count)) {
         memcpy(partition->flush.tail, found, count);
         is_torn = false;
     }
@@ -145,6 +146,62 @@ static bool add_boundaries(struct io *io,
     return true;
 }
 
+/* The `next` of struct segment_copies, for a struct wal_cursor. */
+static enum pyr_err next_wal_copy(void *ctx,
+                                  struct intact_batch *ret_batch,
+                                  struct pyr_error *reterr)
+{
+    struct wal_cursor *cursor = ctx;
+    struct batch_header header;
+
+    while (wal_cursor_next(cursor)) {
+        const struct wal_entry *append = &cursor->append;
+        if (batch_read_verified(append->parts[0], &header, NULL) == PYR_OK) {
+            *ret_batch = (struct intact_batch){.data = append->parts[0],
+                                               .offset = header.base_offset,
+                                               .offset_end = batch_offset_end(&header),
+                                               .has_internal_bits = true,
+                                               .internal_bits = append->internal_count};
+            return PYR_OK;
+        }
+    }
+    if (err_is_shortage(cursor->error.code)) {
+        return err_set(reterr, cursor->error.code, "%s", cursor->error.message);
+    }
+    *ret_batch = (struct intact_batch){0};
+    return PYR_OK;
+}
+
+static void rewind_wal_copies(void *ctx)
+{
+    wal_cursor_close(ctx);
+}
+
+/* Return a cursor over the appends of @log in the WAL of @shard. It borrows the buffer @dir. */
+static struct wal_cursor cursor_of_log(const struct shard *shard,
+                                       struct log_id log,
+                                       char dir[PATH_BYTES_MAX])
+{
+    dir_wal_path(shard->dir, shard->dir->wal_generation, shard->options.index, dir);
+    return (struct wal_cursor){.io = shard->io, .dir = dir, .log = log};
+}
+
+/* Return whether the WAL alone can restore the log of @load. */
+static bool wal_has_whole_log(const struct log_load *load)
+{
+    char dir[PATH_BYTES_MAX];
+    struct wal_cursor cursor = cursor_of_log(load->shard, load->state.id, dir);
+    struct intact_batch batch = {0};
+    int64_t end = 0;
+
+    while (next_wal_copy(&cursor, &batch, NULL) == PYR_OK && batch.data.count > 0 &&
+           batch.offset <= end) {
+        end = batch.offset_end;
+    }
+    wal_cursor_close(&cursor);
+    return end >= load->state.offset_end && load->state.cleaned_to == 0;
+}
+
 /* Open the segments of @partition up to the recovery point in @state. If the newest segment is
  * being dropped as damaged, it is moved to quarantine/. */
 static enum pyr_err partition_segments_open(struct partition *partition,
@@ -170,6 +227,9 @@ static enum pyr_err partition_segments_open(struct partition *partition,
     bool is_restarted = state->is_replicated && state->offset_end > 0 &&
                         state->offset_start == state->offset_end &&
                         state->segment_base == state->offset_end && state->segment_position == 0;
+    char wal_dir[PATH_BYTES_MAX];
+    struct wal_cursor cursor = cursor_of_log(shard, partition->id, wal_dir);
+    const struct segment_copies copies = {&cursor, next_wal_copy, rewind_wal_copies};
     struct recovery_point claim = {
         .offset_start = state->offset_start,
         .offset_end = state->offset_end,
@@ -179,6 +239,8 @@ static enum pyr_err partition_segments_open(struct partition *partition,
         .is_only_copy = is_only_copy(shard, state),
         .position = state->segment_position,
         .segment_base = state->segment_base,
+        .copies = &copies,
+        .cleaned_to = state->cleaned_to,
         .has_no_dir = partition->is_inline,
         .keeps_tail = shard->is_recovering && !MUTANT(bypass_cut_at_startup),
         .quarantines_tail = partition->lost_tail != NULL,
@@ -399,13 +461,14 @@ static bool dir_recreate(const struct log_load *load)
     char dir[PATH_BYTES_MAX];
     struct io_stat stat;
 
-    /* Without any cluster metadata, the node could serve nothing. The start then fails. */
-    if (strcmp(load->state.name, "__meta-0") == 0 && is_only_copy(load->shard, &load->state)) {
-        return false;
-    }
     dir_path(data_dir, load->state.name, dir);
     if (!load->state.has_assignment_epoch || load->state.is_inline ||
         io_stat(io, dir, &stat) != ENOENT) {
+        return false;
+    }
+    /* Without all of the cluster metadata, the node could serve nothing. The start then fails. */
+    if (strcmp(load->state.name, "__meta-0") == 0 && is_only_copy(load->shard, &load->state) &&
+        !wal_has_whole_log(load)) {
         return false;
     }
     return io_create_dir(io, dir) == 0 && io_dir_sync(io, data_dir->path, NULL) == PYR_OK;
@@ -589,6 +652,7 @@ static enum pyr_err load_partition(struct log_load *load)
     partition->assignment_epoch =
         state->is_inline ? state->assignment_epoch : load->found.assignment_epoch;
     partition->damage_offset = known_damage(partition, load);
+    partition->has_restored_file |= load->found.has_reassembled;
     partition->quarantined = load->found.quarantine_total;
     load->partition = partition;
     return PYR_OK;

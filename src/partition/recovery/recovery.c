@@ -306,6 +306,35 @@ static enum pyr_err report_gap(const struct partition *partition,
                    partition->name, offset, partition->offset_end);
 }
 
+/* Call bypass_read() for @entry. If a segment was reassembled up to the recovery point, its later
+ * batches are only in the old file, in quarantine/. */
+static enum pyr_err read_bypassed(const struct partition *partition,
+                                  const struct wal_entry *entry,
+                                  struct bypass_read *ret_read,
+                                  struct pyr_error *reterr)
+{
+    struct io *io = partition->shard->io;
+    char dir[PATH_BYTES_MAX];
+    char quarantine[PATH_BYTES_MAX];
+    struct bypass_read old;
+
+    dir_path(partition->shard->dir, partition->name, dir);
+    TRY(bypass_read(io, dir, entry, partition->offset_end, ret_read, reterr));
+    if (ret_read->is_complete || partition->quarantined == 0 || !holes_is_only_copy(partition)) {
+        return PYR_OK;
+    }
+    segment_path_join(quarantine, dir, SEGMENT_QUARANTINE_NAME);
+    enum pyr_err err = bypass_read(io, quarantine, entry, partition->offset_end, &old, reterr);
+    if (err != PYR_OK || !old.is_complete) {
+        io_free(io, old.memory);
+        return err;
+    }
+    io_free(io, ret_read->memory);
+    *ret_read = old;
+    ret_read->position = -1; /* The batches are not in place. */
+    return PYR_OK;
+}
+
 /* Replay the batches of an @entry that bypassed the WAL. In a replica with peers, they are missing
  * if a later entry truncates them and other batches have taken their place, so that is damage only
  * at the end of replay. */
@@ -315,11 +344,8 @@ static enum pyr_err recover_indirect(struct partition *partition,
                                      struct pyr_error *reterr)
 {
     const struct wal_segment_ref *ref = &entry->segment;
-    char dir[PATH_BYTES_MAX];
     struct bypass_read read;
-    dir_path(partition->shard->dir, partition->name, dir);
-    enum pyr_err err =
-        bypass_read(partition->shard->io, dir, entry, partition->offset_end, &read, reterr);
+    enum pyr_err err = read_bypassed(partition, entry, &read, reterr);
     bool is_torn = false;
     if (err == PYR_OK && !read.is_complete) {
         err = wal_discard_if_torn(partition->shard->wal, &is_torn, reterr);

@@ -24,6 +24,7 @@
 #include "partition/log/internal.h"
 #include "partition/log/reader.h"
 #include "partition/replica/internal.h"
+#include "segment/reconstruct.h"
 #include "segment/state_file.h"
 
 struct snapshot_write {
@@ -58,9 +59,8 @@ struct state_build {
 int64_t replica_replay_start(const struct replica *replica)
 {
     const struct partition *partition = replica->partition;
-    int64_t cleaned_end = segment_log_cleaned_end(partition->segments);
 
-    return MAX(cleaned_end, partition->offset_start);
+    return MAX(segment_compacted_end(partition->segments), partition->offset_start);
 }
 
 static enum pyr_err snapshot_read(struct io_task *task, struct pyr_error *reterr)

@@ -70,12 +70,17 @@ void fixture_start(struct fixture *fixture, const char *topic, struct sim_settin
     fixture_start_node(fixture, topic, settings, 0);
 }
 
-void fixture_stop(struct fixture *fixture)
+void fixture_shut_down(struct fixture *fixture)
 {
     cluster_sim_stop(fixture->cluster, 0);
     while (cluster_sim_is_up(fixture->cluster, 0)) {
         fixture_run_s(fixture, 1);
     }
+}
+
+void fixture_stop(struct fixture *fixture)
+{
+    fixture_shut_down(fixture);
     sim_damage_delete_wal(cluster_sim_disk(fixture->cluster, 0));
 }
 
@@ -100,7 +105,7 @@ void fixture_produce(struct fixture *fixture, int count)
 
     for (int index = 0; index < count; index++, fixture->end++) {
         const uint8_t key = (uint8_t)(fixture->end % KEYS);
-        const struct record record = {.timestamp = fixture->end,
+        const struct record record = {.timestamp = fixture->timestamp_ms,
                                       .key = {&key, 1},
                                       .value = fixture_value_at(fixture->end)};
         struct builder builder;

@@ -17,9 +17,10 @@ struct fixture {
     struct cluster_sim *cluster;
     struct log_id log;
     int64_t end;
-    int64_t start_ms;  /* The wall clock before the first record. */
-    char message[512]; /* The last one about damage in the node's log. */
-    bool has_aborted;  /* The node has logged that it aborted transactions. */
+    int64_t timestamp_ms; /* That of the records which are produced next. */
+    int64_t start_ms;     /* The wall clock before the first record. */
+    char message[512];    /* The last one about damage in the node's log. */
+    bool has_aborted;     /* The node has logged that it aborted transactions. */
     bool has_lost_wal;
 };
 
@@ -38,13 +39,16 @@ void fixture_start_node(struct fixture *fixture,
 /** Start a node, and create @topic. */
 void fixture_start(struct fixture *fixture, const char *topic, struct sim_settings settings);
 
+/** Stop the node. */
+void fixture_shut_down(struct fixture *fixture);
+
 /** Stop the node, and leave its segments with the only copy of their records. */
 void fixture_stop(struct fixture *fixture);
 
 /** Start the node again. */
 void fixture_resume(struct fixture *fixture);
 
-/** Produce @count records, each in its own batch. They must get the next offsets, which are also their timestamps. */
+/** Produce @count records, each in its own batch. They must get the next offsets. */
 void fixture_produce(struct fixture *fixture, int count);
 
 /** Return whether the first batch of @data has the record at @offset. */

@@ -2,8 +2,10 @@
 /*
  * Tests what a single node does about damaged records, of which it has no other copy.
  *
- * Covers partition/replica/loss.c, partition/log/loss_scan.c and node/replica/damage.c.
+ * Covers partition/replica/loss.c, partition/log/loss_scan.c, partition/log/wal_cursor.c,
+ * segment/reassemble.c, segment/intact_scan.c and node/replica/damage.c.
  */
+#include <fnmatch.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -170,14 +172,16 @@ TEST(loss, a_lookup_by_time_finds_the_last_records_after_their_repair)
     char path[PATH_BYTES_MAX];
     int64_t offset = -1;
     fixture_start(&fixture, ASK_TOPIC, (struct sim_settings){0});
-    fixture_produce(&fixture, COUNT);
+    fixture_produce(&fixture, COUNT - 1);
+    fixture.timestamp_ms = 2 * fixture.start_ms;
+    fixture_produce(&fixture, 1);
     fixture_damage_while_stopped(&fixture, 0, DAMAGE_BIT, POSITION);
     fixture_find_segment(&fixture, 0, path);
     fixture_inflict(&fixture, path, DAMAGE_BIT, POSITION);
     struct segment_log *segments = fixture_partition(&fixture)->segments;
 
-    CHECK_INT(segment_log_view_time(segments, COUNT - 1, &view, NULL), PYR_OK);
-    CHECK_INT(segment_view_find_time(&view, COUNT - 1, &offset, NULL), PYR_OK);
+    CHECK_INT(segment_log_view_time(segments, fixture.timestamp_ms, &view, NULL), PYR_OK);
+    CHECK_INT(segment_view_find_time(&view, fixture.timestamp_ms, &offset, NULL), PYR_OK);
 
     CHECK_INT(view.info.identity.offset_base, 0);
     segment_log_view_release(segments, &view);
@@ -338,6 +342,162 @@ TEST(loss, a_table_has_an_older_value_only_after_the_loss_is_accepted)
     CHECK(version_of(&fixture, key) < lost);
     CHECK_INT(version_of(&fixture, key + 1), lost + 1);
     cluster_sim_destroy(fixture.cluster);
+}
+
+/* -- Damage to a segment and its index -- */
+
+#define TOPIC_DIR "/data/" ASK_TOPIC "-0"
+
+enum index_damage { INDEX_HEADER, INDEX_ENTRY, INDEX_ALL_DELETED, INDEX_DAMAGE_COUNT };
+
+static void delete_matching(struct fixture *fixture, const char *pattern)
+{
+    struct sim_disk *disk = cluster_sim_disk(fixture->cluster, 0);
+    char path[PATH_BYTES_MAX];
+
+    for (size_t index = sim_disk_file_count(disk); index-- > 0;) {
+        (void)sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
+        if (fnmatch(pattern, path, 0) == 0) {
+            CHECK_INT(disk_remove(disk, path), 0);
+        }
+    }
+}
+
+static void damage_index(struct fixture *fixture, const char *log_path, enum index_damage damage)
+{
+    char path[PATH_BYTES_MAX];
+
+    (void)snprintf(path, sizeof path, "%.*sdigest", (int)(strlen(log_path) - strlen("log")),
+                   log_path);
+    if (damage == INDEX_ALL_DELETED) {
+        delete_matching(fixture, TOPIC_DIR "/*.digest");
+    } else {
+        fixture_inflict(fixture, path, DAMAGE_BIT, damage == INDEX_HEADER ? 20 : DIGEST_ENTRIES_AT);
+    }
+}
+
+/* Start a node, and give it records with clock records and a new epoch between them. */
+static void start_with_internal_entries(struct fixture *fixture)
+{
+    fixture_start(fixture, ASK_TOPIC, (struct sim_settings){0});
+    while (fixture->end < RECORDS) {
+        fixture_produce(fixture, 5);
+        fixture_run_s(fixture, 3);
+        if (fixture->end == 25) {
+            fixture_shut_down(fixture);
+            fixture_resume(fixture);
+        }
+    }
+    fixture_run_s(fixture, 10);
+}
+
+/* Start the node twice, because the second start finds new files with the old checkpoint. */
+static void resume_and_crash(struct fixture *fixture)
+{
+    cluster_sim_start(fixture->cluster, 0);
+    cluster_sim_crash(fixture->cluster, 0);
+    fixture_resume(fixture);
+}
+
+/* SEG-21 */
+TEST(loss, a_damaged_index_does_not_add_to_the_loss)
+{
+    static const enum damage damages[] = {DAMAGE_BIT, DAMAGE_ZEROS, DAMAGE_CUT};
+
+    for (int turn = 0; turn<2 * 3 * 3 * INDEX_DAMAGE_COUNT; turn += case_step()> 1 ? 7 : 1) {
+        bool has_wal = turn % 2 == 1;
+        enum damage damage = damages[turn / 2 % 3];
+        enum index_damage index_damage = (enum index_damage)(turn / 18);
+        struct fixture fixture;
+        char path[PATH_BYTES_MAX];
+        start_with_internal_entries(&fixture);
+        fixture_find_segment(&fixture, (int64_t)(turn / 6 % 3) * 35, path);
+        fixture_shut_down(&fixture);
+        if (!has_wal) {
+            delete_matching(&fixture, "*.wal");
+        }
+
+        fixture_inflict(&fixture, path, damage, BLOCK_BYTES);
+        damage_index(&fixture, path, index_damage);
+        resume_and_crash(&fixture);
+
+        (void)survey(&fixture);
+        fixture_run_s(&fixture, 5);
+        int64_t lost_max = lost_max_of(damage);
+        if (index_damage == INDEX_ENTRY && damage == DAMAGE_ZEROS) {
+            lost_max +=
+                BLOCK_RECORDS; /* A sealed segment keeps its index, with a longer interval. */
+        }
+        check_loss(&fixture, has_wal ? 0 : lost_max);
+        cluster_sim_destroy(fixture.cluster);
+    }
+}
+
+/* SEG-21. Both blocks of zeros have internal entries, so the offsets between them are uncertain. */
+TEST(loss, records_between_two_gaps_keep_their_offsets_or_are_lost)
+{
+    for (enum damage damage = DAMAGE_BIT; damage <= DAMAGE_ZEROS; damage++) {
+        struct fixture fixture;
+        char path[PATH_BYTES_MAX];
+        start_with_internal_entries(&fixture);
+        fixture_find_segment(&fixture, 0, path);
+        fixture_stop(&fixture);
+
+        fixture_inflict(&fixture, path, damage, BLOCK_BYTES);
+        fixture_inflict(&fixture, path, damage, 3 * (int64_t)BLOCK_BYTES);
+        damage_index(&fixture, path, INDEX_HEADER);
+        fixture_resume(&fixture);
+
+        check_loss(&fixture, damage == DAMAGE_BIT ? 2 : 14);
+        cluster_sim_destroy(fixture.cluster);
+    }
+}
+
+/* Accepting a loss compacts the segment. */
+TEST(loss, a_compacted_segment_without_its_index_keeps_its_intact_batches)
+{
+    struct fixture fixture;
+    char path[PATH_BYTES_MAX];
+    start_with_internal_entries(&fixture);
+    fixture_damage_while_stopped(&fixture, 0, DAMAGE_ZEROS, BLOCK_BYTES);
+    int64_t dropped_count = survey(&fixture).failed_count;
+    CHECK_INT(fixture_accept_loss(&fixture), dropped_count);
+    fixture_find_segment(&fixture, 0, path);
+    fixture_stop(&fixture);
+
+    fixture_inflict(&fixture, path, DAMAGE_BIT, 2 * (int64_t)BLOCK_BYTES);
+    damage_index(&fixture, path, INDEX_HEADER);
+    fixture_resume(&fixture);
+
+    CHECK_INT(fixture_accept_loss(&fixture), 1);
+    CHECK_INT(survey(&fixture).skipped_count, dropped_count + 1);
+    cluster_sim_destroy(fixture.cluster);
+}
+
+TEST(loss, a_deleted_directory_gets_back_what_the_wal_has)
+{
+    for (int old_count = 0; old_count <= 3; old_count += 3) {
+        struct fixture fixture;
+        fixture_start(&fixture, ASK_TOPIC, (struct sim_settings){0});
+        if (old_count > 0) {
+            fixture_produce(&fixture, old_count);
+            fixture_stop(&fixture);
+            fixture_resume(&fixture);
+        }
+        fixture_produce(&fixture, RECORDS);
+        fixture_shut_down(&fixture);
+
+        delete_matching(&fixture, TOPIC_DIR "/*");
+        CHECK_INT(disk_remove(cluster_sim_disk(fixture.cluster, 0), TOPIC_DIR), 0);
+        if (old_count == 0) {
+            delete_matching(&fixture, "/data/__meta-0/*");
+            CHECK_INT(disk_remove(cluster_sim_disk(fixture.cluster, 0), "/data/__meta-0"), 0);
+        }
+        resume_and_crash(&fixture);
+
+        check_loss(&fixture, old_count);
+        cluster_sim_destroy(fixture.cluster);
+    }
 }
 
 /* -- The WAL -- */

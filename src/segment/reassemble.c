@@ -1,0 +1,456 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "segment/reassemble.h"
+
+#include <inttypes.h>
+
+#include "base/assert.h"
+#include "io/by_path.h"
+#include "record/batch.h"
+#include "segment/internal.h"
+#include "segment/remove.h"
+#include "segment/writer.h"
+
+/* -- What is left -- */
+
+enum pyr_err segment_remains_find(const struct segment_log *log,
+                                  const struct recovery_point *point,
+                                  struct segment_remains *remains,
+                                  struct pyr_error *reterr)
+{
+    struct segment_outline *outline = &remains->outline;
+    size_t count = 0;
+
+    *outline = (struct segment_outline){.io = log->io,
+                                        .dir = log->dir,
+                                        .log = log->log,
+                                        .start = outline->start,
+                                        .end = point->boundaries[BOUNDARY_END],
+                                        .epochs = point->epochs,
+                                        .epoch_count = point->epoch_count};
+    outline->end.timestamp_max = point->timestamp_max;
+    for (; count < remains->base_count && remains->bases[count] < point->offset_end; count++) {
+        if (remains->bases[count] == outline->start.offset) {
+            continue;
+        }
+        enum pyr_err err =
+            segment_find_boundary(log, point, remains->bases[count], &outline->end, reterr);
+        if (err != PYR_ERR_NOT_FOUND) {
+            TRY(err);
+            break;
+        }
+    }
+    remains->base_count = count;
+    remains->copies = point->copies;
+    remains->compacted_end = MAX(point->boundaries[BOUNDARY_UNCOMPACTED].offset, point->cleaned_to);
+    remains->clock_ms = point->clock_ms;
+    for (size_t index = 0; index < log->count; index++) {
+        const struct segment_info *earlier = &log->rows[index]->info;
+        remains->follows_a_loss |= (earlier->start.kind & DIGEST_ENTRY_LOST) != 0;
+    }
+    return PYR_OK;
+}
+
+enum pyr_err segment_check_last_interval(const struct segment_log *log,
+                                         const struct recovery_point *point,
+                                         const struct segment_info *info,
+                                         int64_t offset_damaged,
+                                         struct pyr_error *reterr)
+{
+    const struct segment_outline outline =
+        segment_outline_of(log->io, log->dir, info, point->epochs, point->epoch_count);
+    /* A batch that starts at this position or later has an index entry of its own. */
+    struct intact_scan scan = {.outline = &outline,
+                               .base = info->start.offset,
+                               .offset_end = info->end.offset,
+                               .position = info->index_position + SEGMENT_INDEX_INTERVAL_BYTES + 1,
+                               .offset = offset_damaged};
+    struct intact_batch batch = {0};
+
+    enum pyr_err err = intact_scan_next(&scan, &batch, reterr);
+    intact_scan_close(&scan);
+    if (err == PYR_OK && batch.data.count > 0) {
+        return err_set(reterr, PYR_ERR_CORRUPT, "'%s/%020" PRId64 ".digest' is damaged too",
+                       log->dir, info->start.offset);
+    }
+    return err;
+}
+
+/* -- Merging the sources -- */
+
+struct batch_merge {
+    const struct segment_remains *remains;
+    int64_t offset; /* The end of the previous batch. */
+    size_t file_index;
+    struct intact_scan scan;
+    struct intact_batch original; /* The next batch of the .log files. */
+    struct intact_batch copy;
+    bool has_no_copies;
+};
+
+static enum pyr_err merge_load_original(struct batch_merge *merge, struct pyr_error *reterr)
+{
+    const struct segment_remains *remains = merge->remains;
+
+    while (merge->file_index < remains->base_count &&
+           (merge->original.data.count == 0 || merge->original.offset < merge->offset)) {
+        if (!merge->scan.outline) {
+            const int64_t *base = &remains->bases[merge->file_index];
+            bool is_last = merge->file_index + 1 == remains->base_count;
+            merge->scan =
+                (struct intact_scan){.outline = &remains->outline,
+                                     .base = *base,
+                                     .offset = *base,
+                                     .offset_end = is_last ? remains->outline.end.offset : base[1],
+                                     .may_be_compacted = *base < remains->compacted_end};
+        }
+        TRY(intact_scan_next(&merge->scan, &merge->original, reterr));
+        if (merge->original.data.count == 0) {
+            intact_scan_close(&merge->scan);
+            merge->file_index++;
+        }
+    }
+    return PYR_OK;
+}
+
+static bool merge_has_copy(const struct batch_merge *merge)
+{
+    const struct segment_remains *remains = merge->remains;
+    const struct intact_batch *copy = &merge->copy;
+
+    /* A batch that was truncated has another epoch than the one that took its offset. */
+    return copy->data.count > 0 && copy->offset >= MAX(merge->offset, remains->compacted_end) &&
+           copy->offset_end <= remains->outline.end.offset &&
+           batch_header_of(copy->data).epoch ==
+               segment_outline_epoch(&remains->outline, copy->offset);
+}
+
+/* Get the next batch of either source. After the last one, get the outline's end without data. */
+static enum pyr_err merge_next(struct batch_merge *merge,
+                               struct intact_batch *ret_batch,
+                               struct pyr_error *reterr)
+{
+    const struct segment_copies *copies = merge->remains->copies;
+    int64_t end = merge->remains->outline.end.offset;
+
+    TRY(merge_load_original(merge, reterr));
+    while (!merge->has_no_copies && !merge_has_copy(merge)) {
+        TRY(copies->next(copies->ctx, &merge->copy, reterr));
+        merge->has_no_copies = merge->copy.data.count == 0;
+    }
+    *ret_batch = (struct intact_batch){.offset = end, .offset_end = end};
+    if (merge->original.data.count > 0) {
+        *ret_batch = merge->original;
+    }
+    if (!merge->has_no_copies && merge->copy.offset <= ret_batch->offset) {
+        *ret_batch = merge->copy;
+    }
+    merge->offset = ret_batch->offset_end;
+    return PYR_OK;
+}
+
+static void merge_rewind(struct batch_merge *merge)
+{
+    const struct segment_remains *remains = merge->remains;
+
+    intact_scan_close(&merge->scan);
+    remains->copies->rewind(remains->copies->ctx);
+    *merge = (struct batch_merge){.remains = remains, .offset = remains->outline.start.offset};
+}
+
+/* -- Assembling -- */
+
+struct assembly {
+    const struct segment_remains *remains;
+    struct batch_merge *merge;
+    struct segment_writer *writer; /* NULL in the dry run. */
+    struct segment_reassembled result;
+    /* What the gaps that are not written yet hold: all offsets, and those of internal entries. */
+    int64_t missing_offsets;
+    int64_t missing_internal;
+    bool is_compacted;
+};
+
+static enum pyr_err report_mismatch(const struct segment_outline *outline, struct pyr_error *reterr)
+{
+    return err_set(reterr, PYR_ERR_CORRUPT,
+                   "'%s' has no usable batches for the segment at offset %" PRId64, outline->dir,
+                   outline->start.offset);
+}
+
+static enum pyr_err count_missing(struct assembly *assembly, struct pyr_error *reterr)
+{
+    const struct segment_outline *outline = &assembly->remains->outline;
+    int64_t offset_count = outline->end.offset - outline->start.offset;
+    struct intact_batch batch;
+
+    assembly->missing_offsets = offset_count;
+    assembly->missing_internal = outline->end.internal_count - outline->start.internal_count;
+    merge_rewind(assembly->merge);
+    TRY(merge_next(assembly->merge, &batch, reterr));
+    while (batch.data.count > 0) {
+        assembly->missing_offsets -= batch.offset_end - batch.offset;
+        assembly->missing_internal -= batch_internal_count(batch.data.data);
+        TRY(merge_next(assembly->merge, &batch, reterr));
+    }
+    bool is_consistent =
+        assembly->missing_internal >= 0 && assembly->missing_internal <= assembly->missing_offsets;
+    if (!is_consistent || assembly->missing_offsets == offset_count) {
+        return report_mismatch(outline, reterr);
+    }
+    return PYR_OK;
+}
+
+static enum pyr_err assemble_batch(struct assembly *assembly,
+                                   struct bytes data,
+                                   struct pyr_error *reterr)
+{
+    struct segment_info *info = &assembly->result.info;
+    const struct batch_header header = batch_header_of(data);
+    int64_t clock_ms =
+        segment_clock_after(data, MAX(info->end.clock_ms, assembly->remains->clock_ms));
+    struct segment_batch batch;
+    struct digest_entry entry;
+    const char *why = NULL;
+
+    if (!batch_is_lost(&header)) {
+        assembly->is_compacted |=
+            batch_offset_end(&header) - info->end.offset != header.record_count;
+    } else if (assembly->result.offset_lost < 0) {
+        assembly->result.offset_lost = header.base_offset;
+    }
+    enum pyr_err err;
+    if (assembly->writer) {
+        err = segment_writer_add(assembly->writer, data, clock_ms, &batch, &why, reterr);
+    } else {
+        err = segment_info_add_batch(info, data, clock_ms, &entry, &batch, &why);
+    }
+    return why ? report_mismatch(&assembly->remains->outline, reterr) : err;
+}
+
+static enum pyr_err assemble_lost_batch(struct assembly *assembly,
+                                        int64_t count,
+                                        bool is_internal,
+                                        struct pyr_error *reterr)
+{
+    const struct segment_outline *outline = &assembly->remains->outline;
+    int64_t offset = assembly->result.info.end.offset;
+    uint8_t data[BATCH_HEADER_BYTES];
+
+    if (count == 0) {
+        return PYR_OK;
+    }
+    if (count > INT32_MAX) {
+        return report_mismatch(outline, reterr);
+    }
+    struct batch_lost lost = {.offset = offset,
+                              .offset_count = (int32_t)count,
+                              .epoch = MAX(segment_outline_epoch(outline, offset), 0),
+                              .timestamp_max = -1,
+                              .is_internal = is_internal};
+    assembly->missing_offsets -= count;
+    if (is_internal) {
+        assembly->missing_internal -= count;
+    } else {
+        lost.timestamp_max = MAX(outline->end.clock_ms, outline->end.timestamp_max);
+    }
+    batch_build_lost(&lost, data);
+    return assemble_batch(assembly, (struct bytes){data, sizeof data}, reterr);
+}
+
+/* Add a gap up to @offset_end, with @internal_count internal entries, in one part per epoch. */
+static enum pyr_err assemble_gap(struct assembly *assembly,
+                                 int64_t offset_end,
+                                 int64_t internal_count,
+                                 struct pyr_error *reterr)
+{
+    const struct segment_outline *outline = &assembly->remains->outline;
+    const struct digest_entry *end = &assembly->result.info.end;
+
+    for (size_t row = 0; row < outline->epoch_count && end->offset < offset_end; row++) {
+        const struct segment_epoch *next = &outline->epochs[row];
+        int64_t part_internal = next->internal_count - end->internal_count;
+        int64_t part_records = next->offset_start - end->offset - part_internal;
+        bool is_inside = part_internal >= 0 && part_internal <= internal_count &&
+                         part_records >= 0 &&
+                         part_records <= offset_end - end->offset - internal_count;
+        if (is_inside) {
+            TRY(assemble_lost_batch(assembly, part_internal, true, reterr));
+            TRY(assemble_lost_batch(assembly, part_records, false, reterr));
+            internal_count -= part_internal;
+        }
+    }
+    TRY(assemble_lost_batch(assembly, internal_count, true, reterr));
+    return assemble_lost_batch(assembly, offset_end - end->offset, false, reterr);
+}
+
+/* Return the number of internal entries in the gap before @batch, or -1 if that is uncertain. */
+static int64_t count_internal_before(const struct assembly *assembly, struct intact_batch batch)
+{
+    const struct segment_outline *outline = &assembly->remains->outline;
+    const struct digest_entry *end = &assembly->result.info.end;
+    int64_t gap_offsets = batch.offset - end->offset;
+    int64_t later_offsets = assembly->missing_offsets - gap_offsets;
+    int64_t count_min = MAX(assembly->missing_internal - later_offsets, 0);
+    int64_t count_max = MIN(assembly->missing_internal, gap_offsets);
+
+    if (count_min == count_max) {
+        return count_min;
+    }
+    for (size_t row = 0; row < outline->epoch_count; row++) {
+        if (outline->epochs[row].offset_start == batch.offset &&
+            batch.offset >= assembly->remains->compacted_end) {
+            batch.has_internal_bits = true;
+            batch.internal_bits = (uint16_t)outline->epochs[row].internal_count;
+        }
+    }
+    int64_t count = count_min + (uint16_t)(batch.internal_bits - end->internal_count - count_min);
+    bool is_only_match = count <= count_max && count_max - count <= UINT16_MAX;
+    return batch.has_internal_bits && is_only_match ? count : -1;
+}
+
+/* Return whether a .log other than the segment's own starts at @offset. */
+static bool starts_later_file(const struct segment_remains *remains, int64_t offset)
+{
+    for (size_t index = 0; index < remains->base_count && remains->bases[index] <= offset;
+         index++) {
+        if (remains->bases[index] == offset) {
+            return offset > remains->outline.start.offset;
+        }
+    }
+    return false;
+}
+
+static enum pyr_err assemble_batches(struct assembly *assembly, struct pyr_error *reterr)
+{
+    merge_rewind(assembly->merge);
+    for (;;) {
+        struct intact_batch batch;
+        TRY(merge_next(assembly->merge, &batch, reterr));
+        int64_t internal_count = count_internal_before(assembly, batch);
+        if (internal_count < 0 && batch.data.count == 0) { /* The disk has returned other data. */
+            return report_mismatch(&assembly->remains->outline, reterr);
+        }
+        if (internal_count < 0) { /* SEG-21: the batch becomes a part of the gap. */
+            assembly->missing_offsets += batch.offset_end - batch.offset;
+            assembly->missing_internal += batch_internal_count(batch.data.data);
+            continue;
+        }
+        TRY(assemble_gap(assembly, batch.offset, internal_count, reterr));
+        if (batch.data.count == 0 || starts_later_file(assembly->remains, batch.offset)) {
+            return PYR_OK;
+        }
+        TRY(assemble_batch(assembly, batch.data, reterr));
+    }
+}
+
+/* -- Writing -- */
+
+/* Find out in a dry run where the segment ends and what format it needs. Prepare @assembly for
+ * that, and shorten @outline to the segment. */
+static enum pyr_err plan_assembly(struct assembly *assembly,
+                                  struct segment_outline *outline,
+                                  struct pyr_error *reterr)
+{
+    const struct segment_remains *remains = assembly->remains;
+    struct assembly dry_run = *assembly;
+    const struct digest_entry *end = &dry_run.result.info.end;
+
+    dry_run.result.info.is_cleaned = true; /* This allows holes in the offsets. */
+    TRY(assemble_batches(&dry_run, reterr));
+    if (end->offset < outline->end.offset) {
+        outline->end = *end;
+        outline->end.epoch = segment_outline_epoch(outline, end->offset - 1);
+    }
+    bool has_same_hash = end->digest == outline->end.digest;
+    bool may_differ =
+        dry_run.is_compacted || dry_run.result.offset_lost >= 0 || remains->follows_a_loss;
+    if (!has_same_hash && !may_differ) {
+        return report_mismatch(outline, reterr); /* The batches are those of another log. */
+    }
+    if (!has_same_hash || dry_run.is_compacted) {
+        segment_outline_reserve_history(outline, &assembly->result.info);
+    }
+    if (!dry_run.is_compacted) {
+        assembly->result.info.start.kind |= DIGEST_ENTRY_LOST;
+    }
+    return PYR_OK;
+}
+
+static enum pyr_err write_assembly(struct assembly *assembly,
+                                   const struct segment_outline *outline,
+                                   struct pyr_error *reterr)
+{
+    struct segment_writer *writer = assembly->writer;
+    struct segment_info *info = &assembly->result.info;
+
+    TRY(segment_writer_open(writer, outline->io, outline->dir, SEGMENT_SUFFIX_CLEANED, info,
+                            reterr));
+    writer->writes_log = true;
+    TRY(segment_writer_create_files(writer, reterr));
+    if (info->is_cleaned) {
+        TRY(segment_outline_write_history(outline, writer, reterr));
+    }
+    TRY(assemble_batches(assembly, reterr));
+    if (info->history_digest != outline->end.digest ||
+        info->end.internal_count != outline->end.internal_count) { /* SEG-21 */
+        return report_mismatch(outline, reterr);
+    }
+    info->end.epoch = outline->end.epoch;
+    info->end.clock_ms = MAX(outline->end.clock_ms, info->end.clock_ms);
+    TRY(segment_writer_seal(writer, reterr));
+    return segment_writer_sync(writer, reterr);
+}
+
+/* Replace the old files with the new segment, which ends at @offset_end. After the first rename,
+ * the next start would finish this like the swap of a compaction. */
+static enum pyr_err swap_assembly(const struct segment_remains *remains,
+                                  int64_t offset_end,
+                                  struct pyr_error *reterr)
+{
+    const struct segment_outline *outline = &remains->outline;
+    struct io_entries entries;
+
+    TRY(segment_swap_begin(outline->io, outline->dir, outline->start.offset, reterr));
+    for (size_t index = 0; index < remains->base_count && remains->bases[index] < offset_end;
+         index++) {
+        TRY(segment_set_aside(outline->io, outline->dir, remains->bases[index], reterr));
+    }
+    TRY(io_dir_list(outline->io, outline->dir, &entries, reterr));
+    enum pyr_err err =
+        segment_finish_swaps(outline->io, outline->dir, &outline->log, &entries, reterr);
+    io_entries_free(outline->io, &entries);
+    return err;
+}
+
+enum pyr_err segment_reassemble(const struct segment_remains *remains,
+                                struct segment_reassembled *ret_segment,
+                                struct pyr_error *reterr)
+{
+    struct segment_outline outline = remains->outline;
+    struct batch_merge merge = {.remains = remains};
+    struct segment_writer writer = {0};
+    struct assembly assembly = {.remains = remains, .merge = &merge, .result.offset_lost = -1};
+    ASSERT(outline.end.offset > outline.start.offset);
+
+    assembly.result.info = segment_info_after(&outline.log, &outline.start, outline.start.clock_ms);
+    enum pyr_err err = count_missing(&assembly, reterr);
+    if (err == PYR_OK) {
+        err = plan_assembly(&assembly, &outline, reterr);
+    }
+    if (err == PYR_OK) {
+        assembly.writer = &writer;
+        err = write_assembly(&assembly, &outline, reterr);
+        segment_writer_close(&writer);
+    }
+    merge_rewind(&merge);
+    if (err != PYR_OK) {
+        (void)!segment_files_remove(outline.io, outline.dir, outline.start.offset,
+                                    SEGMENT_SUFFIX_CLEANED, NULL);
+        return err;
+    }
+    if (swap_assembly(remains, outline.end.offset, reterr) != PYR_OK) {
+        return err_recode(reterr, PYR_ERR_IO); /* The caller must not go on with these files. */
+    }
+    *ret_segment = assembly.result;
+    return PYR_OK;
+}
