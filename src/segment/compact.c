@@ -24,6 +24,7 @@
 #include "segment/internal.h"
 #include "segment/mirror.h"
 #include "segment/read.h"
+#include "segment/reconstruct.h"
 #include "segment/remove.h"
 
 static uint64_t dropped_count(const struct segment_compact *compact)
@@ -182,10 +183,35 @@ static enum pyr_err copy_history(struct segment_compact *compact, const struct s
     return history.err;
 }
 
+/* Collect only the leader epochs of a segment, without using its index. */
+static enum pyr_err collect_epochs(struct segment_compact *compact, const struct segment_view *view)
+{
+    const struct segment_outline outline = segment_outline_of(
+        compact->io, compact->dir, &view->info, compact->epochs, compact->epoch_count);
+
+    for (size_t row = 0; row < outline.epoch_count; row++) {
+        struct digest_entry entry;
+        if (segment_outline_epoch_entry(&outline, row, &entry)) {
+            TRY(add_history_entry(compact, &entry, DIGEST_ENTRY_EPOCH));
+        }
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err open_input(struct segment_compact *compact, struct segment_view *view)
 {
     TRY(segment_view_open(view, &compact->error));
-    return view->info.is_cleaned ? copy_history(compact, view) : collect_history(compact, view);
+    uint32_t count_before = compact->history_count;
+    enum pyr_err err =
+        view->info.is_cleaned ? copy_history(compact, view) : collect_history(compact, view);
+
+    /* The index cannot be rebuilt while the segment has gaps, so dropping them must not need it. */
+    if (err == PYR_ERR_CORRUPT && compact->epochs) {
+        compact->history_count = count_before;
+        compact->error = (struct pyr_error){0};
+        return collect_epochs(compact, view);
+    }
+    return err;
 }
 
 /* Open the input segments, collect their running hashes, and initialize the output's metadata. */
@@ -728,6 +754,8 @@ static bool plan_drop(struct segment_compact *compact, const struct segment_drop
     }
     compact->drops_gaps = true;
     compact->drop = *drop;
+    compact->epochs = segment_log_copy_epochs(compact->log);
+    compact->epoch_count = compact->log->epoch_count;
     compact->group_next = segment->info.identity.offset_base;
     compact->mapped_end = segment->info.end.offset;
     compact->phase = PHASE_FREE; /* No keys are needed, so continue by claiming the segment. */
@@ -819,6 +847,7 @@ void segment_compact_destroy(struct segment_compact *compact)
     segment_rewrite_deinit(&compact->rewrite);
     io_free(compact->io, compact->buffer.data);
     io_free(compact->io, compact->history);
+    io_free(compact->io, compact->epochs);
     io_free(compact->io, compact->copies);
     io_free(compact->io, compact->file_copies);
     log->is_compacting = false;

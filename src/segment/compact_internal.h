@@ -65,6 +65,8 @@ struct segment_compact {
     size_t history_capacity;
     bool drops_gaps; /* The options had `drop`, of which this is a copy. */
     struct segment_drop drop;
+    struct segment_epoch *epochs; /* With `drops_gaps`: a copy of the log's, if memory allowed. */
+    size_t epoch_count;
     uint8_t *copies;              /* The buffer into which drop.copies points. */
     uint8_t *file_copies;         /* The batches last read from the fill file. */
     int64_t file_position;        /* Where they end in that file. */

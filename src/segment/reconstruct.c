@@ -62,10 +62,9 @@ int64_t segment_compacted_end(const struct segment_log *log)
 
 /* -- Writing the files -- */
 
-/* Return whether the epoch @row starts in the segment, and if so get its index entry. */
-static bool epoch_entry(const struct segment_outline *outline,
-                        size_t row,
-                        struct digest_entry *ret_entry)
+bool segment_outline_epoch_entry(const struct segment_outline *outline,
+                                 size_t row,
+                                 struct digest_entry *ret_entry)
 {
     const struct segment_epoch *epoch = &outline->epochs[row];
     if (epoch->epoch <= outline->start.epoch || epoch->epoch > outline->end.epoch) {
@@ -94,7 +93,7 @@ static enum pyr_err write_epochs(const struct segment_outline *outline,
 {
     for (size_t row = 0; row < outline->epoch_count; row++) {
         struct digest_entry entry;
-        if (!epoch_entry(outline, row, &entry)) {
+        if (!segment_outline_epoch_entry(outline, row, &entry)) {
             continue;
         }
         TRY(segment_writer_entry(writer, *slot, &entry, reterr));
@@ -112,7 +111,7 @@ void segment_outline_reserve_history(const struct segment_outline *outline,
     info->history_digest = outline->end.digest;
     info->history_count = 1;
     for (size_t row = 0; row < outline->epoch_count; row++) {
-        if (epoch_entry(outline, row, &entry)) {
+        if (segment_outline_epoch_entry(outline, row, &entry)) {
             info->history_count++;
         }
     }

@@ -44,6 +44,11 @@ struct segment_outline segment_outline_of(struct io *io,
 /** Return the epoch of the batch at @offset, which lies within @outline. */
 int32_t segment_outline_epoch(const struct segment_outline *outline, int64_t offset);
 
+/** Return whether the epoch @row starts within @outline, and if so get its index entry. */
+bool segment_outline_epoch_entry(const struct segment_outline *outline,
+                                 size_t row,
+                                 struct digest_entry *ret_entry);
+
 /** Give the empty segment @info the format of a compacted one that has @outline. */
 void segment_outline_reserve_history(const struct segment_outline *outline,
                                      struct segment_info *info);
