@@ -22,6 +22,7 @@
 #include "node/peer/heartbeat.h"
 #include "node/peer/leaders.h"
 #include "node/peer/node_heartbeat.h"
+#include "node/replica/damage.h"
 #include "node/replica/leadership.h"
 #include "node/replica/lifecycle.h"
 #include "node/replica/reassignment.h"
@@ -33,8 +34,6 @@
 #include "segment/file_write.h"
 
 #define GRACE_NEVER_NS (UINT64_MAX / 4)
-
-#define WAL_LOST_WARNING_NS (NS_PER_S * 24 * 3600)
 
 /* See broker_stay_listed. This is the default of Kafka's broker.heartbeat.interval.ms. */
 #define STAY_LISTED_NS (2 * NS_PER_S)

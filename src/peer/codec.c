@@ -32,6 +32,8 @@ static const struct field vote_request[] = {
 static const struct field vote_response[] = {
     FIELD(vote_response.is_granted, vote_response.is_granted),
     FIELD(vote_response.is_removed, vote_response.is_removed),
+    FIELD(vote_response.gap_end.offset, vote_response.gap_end),
+    FIELD(vote_response.gap_end.is_margin, vote_response.is_margin),
 };
 
 static const struct field append[] = {
@@ -54,6 +56,8 @@ static const struct field log_end[] = {
     POSITION(log_end.reported, log_end.seen),
     FIELD(log_end.reported_batch_epoch, log_end.seen_batch),
     POSITION(log_end.upper_bound, log_end.upper_bound),
+    FIELD(log_end.lost_end.offset, log_end.lost_end),
+    FIELD(log_end.lost_end.is_margin, log_end.is_margin),
 };
 
 static const struct field install_snapshot[] = {
@@ -74,6 +78,10 @@ static const struct field repair[] = {
     FIELD(repair.purged_to, repair.purged_to),
     FIELD(repair.internal_count, repair.internal_count),
     FIELD(repair.marker_span, repair.marker_span),
+    FIELD(repair.boundary.offset, repair.boundary_offset),
+    FIELD(repair.boundary.internal_count, repair.boundary_internal_count),
+    FIELD(repair.boundary.digest, repair.boundary_digest),
+    FIELD(repair.boundary.clock_ms, repair.boundary_clock_ms),
 };
 
 /* Every wire body starts with a struct wire_replica, which is all that TIMEOUT_NOW has. */

@@ -255,6 +255,9 @@ struct batch_lost {
 
 enum { BATCH_SEQUENCE_LOST = -2, BATCH_TIME_MARGIN = 0 };
 
+/* Offsets that one lost batch spans at most. Those of a segment must fit in 31 bits. */
+enum { LOST_BATCH_OFFSETS_MAX = 1 << 30 };
+
 /** Encode @lost in @data. */
 void batch_build_lost(const struct batch_lost *lost, uint8_t data[BATCH_HEADER_BYTES]);
 

@@ -56,6 +56,7 @@ static void start_election(struct consensus *consensus, uint64_t now_ns)
 
     consensus_promise_epoch(consensus, epoch, now_ns);
     consensus_become(consensus, CONSENSUS_CANDIDATE, now_ns);
+    quorum_loss_on_election(consensus);
     consensus->campaign.is_prevote = false;
     consensus->campaign.has_sent_request = false;
     memset(consensus->campaign.responses, 0, sizeof consensus->campaign.responses);
@@ -188,6 +189,7 @@ void candidate_on_response(struct consensus *consensus,
     enum quorum_response response =
         vote->is_granted ? QUORUM_RESPONSE_GRANTED : QUORUM_RESPONSE_REFUSED;
     (void)quorum_record_response(&consensus->set, consensus->campaign.responses, member, response);
+    quorum_loss_on_vote(consensus, vote->gap_end);
     if (is_prevote && !vote->is_granted) {
         schedule_fast_retry(consensus, event->now_ns);
     }

@@ -105,6 +105,7 @@ void consensus_follow(struct consensus *consensus,
     }
     consensus->leader = consensus_retain_peer(consensus, member);
     voter_on_leader(consensus);
+    quorum_loss_on_leader(consensus);
     bool has_backoff = consensus->campaign.failures > 0;
     candidate_reset_backoff(consensus);
     if (has_backoff) {
@@ -159,6 +160,7 @@ void consensus_init(struct consensus *consensus, const struct consensus_start *s
         .log_start = start->log_start,
         .rollback.previous_log_end = start->previous_log_end,
         .rollback.has_unknown_loss = start->has_unknown_loss,
+        .loss.own_end = start->lost_end,
         .promised_epoch = start->promised_epoch,
         .promised_epoch_durable = start->promised_epoch,
         .timeout_ns = start->timeout_ns,

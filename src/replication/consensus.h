@@ -128,6 +128,7 @@ struct consensus_start {
     struct quorum_position previous_log_end;
     /* The replica may have lost any number of batches and promises; see rollback_check.c. */
     bool has_unknown_loss;
+    struct consensus_lost_end lost_end; /* With an unknown loss: a bound on the old log end. */
     /* Run the rollback check before taking part in consensus; see rollback_check.c. */
     bool checks_rollback;
     /* The cluster has other nodes, whether or not they are members of this log. */
@@ -217,7 +218,8 @@ enum consensus_effect_kind {
     CONSENSUS_EFFECT_RESET_LOG,
     CONSENSUS_EFFECT_APPEND, /* Append the message's batches from `offset` on. */
     /* Append the control batch that starts `epoch` (like a new Raft leader's no-op entry), then
-     * deliver an APPENDED event. */
+     * deliver an APPENDED event. If the log ends before `loss.skip_end` in struct consensus, a lost
+     * batch up to there comes first. */
     CONSENSUS_EFFECT_START_EPOCH,
     CONSENSUS_EFFECT_SEND, /* Send `message` to `member`. */
     /* Send `message`, an APPEND, to each peer in `members`. Attach batches, but none beyond the end
@@ -309,6 +311,16 @@ struct consensus_recovery {
     uint32_t responded;             /* Bitmask of the voters that responded in this round. */
     struct quorum_position highest; /* The highest log end reported in this round. */
     uint64_t queried_ns;
+};
+
+/* Records that a whole write quorum may have lost; see quorum_loss.c. */
+struct consensus_loss {
+    struct consensus_lost_end own_end;      /* `lost_end` in struct consensus_start. */
+    int64_t voter_ends[QUORUM_MEMBERS_MAX]; /* The lost ends that the rollback check has heard. */
+    int64_t exact_end;                      /* The highest of those that has no margin. */
+    struct consensus_lost_end gap_end;      /* The end of the gap that the check has found. */
+    int32_t gap_epoch;                      /* The promised epoch at the end of the check. */
+    struct consensus_lost_end skip_end;     /* The highest gap end among the votes received. */
 };
 
 struct consensus_forced {
@@ -423,6 +435,7 @@ struct consensus {
     struct consensus_disk_sample disk_sample; /* Owner: slow_disk.c. */
     struct consensus_rollback rollback;       /* Owner: rollback_check.c. */
     struct consensus_recovery recovery;       /* Owner: recovering.c. */
+    struct consensus_loss loss;               /* Owner: quorum_loss.c. */
     struct consensus_forced forced;           /* Owner: force_reconfigure.c. */
 
     /* Owner: epoch_cache.c, here for its contents and in partition/replica for its memory. */

@@ -312,6 +312,34 @@ void voter_set_candidate(struct consensus *consensus, int32_t member);
 /** Do not send a pending vote, because the election has a winner. */
 void voter_on_leader(struct consensus *consensus);
 
+/* -- quorum_loss.c -- */
+
+/** Forget what the other voters have reported, because the rollback check starts over. */
+void quorum_loss_restart(struct consensus *consensus);
+
+/** Record the @lost_end that @voter has reported to the rollback check. */
+void quorum_loss_record(struct consensus *consensus,
+                        int32_t voter,
+                        struct consensus_lost_end lost_end);
+
+/** Decide, at the end of the rollback check, whether a write quorum of @set has lost records. */
+void quorum_loss_decide(struct consensus *consensus, const struct quorum_set *set);
+
+/** Return the end of the gap that the next leader must skip, or zeros if there is none. */
+struct consensus_lost_end quorum_loss_gap_end(const struct consensus *consensus);
+
+/** Return the lost end to report to the rollback check of a peer. */
+struct consensus_lost_end quorum_loss_reported_end(const struct consensus *consensus);
+
+/** Note that the leader of the promised epoch is alive. */
+void quorum_loss_on_leader(struct consensus *consensus);
+
+/** Start to collect the gap ends of an election, with this candidate's own. */
+void quorum_loss_on_election(struct consensus *consensus);
+
+/** Add the @gap_end of a vote for this candidate. */
+void quorum_loss_on_vote(struct consensus *consensus, struct consensus_lost_end gap_end);
+
 /* -- candidate.c -- */
 
 /** Start a pre-vote. */

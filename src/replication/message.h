@@ -46,6 +46,12 @@ enum consensus_message_kind {
     CONSENSUS_MESSAGE_KINDS
 };
 
+/* How far a log may have reached before its WAL was damaged; see quorum_loss.c. */
+struct consensus_lost_end {
+    int64_t offset; /* 0 if nothing is lost. */
+    bool is_margin; /* The true end is unknown, so `offset` includes a safety margin. */
+};
+
 /* The body of PREVOTE and VOTE. */
 struct consensus_vote_request {
     struct quorum_position log; /* The end of the candidate's log. */
@@ -56,7 +62,8 @@ struct consensus_vote_request {
 /* The body of PREVOTE_RESPONSE and VOTE_RESPONSE. */
 struct consensus_vote_response {
     bool is_granted;
-    bool is_removed; /* A committed configuration has removed the candidate. */
+    bool is_removed;                   /* A committed configuration has removed the candidate. */
+    struct consensus_lost_end gap_end; /* The winner must not use the offsets below this again. */
 };
 
 /* APPEND: describes consecutive batches of one epoch. Without batches it is a probe that asks
@@ -126,6 +133,7 @@ struct consensus_log_end {
     int32_t reported_batch_epoch;
     /* Upper bound on the log position that the responder may have acknowledged without an fsync. */
     struct quorum_position upper_bound;
+    struct consensus_lost_end lost_end; /* In a response: what the responder may have lost. */
 };
 
 /*
@@ -148,7 +156,8 @@ struct consensus_repair {
     /* The responder has compacted the requested batches. It then sends them only if the requester
      * accepts compacted batches (is_copy). */
     bool is_compacted;
-    /* The batch at `offset` is damaged on the responder too, or lies beyond the end of its log. */
+    /* The batch at `offset` is damaged on the responder too, or lies beyond the end of its log.
+     * For an empty range, the responder has no snapshot past `offset`. */
     bool is_missing;
     uint32_t checksum;  /* For a copy: CRC32C of the payload. */
     int64_t cleaned_to; /* For a copy: see struct compaction_marks. */
@@ -156,6 +165,15 @@ struct consensus_repair {
     int64_t marker_span;
     /* If `is_copy` is set: the number of control records in the log before the returned batches. */
     int64_t internal_count;
+
+    /* The end of the segment that has the returned batches. With `is_missing`, it is the end of the
+     * damage instead, without a hash or a time. Its offset is 0 if it is unknown. */
+    struct consensus_boundary {
+        int64_t offset;
+        int64_t internal_count;
+        uint64_t digest;
+        int64_t clock_ms;
+    } boundary;
 };
 
 struct consensus_message {

@@ -138,5 +138,6 @@ void quorum_read_on_get_log_end(struct consensus *consensus,
         .log = log,
         .reported = reported,
         .reported_batch_epoch = rollback_check_last_batch_epoch(consensus, reported),
-        .upper_bound = recovering_upper_bound(consensus)};
+        .upper_bound = recovering_upper_bound(consensus),
+        .lost_end = quorum_loss_reported_end(consensus)};
 }

@@ -66,6 +66,7 @@
  * record that it could have helped to commit is in another log, so it takes the highest log end as
  * its previous one. If some of its voters may have been removed, it also accepts a leader that is
  * still sending after ANY_PEER_WAIT_TIMEOUTS timeouts, and so has a quorum without it.
+ * If the other logs have lost the record too, quorum_loss.c finds the gap.
  *
  * No protocol can detect the loss of data that none of the responding peers knew about.
  */
@@ -106,6 +107,7 @@ void rollback_check_restart(struct consensus *consensus)
     if (consensus->number != QUORUM_NO_MEMBER) {
         consensus->rollback.responses[consensus->number] = QUORUM_RESPONSE_GRANTED;
     }
+    quorum_loss_restart(consensus);
     consensus->rollback.started_ns = 0;
     consensus->rollback.due_ns = consensus->leader_contact_ns; /* Query immediately. */
     consensus->rollback.has_stale_config = false;
@@ -113,8 +115,8 @@ void rollback_check_restart(struct consensus *consensus)
     consensus->rollback.append_sender = QUORUM_NO_MEMBER;
 }
 
-/* Return whether enough voters have responded for both an election and a write quorum. */
-static bool has_quorum(const struct consensus *consensus)
+/* Return the voters whose quorums count during the check. */
+static struct quorum_set deciding_voters(const struct consensus *consensus)
 {
     struct quorum_set set = consensus->set;
     ASSERT(set.half_count >= 1);
@@ -125,6 +127,14 @@ static bool has_quorum(const struct consensus *consensus)
         set.halves[0] = set.halves[1];
         set.half_count = 1;
     }
+    return set;
+}
+
+/* Return whether enough voters have responded for both an election and a write quorum. */
+static bool has_quorum(const struct consensus *consensus)
+{
+    const struct quorum_set set = deciding_voters(consensus);
+
     return quorum_enough_responded(&set, consensus->rollback.responses);
 }
 
@@ -190,7 +200,9 @@ static void finish_if_possible(struct consensus *consensus, uint64_t now_ns, boo
     consensus->rollback.is_checking = false;
     ASSERT(consensus->leader == QUORUM_NO_MEMBER);
     if (consensus->rollback.has_unknown_loss) {
+        const struct quorum_set voters = deciding_voters(consensus);
         bound_unknown_loss(consensus, now_ns);
+        quorum_loss_decide(consensus, &voters);
     }
 }
 
@@ -201,7 +213,7 @@ bool consensus_has_made_up_loss(const struct consensus *consensus)
     const struct quorum_position log = {epochs_before(&consensus->epochs, durable), durable};
     const struct quorum_position state = {consensus->promised_epoch_durable, durable};
 
-    return !rollback->is_checking &&
+    return !rollback->is_checking && quorum_loss_gap_end(consensus).offset == 0 &&
            consensus->promised_epoch_durable == consensus->promised_epoch &&
            (rollback->previous_log_end.end == 0 ||
             quorum_position_compare(log, rollback->previous_log_end) >= 0) &&
@@ -423,6 +435,7 @@ void rollback_check_on_message(struct consensus *consensus,
     /* Count the response only if the sender is a voter in the local configuration. */
     if (member < consensus->set.member_count) {
         consensus->rollback.responses[member] = QUORUM_RESPONSE_GRANTED;
+        quorum_loss_record(consensus, member, log_end->lost_end);
     }
     finish_if_possible(consensus, event->now_ns, false);
 }

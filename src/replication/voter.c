@@ -60,6 +60,7 @@ static void send_vote_response(struct consensus *consensus,
     ASSERT(may_send); /* RPL-2 */
     struct consensus_message *response = effect_send(consensus, member, kind, epoch);
     response->as.vote_response = vote;
+    response->as.vote_response.gap_end = quorum_loss_gap_end(consensus);
 }
 
 void voter_on_prevote(struct consensus *consensus,

@@ -378,6 +378,8 @@ static enum pyr_err meet_gap(struct gap_reader *reader, struct pyr_error *reterr
         return PYR_OK;
     }
     reader->run.offset_next = interval->gap_start.offset;
+    reader->run.gap_end = interval->gap_end.offset;
+    reader->run.internal_count = interval->gap_end.internal_count;
     return err_set(reterr, PYR_ERR_CORRUPT,
                    "the records from offset %" PRId64 " are damaged in '%s/%020" PRId64
                    ".log', and there is no other copy; run 'pyralog why'",
@@ -462,7 +464,9 @@ enum pyr_err segment_gap_read(struct segment_view *view,
     io_free(view->io, reader.interval.data.data);
     if (err != PYR_OK) {
         *ret_run = (struct segment_run){.offset_next = run->offset_next,
-                                        .bytes_needed = run->bytes_needed};
+                                        .internal_count = run->internal_count,
+                                        .bytes_needed = run->bytes_needed,
+                                        .gap_end = run->gap_end};
         return err;
     }
     if (run->batches == 0) {

@@ -351,6 +351,89 @@ enum pyr_err segment_install_write(struct segment_install *install,
     return seal_below(install, offset_next);
 }
 
+enum pyr_err segment_install_write_gap(struct segment_install *install,
+                                       int64_t offset,
+                                       const struct digest_entry *end)
+{
+    uint8_t data[BATCH_HEADER_BYTES];
+    struct bytes batches = {data, 0};
+    ASSERT(offset < end->offset && end->offset <= install->manifest.end.offset);
+
+    TRY(seal_below(install, offset));
+    TRY(segment_begin(install));
+    const struct digest_entry limit = boundary_get(&install->manifest, install->sealed_count + 1);
+    int64_t count =
+        digest_entry_record_offset(end) - digest_entry_record_offset(&install->writer.info->end);
+    count = MIN(count, end->offset - offset);
+    if (end->offset > limit.offset || count > INT32_MAX) {
+        return PYR_ERR_CORRUPT;
+    }
+    if (count > 0) {
+        /* The order within the gap is unknown, so its internal entries come first. */
+        int64_t first = end->offset - count;
+        const struct batch_lost lost = {.offset = first,
+                                        .offset_count = (int32_t)count,
+                                        .epoch = segment_manifest_epoch(&install->manifest, first),
+                                        .timestamp_max = limit.clock_ms};
+        batch_build_lost(&lost, data);
+        batches.count = sizeof data;
+    }
+    return segment_install_write(install, batches, end->internal_count, end->offset);
+}
+
+/* Make @boundary the start of a new segment with @index. Returns false if out of memory. */
+static bool boundary_insert(struct segment_install *install,
+                            uint32_t index,
+                            const struct digest_entry *boundary)
+{
+    struct segment_manifest *manifest = &install->manifest;
+    size_t bytes = manifest->data.count + BOUNDARY_BYTES;
+    size_t position = HEAD_BYTES + (size_t)index * BOUNDARY_BYTES;
+    uint32_t count = manifest->segment_count + 1;
+
+    uint8_t *encoded = io_alloc(install->io, bytes + TRAILER_BYTES, 1);
+    struct segment **segments =
+        io_alloc(install->io, count * sizeof(struct segment *), _Alignof(struct segment *));
+    if (!encoded || !segments) {
+        io_free(install->io, encoded);
+        io_free(install->io, segments);
+        return false;
+    }
+    memcpy(encoded, install->encoded, position);
+    boundary_put(encoded + position, boundary, boundary->digest);
+    memcpy(encoded + position + BOUNDARY_BYTES, install->encoded + position,
+           manifest->data.count - position);
+    put_le32(encoded + 8, count);
+    memcpy(segments, install->segments, index * sizeof(struct segment *));
+
+    io_free(install->io, install->encoded);
+    io_free(install->io, install->segments);
+    install->encoded = encoded;
+    install->segments = segments;
+    manifest->data = (struct bytes){encoded, bytes};
+    manifest->segment_count = count;
+    return true;
+}
+
+bool segment_install_split(struct segment_install *install, struct digest_entry boundary)
+{
+    const struct segment_manifest *manifest = &install->manifest;
+
+    for (uint32_t index = install->sealed_count; index < manifest->segment_count; index++) {
+        const struct digest_entry start = boundary_get(manifest, index);
+        const struct digest_entry end = boundary_get(manifest, index + 1);
+        bool is_inside = boundary.offset > start.offset && boundary.offset < end.offset;
+        if (!is_inside || install->segments[index]) {
+            continue;
+        }
+        bool fits = boundary.clock_ms >= 0 && boundary.internal_count >= start.internal_count &&
+                    boundary.internal_count <= MIN(end.internal_count, boundary.offset);
+        boundary.epoch = segment_manifest_epoch(manifest, boundary.offset - 1);
+        return fits && boundary_insert(install, index + 1, &boundary);
+    }
+    return true;
+}
+
 void segment_install_discard(struct segment_install *install)
 {
     segment_writer_close(&install->writer);

@@ -92,6 +92,17 @@ MUST_CHECK enum pyr_err segment_install_write(struct segment_install *install,
                                               int64_t internal_count,
                                               int64_t offset_next);
 
+/** Like segment_install_write(), for the batches from @offset to @end, which no replica has. A lost
+ * batch takes their place. Only the offset and the internal count of @end are used. */
+MUST_CHECK enum pyr_err segment_install_write_gap(struct segment_install *install,
+                                                  int64_t offset,
+                                                  const struct digest_entry *end);
+
+/** Split the new segment that contains the untrusted @boundary, unless it is already being written.
+ * Returns false if out of memory, or if @boundary does not fit its neighbors. */
+MUST_CHECK bool segment_install_split(struct segment_install *install,
+                                      struct digest_entry boundary);
+
 /** Abandon @install by deleting the new segment files that it has written. Crash recovery deletes
  * any that remain. Blocks; may be called from any thread. */
 void segment_install_discard(struct segment_install *install);

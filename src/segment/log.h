@@ -99,10 +99,9 @@ struct recovery_point {
     bool may_repair;
     /* The log's state at some boundaries. Those that are unknown have the offset 0. */
     struct digest_entry boundaries[BOUNDARY_COUNT];
-    /* No replica could supply a segment again, so keep one that is damaged, and reconstruct one
-     * that is missing. That needs the size of the .log file at offset_end, the base offset of that
-     * segment, and the log's epochs. */
-    bool is_only_copy;
+    bool is_only_copy; /* No other replica could supply a segment again. */
+    /* The size of the .log file at offset_end, the base offset of that segment, and the log's
+     * epochs. With these, recovery keeps a damaged segment, and reconstructs a missing one. */
     uint32_t position;
     int64_t segment_base;
     const struct segment_epoch *epochs;

@@ -396,6 +396,10 @@ static enum pyr_err reconstruct_scanned(const struct segment_log *log,
     if (!outline->is_compacted && found->digest == outline->end.digest) {
         return PYR_OK;
     }
+    if (!point->is_only_copy) { /* A peer's copy is better than batches without a hash. */
+        return err_set(reterr, PYR_ERR_CORRUPT, "'%s/%020" PRId64 ".log' cannot be verified",
+                       log->dir, outline->start.offset);
+    }
     return segment_reconstruct_index(outline, &info, reterr);
 }
 

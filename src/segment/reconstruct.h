@@ -10,7 +10,7 @@
  *     true boundaries, and its .log holds only zeros. To all other code, that is a damaged segment
  *     whose gap covers all of its offsets (gap.h). The original files can be put back in its place.
  *
- * Recovery does this only for a log without another replica. All calls block.
+ * A replica with peers then copies a lost segment from them. All calls block.
  *
  * Invariants:
  *   SEG-21  A reconstructed segment has the offsets and the record offsets of the original.
@@ -81,6 +81,12 @@ static inline bool segment_is_lost(const struct segment_info *info)
 {
     return (info->start.kind & DIGEST_ENTRY_LOST) && !info->is_cleaned &&
            info->end.position == BATCH_HEADER_BYTES;
+}
+
+/** Return whether the segment @info is lost, or was reassembled without its original hashes. */
+static inline bool segment_is_reconstructed(const struct segment_info *info)
+{
+    return (info->start.kind & DIGEST_ENTRY_LOST) != 0;
 }
 
 /** Return whether compaction may have removed records from the segment @info. A reconstructed

@@ -6,8 +6,8 @@
  * (the end of the synced data), and only then truncates what lies beyond. Closed segments
  * get only a quick check. In the last segment, recovery uses the sparse index (.digest file) to
  * skip ahead, and reads batches from the last valid index entry before the recovery point. If the
- * valid data ends before the recovery point, recovery returns PYR_ERR_CORRUPT, unless the log has
- * no other replica: what is missing then becomes a gap. See docs/internals/segment.md.
+ * valid data ends before the recovery point, recovery returns PYR_ERR_CORRUPT, unless the
+ * checkpoint has the log's boundaries: what is missing then becomes a gap (reconstruct.h).
  *
  * Invariants:
  *   SEG-10  Recovery keeps every batch below the recovery point, which is the end of the synced
@@ -50,10 +50,10 @@ static enum pyr_err no_memory(struct recovery *recovery)
                    recovery->log->dir);
 }
 
-/* Return whether recovery must, and can, replace the segments that it cannot open. */
+/* Return whether recovery can replace the segments that it cannot open. */
 static bool replaces_segments(const struct recovery_point *point)
 {
-    return point->is_only_copy && point->boundaries[BOUNDARY_END].offset > 0;
+    return point->boundaries[BOUNDARY_END].offset > 0;
 }
 
 static void note_damage(struct recovery *recovery, int64_t offset)
@@ -210,9 +210,7 @@ static enum pyr_err recover_sealed(struct recovery *recovery,
     enum segment_status status = SEGMENT_STATUS_BAD;
     struct segment_info info;
     TRY(segment_probe(log->io, log->dir, &identity, &status, &info, recovery->reterr));
-    /* A replica with peers drops a compacted segment that is too short, and copies it again. */
-    bool may_extend = status == SEGMENT_STATUS_UNSEALED ||
-                      (status == SEGMENT_STATUS_BAD && recovery->recovery_point->is_only_copy);
+    bool may_extend = status == SEGMENT_STATUS_UNSEALED || status == SEGMENT_STATUS_BAD;
     bool has_end = may_extend && info.end.offset == offset_next;
     if (has_end && recovery->recovery_point->may_repair) {
         TRY(extend_short_log(recovery, &identity, &info));
@@ -508,7 +506,7 @@ static enum pyr_err drop_beyond(struct recovery *recovery)
     return PYR_OK;
 }
 
-/* -- The only copy -- */
+/* -- A log whose boundaries are known -- */
 
 /* Move the segments from `next` on that start before @offset_end to quarantine/. */
 static enum pyr_err set_aside_before(struct recovery *recovery, int64_t offset_end)
@@ -533,7 +531,12 @@ static enum pyr_err replace_segment(struct recovery *recovery, int64_t offset)
 
     TRY(start_of(recovery, offset, &remains.outline.start));
     TRY(segment_remains_find(recovery->log, recovery->recovery_point, &remains, recovery->reterr));
-    enum pyr_err err = segment_reassemble(&remains, &segment, recovery->reterr);
+    /* Nothing shows which batches a compacted .log has lost, so a peer's copy is better. */
+    bool has_original_log = remains.base_count > 0 && offset >= remains.compacted_end;
+    enum pyr_err err = PYR_ERR_CORRUPT;
+    if (recovery->recovery_point->is_only_copy || has_original_log) {
+        err = segment_reassemble(&remains, &segment, recovery->reterr);
+    }
     /* The node must start before it can free space. */
     if (err == PYR_ERR_CORRUPT || err == PYR_ERR_DISK_FULL) {
         TRY(set_aside_before(recovery, remains.outline.end.offset));
@@ -553,7 +556,7 @@ static enum pyr_err replace_segment(struct recovery *recovery, int64_t offset)
 }
 
 /* Recover the segment at @base, which the one at index `next` follows. */
-static enum pyr_err recover_only_segment(struct recovery *recovery, int64_t base)
+static enum pyr_err recover_one_segment(struct recovery *recovery, int64_t base)
 {
     const struct recovery_point *point = recovery->recovery_point;
     struct digest_entry start;
@@ -574,7 +577,7 @@ static enum pyr_err recover_only_segment(struct recovery *recovery, int64_t base
 
 /* Like recover_segments(), but reach the recovery point whatever is missing. A segment is replaced
  * only if both its .log and its index are damaged, or if it does not belong to this log. */
-static enum pyr_err recover_only_copy(struct recovery *recovery)
+static enum pyr_err recover_with_gaps(struct recovery *recovery)
 {
     const struct recovery_point *point = recovery->recovery_point;
     const struct segment_bases *bases = &recovery->bases;
@@ -594,7 +597,7 @@ static enum pyr_err recover_only_copy(struct recovery *recovery)
             return PYR_OK;
         }
         recovery->next++;
-        enum pyr_err err = recover_only_segment(recovery, base);
+        enum pyr_err err = recover_one_segment(recovery, base);
         if (err == PYR_ERR_CORRUPT) {
             recovery->next--;
             bool is_needed = base == offset && MAX(base, point->offset_start) < point->offset_end;
@@ -949,7 +952,7 @@ static enum pyr_err recover(struct recovery *recovery)
     TRY(segment_dir_cleanup(log, recovery->recovery_point, recovery->report, &recovery->bases,
                             recovery->reterr));
     TRY(drop_below_start(recovery));
-    TRY(replaces_segments(recovery->recovery_point) ? recover_only_copy(recovery)
+    TRY(replaces_segments(recovery->recovery_point) ? recover_with_gaps(recovery)
                                                     : recover_segments(recovery));
     TRY(check_ends(recovery));
     TRY(drop_beyond(recovery));

@@ -427,7 +427,7 @@ enum pyr_err wal_files_retire(struct wal_files *files, uint64_t number, struct p
     files->short_count = 0;
     for (uint32_t index = files->count; index-- > 0;) {
         struct wal_file *file = &files->rows[index];
-        if (!file->is_damaged) {
+        if (!file->is_damaged && !file->is_kept) {
             file->state = WAL_FILE_FREE;
             files->short_count += file->bytes < files->identity.file_bytes ? 1 : 0;
             continue;

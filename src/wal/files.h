@@ -54,10 +54,11 @@ struct wal_file {
     /* The generation of the file's first flush when it was opened, or 0. A recycled file keeps its
      * earlier flushes until it is written again. */
     uint64_t generation_written;
-    uint64_t bytes;        /* Usable length; less than identity.file_bytes until fully grown. */
-    uint64_t bytes_cut;    /* How much of that length a truncated file lacks. */
-    bool is_damaged;       /* The file has a hole, a bad sector or the wrong length. */
-    bool is_lost;          /* The file was deleted or truncated while the WAL was open (check.c). */
+    uint64_t bytes;     /* Usable length; less than identity.file_bytes until fully grown. */
+    uint64_t bytes_cut; /* How much of that length a truncated file lacks. */
+    bool is_damaged;    /* The file has a hole, a bad sector or the wrong length. */
+    bool is_kept; /* It has batches that recovery could not use, so it is retired as if damaged. */
+    bool is_lost; /* The file was deleted or truncated while the WAL was open (check.c). */
     bool has_failed_check; /* Result of the job that checks for that. */
     struct io_file *file;
     struct io_file *buffered; /* Descriptor without O_DIRECT; opened on demand. */

@@ -541,6 +541,16 @@ enum pyr_err wal_discard_if_torn(struct wal *wal, bool *ret_is_torn, struct pyr_
     return wal_replay_discard_if_torn(&wal->replay, ret_is_torn, reterr);
 }
 
+void wal_replay_keep_file(struct wal *wal)
+{
+    ASSERT(wal->state == WAL_STATE_REPLAYING);
+
+    uint64_t generation = wal_generation_of(&wal->files.identity, wal->replay.entry.position);
+    struct wal_file *file = wal_files_find(&wal->files, generation);
+    ASSERT(file); /* Replay has just read from this file. */
+    file->is_kept = true;
+}
+
 int64_t wal_replay_locate(const struct wal *wal,
                           const struct wal_replay_entry *entry,
                           char path[PATH_BYTES_MAX])

@@ -334,6 +334,9 @@ int64_t wal_replay_locate(const struct wal *wal,
                           const struct wal_replay_entry *entry,
                           char path[PATH_BYTES_MAX]);
 
+/** Have wal_renew() keep the file of the entry being replayed, like a damaged one. */
+void wal_replay_keep_file(struct wal *wal);
+
 /** Fill @ret_report with the results of replay. It is complete once replay has ended. */
 void wal_replay_report(const struct wal *wal, struct wal_replay_report *ret_report);
 

@@ -1,19 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests that a replica with a corrupt newest segment starts without it and recovers the records
- * from the leader.
- *
- * Covers partition/log/lost_tail.c and its handling in replication/rollback_check.c.
+ * Tests that a replica without its newest segment keeps its log end, and recovers the records
+ * from its peers.
  */
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
+#include "base/checksum.h"
 #include "fault/replica_case.h"
 #include "lib/case.h"
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
 
-enum { RECORDS = 150, SEGMENT_BYTES = 8192, LONG_TICKS = 8000, DIGEST_START = 40 };
+enum { RECORDS = 150, SEGMENT_BYTES = 8192, LONG_TICKS = 8000 };
 
 /* Write a checkpoint on replica @number that records the current end of its segments. */
 static void checkpoint(int number)
@@ -40,32 +40,40 @@ static int begin(void)
     return leader;
 }
 
-/* Flip a bit in replica @number's file whose path contains @name, at @position or, if negative, a
- * quarter of the way in. */
-static void flip(int number, const char *name, int64_t position)
-{
-    struct sim_disk *disk = trio.nodes[number].disk;
-    char path[PATH_BYTES_MAX];
-    for (size_t index = 0; index < sim_disk_file_count(disk); index++) {
-        int64_t bytes =
-            sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
-        if (strstr(path, name)) {
-            CHECK(sim_disk_flip(disk, path, position < 0 ? bytes / 4 : position, 3));
-            return;
-        }
-    }
-    fail_msg("member %d has no %s", number, name);
-}
-
-/* Corrupt the segment at @base on replica @number. Corrupt its digest file too, so that startup
- * scans the whole segment. */
+/* Delete the segment at @base on replica @number, with its index. */
 static void damage(int number, int64_t base)
 {
-    char name[64];
-    (void)snprintf(name, sizeof name, "replica-0/%020" PRId64 ".log", base);
-    flip(number, name, -1);
-    (void)snprintf(name, sizeof name, "replica-0/%020" PRId64 ".digest", base);
-    flip(number, name, DIGEST_START);
+    char path[64];
+    (void)snprintf(path, sizeof path, "/data/replica-0/%020" PRId64 ".log", base);
+    CHECK_INT(disk_remove(trio.nodes[number].disk, path), 0);
+    (void)snprintf(path, sizeof path, "/data/replica-0/%020" PRId64 ".digest", base);
+    CHECK_INT(disk_remove(trio.nodes[number].disk, path), 0);
+}
+
+/* Copied segments have only placeholders for internal batches, so leave those out. */
+static uint32_t checksum_records(int number)
+{
+    size_t count = 0;
+    uint8_t *data = trio_read(number, &count);
+    uint32_t checksum = 0;
+
+    for (struct batch_iter iter = {.rest = {data, count}}; batch_iter_next(&iter);) {
+        if (!batch_is_control(&iter.header)) {
+            checksum = checksum_crc32c(checksum, iter.data);
+        }
+    }
+    free(data);
+    return checksum;
+}
+
+static void await_repair(int number)
+{
+    const struct replica *replica = trio.nodes[number].replica;
+
+    for (int turn = 0; turn < 10 * LONG_TICKS && replica->counts.repair_installs == 0; turn++) {
+        trio_tick();
+    }
+    CHECK_INT(replica->counts.repair_installs, 1);
 }
 
 TEST(replica_lost_tail, recovers_newest_segment_from_leader)
@@ -79,17 +87,17 @@ TEST(replica_lost_tail, recovers_newest_segment_from_leader)
     damage(one, base);
 
     trio_start(one); /* The leader still considers this replica in sync. */
-    CHECK_INT(trio.nodes[one].log->offset_end, base);
-    CHECK(trio.nodes[one].log->previous_log_end.end > base);
+    CHECK_INT(trio.nodes[one].log->offset_end, trio.nodes[leader].log->offset_end);
+    await_repair(one);
     trio_await_sync();
     checkpoint(one);
     CHECK_INT(replica_health(trio.nodes[one].replica, NULL), PYR_OK);
-    trio_check_equal();
+    CHECK_INT(checksum_records(one), checksum_records(leader));
 
     trio_stop(one, true);
     trio_start(one);
-    CHECK_INT(trio.nodes[one].log->previous_log_end.end, 0);
     trio_await_sync();
+    CHECK_INT(checksum_records(one), checksum_records(leader));
     trio_deinit();
 }
 
@@ -118,8 +126,8 @@ TEST(replica_lost_tail, prefers_valid_block_to_corrupt_checkpoint_copy)
     trio_deinit();
 }
 
-/* Committed records are on two replicas, one down and one corrupt. No leader may be elected until
- * the first returns. */
+/* Committed records are on two replicas, one down and one corrupt. The third must not be
+ * elected. */
 TEST(replica_lost_tail, blocks_election_that_would_lose_records)
 {
     int leader = begin();
@@ -140,14 +148,14 @@ TEST(replica_lost_tail, blocks_election_that_would_lose_records)
     }
     damage(one, base);
 
-    /* The second start learns of the lost tail from the checkpoint. */
+    /* The second start finds the lost segment that the first has created. */
     for (int attempt = 0; attempt < 2; attempt++) {
         trio_start(one);
         trio_start(behind);
-        CHECK_INT(trio.nodes[one].log->offset_end, base);
+        CHECK(trio.nodes[one].log->offset_end >= proposal.offset_end);
         for (int turn = 0; turn < LONG_TICKS; turn++) {
             trio_tick();
-            CHECK_INT(trio_leader(), -1);
+            CHECK(trio.nodes[behind].replica->consensus.role != CONSENSUS_LEADER);
         }
         trio_stop(one, true);
         trio_stop(behind, true);
@@ -155,9 +163,11 @@ TEST(replica_lost_tail, blocks_election_that_would_lose_records)
     for (int number = 0; number < REPLICAS; number++) {
         trio_start(number);
     }
+    await_repair(one);
     (void)trio_await_leader();
     trio_await_sync();
     CHECK(trio.nodes[behind].log->offset_committed >= proposal.offset_end);
-    trio_check_equal();
+    CHECK_INT(checksum_records(one), checksum_records(leader));
+    CHECK_INT(checksum_records(behind), checksum_records(leader));
     trio_deinit();
 }

@@ -408,6 +408,9 @@ SLOW_TEST(replica_repair, starts_with_a_bad_sector_in_any_file)
         bool is_active = round % 2 == 0;
         int one = begin_synced(is_active ? 64 * SEGMENT_BYTES : 2 * SEGMENT_BYTES);
         trio_stop(one, false);
+        /* Without a snapshot, the start reads the first segment. */
+        (void)disk_remove(trio.nodes[one].disk, "/data/replica-0/replica.state");
+        (void)disk_remove(trio.nodes[one].disk, "/data/replica-0/replica.state.copy");
         break_file(one, names[round / 4], round % 4 < 2 ? 0 : -1);
 
         trio_start(one);

@@ -235,11 +235,27 @@ static void report_repair(struct hosted_partition *hosted, const struct logged_e
     }
 }
 
+static void report_lost_end(struct hosted_partition *hosted)
+{
+    struct broker_shard *broker = hosted->broker;
+    const char *cause =
+        "the WALs of too many nodes were damaged, so also check the last changes to "
+        "topics, users, ACLs and schemas";
+
+    broker_log_error(broker, "wal_lost", "log '%s' may have lost its last records: %s",
+                     hosted->name, cause);
+    health_warn(broker, "wal_lost", cause, broker->now_ns + WAL_LOST_WARNING_NS);
+}
+
 void damage_report(struct hosted_partition *hosted, struct logged_events *logged)
 {
     const struct replica_counts *counts = replica_counts(hosted->replica);
     ASSERT(counts->repairs >= logged->repairs);
 
+    if (counts->lost_ends > logged->lost_ends) {
+        logged->lost_ends = counts->lost_ends;
+        report_lost_end(hosted);
+    }
     bool has_repaired = counts->repairs > logged->repairs || counts->installs > logged->installs;
     if (has_repaired && replica_damage(hosted->replica).loss.record_count == 0) {
         health_on_job(hosted->broker, &hosted->id, ACTIVITY_REPAIR, NULL);

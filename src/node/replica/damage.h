@@ -5,8 +5,11 @@
  */
 #pragma once
 
+#include "base/time_units.h"
 #include "node/replica/lifecycle.h"
 #include "node/shard/hosted_partition.h"
+
+#define WAL_LOST_WARNING_NS (NS_PER_S * 24 * 3600)
 
 /** Log the repairs and losses of @hosted that are not in @logged, and update the node's health. */
 void damage_report(struct hosted_partition *hosted, struct logged_events *logged);

@@ -8,6 +8,7 @@
 
 #include "partition/log/partition.h"
 #include "partition/shard/internal.h"
+#include "replication/message.h"
 
 /** Return the distance from the commit offset to @offset, as a WAL entry stores it. */
 uint32_t append_commit_lag(const struct partition *partition, int64_t offset);
@@ -31,8 +32,11 @@ void lost_tail_on_reset(struct partition *partition, struct quorum_position posi
 /** Compute, after WAL replay, where @partition ended before its damaged segment was dropped. */
 void lost_tail_finish(struct partition *partition);
 
-/** Record that @partition has lost WAL entries, so that only its peers know its previous end. */
-void lost_tail_set_unknown(struct partition *partition);
+/** Record that @partition has lost WAL entries, and has reached at most @lost_end before. */
+void lost_tail_set_unknown(struct partition *partition, struct consensus_lost_end lost_end);
+
+/** Return the highest end that lost_tail_set_unknown() has recorded. */
+struct consensus_lost_end lost_tail_bound(const struct partition *partition);
 
 /** Return whether @partition has lost WAL entries, and does not know where its log ended. */
 bool lost_tail_is_unknown(const struct partition *partition);

@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Lets a replica start without its damaged newest segment, while remembering how long its log was.
+ * Lets a replica start without the end of its log, while remembering how long that log was.
  *
- * The segment is moved to quarantine/. The replica may have acknowledged the lost records, so they
+ * In the rare case that recovery cannot replace a missing segment, it moves the later ones to
+ * quarantine/.
+ *
+ * The replica may have acknowledged the lost records, so they
  * may be committed. Until it has caught up to its old log end, it therefore does not campaign,
  * votes only for candidates whose log reaches that end, and reports that end when asked where its
  * log ends (replication/rollback_check.c). It need not rejoin as a new member, because it knows how
@@ -13,13 +16,16 @@
  * (config_open). Otherwise, replication would add WAL entries for the shortened log, and a second
  * restart would apply them to the old log end and get a wrong result.
  *
- * A replica that has lost WAL entries does not know its old log end. It stores the highest possible
- * one instead, until it has caught up with its peers (recovery/holes.h).
+ * A replica that has lost WAL entries does not know its old log end. It stores a bound on the
+ * offset instead, until it has caught up with its peers (recovery/holes.h).
  */
 #include "partition/log/internal.h"
 #include "replication/epoch_cache.h"
 
 enum { ROWS = 16 };
+
+/* The epochs of a previous log end that is only a bound on the offset. */
+enum { UNKNOWN_EPOCH = INT32_MAX - 1, UNKNOWN_EPOCH_WITH_MARGIN = INT32_MAX };
 
 /* The epochs of the log as it was before the loss, tracked during WAL replay. */
 struct lost_tail {
@@ -90,14 +96,26 @@ void lost_tail_on_reset(struct partition *partition, struct quorum_position posi
     }
 }
 
-void lost_tail_set_unknown(struct partition *partition)
+void lost_tail_set_unknown(struct partition *partition, struct consensus_lost_end lost_end)
 {
-    partition->previous_log_end = (struct quorum_position){INT32_MAX, INT64_MAX};
+    if (partition->previous_log_end.end > lost_end.offset) {
+        lost_end = lost_tail_bound(partition);
+    }
+    partition->previous_log_end = (struct quorum_position){
+        lost_end.is_margin ? UNKNOWN_EPOCH_WITH_MARGIN : UNKNOWN_EPOCH, lost_end.offset};
 }
 
 bool lost_tail_is_unknown(const struct partition *partition)
 {
-    return partition->previous_log_end.epoch == INT32_MAX;
+    return partition->previous_log_end.epoch >= UNKNOWN_EPOCH;
+}
+
+struct consensus_lost_end lost_tail_bound(const struct partition *partition)
+{
+    const struct quorum_position end = partition->previous_log_end;
+
+    return (struct consensus_lost_end){.offset = end.end,
+                                       .is_margin = end.epoch == UNKNOWN_EPOCH_WITH_MARGIN};
 }
 
 void lost_tail_forget(struct partition *partition)

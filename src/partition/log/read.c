@@ -83,7 +83,14 @@ enum pyr_err partition_view_acquire(struct partition *partition,
         *ret_view = (struct partition_view){.offset_end = offset_end};
         return PYR_OK;
     }
-    struct cache_chunk *chunk = cache_acquire(&partition->cached, offset);
+    /* HOL-2: from the cache, a lost batch would look like an empty one. */
+    bool may_meet_gap =
+        offset < partition->cached_gap_end && partition->cached_gap_end <= offset_end;
+    if (may_meet_gap && offset >= partition->offset_written) {
+        return err_set(reterr, PYR_ERR_BUSY, "log '%s' is recording a loss of records; retry",
+                       partition->name);
+    }
+    struct cache_chunk *chunk = may_meet_gap ? NULL : cache_acquire(&partition->cached, offset);
     if (chunk) {
         const struct bytes data = cache_chunk_slice(chunk, offset, offset_end, cursor);
         ASSERT(data.count > 0);

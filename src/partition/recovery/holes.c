@@ -14,8 +14,7 @@
 #include "quorum/epoch.h"
 #include "segment/chain.h"
 
-/* Offsets that one lost batch spans at most. Those of a segment must fit in 31 bits. */
-enum { LOST_BATCH_OFFSETS_MAX = 1 << 30 };
+static const struct wal_log_end no_limit = {.offset = INT64_MAX, .epoch = INT32_MAX};
 
 bool holes_is_only_copy(const struct partition *partition)
 {
@@ -43,12 +42,29 @@ static enum pyr_err adopt_batch(struct partition *partition,
     if (errnum == 0 && batch_read_verified(batch, &verified, NULL) == PYR_OK) {
         /* A batch that bypasses the WAL is in its segment before its entry is durable. */
         uint64_t bypass_bytes = partition->shard->options.bypass_bytes;
-        partition->holes.has_flushed_batch |= bypass_bytes == 0 || header->bytes < bypass_bytes;
+        if (bypass_bytes == 0 || header->bytes < bypass_bytes) {
+            partition->holes.flushed_end = header->offset_end;
+        }
         partition->epoch = MAX(header->epoch, partition->epoch);
         err = recovery_append(partition, batch, reterr);
     }
     io_free(io, space.data);
     return err;
+}
+
+/* Return whether the batch with @header in a segment file is the next one of @partition. */
+static bool continues_log(const struct partition *partition, const struct segment_batch *header)
+{
+    if (header->offset_base != partition->offset_end || header->epoch < partition->epoch_last) {
+        return false;
+    }
+    if (header->epoch == partition->epoch_last || holes_is_only_copy(partition)) {
+        return true;
+    }
+    /* A lost entry may have replaced the uncommitted batches. A bypass may be left over from
+     * truncated ones, but the first batch of an epoch is too small for that. */
+    int64_t certain_end = MAX(partition->offset_committed, partition->holes.matched_end);
+    return certain_end == partition->offset_end && header->bytes < BLOCK_BYTES;
 }
 
 /* Append the batches of @file from @position on that continue @partition and lie before @end. */
@@ -72,8 +88,11 @@ static enum pyr_err adopt_file(struct partition *partition,
             header.epoch > end->epoch) {
             return PYR_OK;
         }
-        if (header.offset_base == partition->offset_end && header.epoch >= partition->epoch_last) {
+        if (continues_log(partition, &header)) {
             TRY(adopt_batch(partition, file, position, &header, reterr));
+        }
+        if (header.offset_end == partition->offset_end && header.epoch == partition->epoch_last) {
+            partition->holes.matched_end = header.offset_end;
         }
         if (header.offset_end > partition->offset_end) {
             return PYR_OK;
@@ -138,6 +157,8 @@ static enum pyr_err adopt_flushed(struct partition *partition,
     if (partition->is_inline || MUTANT(flushed_batches_ignored)) {
         return PYR_OK;
     }
+    partition->holes.matched_end = 0;
+    partition->holes.flushed_end = 0;
     dir_path(partition->shard->dir, partition->name, dir);
     TRY(io_dir_list(io, dir, &entries, reterr));
     enum pyr_err err = PYR_OK;
@@ -210,7 +231,6 @@ enum pyr_err holes_append_lost(struct partition *partition,
 /* Append all batches that the segments hold past the end of @partition. */
 static enum pyr_err adopt_all_flushed(struct partition *partition, struct pyr_error *reterr)
 {
-    const struct wal_log_end no_limit = {.offset = INT64_MAX, .epoch = INT32_MAX};
     int64_t offset = partition->offset_end;
 
     TRY(adopt_flushed(partition, &no_limit, reterr));
@@ -248,10 +268,26 @@ static void drop_uncommitted(struct partition *partition)
     partition->is_bypass_missing = false;
 }
 
-/* By Raft's log matching, a log that has a batch of the same epoch there is the same log. */
-static bool ends_at(const struct partition *partition, const struct wal_log_end *end)
+/* By Raft's log matching, a log that ends earlier in the same epoch is a prefix of the other. */
+static bool leads_up_to(const struct partition *partition, const struct wal_log_end *end)
 {
-    return partition->offset_end == end->offset && partition->epoch_last == end->epoch;
+    return partition->offset_end <= end->offset && partition->epoch_last == end->epoch;
+}
+
+/* Like adopt_flushed(), and commit the batches that only a flush can have written (PAR-9). */
+static enum pyr_err adopt_committed(struct partition *partition,
+                                    const struct wal_log_end *end,
+                                    struct pyr_error *reterr)
+{
+    if (partition->lost_tail) {
+        return PYR_OK;
+    }
+    TRY(adopt_flushed(partition, end, reterr));
+    if (partition->holes.flushed_end > partition->offset_committed) {
+        partition->offset_committed = partition->holes.flushed_end;
+        shard_dirty(partition->shard, partition);
+    }
+    return PYR_OK;
 }
 
 /* A lost entry may have truncated the uncommitted batches, so @end must confirm them. */
@@ -261,20 +297,61 @@ static enum pyr_err bridge_replica(struct partition *partition,
 {
     ASSERT(partition->is_replicated);
 
-    if (ends_at(partition, end) || MUTANT(hole_keeps_uncommitted)) {
+    if (MUTANT(hole_keeps_uncommitted)) {
         return PYR_OK;
     }
-    drop_uncommitted(partition);
-    if (!partition->lost_tail) {
-        TRY(adopt_flushed(partition, end, reterr));
+    partition->is_bypass_missing = false;
+    if (!leads_up_to(partition, end)) {
+        drop_uncommitted(partition);
     }
-    if (!ends_at(partition, end)) {
+    TRY(adopt_committed(partition, end, reterr));
+    if (!leads_up_to(partition, end)) {
         drop_uncommitted(partition);
     }
     return PYR_OK;
 }
 
+/* Keep what the segments hold, because the peers may have lost it too, and bound the rest. The log
+ * may have had up to @margin offsets that no entry mentions. */
+static enum pyr_err settle_replica(struct partition *partition,
+                                   uint64_t margin,
+                                   struct pyr_error *reterr)
+{
+    int64_t replayed_end = partition->offset_end;
+
+    if (margin > 0 && !partition->holes.is_patched) {
+        TRY(adopt_committed(partition, &no_limit, reterr));
+    }
+    int64_t known_end = MAX(partition->holes.wal_end, partition->offset_end);
+    int64_t needed_end = MAX(replayed_end, partition->offset_committed);
+    bool fits_checkpoint = partition->shard->cache.bytes_unwritten <= UNCOMMITTED_BYTES_MAX;
+    if (!fits_checkpoint && needed_end < partition->offset_end) {
+        recovery_truncate(partition, needed_end);
+    }
+    const struct consensus_lost_end lost_end = {.offset = known_end + (int64_t)margin,
+                                                .is_margin = margin > 0};
+    lost_tail_set_unknown(partition, lost_end); /* HOL-1 */
+    return PYR_OK;
+}
+
 /* -- Replay -- */
+
+static bool tells_log_end(const struct wal_entry *entry)
+{
+    return entry->kind != WAL_ENTRY_PROMISE && entry->kind != WAL_ENTRY_CLOCK;
+}
+
+void holes_note_log_end(struct partition *partition, const struct wal_entry *entry)
+{
+    if (entry->kind == WAL_ENTRY_APPEND) {
+        const struct batch_header header = batch_header_of(entry->parts[0]);
+        partition->holes.wal_end = batch_offset_end(&header);
+    } else if (entry->kind == WAL_ENTRY_APPEND_INDIRECT) {
+        partition->holes.wal_end = entry->segment.offset_end;
+    } else if (tells_log_end(entry)) {
+        partition->holes.wal_end = entry->offset;
+    }
+}
 
 enum pyr_err holes_bridge(struct partition *partition,
                           const struct wal_entry *entry,
@@ -284,7 +361,7 @@ enum pyr_err holes_bridge(struct partition *partition,
     const struct wal_log_end end = {entry->offset, entry->epoch, entry->internal_count};
     bool changes_end = entry->kind == WAL_ENTRY_TRUNCATE || entry->kind == WAL_ENTRY_RESTART;
 
-    if (entry->kind == WAL_ENTRY_PROMISE || entry->kind == WAL_ENTRY_CLOCK) {
+    if (!tells_log_end(entry)) {
         return PYR_OK;
     }
     holes->has_gap = false;
@@ -316,9 +393,8 @@ enum pyr_err holes_check_wal_end(struct shard *shard,
         bool is_end_known = !holes->has_gap && !holes->needs_peers && !at->is_bypass_missing &&
                             holes->entry_position >= found->unknown_end;
         if (at->is_replicated && holes_is_only_copy(at) && is_end_known) {
-            holes->has_flushed_batch = false;
             TRY(adopt_all_flushed(at, reterr));
-            is_end_lost |= holes->has_flushed_batch;
+            is_end_lost |= holes->flushed_end > 0;
         }
     }
     if (is_end_lost) {
@@ -335,8 +411,9 @@ static enum pyr_err settle_log(struct partition *partition,
                                struct pyr_error *reterr)
 {
     struct partition_holes *holes = &partition->holes;
-    bool is_end_unknown = holes->has_gap || partition->is_bypass_missing ||
-                          holes->entry_position < found->unknown_end;
+    bool may_lack_entries = holes->has_gap || holes->entry_position < found->unknown_end;
+    bool is_end_unknown = may_lack_entries || partition->is_bypass_missing;
+    uint64_t margin = MAX(found->unknown_bytes, (uint64_t)MIB);
 
     if (is_end_unknown && partition->entry_number == 0) {
         partition->is_replicated = partition->shard->dir->is_node;
@@ -348,11 +425,11 @@ static enum pyr_err settle_log(struct partition *partition,
         holes->needs_peers |= is_end_unknown || holes->is_patched;
     } else if (is_end_unknown || holes->needs_peers) {
         holes->needs_peers = false;
-        TRY(settle_unknown_end(partition, MAX(found->unknown_bytes, (uint64_t)MIB), reterr));
+        TRY(settle_unknown_end(partition, margin, reterr));
     }
     partition->is_bypass_missing = false;
     if (holes->needs_peers && !MUTANT(hole_ignored_by_replica)) {
-        lost_tail_set_unknown(partition); /* HOL-1 */
+        TRY(settle_replica(partition, may_lack_entries ? margin : 0, reterr));
     }
     if (holes->is_patched && partition->offset_committed < partition->offset_end) {
         /* With one replica, every stored batch is committed. Only committed ones are flushed. */

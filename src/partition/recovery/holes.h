@@ -9,7 +9,8 @@
  *
  *   - A replica with peers keeps the part of its log that is certain, and gets the rest from the
  *     leader. It may also have lost a promise, so it asks all voters what it could have known
- *     (replication/rollback_check.c).
+ *     (replication/rollback_check.c). If they have lost the batches too, the next leader appends a
+ *     lost batch (replication/quorum_loss.c).
  *   - The only copy of a log gets lost batches (record/batch.h) for the missing offsets, and keeps
  *     the batches after them. Reads report those offsets as damaged.
  *
@@ -21,7 +22,7 @@
  * Invariants:
  *   HOL-1  A replica that may have lost a WAL entry takes no part in consensus until its peers have
  *          told it how far it could have got.
- *   HOL-2  A lost batch is in a segment, and not in the write cache, when its log opens.
+ *   HOL-2  A reader meets a lost batch only in a segment, and never in the write cache.
  *
  * Threads: only the thread that owns the shard.
  */
@@ -37,6 +38,9 @@ bool holes_is_only_copy(const struct partition *partition);
 MUST_CHECK enum pyr_err holes_bridge(struct partition *partition,
                                      const struct wal_entry *entry,
                                      struct pyr_error *reterr);
+
+/** Remember where @partition ended after the replayed @entry. */
+void holes_note_log_end(struct partition *partition, const struct wal_entry *entry);
 
 /** Append lost batches to @partition, which is the only copy, so that it reaches @end. */
 MUST_CHECK enum pyr_err holes_append_lost(struct partition *partition,

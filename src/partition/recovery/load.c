@@ -130,9 +130,6 @@ static bool add_boundaries(struct io *io,
                                   .internal_count = state->internal_count,
                                   .epoch = state->epoch_last};
     }
-    if (!claim->is_only_copy) {
-        return true;
-    }
     struct segment_epoch *epochs = io_alloc(io, ((size_t)state->epoch_count + 1) * sizeof *epochs,
                                             _Alignof(struct segment_epoch));
     if (!epochs) {
@@ -405,6 +402,7 @@ static enum pyr_err install_recover(struct log_load *load, bool *ret_is_found)
     if (state->offset_end < end->offset) {
         /* The install has replaced the whole log, so its earlier WAL entries are obsolete. */
         state->entry_number = MAX(manifest.entry_number, state->entry_number);
+        state->has_boundaries = false;
         state->cached = (struct bytes){0};
         state->config_batch = (struct bytes){0};
         state->offset_end = end->offset;
@@ -566,7 +564,8 @@ static void partition_free(struct partition *partition)
     io_free(io, partition);
 }
 
-/* Open the segments of @partition. A replica leaves out those that it must get from its peers. */
+/* Open the segments of @partition. If missing ones cannot be replaced with lost segments, a replica
+ * with peers leaves out all segments from there on. */
 static enum pyr_err load_segments(struct partition *partition, struct log_load *load)
 {
     const struct log_state *state = &load->state;

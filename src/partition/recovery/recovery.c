@@ -72,6 +72,9 @@ static void recover_batch(struct partition *partition, struct bytes batch, uint8
         shard_dirty(shard, partition);
     }
     partition->epoch_last = header.epoch;
+    if (batch_is_lost(&header)) {
+        partition->cached_gap_end = partition->offset_end;
+    }
     int64_t clock_ms = 0;
     if (clock_read(batch, &header, &clock_ms) && clock_ms > partition->clock.newest_ms) {
         partition->clock.newest_ms = clock_ms;
@@ -439,7 +442,9 @@ static enum pyr_err apply_entry(struct partition *partition,
     bool is_append = action == REPLAY_GAP || action == REPLAY_READ_SEGMENT;
     bool is_behind = partition->holes.needs_peers && entry->offset > partition->offset_end;
     if (is_append && (partition->lost_tail || is_behind)) {
-        return PYR_OK; /* The missing batches will be refetched from the leader. */
+        /* The missing batches will be fetched from the leader, unless it has lost them too. */
+        wal_replay_keep_file(partition->shard->wal);
+        return PYR_OK;
     }
     switch (action) {
     case REPLAY_IGNORE:
@@ -515,6 +520,7 @@ static enum pyr_err recover_entry(struct shard *shard,
         segment_log_set_only_copy(partition->segments, entry->entry.is_only_copy);
     }
     TRY(recover_missed_entries(partition, entry, reterr));
+    holes_note_log_end(partition, &entry->entry);
     if (entry->entry.kind == WAL_ENTRY_SUMMARY) {
         return PYR_OK;
     }

@@ -23,6 +23,7 @@
 
 #include "partition/log/internal.h"
 #include "partition/replica/internal.h"
+#include "partition/replica/lost_batch.h"
 #include "record/batch.h"
 #include "record/control.h"
 
@@ -155,6 +156,7 @@ static enum pyr_err effect_run(struct replica *replica,
         counts->appends++;
         break;
     case CONSENSUS_EFFECT_START_EPOCH:
+        TRY(lost_batch_append(replica, reterr));
         TRY(clock_append_record(partition, reterr));
         counts->epoch_starts++;
         if (MUTANT(sequences_lost_at_failover) && replica->state.is_known) {

@@ -24,6 +24,10 @@
  * their transactions instead (loss.c). Its rewritten ranges must therefore not follow another
  * replica's transactional batches (LOS-2).
  *
+ * A lost segment (segment/reconstruct.h) may stand for many segments, so its copy is split where
+ * the source's segments end. Batches that every replica lacks become a lost batch in that copy,
+ * which leaves only the shared part of the damage to loss.c.
+ *
  * Invariants:
  *   CMP-2  a replica neither acknowledges nor votes with copied segments before they are durable
  *
@@ -76,6 +80,10 @@ struct replica_install {
      * one has done so too. */
     struct node_id txn_source;
     bool has_mixed_txns;
+    uint32_t lacking;            /* A bit mask of the replicas that lack the batch at `offset`. */
+    struct digest_entry gap_end; /* The first place at which the damage of one of them ends. */
+    int64_t gap_offset; /* The start of the gap that the job writes instead of `input`, or -1. */
+    bool has_gaps;
     uint32_t source;      /* Selects the replica to ask; see source_of(). */
     uint32_t failures;    /* Requests in a row that brought no batches. */
     uint64_t due_ns;      /* When to stop waiting for a response, or to poll again. */
@@ -99,6 +107,9 @@ static enum pyr_err run_state(struct replica_install *install)
 {
     const struct bytes input = {install->input.data, install->input.count};
 
+    if (install->state == INSTALL_WRITING && install->gap_offset >= 0) {
+        return segment_install_write_gap(&install->files, install->gap_offset, &install->gap_end);
+    }
     if (install->state == INSTALL_WRITING) {
         return segment_install_write(&install->files, input, install->internal_count,
                                      install->offset);
@@ -334,7 +345,10 @@ static void request_send(struct replica_install *install)
 
     /* Records below the log start offset are not needed, and peers may have deleted them. */
     int64_t start = replica->partition->offset_start;
-    install->offset = start > install->offset && start < end ? start : install->offset;
+    if (start > install->offset && start < end) {
+        install->offset = start;
+        install->lacking = 0;
+    }
     install->state = INSTALL_ASKING;
     install->due_ns = replica_now_ns(replica) + replica->consensus.timeout_ns;
     repair_send_request(
@@ -384,11 +398,61 @@ static void note_txn_source(struct replica_install *install, const struct peer_m
     }
 }
 
+/* Return whether @install repairs a log that has a lost segment at @offset. */
+static bool repairs_lost_segment(const struct replica_install *install, int64_t offset)
+{
+    const struct segment_log *segments = install->replica->partition->segments;
+
+    return install->is_repair && offset >= 0 &&
+           (segment_log_boundary(segments, offset).kind & DIGEST_ENTRY_LOST) != 0;
+}
+
+static struct digest_entry boundary_of(const struct consensus_repair *response)
+{
+    return (struct digest_entry){.offset = response->boundary.offset,
+                                 .internal_count = response->boundary.internal_count,
+                                 .digest = response->boundary.digest,
+                                 .clock_ms = response->boundary.clock_ms};
+}
+
+/* Handle the response @msg, whose sender lacks the next batch. */
+static void install_on_missing(struct replica_install *install, const struct peer_msg *msg)
+{
+    const struct replica *replica = install->replica;
+    const struct digest_entry end = boundary_of(&msg->message.as.repair);
+    int32_t peer = consensus_find_member(&replica->consensus, &msg->envelope.from);
+
+    if (install->lacking == 0) {
+        install->gap_end = install->files.manifest.end;
+    }
+    if (peer != QUORUM_NO_MEMBER && end.offset > install->offset && end.internal_count >= 0) {
+        install->lacking |= UINT32_C(1) << peer;
+        if (end.offset < install->gap_end.offset) {
+            install->gap_end = end;
+        }
+    }
+    bool is_shared = __builtin_popcount(install->lacking) == replica->consensus.peer_count;
+    if (!is_shared || !repairs_lost_segment(install, replica->damage)) {
+        request_retry(install);
+        return;
+    }
+    install->failures = 0;
+    install->lacking = 0;
+    install->has_gaps = true;
+    install->gap_offset = install->offset;
+    install->offset = install->gap_end.offset;
+    job_start(install, INSTALL_WRITING);
+}
+
 void install_on_batches(struct replica *replica, const struct peer_msg *msg)
 {
     struct replica_install *install = replica->install;
     const struct consensus_repair *response = &msg->message.as.repair;
     if (!install || install->state != INSTALL_ASKING || response->offset != install->offset) {
+        return;
+    }
+    if (response->is_missing) {
+        install_on_missing(install, msg);
         return;
     }
     struct segment_manifest *manifest = &install->files.manifest;
@@ -408,6 +472,11 @@ void install_on_batches(struct replica *replica, const struct peer_msg *msg)
         request_retry(install);
         return;
     }
+    if (repairs_lost_segment(install, install->offset) &&
+        !segment_install_split(&install->files, boundary_of(response))) {
+        request_retry(install);
+        return;
+    }
     if (marks.purged_to > install->offset && marks.purged_to <= cleaned_to) {
         manifest->purged_to = marks.purged_to;
         int64_t tombstones_to = MIN(response->purged_to - response->marker_span, marks.purged_to);
@@ -418,6 +487,8 @@ void install_on_batches(struct replica *replica, const struct peer_msg *msg)
     manifest->cleaned_to = cleaned_to;
     note_txn_source(install, msg);
     install->failures = 0;
+    install->lacking = 0;
+    install->gap_offset = -1;
     install->internal_count = response->internal_count;
     install->offset = response->offset_end;
     if (replica->consensus.number == QUORUM_NO_MEMBER) {
@@ -555,6 +626,9 @@ enum pyr_err install_apply(struct replica *replica, struct pyr_error *reterr)
         replica->counts.repair_installs++;
     }
     repair_on_install(replica, manifest->end.offset);
+    if (install->has_gaps) {
+        replica_check_log(replica);
+    }
     checkpoint_await(install);
     return PYR_OK;
 }

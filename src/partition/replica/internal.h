@@ -172,6 +172,8 @@ struct replica {
     bool is_config_unknown;
     /* That corruption is in the snapshot, not in the log. */
     bool lacks_snapshot;
+    bool peers_lack_state;    /* Every peer has responded that it has no snapshot to offer. */
+    int64_t reported_gap_end; /* The end of the last lost batch that was reported as damage. */
     /* The last peer that sent batches while this replica's configuration was unreadable. It is
      * assumed to be the leader, so it can be asked for data to repair the log. */
     struct replica_id presumed_leader;

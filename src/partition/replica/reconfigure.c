@@ -206,8 +206,11 @@ enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
     /* If the saved snapshot is ahead of the log, the replica uses the snapshot's configuration at
      * once. The rest of the snapshot is loaded when the log has caught up. */
     bool is_awaited = replica->snapshot_awaited.end > 0;
-    replica->is_config_unknown = replica->state_failure == PYR_ERR_CORRUPT && !is_awaited &&
-                                 replica->config.rules.voter_count > 1;
+    bool has_grown =
+        replica->options.has_peers && !segment_log_is_only_copy(replica->partition->segments);
+    bool may_have_peers = replica->config.rules.voter_count > 1 || has_grown;
+    replica->is_config_unknown =
+        replica->state_failure == PYR_ERR_CORRUPT && !is_awaited && may_have_peers;
     replica->lacks_snapshot = replica->is_config_unknown && replica->damage < 0;
     /* Corruption has made the configuration unreadable, and an older one must not be used (BLD-1).
      * Mark the log as corrupt at its start offset, so that repair fetches a peer's snapshot. Any

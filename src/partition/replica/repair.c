@@ -22,7 +22,8 @@
  *
  * If the damaged segment is compacted, or the peers have compacted the range, the original batches
  * are gone. The replica then replaces whole segments instead (install_segments.c). It also does so
- * if the segment's index is unreadable, or if the disk cannot write the range or read it back.
+ * if the segment is lost or its index is unreadable, or if the disk cannot write the range or read
+ * it back.
  *
  * From when a scan confirms damage until all of it is repaired, the replica tells its peers so once
  * per election timeout. The node keeps the leadership away from such a replica
@@ -49,6 +50,7 @@
 #include "quorum/commit.h"
 #include "segment/mirror.h"
 #include "segment/read.h"
+#include "segment/reconstruct.h"
 
 enum {
     REQUESTS_PER_PEER = 3,
@@ -87,6 +89,7 @@ struct replica_repair {
     struct replica_id holders[CONSENSUS_PEERS_MAX];
     uint32_t holder_count;
     uint32_t lacking;
+    int64_t lacking_end;    /* The first offset at which the damage of one of those ends. */
     int32_t compacted_peer; /* A peer that has rewritten the range, or QUORUM_NO_MEMBER. */
     uint32_t requests;
     uint32_t refusals; /* Requests for this range that revealed a missing batch. */
@@ -203,11 +206,17 @@ static void remember_damage(struct partition *partition, int64_t offset)
     }
 }
 
+/* Return whether the index of the damaged segment has no hashes to verify a peer's batches. */
+static bool lacks_hashes(const struct replica_repair *repair)
+{
+    return repair->view.info.is_cleaned || segment_is_reconstructed(&repair->view.info);
+}
+
 static enum pyr_err find_damaged_range(struct replica_repair *repair)
 {
     struct segment_gap gap;
 
-    if (!repair->view.info.is_cleaned) {
+    if (!lacks_hashes(repair)) {
         return segment_repair_find(&repair->view, repair->offset, repair->end, &repair->place,
                                    &repair->error);
     }
@@ -568,7 +577,7 @@ static void repair_on_seek_done(struct replica *replica)
         repair_leave_damage(replica, repair->offset);
         return;
     }
-    repair->must_replace = repair->view.info.is_cleaned;
+    repair->must_replace = lacks_hashes(repair);
     repair->end = repair_end_of(replica, &repair->view);
     repair_start_job(repair, REPAIR_FINDING);
 }
@@ -730,8 +739,12 @@ static void repair_on_find_done(struct replica *replica)
     struct replica_repair *repair = replica->repair;
 
     size_t bytes = repair->place.after.position - repair->place.before.position;
-    /* For a compacted segment, the requests only find out whether any replica has the range. */
-    bool is_probe = repair->err == PYR_OK && repair->view.info.is_cleaned;
+    /* Without hashes, the requests only find out whether any replica has the range. */
+    bool is_probe = repair->err == PYR_OK && lacks_hashes(repair);
+    int64_t start = replica->partition->offset_start;
+    if (is_probe && start < repair->place.after.offset) { /* Peers may have deleted the rest. */
+        repair->place.before.offset = MAX(repair->place.before.offset, start);
+    }
     if (repair->err == PYR_OK && !is_probe) {
         repair->space =
             (struct bytes_mut){io_alloc_raw(replica->partition->shard->io, bytes, 1), bytes};
@@ -739,7 +752,7 @@ static void repair_on_find_done(struct replica *replica)
     if (repair->space.data || (is_probe && !replica->is_config_unknown)) {
         repair_request_range(replica);
     } else if (replica->is_config_unknown) {
-        repair_request_snapshot(replica, repair->offset);
+        repair_request_snapshot(replica, MAX(repair->offset, replica->damage));
     } else {
         /* Opening the files can fail for reasons that have nothing to do with the disk. */
         bool is_disk_fault = repair->view.handle || repair->err == PYR_ERR_NOT_FOUND;
@@ -765,20 +778,62 @@ static void repair_on_write_done(struct replica *replica)
     repair_seek(replica, repair->place.before.offset);
 }
 
-/* Handle the response that the replica @from lacks the next batch. */
-static void repair_on_missing(struct replica *replica, const struct replica_id *from)
+/* No replica has a snapshot to offer. If files are lost, build the state without them. */
+static void repair_forgo_snapshot(struct replica *replica)
 {
-    struct replica_repair *repair = replica->repair;
-    uint32_t holder = find_holder(repair, from);
+    const struct replica_repair *repair = replica->repair;
+
+    if (segment_is_reconstructed(&repair->view.info)) {
+        replica->peers_lack_state = true;
+        repair_leave_damage(replica, repair->offset);
+    } else if (replica->lacks_snapshot && replica->partition->has_lost_dir) {
+        replica->peers_lack_state = true;
+        repair_release_buffers(replica);
+        damage_queue_postpone(replica);
+    }
+}
+
+static void note_lacking(struct replica_repair *repair, const struct replica_id *id)
+{
+    uint32_t holder = find_holder(repair, id);
 
     if (holder < repair->holder_count && (repair->lacking >> holder & 1) == 0) {
         repair->lacking |= UINT32_C(1) << holder;
         repair->refusals++;
     }
-    if ((uint32_t)__builtin_popcount(repair->lacking) == repair->holder_count) {
-        repair_pass_gap(replica);
-    } else {
+}
+
+/* Handle the response @msg, whose sender lacks the next batch or the requested snapshot. */
+static void repair_on_missing(struct replica *replica, const struct peer_msg *msg)
+{
+    struct replica_repair *repair = replica->repair;
+    bool wants_snapshot = repair->next == repair->place.after.offset;
+    int64_t end = msg->message.as.repair.boundary.offset;
+
+    if (repair->lacking == 0) {
+        repair->lacking_end = repair->place.after.offset;
+    }
+    if (end > repair->next) {
+        repair->lacking_end = MIN(end, repair->lacking_end);
+    }
+    note_lacking(repair, &msg->envelope.from);
+    if (wants_snapshot) {
+        note_lacking(repair, &replica->options.self);
+    }
+
+    bool has_more = repair->lacking_end < repair->place.after.offset;
+    if ((uint32_t)__builtin_popcount(repair->lacking) < repair->holder_count) {
         repair_request(replica);
+    } else if (wants_snapshot) {
+        repair_forgo_snapshot(replica);
+    } else if (has_more && segment_is_reconstructed(&repair->view.info)) {
+        /* A peer may have a later part of the segment. */
+        repair->place.before.offset = repair->lacking_end;
+        repair->requests = 0;
+        repair->refusals = 0;
+        repair_request_range(replica);
+    } else {
+        repair_pass_gap(replica);
     }
 }
 
@@ -793,11 +848,11 @@ void repair_on_response(struct replica *replica, const struct peer_msg *msg)
     }
     bool is_ours = repair && repair->state == REPAIR_ASKING && response->offset == repair->next;
     bool wants_batches = is_ours && repair->next < repair->place.after.offset;
-    if (wants_batches && response->is_missing) {
-        repair_on_missing(replica, &msg->envelope.from);
+    if (is_ours && response->is_missing) {
+        repair_on_missing(replica, msg);
         return;
     }
-    if (wants_batches && repair->view.info.is_cleaned) {
+    if (wants_batches && lacks_hashes(repair)) {
         repair_give_up(replica); /* The responder has the range, so a copy can succeed. */
         return;
     }

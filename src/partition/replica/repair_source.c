@@ -8,6 +8,7 @@
 #include "partition/replica/internal.h"
 #include "partition/replica/peer_read.h"
 #include "quorum/commit.h"
+#include "segment/reconstruct.h"
 
 /* Maximum response size, unless a single batch is larger. */
 enum { RESPONSE_BYTES = 256 * 1024 };
@@ -102,23 +103,29 @@ void repair_on_request(struct replica *replica, const struct peer_msg *msg)
         return;
     }
     /* A repair request for an empty range is a request for a snapshot. */
-    bool is_gone = wanted->offset_end == wanted->offset ||
-                   wanted->offset < replica->consensus.log_start.end ||
+    bool wants_snapshot = wanted->offset_end == wanted->offset;
+    bool is_gone = wanted->offset < replica->consensus.log_start.end ||
                    wanted->offset < segment_log_cleaned_end(partition->segments);
-    if (is_gone && send_snapshot_for_config(replica, from, &msg->message)) {
+    bool offers_snapshot =
+        is_gone || (wants_snapshot && wanted->offset < partition->offset_committed);
+    if (offers_snapshot && send_snapshot_for_config(replica, from, &msg->message)) {
         return;
     }
-    int64_t end = wanted->offset_end;
-    if (!wanted->is_copy && wanted->offset >= partition->offset_end) {
+    /* This replica commits nothing during its rollback check, which may be waiting for the
+     * requester. The requester asks again once it has its configuration. */
+    bool awaits_requester = replica->consensus.rollback.is_checking &&
+                            replica->consensus.rollback.has_unknown_loss &&
+                            msg->message.config_end == QUORUM_END_UNKNOWN;
+    int64_t available_end = awaits_requester ? partition->offset_committed : partition->offset_end;
+    if (wanted->offset >= available_end || (wants_snapshot && !replica->build)) {
         struct consensus_message response = repair_response_to(replica, &msg->message);
         response.as.repair.is_missing = true;
+        response.as.repair.boundary.offset = INT64_MAX;
         replica_send_to(replica, from, &response, (struct bytes){0});
         return;
     }
-    if (!wanted->is_copy) {
-        end = MIN(end, partition->offset_committed);
-    }
-    if (end <= wanted->offset || end > partition->offset_committed) {
+    int64_t end = MIN(wanted->offset_end, partition->offset_committed);
+    if (end <= wanted->offset) {
         return;
     }
     inline_request_dir(partition); /* Repairs are served from segments only. */
@@ -142,11 +149,13 @@ static void repair_send_response(struct replica *replica, const struct peer_read
     struct consensus_repair *response = &msg.message.as.repair;
 
     bool is_damaged = read->log.err == PYR_ERR_CORRUPT && !segment_view_is_stale(&read->log.view);
-    if (is_damaged && !response->is_copy) {
+    if (is_damaged) {
         /* This replica's state may date from before the damage, and so be more complete than one
          * that the requester could build around a gap. */
         (void)send_snapshot_for_config(replica, &read->to, &read->message);
         response->is_missing = true;
+        response->boundary = (struct consensus_boundary){.offset = run->gap_end,
+                                                         .internal_count = run->internal_count};
         repair_respond(replica, &read->to, &msg.message, (struct bytes){0});
         return;
     }
@@ -159,6 +168,11 @@ static void repair_send_response(struct replica *replica, const struct peer_read
         /* The read stopped before the end of the requested range, so report where it stopped. */
         response->offset_end = run->offset_next;
     }
+    const struct segment_info *info = &read->log.view.info;
+    response->boundary = (struct consensus_boundary){.offset = info->end.offset,
+                                                     .internal_count = info->end.internal_count,
+                                                     .digest = info->history_digest,
+                                                     .clock_ms = info->end.clock_ms};
     response->internal_count = run->internal_count;
     response->checksum = response->is_copy ? checksum_crc32c(0, msg.batches) : 0;
     repair_respond(replica, &read->to, &msg.message, msg.batches);
@@ -187,6 +201,9 @@ static bool source_is_ready(struct replica *replica, struct peer_read *read)
          * requester may be unable to get that batch elsewhere, because the other replicas may be
          * damaged near this offset too. */
         read->log.want.bytes_max = 1;
+        /* Batches next to a gap are checked less, so they are copied only as a last resort. */
+        read->log.view.passes_gaps |=
+            replica->has_repair_failed || segment_is_reconstructed(&read->log.view.info);
         read->is_done = false;
         peer_read_start(read);
         return false;

@@ -12,6 +12,7 @@
 
 #include "partition/log/internal.h"
 #include "partition/replica/internal.h"
+#include "partition/replica/lost_batch.h"
 #include "quorum/lease.h"
 
 enum {
@@ -105,6 +106,7 @@ static uint64_t deadline_of(const struct replica *replica, bool is_asleep)
     state_ns = MIN(state_ns, repair_ns);
     uint64_t mirror_ns = mirror_due_ns(replica);
     state_ns = MIN(state_ns, mirror_ns);
+    state_ns = MIN(state_ns, lost_batch_due_ns(replica));
     return MIN(core_ns, state_ns);
 }
 
@@ -179,7 +181,9 @@ static void core_init(struct replica *replica, uint32_t rows)
         .has_unknown_loss = lost_tail_is_unknown(partition),
         .is_recovering = partition->checkpoint.relaxed_ack.is_wanted,
     };
-    if (!start.has_unknown_loss) {
+    if (start.has_unknown_loss) {
+        start.lost_end = lost_tail_bound(partition);
+    } else {
         start.previous_log_end = partition->previous_log_end;
     }
     replica_epochs_fill(partition, &start.epochs);
@@ -645,6 +649,7 @@ void replica_step(struct replica *replica)
         replica_state_step(replica);
         replica_start_step(replica);
         mirror_step(replica);
+        lost_batch_step(replica);
         repair_step(replica);
         if (replica->damage >= 0 || replica->repair_sources ||
             mirror_due_ns(replica) != UINT64_MAX) {

@@ -137,6 +137,8 @@ struct replica_counts {
     uint64_t segment_read_errors;
     uint64_t repairs; /* Damaged ranges repaired. */
     uint64_t losses;  /* How often damaged records were dropped. These count as repairs too. */
+    /* Epochs that it has started on an internal topic whose end a write quorum may have lost. */
+    uint64_t lost_ends;
     struct segment_loss last_loss;
     struct segment_aborts last_aborts; /* The transactions that were aborted with `last_loss`. */
     uint64_t configs_recovered;        /* Configurations recovered from a peer's snapshot. */

@@ -106,14 +106,15 @@ static enum pyr_err snapshot_await(struct replica *replica, struct bytes data)
     return PYR_ERR_BUSY;
 }
 
-/* Return whether the log has lost its snapshot together with its first records, and has no other
- * replica. Nothing could bring either back. */
-static bool has_lost_beginning(const struct partition *partition)
+/* Return whether the log has lost its snapshot together with its first records, and no other
+ * replica could bring the snapshot back. */
+static bool has_lost_beginning(const struct replica *replica)
 {
+    const struct partition *partition = replica->partition;
     const struct digest_entry first =
         segment_log_boundary(partition->segments, partition->offset_start);
 
-    return segment_log_is_only_copy(partition->segments) &&
+    return (segment_log_is_only_copy(partition->segments) || replica->peers_lack_state) &&
            (partition->has_lost_dir || (first.kind & DIGEST_ENTRY_LOST));
 }
 
@@ -152,7 +153,7 @@ static enum pyr_err snapshot_load(struct replica *replica, struct bytes data)
     if (err == PYR_OK) {
         replica->snapshot_offset = replica->state.conditions.offset_end;
         replica->counts.snapshots_loaded++;
-    } else if (!data.data && has_lost_beginning(partition)) {
+    } else if (!data.data && has_lost_beginning(replica)) {
         start_from_checkpoint(replica);
         err = PYR_OK;
     } else if (replica_replay_start(replica) == 0) {
@@ -628,7 +629,15 @@ void replica_state_save(struct replica *replica)
     bool has_new_transactions =
         MIN(state->transactional_end, state->conditions.committed) > replica->snapshot_offset;
     uint64_t bytes = MAX(save_bytes(replica) / STATE_SAVE_CHECKPOINT_SHARE, 1);
-    if (save_is_due(replica, has_new_transactions ? 0 : bytes)) {
+    /* If each replica loses another closed segment, none could build the whole state.
+     * Compaction saves its own snapshots of closed segments (CMP-4). */
+    const struct segment_log *segments = replica->partition->segments;
+    bool saves_each_segment = !segment_log_is_only_copy(segments) &&
+                              !replica->partition->options.is_compacted &&
+                              replica->options.snapshot_interval_bytes == 0;
+    bool has_new_segment =
+        saves_each_segment && segment_log_end(segments).segment > replica->snapshot_offset;
+    if (save_is_due(replica, has_new_transactions || has_new_segment ? 0 : bytes)) {
         save_start(replica);
     }
 }

@@ -59,6 +59,9 @@ void partition_commit_appended(struct partition *partition,
     if (!partition->is_replicated) {
         shard_dirty(partition->shard, partition);
     }
+    if (batch_is_lost(header)) {
+        partition->cached_gap_end = partition->offset_end;
+    }
     partition->appends++;
     partition->appends_bytes += batch.count;
     if (partition->state) {
@@ -86,6 +89,7 @@ static int32_t epoch_before_end(const struct partition *partition)
 void partition_commit_truncated(struct partition *partition, int64_t offset)
 {
     cache_truncate(&partition->shard->cache, &partition->cached, offset);
+    partition->cached_gap_end = MIN(partition->cached_gap_end, offset);
     partition->offset_end = offset;
     partition->offset_durable = MIN(offset, partition->offset_durable);
     partition->epoch_last = epoch_before_end(partition);
@@ -111,6 +115,7 @@ void partition_drop_cache(struct partition *partition)
 {
     ASSERT(partition->offset_written == partition->offset_end);
 
+    partition->cached_gap_end = 0;
     cache_clear(&partition->shard->cache, &partition->cached);
     partition->cached.internal_count = segment_log_end(partition->segments).internal_count;
     partition->commit_cursor = (struct cache_cursor){0};

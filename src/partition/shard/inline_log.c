@@ -41,7 +41,7 @@ void inline_on_records(struct partition *partition)
     ASSERT(partition->is_inline);
 
     bool is_covered = partition->entry_checkpointed > 0 || partition->checkpoint.entry_number > 0;
-    if (!is_covered && segment_log_is_only_copy(partition->segments)) {
+    if (!is_covered) {
         checkpoint_request_paced(partition->shard);
     }
 }

@@ -217,11 +217,13 @@ struct partition_compaction {
 struct partition_holes {
     uint64_t entry_position; /* The WAL position of the last entry that replay has read. */
     int64_t lost_count;      /* Record offsets for which lost batches were appended. */
-    bool has_gap;            /* Entries are lost, and no later one has said where the log ended. */
-    bool needs_peers;        /* Entries are lost, and other replicas can make up for them. */
-    bool is_patched;         /* The log's batches differ from those that the WAL describes. */
-    bool may_lack_changes;   /* A node's own log may have lost its end, but has no lost batch. */
-    bool has_flushed_batch;  /* Recovery has adopted a batch that cannot have bypassed the WAL. */
+    int64_t wal_end;         /* Where the log ended, according to the last entry that says so. */
+    int64_t flushed_end; /* The end of the last adopted batch that cannot have bypassed the WAL. */
+    int64_t matched_end; /* The log is known to equal its segment files up to this offset. */
+    bool has_gap;        /* Entries are lost, and no later one has said where the log ended. */
+    bool needs_peers;    /* Entries are lost, and other replicas can make up for them. */
+    bool is_patched;     /* The log's batches differ from those that the WAL describes. */
+    bool may_lack_changes; /* A node's own log may have lost its end, but has no lost batch. */
 };
 
 /* The only calls from the storage layers up to a replica. replica_open installs them. */
@@ -271,6 +273,8 @@ struct partition {
     uint64_t appends;
     uint64_t appends_bytes;
     uint64_t appends_waited; /* Signal: appends rejected for lack of space. */
+    /* The cache may hold a lost batch below this offset, so readers must use the segments there. */
+    int64_t cached_gap_end;
 
     /* Owner: shard/flush.c. */
     int64_t offset_written; /* End of the batches in segment files. */

@@ -238,6 +238,9 @@ void partition_state_append(struct partition_state *state,
                                                 .record_start = step.record_start,
                                                 .offset_end = offset_end});
     state->bytes_since_snapshot += header->bytes;
+    if (batch_is_lost(header)) {
+        state->producers.gap_end = offset_end;
+    }
     if (batch_is_transactional(header)) {
         state->transactional_end = offset_end;
     }
