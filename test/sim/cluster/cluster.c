@@ -12,6 +12,7 @@
 
 #include "base/endian.h"
 #include "base/time_units.h"
+#include "config/keys.h"
 #include "features/features.h"
 #include "io/testing.h"
 #include "io/usage.h"
@@ -80,8 +81,8 @@ static void peer_send(void *ctx,
 
 static bool peer_is_gone(void *ctx, struct node_id peer)
 {
-    const struct cluster_sim *cluster = ((const struct cluster_sim_broker *)ctx)->node->cluster;
-    return cluster->options.silence_grace_ns > 0 && !cluster_sim_is_up(cluster, peer.value - 1);
+    const struct cluster_sim_node *node = ((const struct cluster_sim_broker *)ctx)->node;
+    return node->node.silence_grace_ns > 0 && !cluster_sim_is_up(node->cluster, peer.value - 1);
 }
 
 static enum pyr_err peer_set(void *ctx,
@@ -193,6 +194,28 @@ static void charge_ballast(struct cluster_sim_node *node, int64_t bytes)
     budget_count_external(sim_io(node->sim), MEMORY_EXTERNAL_OVERHEAD, bytes);
 }
 
+static void configure_node(struct broker_node *node, const struct config *config)
+{
+    node->timeout_ns = (uint64_t)config->node.election_timeout_ms * NS_PER_MS;
+    node->silence_grace_ns =
+        ((uint64_t)config->node.silence_timeout_ms * NS_PER_MS) - node->timeout_ns;
+    node->heartbeat_ns = (uint64_t)config->node.heartbeat_ms * NS_PER_MS;
+    node->config = cluster_config_of_node(config);
+    node->remote.object_bytes = (uint64_t)config->node.remote_object_bytes;
+    node->remote.interval_ns = (uint64_t)config->node.remote_upload_interval_ms * NS_PER_MS;
+}
+
+static void configure_shard(struct shard_options *shard, const struct config *config)
+{
+    shard->buffer_time_ns = (uint64_t)config->node.max_buffer_time_ms * NS_PER_MS;
+    shard->wal_file_bytes = (uint64_t)config->shard.wal_file_bytes;
+    shard->wal_files_max = (uint32_t)config->shard.wal_files_max;
+    shard->bypass_bytes = (uint64_t)config->shard.wal_bypass_bytes;
+    shard->scrub_bytes_per_s = (uint64_t)config->node.scrub_bytes_per_s;
+    shard->scrub_interval_ns = (uint64_t)config->node.scrub_interval_ms * NS_PER_MS;
+    shard->compaction_bytes_per_s = (uint64_t)config->node.compaction_bytes_per_s;
+}
+
 /* Open the data directory of @node and load its identity. */
 static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *reterr)
 {
@@ -242,6 +265,9 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
     settings[CLUSTER_CONFIG_DELETE_GRACE_MS] = (int64_t)(cluster->options.grace_ns / NS_PER_MS);
     settings[CLUSTER_CONFIG_REPLACE_AFTER_MS] =
         (int64_t)(cluster->options.replace_after_ns / NS_PER_MS);
+    if (cluster->options.config) {
+        configure_node(&node->node, cluster->options.config);
+    }
     memcpy(node->node.self.storage.value, node->dir.storage_id, STORAGE_ID_BYTES);
     for (uint32_t other = 0; other < CLUSTER_SIM_NODES_MAX; other++) {
         node->knows[other] = other < cluster->seed_count;
@@ -256,30 +282,37 @@ static enum pyr_err broker_begin(struct cluster_sim_broker *broker, struct pyr_e
     uint64_t cache_bytes = node->cluster->options.cache_bytes;
     cache_bytes = cache_bytes > 0 ? cache_bytes : 4 * MIB;
     uint64_t scrub_ns = node->cluster->options.scrub_interval_ns;
-    const struct broker_options options = {
-        .node = &node->node,
-        .env = {.ctx = broker,
-                .buffer_acquire = buffer_acquire,
-                .buffer_release = buffer_release,
-                .peer_send = peer_send,
-                .peer_set = peer_set,
-                .peer_is_gone = peer_is_gone,
-                .check_address = check_address,
-                .frame_release = frame_release,
-                .post_shard_msg = shard_msg_post,
-                .log_event = cluster_sim_log},
-        .shard = {.dir = &node->dir,
-                  .index = broker->index,
-                  .cache_bytes_max = cache_bytes,
-                  .buffer_time_ns = NS_PER_S,
-                  .wal_file_bytes = cache_bytes / 16,
-                  .wal_files_max = 16,
-                  .bypass_bytes = BLOCK_BYTES,
-                  .inline_from = node->cluster->options.inline_from,
-                  .scrub_bytes_per_s = scrub_ns > 0 ? MIB : 0,
-                  .scrub_interval_ns = scrub_ns,
-                  .delete_grace_ns = node->cluster->options.grace_ns},
-        .seed = prng_next(&node->cluster->prng)};
+    struct broker_options options = {.node = &node->node,
+                                     .env = {.ctx = broker,
+                                             .buffer_acquire = buffer_acquire,
+                                             .buffer_release = buffer_release,
+                                             .peer_send = peer_send,
+                                             .peer_set = peer_set,
+                                             .peer_is_gone = peer_is_gone,
+                                             .check_address = check_address,
+                                             .frame_release = frame_release,
+                                             .post_shard_msg = shard_msg_post,
+                                             .log_event = cluster_sim_log},
+                                     .shard = {.dir = &node->dir,
+                                               .index = broker->index,
+                                               .cache_bytes_max = cache_bytes,
+                                               .buffer_time_ns = NS_PER_S,
+                                               .wal_file_bytes = cache_bytes / 16,
+                                               .wal_files_max = 16,
+                                               .bypass_bytes = BLOCK_BYTES,
+                                               .inline_from = node->cluster->options.inline_from,
+                                               .scrub_bytes_per_s = scrub_ns > 0 ? MIB : 0,
+                                               .scrub_interval_ns = scrub_ns,
+                                               .delete_grace_ns = node->cluster->options.grace_ns},
+                                     .seed = prng_next(&node->cluster->prng)};
+    if (node->cluster->options.config) {
+        configure_shard(&options.shard, node->cluster->options.config);
+        broker->counters = calloc(1, sizeof *broker->counters);
+        ASSERT(broker->counters);
+        options.counters = broker->counters;
+        options.shard.append_ns = &broker->counters->append_ns;
+        options.shard.flush_ns = &broker->counters->flush_ns;
+    }
     return broker_open(broker->loop, &options, &broker->broker, &report, reterr);
 }
 
@@ -336,6 +369,7 @@ static void node_close(struct cluster_sim_node *node)
     }
     for (uint32_t index = 0; index < node->broker_count; index++) {
         io_loop_destroy(node->brokers[index].loop);
+        free(node->brokers[index].counters);
     }
     charge_ballast(node, -node->ballast_bytes);
     sim_destroy(node->sim);
@@ -634,6 +668,7 @@ struct cluster_sim_costs cluster_sim_costs(const struct cluster_sim *cluster)
         if (!node->is_up) {
             continue;
         }
+        costs.read_bytes += sim_read_bytes(node->sim);
         costs.writes += sim_count(node->sim, SIM_WRITE);
         costs.write_bytes += sim_write_bytes(node->sim);
         costs.syncs += sim_count(node->sim, SIM_SYNC);
@@ -819,6 +854,27 @@ void cluster_sim_run(struct cluster_sim *cluster, uint64_t ns)
 {
     uint64_t end_ns = cluster->now_ns + ns;
     while (cluster_sim_step(cluster, end_ns)) {
+    }
+}
+
+bool cluster_sim_is_idle(const struct cluster_sim *cluster)
+{
+    for (int32_t number = 0; number < cluster->options.nodes; number++) {
+        if (cluster->nodes[number].is_up && !sim_is_idle(cluster->nodes[number].sim)) {
+            return false;
+        }
+    }
+    return cluster->frame_count == 0;
+}
+
+void cluster_sim_skip(struct cluster_sim *cluster, uint64_t ns)
+{
+    ASSERT(cluster_sim_is_idle(cluster));
+    cluster->now_ns += ns;
+    for (int32_t number = 0; number < cluster->options.nodes; number++) {
+        if (cluster->nodes[number].is_up) {
+            cluster_sim_wake(cluster, number);
+        }
     }
 }
 

@@ -63,6 +63,9 @@ struct cluster_sim_options {
     bool reads_bursts;
     bool can_grow;              /* See struct broker_node. */
     struct remote_options tier; /* Likewise; see sim/io/object_store.h. */
+    /* If this is set, the nodes take their timeouts, sizes and defaults from it, as real ones do,
+     * instead of from the fields above, and they keep metrics. It must outlive the cluster. */
+    const struct config *config;
 
     /** Receives the response to a cluster_sim_post() request, valid only during the call. Must not
      * run the simulation. */
@@ -189,6 +192,7 @@ struct cluster_sim_costs {
      * each one is a wake-up from sleep. */
     uint64_t wakeups;
     /* Disk operations of the running nodes, since they last started. */
+    uint64_t read_bytes;
     uint64_t writes;
     uint64_t write_bytes;
     uint64_t syncs;
@@ -201,6 +205,13 @@ struct cluster_sim_costs cluster_sim_costs(const struct cluster_sim *cluster);
 
 /** Run the simulation for @ns of virtual time. */
 void cluster_sim_run(struct cluster_sim *cluster, uint64_t ns);
+
+/** Return whether no frame, disk operation or job is under way. */
+bool cluster_sim_is_idle(const struct cluster_sim *cluster);
+
+/** Let @ns pass on all clocks of the idle @cluster without running it. Each timer that becomes due
+ * meanwhile fires once, at the end. */
+void cluster_sim_skip(struct cluster_sim *cluster, uint64_t ns);
 
 /** Start @nodes nodes of one to three shards and wait for them to form a cluster. Set
  * PYRALOG_SIM_VERBOSE to print their logs. Free the result with cluster_sim_destroy(). */

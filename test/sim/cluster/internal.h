@@ -37,7 +37,8 @@ struct cluster_sim_broker {
     uint32_t index;
     struct io_loop *loop;
     struct broker_shard *broker;
-    struct shard_msg *notes; /* Queued messages, oldest first. */
+    struct stats_counters *counters; /* NULL unless the cluster has a `config`. */
+    struct shard_msg *notes;         /* Queued messages, oldest first. */
     struct shard_msg *notes_last;
     uint32_t note_count;
     bool is_stalled;

@@ -7,13 +7,7 @@
 #include "node/internal.h"
 #include "record/iterator.h"
 
-enum {
-    SETTINGS_MAX = 16,
-    TICK_MS = 10,
-    TIMEOUT_MS = 5000,
-    ATTEMPTS_MAX = 300,
-    VALUE_BYTES_MAX = 65536
-};
+enum { TICK_MS = 10, TIMEOUT_MS = 5000, ATTEMPTS_MAX = 300, VALUE_BYTES_MAX = 65536 };
 
 static uint64_t or_default(uint64_t value, uint64_t standard)
 {
@@ -66,24 +60,9 @@ void tiered_run(struct tiered *fixture, uint64_t ms)
 
 /* -- The topic -- */
 
-static uint32_t parse_settings(const char *text, struct wire_config_change *ret_changes)
-{
-    uint32_t count = 0;
-    while (*text) {
-        size_t equals = strcspn(text, "=");
-        size_t end = strcspn(text, " ");
-        ASSERT(count < SETTINGS_MAX && equals < end);
-        ret_changes[count++] = (struct wire_config_change){
-            .name = {(const uint8_t *)text, equals},
-            .value = {(const uint8_t *)text + equals + 1, end - equals - 1}};
-        text += end + (text[end] == ' ');
-    }
-    return count;
-}
-
 enum pyr_err tiered_create(struct tiered *fixture, uint32_t partitions, const char *settings)
 {
-    struct wire_config_change changes[SETTINGS_MAX];
+    struct wire_config_change changes[TOPIC_CONFIG_CHANGES_MAX];
     struct wire_message request = {
         .kind = WIRE_TOPIC_CREATE,
         .as.topic_create = {.request = {{9, ++fixture->request_count}},
@@ -91,7 +70,7 @@ enum pyr_err tiered_create(struct tiered *fixture, uint32_t partitions, const ch
                             .partition_count = partitions,
                             .timeout_ms = TIMEOUT_MS,
                             .configs = changes,
-                            .config_count = parse_settings(settings, changes)}};
+                            .config_count = sim_parse_settings(settings, changes)}};
     TRY(ask_topic_change(fixture->cluster, fixture->nodes, &request));
     tiered_run(fixture, 3000);
     int32_t number = cluster_sim_is_up(fixture->cluster, 0) ? 0 : 1;
@@ -103,7 +82,7 @@ enum pyr_err tiered_create(struct tiered *fixture, uint32_t partitions, const ch
 
 enum pyr_err tiered_alter(struct tiered *fixture, const char *settings)
 {
-    struct wire_config_change changes[SETTINGS_MAX];
+    struct wire_config_change changes[TOPIC_CONFIG_CHANGES_MAX];
     struct wire_topic_name name = {.name = ask_text(TIERED_TOPIC)};
     struct wire_message request = {.kind = WIRE_METADATA,
                                    .as.metadata = {.topics = &name, .topic_count = 1}};
@@ -118,7 +97,7 @@ enum pyr_err tiered_alter(struct tiered *fixture, const char *settings)
                            .topic = topic->topic,
                            .timeout_ms = TIMEOUT_MS,
                            .configs = changes,
-                           .config_count = parse_settings(settings, changes)}};
+                           .config_count = sim_parse_settings(settings, changes)}};
     TRY(ask_topic_change(fixture->cluster, fixture->nodes, &request));
     tiered_run(fixture, 1000);
     return PYR_OK;
@@ -202,7 +181,7 @@ enum pyr_err tiered_produce(struct tiered *fixture, int count)
     ASSERT(fixture->value_bytes <= sizeof value);
 
     for (int index = 0; index < count; index++) {
-        const struct record record = {.timestamp = fixture->end + 1,
+        const struct record record = {.timestamp = fixture->date_ms + fixture->end + 1,
                                       .key = ask_text("a"),
                                       .value = {value, fixture->value_bytes}};
         struct builder builder;

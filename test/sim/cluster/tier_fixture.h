@@ -24,6 +24,7 @@ struct tiered {
     struct log_id log; /* Partition 0, and its shard key. */
     uint32_t key;
     int64_t end;          /* The end of the last acknowledged record. */
+    int64_t date_ms;      /* Added to the timestamp of each new record. */
     uint32_t value_bytes; /* Of each record; 200 at first. */
     bool is_damaged;      /* Set this to turn the checker off. */
     bool owns_store;

@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "sim/cluster/topic_request.h"
 
+#include <string.h>
+
+#include "base/assert.h"
+
 static _Thread_local struct {
     struct wire_config_change rows[TOPIC_CONFIG_COUNT];
     struct topic_config_value values[TOPIC_CONFIG_COUNT];
@@ -50,4 +54,19 @@ void sim_put_settings(struct wire_message *request, struct sim_settings settings
         request->as.topic_alter.configs = latest.rows;
         request->as.topic_alter.config_count = latest.count;
     }
+}
+
+uint32_t sim_parse_settings(const char *text, struct wire_config_change *ret_changes)
+{
+    uint32_t count = 0;
+    while (*text) {
+        size_t equals = strcspn(text, "=");
+        size_t end = strcspn(text, " ");
+        ASSERT(count < TOPIC_CONFIG_CHANGES_MAX && equals < end);
+        ret_changes[count++] = (struct wire_config_change){
+            .name = {(const uint8_t *)text, equals},
+            .value = {(const uint8_t *)text + equals + 1, end - equals - 1}};
+        text += end + (text[end] == ' ');
+    }
+    return count;
 }

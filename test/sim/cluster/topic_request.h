@@ -31,3 +31,7 @@ struct sim_settings {
 /** Put @settings into @request, a TOPIC_CREATE or TOPIC_ALTER. The request is valid until the next
  * call. */
 void sim_put_settings(struct wire_message *request, struct sim_settings settings);
+
+/** Split @text, which has "name=value" pairs separated by spaces, into at most
+ * TOPIC_CONFIG_CHANGES_MAX @ret_changes that point into it. Return their number. */
+uint32_t sim_parse_settings(const char *text, struct wire_config_change *ret_changes);

@@ -213,6 +213,13 @@ struct node *node_own(struct sim_disk *disk, uint32_t number)
 
 uint32_t node_add(struct sim_disk *disk, struct node *node)
 {
+    for (uint32_t number = 0; disk->reuses_numbers && number < disk->node_count; number++) {
+        if (!disk->nodes[number]) {
+            disk->nodes[number] = node;
+            disk->live[number] = (struct live){0};
+            return number;
+        }
+    }
     if (disk->node_count == disk->node_capacity) {
         disk->node_capacity = disk->node_capacity == 0 ? NODES_FIRST : disk->node_capacity * 2;
         disk->nodes = sim_must(realloc(disk->nodes, disk->node_capacity * sizeof(struct node *)));
@@ -275,6 +282,12 @@ static uint64_t blocks_used(const struct sim_disk *disk)
         }
     }
     return used;
+}
+
+void sim_disk_set_capacity(struct sim_disk *disk, uint64_t blocks)
+{
+    disk->blocks_max = blocks;
+    disk->reuses_numbers = true;
 }
 
 void sim_disk_set_space(struct sim_disk *disk, uint64_t blocks)

@@ -57,6 +57,9 @@ enum sim_crash {
 /** Return the image that a crash of @disk would leave now. Free it with sim_disk_destroy(). */
 struct sim_disk *sim_disk_crash(const struct sim_disk *disk, enum sim_crash how, uint64_t seed);
 
+/** Limit the used and free space on @disk together to @blocks of 4 KiB. */
+void sim_disk_set_capacity(struct sim_disk *disk, uint64_t blocks);
+
 /** Limit the free space on @disk to @blocks of 4 KiB. UINT64_MAX removes the limit. */
 void sim_disk_set_space(struct sim_disk *disk, uint64_t blocks);
 

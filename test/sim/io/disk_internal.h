@@ -95,6 +95,7 @@ struct sim_disk {
     size_t node_capacity;
     struct node **nodes; /* By number; NULL for deleted files. The root is 0. */
     struct live *live;   /* By number. */
+    bool reuses_numbers; /* Keeps the arrays short, because each write adds up the used space. */
     size_t change_count;
     struct change *changes; /* Oldest first. */
     uint64_t blocks_max;

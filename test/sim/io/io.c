@@ -11,9 +11,6 @@
 #include "sim/io/disk_internal.h"
 #include "sim/io/io_internal.h"
 
-/* The wall clock's default start: 2026-01-01. */
-#define WALL_MS INT64_C(1767225600000)
-
 #define LATENCY_NS_MIN (50 * NS_PER_US)
 #define LATENCY_NS_MAX (150 * NS_PER_US)
 #define HANG_NS        ((uint64_t)24 * 3600 * NS_PER_S)
@@ -63,6 +60,11 @@ uint64_t sim_next_ns(struct sim *sim, struct io_loop *loop)
     }
     uint64_t event_ns = sim->event_count > 0 ? sim->events[0].time_ns : IO_TIME_NEVER;
     return loop_sleep_deadline_ns(loop, event_ns);
+}
+
+bool sim_is_idle(const struct sim *sim)
+{
+    return sim->event_count == 0;
 }
 
 void sim_set_latency(struct sim *sim, uint64_t ns_min, uint64_t ns_max)
@@ -117,6 +119,11 @@ uint64_t sim_count(const struct sim *sim, enum sim_kind kind)
 uint64_t sim_write_bytes(const struct sim *sim)
 {
     return sim->write_bytes;
+}
+
+uint64_t sim_read_bytes(const struct sim *sim)
+{
+    return sim->read_bytes;
 }
 
 uint64_t sim_fault_count(const struct sim *sim)
@@ -198,6 +205,7 @@ struct outcome sim_decide(struct sim *sim,
     struct outcome outcome = decide_by_chance(sim, kind);
     sim->counts[kind]++;
     sim->write_bytes += kind == SIM_WRITE ? count : 0;
+    sim->read_bytes += kind == SIM_READ ? count : 0;
 
     for (size_t index = 0; index < sim->rule_count; index++) {
         struct fault *fault = &sim->rules[index];
@@ -325,7 +333,7 @@ struct sim *sim_create(const struct sim_options *options)
         sim->options.latency_ns_max = LATENCY_NS_MAX;
     }
     if (options->wall_ms == 0) {
-        sim->options.wall_ms = WALL_MS;
+        sim->options.wall_ms = SIM_WALL_MS;
     }
     (void)snprintf(sim->base.description, sizeof sim->base.description, "sim");
     return sim;

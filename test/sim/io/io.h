@@ -29,6 +29,9 @@
 
 struct sim;
 
+/* The wall clock's default start: 2026-01-01. */
+#define SIM_WALL_MS INT64_C(1767225600000)
+
 /* Operation kinds for counters and faults, covering both async and blocking calls. */
 enum sim_kind {
     SIM_OPEN,
@@ -94,7 +97,7 @@ struct sim_options {
     uint32_t block_bytes;    /* As in struct io_options. */
     uint64_t latency_ns_min; /* For async operations; both 0: 50 to 150 us. */
     uint64_t latency_ns_max;
-    int64_t wall_ms; /* The wall clock at the start; 0 is a day in 2026. */
+    int64_t wall_ms; /* The wall clock at the start; 0 is SIM_WALL_MS. */
     uint64_t now_ns; /* The virtual clock at the start; 0 is one second. */
     struct sim_chances chances;
 };
@@ -123,6 +126,9 @@ uint64_t sim_count(const struct sim *sim, enum sim_kind kind);
 /** Return the total size of all writes so far. */
 uint64_t sim_write_bytes(const struct sim *sim);
 
+/** Return the total size of all reads so far. */
+uint64_t sim_read_bytes(const struct sim *sim);
+
 /** Return how many faults were injected. */
 uint64_t sim_fault_count(const struct sim *sim);
 
@@ -140,6 +146,9 @@ void sim_set_now(struct sim *sim, uint64_t now_ns);
 
 /** Return when @loop, the only loop of @sim, next has work: 0 for now, or IO_TIME_NEVER. */
 uint64_t sim_next_ns(struct sim *sim, struct io_loop *loop);
+
+/** Return whether no operation or job is in progress. */
+bool sim_is_idle(const struct sim *sim);
 
 /** Set the latency range of later operations to @ns_min through @ns_max. */
 void sim_set_latency(struct sim *sim, uint64_t ns_min, uint64_t ns_max);

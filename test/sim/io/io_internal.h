@@ -64,6 +64,7 @@ struct sim {
     uint64_t event_order;
 
     uint64_t counts[SIM_KIND_END];
+    uint64_t read_bytes;
     uint64_t write_bytes;
     uint64_t fault_count;
     size_t rule_count;
