@@ -377,7 +377,8 @@ static enum pyr_err add_record(const struct metadata_image *meta,
                                      .is_tombstone = count == 0,
                                      .as.group_config = {.group = alteration->group,
                                                          .overrides = {data, count},
-                                                         .author = author}};
+                                                         .author = author,
+                                                         .written_ms = result->time_ms}};
     TRY(choose_owner(meta, &alteration->requester, &record.as.group_config, reterr));
     return controller_result_add(result, &record, reterr);
 }

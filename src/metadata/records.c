@@ -186,6 +186,7 @@ static void code_group_config(struct codec *codec, struct cluster_group_config *
     struct bytes *overrides = &config->overrides;
 
     code_owner(codec, &config->owner);
+    CODE_RANGE(codec, config->written_ms, 8, 0, INT64_MAX);
     CODE(codec, config->author.count, 2);
     code_slice(codec, &config->author);
     if (code_rest(codec, overrides, CLUSTER_GROUP_CONFIG_BYTES_MAX)) {

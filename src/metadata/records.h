@@ -237,6 +237,7 @@ struct cluster_group_config {
      * empty if that client is unknown. */
     struct bytes author;
     struct cluster_owner owner;
+    int64_t written_ms; /* When the controller wrote the record, on the expiry clock. */
 };
 
 /* A decoded record. */
@@ -265,7 +266,7 @@ struct metadata_record {
 
 /* Maximum size of a group's overrides and their author together. The rest of the value is for the
  * version, the owner and two lengths. */
-#define CLUSTER_GROUP_CONFIG_BYTES_MAX (CLUSTER_VALUE_BYTES_MAX - 5 - sizeof(struct cluster_owner))
+#define CLUSTER_GROUP_CONFIG_BYTES_MAX (CLUSTER_VALUE_BYTES_MAX - 13 - sizeof(struct cluster_owner))
 
 /* An encoded record. */
 struct metadata_encoded_record {
