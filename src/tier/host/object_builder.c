@@ -229,16 +229,6 @@ static enum task_result find_aborts(struct task *task)
     return error->code == PYR_OK ? TASK_NEXT : TASK_DONE;
 }
 
-/* Return when @block was written. If the expiry clock is far behind the date, return the date:
- * a cluster that attaches the objects would otherwise delete them early. */
-static int64_t written_ms(const struct hosted_partition *hosted, const struct tier_entry *block)
-{
-    int64_t clock_ms = replica_suffix(hosted->replica, block->end - 1).clock_ms;
-    int64_t earliest_ms = block->timestamp_max - CLOCK_STEP_MS_MAX;
-    bool was_behind = earliest_ms > clock_ms && earliest_ms <= io_now_wall_ms(hosted->broker->io);
-    return was_behind ? block->timestamp_max : clock_ms;
-}
-
 /* Write the index behind the batches, and hand the object to the order. */
 static enum task_result seal_object(struct task *task)
 {
@@ -268,7 +258,8 @@ static enum task_result seal_object(struct task *task)
     }
     for (struct tier_entry *block = builder->blocks; block < builder->blocks + index.count;
          block++) {
-        block->clock_ms = clock_ms = MAX(clock_ms, written_ms(builder->task.hosted, block));
+        int64_t written_ms = replica_suffix(task->hosted->replica, block->end - 1).clock_ms;
+        block->clock_ms = clock_ms = MAX(clock_ms, written_ms);
         block->stamp = stamp;
         block->key_end = index.end;
     }

@@ -55,6 +55,30 @@ static enum tier_result load_oldest(struct tier_reader *reader,
     return result;
 }
 
+/* Lower *@start to the first object with a record that is dated after @expired_ms. This is for the
+ * objects of another cluster, whose expiry clock may have been far behind this one's. */
+static enum tier_result keep_recent_records(struct tier_reader *reader,
+                                            const struct tier_mark *mark,
+                                            int64_t expired_ms,
+                                            int64_t *start)
+{
+    const struct tier_query query = {TIER_BY_TIME, mark->start, expired_ms + CLOCK_STEP_MS_MAX,
+                                     TIER_OBJECT};
+    struct tier_entry recent;
+    enum tier_result result = tier_find(reader, mark->manifest, query, &recent);
+
+    if (result == TIER_NO_MATCH) {
+        return TIER_OK;
+    }
+    TIER_TRY(result);
+    /* A producer's timestamp in the future must not keep its object forever. */
+    bool is_in_future =
+        recent.timestamp_max - CLOCK_STEP_MS_MAX > io_now_wall_ms(reader->task->broker->io);
+    int64_t kept = is_in_future ? recent.end : MAX(recent.first, mark->start);
+    *start = MIN(*start, kept);
+    return TIER_OK;
+}
+
 /* Raise *@start past the expired objects, and lower *@wait_ms to when the oldest one expires. */
 static enum tier_result skip_expired(struct tier_reader *reader,
                                      const struct tier_mark *mark,
@@ -72,6 +96,11 @@ static enum tier_result skip_expired(struct tier_reader *reader,
         *wait_ms = MIN(*wait_ms, (uint64_t)leader->oldest.clock_ms - (uint64_t)expired_ms);
         if (leader->oldest.clock_ms <= expired_ms) {
             TIER_TRY(skip_objects(reader, mark, TIER_BY_CLOCK, expired_ms, start));
+        }
+        bool is_attached =
+            leader->oldest.stamp.generation < tier_settings_of(hosted).source_generation;
+        if (is_attached && *start > mark->start) {
+            TIER_TRY(keep_recent_records(reader, mark, expired_ms, start));
         }
     }
     int64_t excess_end =

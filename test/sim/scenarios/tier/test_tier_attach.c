@@ -295,3 +295,36 @@ TEST(tier_attach, survives_a_failover_at_every_step)
         tiered_stop(old);
     }
 }
+
+enum { DAY_MS = 86400000 };
+
+static void skip_days(struct tiered *fixture, uint64_t days)
+{
+    while (!cluster_sim_is_idle(fixture->cluster)) {
+        tiered_run(fixture, 1);
+    }
+    cluster_sim_skip(fixture->cluster, days * DAY_MS * NS_PER_MS);
+    tiered_run(fixture, 5000);
+}
+
+/* The expiry clock of the lost cluster was ten days behind the date. */
+TEST(tier_attach, expires_records_by_their_date)
+{
+    struct tiered *old = start_with_records(1);
+    old->date_ms = SIM_WALL_MS + (10 * (int64_t)DAY_MS);
+    CHECK_INT(tiered_produce(old, 9), PYR_OK);
+    tiered_run(old, 5000);
+
+    struct tiered *fixture =
+        tiered_start((struct cluster_sim_options){.seed = 2, .tier.store = &old->store->base});
+    old->is_damaged = fixture->is_damaged = true;
+    skip_days(fixture, 10);
+    attach(fixture, &old->log);
+    CHECK_INT(tiered_alter(fixture, "retention.ms=172800000"), PYR_OK);
+    skip_days(fixture, 1);
+    CHECK_INT(tiered_fetch(fixture, tiered_leader(fixture), 10).as.fetch_response.offset_start, 1);
+    skip_days(fixture, 2);
+    CHECK_INT(tiered_fetch(fixture, tiered_leader(fixture), 10).as.fetch_response.offset_start, 10);
+    tiered_stop(fixture);
+    tiered_stop(old);
+}
