@@ -104,12 +104,20 @@ static bool deliver_msg(struct metadata_manager *manager, struct shard_msg *msg)
  * after a quarter of the retention period, which bounds how long expired records stay. */
 enum { RETENTION_SEGMENTS = 4 };
 
+/* Compaction never touches the active segment, which takes years to fill if the log is lightly
+ * used. So a compacted log rolls after Kafka's default segment.ms. */
+#define COMPACTED_SEGMENT_MS UINT64_C(604800000)
+
 /* Return the age at which a segment rolls, or 0 for never. An explicitly set age is capped at the
  * retention period. */
 static uint64_t segment_age_ms(const struct cluster_topic *topic, uint64_t retention_ms)
 {
     uint64_t age_ms = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_SEGMENT_MS);
+    bool is_compacted = topic_config_number(topic, TOPIC_CONFIG_CLEANUP) >= PYR_CLEANUP_COMPACT;
 
+    if (age_ms == 0 && retention_ms == 0 && is_compacted) {
+        return COMPACTED_SEGMENT_MS;
+    }
     if (age_ms == 0) {
         return (retention_ms + RETENTION_SEGMENTS - 1) / RETENTION_SEGMENTS;
     }
@@ -452,6 +460,7 @@ static void log_open(struct metadata_manager *manager)
         .is_replicated = true,
         .is_compacted = true,
         .id = cluster_metadata_log_id(&identity->cluster),
+        .segment_age_ms = COMPACTED_SEGMENT_MS,
         .segment_bytes = segment_bytes > 0 ? segment_bytes : METADATA_SEGMENT_BYTES};
     const struct quorum_config config = manager_config(
         identity->initial_voters, identity->initial_voter_count, identity->initial_voter_count);
