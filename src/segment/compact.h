@@ -64,7 +64,7 @@ struct segment_dirty {
 struct segment_compact_report {
     int64_t offset_end;     /* Compaction scanned all keys below this offset. */
     int64_t tombstones_end; /* The offset after the last tombstone that remains, or 0. */
-    int64_t markers_end;    /* The same for transaction markers. */
+    int64_t markers_end;    /* The same for transaction markers and producers' empty batches. */
     uint64_t work_bytes;    /* Bytes read plus bytes decompressed. */
     uint64_t bytes_before;  /* Size of the input segments. */
     uint64_t bytes_after;

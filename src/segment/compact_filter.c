@@ -314,6 +314,10 @@ static enum pyr_err filter_records(struct segment_rewrite *rewrite,
         *ret_data = (struct bytes){0};
         return PYR_OK;
     }
+    if (builder.record_count == 0) {
+        /* The empty batch expires like a marker, or each producer would leave one forever. */
+        rewrite->markers_end = batch_offset_end(&header);
+    }
     return seal_batch(rewrite, &header, &builder, ret_data);
 }
 

@@ -38,7 +38,7 @@ struct segment_rewrite {
     int64_t marker_horizon;      /* Drop transaction markers below this offset. */
     int64_t keyless_end;         /* Drop records without a key below this offset. */
     int64_t tombstones_end;      /* The offset after the last tombstone kept. */
-    int64_t markers_end;         /* The offset after the last marker kept. */
+    int64_t markers_end;         /* The offset after the last marker or empty batch kept. */
     uint64_t work_bytes;         /* Bytes read plus bytes decompressed. */
     struct bytes_mut workspace;  /* Codec workspace. */
     struct bytes_mut plain;      /* A committed batch without its transactional flag. */
