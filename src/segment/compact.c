@@ -168,18 +168,17 @@ static enum pyr_err collect_history(struct segment_compact *compact,
 static enum pyr_err copy_history(struct segment_compact *compact, const struct segment_view *view)
 {
     struct history_visit history = {.visit.on_entry = visit_digest_point, .compact = compact};
-    for (uint32_t slot = 0; slot < view->info.history_count; slot++) {
-        struct digest_entry point;
-        int errnum = digest_entry_read(compact->io, view->handle->digest, &view->info.identity,
-                                       slot, &point);
-        if (errnum == ENOMSG) {
-            return err_set(&compact->error, PYR_ERR_CORRUPT, "'%s': a .digest file is corrupt",
-                           compact->dir);
-        }
-        TRY(err_check_errno(&compact->error, errnum, "cannot read a .digest file in '%s'",
-                            compact->dir));
-        visit_digest_point(&history.visit, &point);
+    const struct digest_index points = {.io = compact->io,
+                                        .digest = view->handle->digest,
+                                        .info = &view->info};
+    int errnum = digest_index_visit_history(&points, &history.visit);
+
+    if (errnum == ENOMSG) {
+        return err_set(&compact->error, PYR_ERR_CORRUPT, "'%s': a .digest file is corrupt",
+                       compact->dir);
     }
+    TRY(err_check_errno(&compact->error, errnum, "cannot read a .digest file in '%s'",
+                        compact->dir));
     return history.err;
 }
 

@@ -411,6 +411,33 @@ enum pyr_err digest_index_restore(const struct digest_index *points,
     return PYR_OK;
 }
 
+int digest_index_visit_history(const struct digest_index *points, struct digest_visitor *visit)
+{
+    uint32_t slot_end = points->info->history_count;
+    struct block block = {.count = 0};
+    int result = 0;
+
+    for (uint32_t slot = 0; slot < slot_end; slot++) {
+        if (slot >= block.first + block.count) {
+            /* The first entry is stored apart from the others. */
+            uint32_t count = slot == 0 ? 1 : MIN(slot_end - slot, (uint32_t)BLOCK_ENTRIES);
+            const struct bytes_mut span = {block.data, (size_t)count * DIGEST_ENTRY_BYTES};
+            size_t bytes = 0;
+            TRY_ERRNO(io_read_whole(points->io, points->digest, span, digest_entry_position(slot),
+                                    &bytes));
+            block.first = slot;
+            block.count = (uint32_t)(bytes / DIGEST_ENTRY_BYTES);
+        }
+        struct digest_entry entry;
+        if (block_entry(points, &block, slot, &entry)) {
+            visit->on_entry(visit, &entry);
+        } else {
+            result = ENOMSG;
+        }
+    }
+    return result;
+}
+
 int digest_entry_read(struct io *io,
                       struct io_file *digest,
                       const struct segment_identity *identity,

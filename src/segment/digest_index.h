@@ -89,6 +89,11 @@ MUST_CHECK enum pyr_err digest_index_restore(const struct digest_index *points,
                                              struct segment_restored *ret_restored,
                                              struct pyr_error *reterr);
 
+/** Pass the entries that a compacted segment keeps from before its compaction to @visit. Returns
+ * 0, ENOMSG if it had to skip a corrupt entry, or the errno value of a failed read. */
+MUST_CHECK int digest_index_visit_history(const struct digest_index *points,
+                                          struct digest_visitor *visit);
+
 /** Read entry @slot of the file @digest. Returns 0, ENOMSG if the entry is missing or corrupt, or
  * the errno value of a failed read. */
 MUST_CHECK int digest_entry_read(struct io *io,

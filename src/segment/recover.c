@@ -710,18 +710,16 @@ static enum pyr_err visit_history(struct segment_log *log,
                                   struct io_file *digest,
                                   struct epoch_visit *epochs)
 {
-    for (uint32_t slot = 0; slot < info->history_count; slot++) {
-        struct digest_entry point;
-        int errnum = digest_entry_read(log->io, digest, &info->identity, slot, &point);
-        if (errnum == 0) {
-            visit_epoch(&epochs->visit, &point);
-        } else if (errnum != ENOMSG) {
-            return err_from_errno(errnum);
-        } else if (epochs->must_be_complete && !MUTANT(damaged_epoch_skipped)) {
-            /* This index entry is corrupt, and the leader epoch that it recorded cannot be
-             * recovered from the log: compaction may have removed every batch of that epoch. */
-            return PYR_ERR_CORRUPT;
-        }
+    const struct digest_index points = {.io = log->io, .digest = digest, .info = info};
+    int errnum = digest_index_visit_history(&points, &epochs->visit);
+
+    if (errnum != 0 && errnum != ENOMSG) {
+        return err_from_errno(errnum);
+    }
+    if (errnum == ENOMSG && epochs->must_be_complete && !MUTANT(damaged_epoch_skipped)) {
+        /* An index entry is corrupt, and the leader epoch that it recorded cannot be recovered
+         * from the log: compaction may have removed every batch of that epoch. */
+        return PYR_ERR_CORRUPT;
     }
     return PYR_OK;
 }
