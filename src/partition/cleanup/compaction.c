@@ -183,7 +183,7 @@ static void tombstones_age(struct partition *partition)
 static bool purge_is_worth_it(const struct partition *partition, int64_t horizon)
 {
     return partition->options.compaction.delete_retention_ms != PYR_FOREVER &&
-           horizon > partition->cleaned.purged_to;
+           (horizon > partition->cleaned.purged_to || partition->compaction.owes_purge);
 }
 
 /* Return whether at least half of the log's records are keyless records that compaction may drop
@@ -283,6 +283,9 @@ static void compaction_start(struct partition *partition)
     struct segment_compact *compact = NULL;
     enum pyr_err err = segment_compact_create(partition->segments, &options, &compact, NULL);
     cleaned_on_start(partition, limit, err, compact != NULL);
+    if (err == PYR_OK) {
+        partition->compaction.owes_purge = false;
+    }
     if (compact) {
         partition_search_cached_aborts(partition, segment_compact_aborts(compact));
         compaction_adopt(partition, compact);

@@ -22,6 +22,7 @@ enum {
     ROW_ASSIGNMENT_SHIFT = 8,
     ROW_MARKERS_BYTES = 16,
     ROW_RETAINING_BYTES = 16,
+    ROW_KEPT_ENDS_BYTES = 16,
     ROW_INLINE_BYTES = 12,
     ROW_EPOCH_BYTES = 12,
     ROW_COUNTED_EPOCH_BYTES = 20, /* With the number of internal entries. */
@@ -34,6 +35,7 @@ enum {
 /* Flags in the epoch count. */
 #define ROW_HAS_BOUNDARIES (UINT32_C(1) << 31)
 #define ROW_HAS_TIER_MARK  (UINT32_C(1) << 30)
+#define ROW_HAS_KEPT_ENDS  (UINT32_C(1) << 29)
 
 static const uint8_t state_magic[4] = {'P', 'S', 'T', 'A'};
 
@@ -45,6 +47,11 @@ size_t checkpoint_header_bytes(void)
 static bool has_marker_spans(const struct log_state *state)
 {
     return state->purged_marker_span > 0 || state->retaining_marker_span > 0;
+}
+
+static bool has_kept_ends(const struct log_state *state)
+{
+    return state->tombstones_end > 0 || state->markers_end > 0;
 }
 
 /* Return the size of the epochs, and of the boundaries that follow them. */
@@ -66,7 +73,8 @@ size_t checkpoint_entry_bytes(const struct log_state *state)
     size_t name_bytes = strlen(state->name);
     ASSERT(name_bytes < LOG_NAME_BYTES_MAX);
     return ROW_FIXED_BYTES + history_bytes(state) + tier_mark_bytes(state) + name_bytes +
-           state->tail.count + ROW_END_BYTES + (state->retaining_to > 0 ? ROW_RETAINING_BYTES : 0) +
+           (has_kept_ends(state) ? ROW_KEPT_ENDS_BYTES : 0) + state->tail.count + ROW_END_BYTES +
+           (state->retaining_to > 0 ? ROW_RETAINING_BYTES : 0) +
            (has_marker_spans(state) ? ROW_MARKERS_BYTES : 0) +
            (state->is_inline ? ROW_INLINE_BYTES : 0) + state->peer_acks.count +
            state->config_batch.count + state->cached_bytes;
@@ -164,9 +172,15 @@ size_t checkpoint_entry_encode(uint8_t *data, const struct log_state *state)
     put_le64(data + 72, (uint64_t)state->clock_ms);
     put_le64(data + 80, (uint64_t)state->cleaned_to);
     put_le32(data + 88, state->epoch_count | (state->has_boundaries ? ROW_HAS_BOUNDARIES : 0) |
-                            (state->tier_mark.phase > 0 ? ROW_HAS_TIER_MARK : 0));
+                            (state->tier_mark.phase > 0 ? ROW_HAS_TIER_MARK : 0) |
+                            (has_kept_ends(state) ? ROW_HAS_KEPT_ENDS : 0));
     history_put(data + ROW_EPOCHS_POSITION, state);
     uint8_t *cursor = data + ROW_EPOCHS_POSITION + history_bytes(state);
+    if (has_kept_ends(state)) {
+        put_le64(cursor, (uint64_t)state->tombstones_end);
+        put_le64(cursor + 8, (uint64_t)state->markers_end);
+        cursor += ROW_KEPT_ENDS_BYTES;
+    }
     if (state->tier_mark.phase > 0) {
         control_put_tier(cursor, &state->tier_mark);
         cursor += CONTROL_TIER_BYTES;
@@ -235,7 +249,8 @@ static void row_fixed_get(const uint8_t *data, struct log_state *state)
     state->entry_number = get_le64(data + 64);
     state->clock_ms = (int64_t)get_le64(data + 72);
     state->cleaned_to = (int64_t)get_le64(data + 80);
-    state->epoch_count = get_le32(data + 88) & ~(ROW_HAS_BOUNDARIES | ROW_HAS_TIER_MARK);
+    state->epoch_count =
+        get_le32(data + 88) & ~(ROW_HAS_BOUNDARIES | ROW_HAS_TIER_MARK | ROW_HAS_KEPT_ENDS);
     state->has_boundaries = (get_le32(data + 88) & ROW_HAS_BOUNDARIES) != 0;
 }
 
@@ -342,7 +357,9 @@ enum pyr_err checkpoint_entry_decode(struct bytes body,
     struct log_state state = {0};
     row_fixed_get(data, &state);
     bool has_mark = (get_le32(data + 88) & ROW_HAS_TIER_MARK) != 0;
-    size_t epoch_bytes = history_bytes(&state) + (has_mark ? CONTROL_TIER_BYTES : 0);
+    bool has_ends = (get_le32(data + 88) & ROW_HAS_KEPT_ENDS) != 0;
+    size_t epoch_bytes = history_bytes(&state) + (has_ends ? ROW_KEPT_ENDS_BYTES : 0) +
+                         (has_mark ? CONTROL_TIER_BYTES : 0);
     if (epoch_bytes > bytes - ROW_FIXED_BYTES) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "the checkpoint entry at byte %zu is too short for the number of epochs "
@@ -367,11 +384,17 @@ enum pyr_err checkpoint_entry_decode(struct bytes body,
     }
     memcpy(state.name, name + 2, name_bytes);
     state.tail = (struct bytes){name + 2 + name_bytes + 2, tail_bytes};
+    if (has_ends) {
+        const uint8_t *ends = data + ROW_EPOCHS_POSITION + history_bytes(&state);
+        state.tombstones_end = (int64_t)get_le64(ends);
+        state.markers_end = (int64_t)get_le64(ends + 8);
+    }
     bool is_bounded =
         history_get(data + ROW_EPOCHS_POSITION, &state) &&
         (!has_mark || control_get_tier(name - CONTROL_TIER_BYTES, &state.tier_mark)) &&
-        state.offset_start >= 0 && state.offset_start <= state.offset_end &&
-        state.segment_base >= 0 && state.segment_position >= tail_bytes &&
+        state.tombstones_end >= 0 && state.markers_end >= 0 && state.offset_start >= 0 &&
+        state.offset_start <= state.offset_end && state.segment_base >= 0 &&
+        state.segment_position >= tail_bytes &&
         (!state.is_inline || (state.is_replicated && state.offset_end == 0 && tail_bytes == 0));
     if (!is_bounded) {
         return err_set(reterr, PYR_ERR_CORRUPT,

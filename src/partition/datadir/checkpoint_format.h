@@ -24,6 +24,7 @@
  *    .  72  two segment boundaries (segment/log.h): offset (8), running hash (8), clock (8),
  *           internal entries before it (8), epoch of the previous batch (4)
  *    .   8  an offset at which the segments are known to be damaged, or -1
+ *    .  16  only if bit 29 of the epoch count is set: tombstones_end and markers_end
  *    .  48  only if bit 30 of the epoch count is set: the committed tier mark (record/control.h)
  *    .   2  name size, then the name
  *    .   2  tail size, then the tail (see below)
@@ -85,6 +86,8 @@ struct log_state {
     int64_t purged_to;
     int64_t retaining_to; /* See struct partition. */
     int64_t retaining_since_ms;
+    int64_t tombstones_end;
+    int64_t markers_end;
     /* The number of offsets just below `purged_to` and `retaining_to` in which only transaction
      * markers are purged. Both are 0 in a log that never had any. */
     int64_t purged_marker_span;

@@ -295,6 +295,10 @@ static struct partition *partition_alloc(struct shard *shard, const struct log_s
     partition->compaction.retaining_since_ms = state->retaining_since_ms;
     partition->compaction.tombstones_retaining_to =
         state->retaining_to - state->retaining_marker_span;
+    partition->compaction.tombstones_end = state->tombstones_end;
+    partition->compaction.markers_end = state->markers_end;
+    int64_t kept_end = MAX(state->tombstones_end, state->markers_end);
+    partition->compaction.owes_purge = kept_end > 0 && kept_end <= state->purged_to;
     int64_t tombstone_purge = state->purged_to - state->purged_marker_span;
     cleaned_on_install(partition, state->cleaned_to, state->purged_to, tombstone_purge);
     partition->checkpoint.written = (struct checkpoint_marks){.start = state->offset_start,

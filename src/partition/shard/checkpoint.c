@@ -349,6 +349,8 @@ void checkpoint_entry_fill(const struct partition *partition, struct log_state *
         .cleaned_to = partition->cleaned.end,
         .retaining_to = partition->compaction.retaining_to,
         .retaining_since_ms = partition->compaction.retaining_since_ms,
+        .tombstones_end = partition->compaction.tombstones_end,
+        .markers_end = partition->compaction.markers_end,
         .purged_to = checkpoint_purge_offset(partition),
         .purged_marker_span = purge_marker_span(partition),
         .retaining_marker_span =

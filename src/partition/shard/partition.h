@@ -211,6 +211,7 @@ struct partition_compaction {
     int64_t markers_end; /* The offset after the last marker that compaction has kept. */
     int64_t tombstones_retained_to;
     int64_t tombstones_retaining_to;
+    bool owes_purge; /* A restart came between the checkpoint for a purge and its compaction. */
 };
 
 /* What holes in the WAL mean for a log, during recovery; see recovery/holes.h. */

@@ -225,6 +225,28 @@ TEST(compaction, times_tombstones_across_a_restart)
     teardown(&life);
 }
 
+/* The second tombstone waits for the timer of the first, and the log then stays idle. */
+TEST(compaction, purges_an_untimed_tombstone_after_a_restart)
+{
+    struct shard_fixture life;
+    const struct pyr_compaction settings = {.delete_retention_ms = HOUR_MS / 2};
+    struct partition *log = setup(&life, settings);
+    (void)put(&life, log, 0, true);
+    (void)put_keys(&life, log, 1, 40);
+    (void)shard_case_idle(&life, 60);
+    int64_t tombstone = put(&life, log, 1, true);
+    (void)put_keys(&life, log, 2, 100);
+    (void)shard_case_idle(&life, 60);
+
+    shard_case_end(&life);
+    open_logs(&life, life.disk, 1, settings);
+
+    CHECK_INT(life.logs[0]->compaction.tombstones_end, tombstone + 1);
+    (void)shard_case_idle(&life, HOUR_S + 60);
+    CHECK(!is_readable(life.logs[0], tombstone));
+    teardown(&life);
+}
+
 /* -- Resources -- */
 
 /* With default settings, the files of a log take at most three times its live data plus eight
