@@ -11,7 +11,7 @@
 #   package    run, plus the tools with which `tools/package.sh` builds a release
 #   test       run, plus what the default tests need
 #   ci         test, plus the linters, sanitizers, model checker, browser and Prometheus for `tools/test.sh --ci`
-#   clients    test, plus the tools that install the Kafka clients of `tools/test.sh --nightly`
+#   clients    test, plus faketime and the tools that install the Kafka clients of `tools/test.sh --nightly`
 #   platforms  test, plus the file systems, cross compilers and emulator of `tools/test.sh --nightly`
 #   guest      test and package, plus the virtual machine of `tools/test.sh --guest`
 #   interop    clients and package, plus the tools that install the other Kafka clients for `tools/test.sh --interop`
@@ -44,7 +44,7 @@ packages_test=(
     curl iproute2 python3-dev python3-cffi python3-setuptools python3-pytest libtcmalloc-minimal4 valgrind
 )
 packages_ci=(ccache clang clang-format clang-tidy llvm libclang-rt-dev cppcheck spin chromium prometheus)
-packages_clients=(ca-certificates make patch dpkg-dev python3-venv)
+packages_clients=(ca-certificates make patch dpkg-dev python3-venv faketime)
 packages_peers=(librocksdb-dev liblmdb-dev etcd-server redis-server mmdebstrap)
 packages_interop=(rapidjson-dev default-jdk-headless maven zstd protobuf-compiler)
 packages_interop+=("${packages_package[@]}" lintian debootstrap systemd python3-yaml mypy runc qemu-user-static)

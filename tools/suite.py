@@ -41,7 +41,7 @@ MODES = {
     },
     "nightly": {
         "full": Part("release", "full", "unit fault fuzz sim scale model", "all unit and simulator tests with all iterations"),
-        "nodes": Part("release", "full", "random clients", "the randomized tests on real nodes, and some Kafka clients"),
+        "nodes": Part("release", "full", "random clocks clients", "randomized tests and shifted clocks on real nodes, and some Kafka clients"),
         "margins": Part("release", "full", "margins", "the limits of time and memory on real nodes"),
         "upgrade": Part("release", "full", "upgrade", "the move from a running version 0.3.0, and a rolling upgrade"),
         "soak": Part("release", "full", "soak", "all features together on three small nodes"),
@@ -59,7 +59,7 @@ MODES = {
 # The level of tools/setup.sh that a build or a suite needs, if that is not `test`.
 PACKAGE_LEVELS = {
     "asan build": "ci", "tsan build": "ci", "fuzz build": "ci", "lint": "ci", "tools": "ci", "web": "ci", "model": "ci",
-    "clients": "clients", "debian": "platforms", "filesystems": "platforms", "foreign": "platforms",
+    "clients": "clients", "clocks": "clients", "debian": "platforms", "filesystems": "platforms", "foreign": "platforms",
     "guest": "guest", "interop": "interop",
 }
 

@@ -100,6 +100,10 @@ if not has_sanitizer
     protocol: 'tap', suite: 'margins', is_parallel: false)
 endif
 
+# This needs libfaketime.
+test('shifted_clocks', python, args: [python_runner, 'shifted_clocks'], depends: programs, env: in_memory,
+  suite: 'clocks', kwargs: cluster_test)
+
 # These need Chromium and Prometheus.
 test('console', python, args: [python_runner, 'console'], depends: programs, suite: 'web', kwargs: cluster_test)
 test('monitoring', python, args: [python_runner, 'monitoring'], depends: programs, env: in_memory, suite: 'web', kwargs: cluster_test)
