@@ -25,5 +25,6 @@ subdir('cluster')
 subdir('cluster_fuzz')
 if dep_cmocka.found()
   subdir('scenarios')
+  subdir('year')
 endif
 subdir('runner')
