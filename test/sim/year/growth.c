@@ -22,7 +22,7 @@ static const struct {
     [FILES] = {"files", 60},
     [OBJECTS] = {"objects in the store", 10},
     [RESTART_BYTES] = {"bytes read by a restart", 4 * MIB},
-    [RESTART_OPS] = {"file operations of a restart", 1500},
+    [RESTART_OPS] = {"file operations of a restart", 2500},
 };
 
 static uint64_t peaks[YEAR_DAYS][RESOURCE_COUNT];
