@@ -62,7 +62,7 @@ void tiered_run(struct tiered *fixture, uint64_t ms)
 
 enum pyr_err tiered_create(struct tiered *fixture, uint32_t partitions, const char *settings)
 {
-    struct wire_config_change changes[TOPIC_CONFIG_CHANGES_MAX];
+    struct wire_config_change changes[SIM_SETTINGS_MAX];
     struct wire_message request = {
         .kind = WIRE_TOPIC_CREATE,
         .as.topic_create = {.request = {{9, ++fixture->request_count}},
@@ -82,7 +82,7 @@ enum pyr_err tiered_create(struct tiered *fixture, uint32_t partitions, const ch
 
 enum pyr_err tiered_alter(struct tiered *fixture, const char *settings)
 {
-    struct wire_config_change changes[TOPIC_CONFIG_CHANGES_MAX];
+    struct wire_config_change changes[SIM_SETTINGS_MAX];
     struct wire_topic_name name = {.name = ask_text(TIERED_TOPIC)};
     struct wire_message request = {.kind = WIRE_METADATA,
                                    .as.metadata = {.topics = &name, .topic_count = 1}};

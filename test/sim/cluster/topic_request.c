@@ -62,7 +62,7 @@ uint32_t sim_parse_settings(const char *text, struct wire_config_change *ret_cha
     while (*text) {
         size_t equals = strcspn(text, "=");
         size_t end = strcspn(text, " ");
-        ASSERT(count < TOPIC_CONFIG_CHANGES_MAX && equals < end);
+        ASSERT(count < SIM_SETTINGS_MAX && equals < end);
         ret_changes[count++] = (struct wire_config_change){
             .name = {(const uint8_t *)text, equals},
             .value = {(const uint8_t *)text + equals + 1, end - equals - 1}};

@@ -8,6 +8,8 @@
 
 enum { SIM_TABLE_OFF = 1, SIM_TABLE_ON = 2 };
 
+enum { SIM_SETTINGS_MAX = 16 };
+
 /* The numbers of settings (wire/topic_config.h). Except for `sync`, a request omits those that are
  * zero. */
 struct sim_settings {
@@ -33,5 +35,5 @@ struct sim_settings {
 void sim_put_settings(struct wire_message *request, struct sim_settings settings);
 
 /** Split @text, which has "name=value" pairs separated by spaces, into at most
- * TOPIC_CONFIG_CHANGES_MAX @ret_changes that point into it. Return their number. */
+ * SIM_SETTINGS_MAX @ret_changes that point into it. Return their number. */
 uint32_t sim_parse_settings(const char *text, struct wire_config_change *ret_changes);

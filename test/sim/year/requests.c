@@ -192,7 +192,7 @@ const struct sim_member_response *year_ask_member(struct sim_member_request requ
 
 void year_create_topic(const char *name, const char *settings)
 {
-    struct wire_config_change configs[TOPIC_CONFIG_CHANGES_MAX];
+    struct wire_config_change configs[SIM_SETTINGS_MAX];
     const struct wire_message request = {
         .kind = WIRE_TOPIC_CREATE,
         .as.topic_create = {.name = bytes_of_text(name),
