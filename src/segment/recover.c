@@ -367,6 +367,19 @@ static bool keeps_damaged_tail(const struct recovery_point *point,
     return is_end_known && (is_irreplaceable || is_repairable);
 }
 
+static enum pyr_err add_active_segment(struct recovery *recovery, struct segment_info *info)
+{
+    struct segment_log *log = recovery->log;
+    uint8_t *tails = NULL;
+
+    TRY(add_segment(recovery, info, SEGMENT_STATE_OPEN));
+    TRY(segment_tails_load(log->io, log->dir, info, &tails, recovery->reterr));
+    struct segment *last = segment_log_last(log);
+    ASSERT(last);
+    segment_log_set_tails(log, last, tails);
+    return PYR_OK;
+}
+
 static enum pyr_err recover_tail(struct recovery *recovery, int64_t offset_base)
 {
     struct segment_log *log = recovery->log;
@@ -409,13 +422,7 @@ static enum pyr_err recover_tail(struct recovery *recovery, int64_t offset_base)
     recovery->report->bytes_scanned += rebuild.bytes_scanned;
     recovery->report->indexes_rebuilt += rebuild.rebuilt;
     TRY(truncate_tail(recovery, &rebuild));
-    TRY(add_segment(recovery, &rebuild.info, SEGMENT_STATE_OPEN));
-    uint8_t *tails = NULL;
-    TRY(segment_tails_load(log->io, log->dir, &rebuild.info, &tails, recovery->reterr));
-    struct segment *last = segment_log_last(log);
-    ASSERT(last);
-    segment_log_set_tails(log, last, tails);
-    return PYR_OK;
+    return add_active_segment(recovery, &rebuild.info);
 }
 
 /* Return whether the segment is sealed and ends exactly at the recovery point. */
