@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests what users see when a disk is full or fails, and that a rolling restart does not affect them."""
+import contextlib
 import json
 import re
 import shutil
@@ -13,6 +14,7 @@ import failing_disk
 import harness
 import preload
 import rdkafka
+from health import HealthError
 
 SMALL = {"storage.wal.file_bytes": 1 << 20, "storage.wal.files_max": 2}
 
@@ -57,9 +59,15 @@ class DiskErrors(unittest.TestCase):
         lines = ("x" * 999 + "\n") * 4000
         self.assertEqual(cluster.type("topic", "create", "bulk").stderr, "")
         self.assertEqual(cluster.type("kv", "create", "users").stderr, "")
-        harness.wait_for("a refusal", lambda: "is full" in cluster.type("produce", "--timeout=1s", "bulk", lines=lines).stderr)
+
+        def fill():
+            """Return the problems once they last. A first refusal can end by itself, when the node measures its space again."""
+            if "is full" in cluster.type("produce", "--timeout=1s", "bulk", lines=lines).stderr:
+                with contextlib.suppress(HealthError):
+                    return cluster.health.expect("disk_full", "produce", "--timeout=1s", "orders", lines="second\n")
+            return None
+        problems = harness.wait_for("a full disk that pyralog why reports", fill)
         self.assertRegex(cluster.nodes[1].log.read_text(), r"warn.*disk_(low|full)")
-        problems = cluster.health.expect("disk_full", "produce", "--timeout=1s", "orders", lines="second\n")
         self.assertEqual(len(problems), 1, problems)
         cluster.health.follow_advice()
         harness.wait_for("the purge", lambda: not list(cluster.nodes[1].data.glob("bulk-*")))
