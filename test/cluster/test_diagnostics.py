@@ -276,4 +276,4 @@ class Diagnostics(unittest.TestCase):
         moves = self.run_one("cluster", "transfer", "--from=2")["moves"]
         self.assertEqual([move["log"] for move in moves], ["orders-0", "orders-1", "orders-2"])
         self.assertTrue(all(move["is_done"] and move["to"] != 2 for move in moves))
-        self.run_one("cluster", "transfer", "--to=1000", "orders-0", status=1)
+        self.run_one("cluster", "transfer", "--to=200", "orders-0", status=1)

@@ -164,8 +164,9 @@ class Live(Monitored):
         queries = [target["expr"].replace("$job", "pyralog").replace("$__rate_interval", "10s")
                    for panel in panels for target in panel.get("targets", [])]
         for group in self.get("rules")["groups"]:
-            queries += [rule["name"] if rule["type"] == "recording" else re.sub(r" (==|<|>) \S+$", "", rule["query"])
-                        for rule in group["rules"]]
+            for rule in group["rules"]:
+                conditions = [rule["name"]] if rule["type"] == "recording" else re.split(" (?:and|unless) (?=pyralog)", rule["query"])
+                queries += [re.sub(r" (==|<|>) \S+( \* \d+)?$", "", condition) for condition in conditions]
         queries += ["isr_count", "epoch_number", "rate(wal_append_total[10s])", "wal_active_segment_bytes", "wal_segment_rotations_total",
                     "histogram_quantile(0.99, wal_append_duration_seconds)", "rate(wal_fsync_duration_seconds_sum[10s])",
                     "histogram_quantile(0.99, rate(dlog_write_duration_seconds_bucket[10s]))"]
