@@ -26,7 +26,7 @@ void disk_monitor_open(struct broker_shard *broker)
     struct disk_monitor *monitor = &broker->node->disk->monitor;
     struct disk_history *history = &monitor->histories[HORIZON_WEEK];
     char path[PATH_BYTES_MAX];
-    uint8_t data[FORECAST_FILE_BYTES];
+    uint8_t data[FORECAST_FILE_BYTES] = {0};
     size_t bytes = 0;
 
     dir_path(broker->node->dir, HISTORY_NAME, path);

@@ -377,11 +377,12 @@ static void check_items(const struct kind *kind, struct items *list)
         if (is_young && !kind->exists(item->id)) {
             report(kind, item, "is already gone");
         }
-        if (is_overdue) {
-            list->expired_count++;
-            if (kind->exists(item->id)) {
-                report(kind, item, "still exists");
-            }
+        if (!is_overdue) {
+            continue;
+        }
+        list->expired_count++;
+        if (kind->exists(item->id)) {
+            report(kind, item, "still exists");
         }
     }
 }

@@ -9,9 +9,9 @@
 #include "sim/year/year.h"
 
 /* Define the function that the linker calls in place of @name. */
-#define REPLACE(type, name, ...)     \
-    type __wrap_##name(__VA_ARGS__); \
-    type __wrap_##name(__VA_ARGS__)
+#define REPLACE(type, name, ...)                                \
+    type replaced_##name(__VA_ARGS__) __asm__("__wrap_" #name); \
+    type replaced_##name(__VA_ARGS__)
 
 #define UNUSED_CLIENT struct client *client __attribute__((unused))
 

@@ -110,12 +110,13 @@ struct wire_message year_try(const char *topic, int32_t partition, struct wire_m
             *(struct log_id *)wire_field_find(&request, "log", WIRE_TYPE_LOG) = target->log;
             node = view_leader(target).node;
         }
-        if (node.value > 0 && cluster_sim_is_up(year.cluster, node.value - 1)) {
+        bool is_up = node.value > 0 && cluster_sim_is_up(year.cluster, node.value - 1);
+        if (is_up) {
             CHECK(cluster_sim_request(year.cluster, node.value - 1, &request,
                                       2 * NS_PER_MS * TIMEOUT_MS, &response));
-            if (!is_retriable(error_of(&response))) {
-                break;
-            }
+        }
+        if (is_up && !is_retriable(error_of(&response))) {
+            break;
         }
         year_run(RETRY_MS);
     }
@@ -241,6 +242,18 @@ static struct wire_message fetch_one_batch(const char *topic, int64_t offset)
     return year_try(topic, 0, request);
 }
 
+static void visit_records(struct bytes batches, void (*on_record)(const struct record_view *record))
+{
+    for (struct batch_iter batch = {.rest = batches}; batch_iter_next(&batch);) {
+        struct record_iter records;
+        struct record_view record;
+        record_iter_init(&records, &batch.header, batch_records(batch.data, &batch.header));
+        while (record_iter_next(&records, &record)) {
+            on_record(&record);
+        }
+    }
+}
+
 int64_t year_consume(const char *topic,
                      int64_t offset,
                      void (*on_record)(const struct record_view *record))
@@ -248,14 +261,7 @@ int64_t year_consume(const char *topic,
     for (int64_t end = INT64_MAX; offset < end;) {
         struct wire_message response = fetch_one_batch(topic, offset);
         check_success(&response);
-        for (struct batch_iter batch = {.rest = response.payload}; batch_iter_next(&batch);) {
-            struct record_iter records;
-            struct record_view record;
-            record_iter_init(&records, &batch.header, batch_records(batch.data, &batch.header));
-            while (record_iter_next(&records, &record)) {
-                on_record(&record);
-            }
-        }
+        visit_records(response.payload, on_record);
         offset = response.as.fetch_response.offset_next;
         end = response.as.fetch_response.offset_committed;
     }

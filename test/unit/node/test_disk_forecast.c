@@ -68,11 +68,9 @@ TEST(disk_forecast, ignores_a_burst)
 {
     for (int64_t start = 1; start < 60; start++) {
         struct disk_history history = {0};
-        int64_t used = 0;
         for (int64_t hour = 0; hour < 240; hour++) {
-            if (hour >= start && hour < start + 3) {
-                used += 300;
-            }
+            int64_t burst_hours = MAX(hour + 1 - start, 0);
+            int64_t used = 300 * MIN(burst_hours, 3);
             CHECK_INT(observe(&history, hour, used, (struct bounded_log){0}), INT64_MAX);
         }
     }

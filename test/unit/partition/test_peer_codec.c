@@ -18,11 +18,14 @@ static const struct consensus_message messages[KINDS] = {
     [CONSENSUS_APPEND] = {.as.batches = {{17, 18}, 19, 20, 21, 38}},
     [CONSENSUS_APPEND_RESPONSE] =
         {.as.response = {CONSENSUS_OUTCOME_DIVERGED, 22, 23, 49, {24, 25}}},
-    [CONSENSUS_GET_LOG_END] = {.as.log_end = {26, 27, {28, 29}, {39, 40}, 47, {50, 51}}},
-    [CONSENSUS_GET_LOG_END_RESPONSE] = {.as.log_end = {30, 31, {32, 33}, {41, 42}, 48, {52, 53}}},
+    [CONSENSUS_GET_LOG_END] =
+        {.as.log_end = {26, 27, {28, 29}, {39, 40}, 47, {50, 51}, {0, false}}},
+    [CONSENSUS_GET_LOG_END_RESPONSE] =
+        {.as.log_end = {30, 31, {32, 33}, {41, 42}, 48, {52, 53}, {58, true}}},
     [CONSENSUS_INSTALL_SNAPSHOT] = {.as.install_snapshot = {{34, 35}, 36, 37, 38}},
-    [CONSENSUS_REPAIR] = {.as.repair = {43, 44, false, true, 0, 0, 0, 0, 0}},
-    [CONSENSUS_REPAIR_RESPONSE] = {.as.repair = {45, 46, true, false, 54, 55, 56, 1, 57}},
+    [CONSENSUS_REPAIR] = {.as.repair = {43, 44, false, true, false, 0, 0, 0, 0, 0, {0}}},
+    [CONSENSUS_REPAIR_RESPONSE] =
+        {.as.repair = {45, 46, true, false, true, 54, 55, 56, 1, 57, {59, 60, 61, 62}}},
 };
 
 static const struct consensus_envelope envelope = {.log = {{1, 2}},
