@@ -2,6 +2,7 @@
 /*
  * Tests node/data/disk_forecast.c with the hourly use of a disk of 1,000 units.
  */
+#include "base/macros.h"
 #include "lib/case.h"
 #include "node/data/disk_forecast.h"
 
