@@ -52,6 +52,11 @@ class DiskBudget(unittest.TestCase):
         self.assertEqual(self.produce(), "")
         self.assertGreater(self.record_bytes(), held * 2 / 3)
 
+    def test_compaction_under_a_default_retention(self):
+        """disk budget: `topic alter --compact` ends a retention limit that the topic has only inherited"""
+        self.start(256 * MIB, {"topics.defaults.retention_ms": "7d"})
+        self.assertIn("compacted (latest record per key)", self.cluster.type("topic", "alter", "--compact", "bulk").stdout)
+
     def check_edge(self, count):
         self.start(256 * MIB, EDGE | {"limits": EDGE["limits"] | {"disk": "96MiB"}}, count)
         self.cluster.type("kv", "create", "users").check_returncode()

@@ -142,8 +142,9 @@ static void take_compact(struct client_topic_change *change, const struct wire_t
 
     for (enum topic_config key = TOPIC_CONFIG_RETENTION_MS; key <= TOPIC_CONFIG_RETENTION_BYTES;
          key++) {
-        has_limit |=
-            topic_number_of(topic_config_is_named(&configs, key) ? &changed : current, key) > 0;
+        /* A limit that the topic has only inherited must not delete its keys. */
+        const struct wire_topic *topic = topic_config_is_named(&configs, key) ? &changed : current;
+        has_limit |= topic_setting_of(topic, key).is_set && topic_number_of(topic, key) > 0;
     }
     if (!topic_setting_of(&changed, TOPIC_CONFIG_CLEANUP).is_set) {
         client_topic_set(change, TOPIC_CONFIG_CLEANUP, has_limit ? "compact,delete" : "compact");
