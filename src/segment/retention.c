@@ -88,8 +88,10 @@ struct segment_extent segment_log_extent(const struct segment_log *log,
         if (extent.since_ms == 0) {
             extent.since_ms = info->start.clock_ms;
         }
-        if (index + 1 == log->count) {
-            break;
+        /* The batch that moves the log start can begin a new segment, which has no records. */
+        const struct digest_entry *log_end = &log->rows[log->count - 1]->info.end;
+        if (digest_entry_record_offset(&info->end) == digest_entry_record_offset(log_end)) {
+            continue;
         }
         extent.closed_bytes = extent.bytes;
         if (extent.oldest_bytes <= oldest_bytes_min) {

@@ -249,6 +249,22 @@ TEST(disk_policy, frees_the_smaller_disk_of_a_follower)
     cluster_sim_destroy(site.cluster);
 }
 
+TEST(disk_policy, keeps_the_newest_records_of_an_idle_topic)
+{
+    struct site site;
+    start(&site, 1, 1);
+    allow_deletion(&site);
+    create(&site, "idle", 1, (struct sim_settings){0});
+    CHECK_INT(produce(&site, "idle-0", 20), PYR_OK);
+    /* More logs make the segments smaller, so the next batch of the idle log starts a new one. */
+    create(&site, "state", 30, (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT});
+
+    CHECK_INT(produce(&site, "state-0", 1000), PYR_ERR_DISK_FULL);
+
+    CHECK(start_of(&site, "idle-0") > 0 && start_of(&site, "idle-0") < 20);
+    cluster_sim_destroy(site.cluster);
+}
+
 TEST(disk_policy, deletes_no_more_than_it_must)
 {
     struct site site;
