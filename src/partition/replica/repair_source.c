@@ -99,7 +99,7 @@ void repair_on_request(struct replica *replica, const struct peer_msg *msg)
         }
         return;
     }
-    if (wanted->offset < 0) {
+    if (wanted->offset < 0 || from->node.value <= 0) {
         return;
     }
     /* A repair request for an empty range is a request for a snapshot. */
