@@ -432,3 +432,11 @@ void trio_run(int ticks)
         trio_tick();
     }
 }
+
+void trio_stop_snapshots(void)
+{
+    trio.state_save_bytes = UINT32_MAX;
+    for (int number = 0; number < REPLICAS; number++) {
+        trio.nodes[number].replica->options.snapshot_interval_bytes = UINT32_MAX;
+    }
+}

@@ -127,3 +127,6 @@ void trio_append_many(int leader, uint64_t first, uint64_t count);
 
 /** Run @ticks ticks. */
 void trio_run(int ticks);
+
+/** Let the replicas save a snapshot only when they need one, as for a new log start. */
+void trio_stop_snapshots(void);

@@ -23,6 +23,7 @@ static struct test_replica *node_of(int number)
 static int begin(uint64_t records)
 {
     int leader = trio_init_small(SEGMENT_BYTES);
+    trio_stop_snapshots();
     trio_await_sync();
     struct replica_response response;
     assert_int_equal(replica_raise_token(node_of(leader)->replica, TOKEN, &response, NULL), PYR_OK);
@@ -318,15 +319,6 @@ static void await_config(int number)
     CHECK_INT(replica_counts(node_of(number)->replica)->configs_recovered, 1);
 }
 
-/* From now on, the replicas save a snapshot only to advance their log start. */
-static void stop_snapshots(void)
-{
-    trio.state_save_bytes = UINT32_MAX;
-    for (int number = 0; number < REPLICAS; number++) {
-        node_of(number)->replica->options.snapshot_interval_bytes = UINT32_MAX;
-    }
-}
-
 /* Change the read quorum, so that the configuration differs from the initial one. */
 static void change_config(int leader)
 {
@@ -353,7 +345,6 @@ static void change_config(int leader)
 TEST(replica_log_start, recovers_config_from_peer)
 {
     int leader = begin(0);
-    stop_snapshots();
     change_config(leader);
     trio_append_many(leader, 0, RECORDS);
     trio_await_sync();
@@ -387,7 +378,6 @@ TEST(replica_log_start, restores_a_snapshot_from_its_copy)
     int one = (leader + 1) % REPLICAS;
     delete_before(leader, node_of(leader)->log->offset_committed);
     segments_wait();
-    trio.state_save_bytes = UINT32_MAX; /* No later snapshot replaces the damaged one. */
 
     for (size_t round = 0; round < 3; round++) {
         trio_stop(one, true);
@@ -413,7 +403,6 @@ TEST(replica_log_start, checkpoint_holds_the_newest_configuration)
 {
     int leader = begin(10);
     int one = (leader + 1) % REPLICAS;
-    stop_snapshots();
     change_config(leader);
     trio_append_many(leader, 10, RECORDS);
     trio_await_sync();

@@ -501,6 +501,7 @@ static void corrupt_snapshot(int number, const char *name)
 TEST(replica_validate, recovers_without_snapshot)
 {
     trio_init(2, 128 << 10);
+    trio_stop_snapshots();
     (void)fill(trio_await_leader(), 0, 120);
     trio.state_save_bytes = 1 << 10;
     for (int number = 0; number < REPLICAS; number++) {

@@ -136,6 +136,20 @@ TEST(inline_log, ends_at_the_segment_age)
     end(disk);
 }
 
+TEST(inline_log, uses_a_directory_that_is_newer_than_the_checkpoint)
+{
+    struct sim_disk *disk = begin(0);
+    CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
+    CHECK_INT(partition_require_dir(replica, NULL), PYR_ERR_BUSY);
+    run();
+    shard_case_crash(&life);
+
+    CHECK_INT(life_open(disk, 1), PYR_OK);
+
+    CHECK(!replica->is_inline);
+    end(disk);
+}
+
 /* INL-1. The directory is lost after a checkpoint, or after a reset that only the WAL records. */
 TEST(inline_log, is_not_confused_with_a_lost_directory)
 {

@@ -181,7 +181,7 @@ TEST(wire_decode, refuses_flags_that_are_neither_0_nor_1)
     fix_checksum((struct bytes_mut){frame_data, frame.count});
 
     CHECK_INT(wire_decode(frame, &arena, &decoded, &error), PYR_ERR_CORRUPT);
-    CHECK_TEXT(error.message, "VOTE_RESPONSE: is_removed: corrupt data at 33 of 34 bytes");
+    CHECK_TEXT(error.message, "VOTE_RESPONSE: is_margin: corrupt data at 42 of 43 bytes");
 }
 
 /* A peer message without a sender is invalid. */

@@ -255,13 +255,13 @@ TEST(disk_policy, keeps_the_newest_records_of_an_idle_topic)
     start(&site, 1, 1);
     allow_deletion(&site);
     create(&site, "idle", 1, (struct sim_settings){0});
-    CHECK_INT(produce(&site, "idle-0", 20), PYR_OK);
+    CHECK_INT(produce(&site, "idle-0", 60), PYR_OK);
     /* More logs make the segments smaller, so the next batch of the idle log starts a new one. */
     create(&site, "state", 30, (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT});
 
     CHECK_INT(produce(&site, "state-0", 1000), PYR_ERR_DISK_FULL);
 
-    CHECK(start_of(&site, "idle-0") > 0 && start_of(&site, "idle-0") < 20);
+    CHECK(start_of(&site, "idle-0") > 0 && start_of(&site, "idle-0") < 60);
     cluster_sim_destroy(site.cluster);
 }
 
