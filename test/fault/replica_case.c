@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "lib/case.h"
+#include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
 #include "record/builder.h"
 #include "segment/read.h"
