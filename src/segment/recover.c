@@ -871,9 +871,12 @@ static enum pyr_err recover_epochs(struct recovery *recovery)
         visit_epoch(&epochs.visit, &point);
     }
     for (size_t index = 0; index < log->count && epochs.err == PYR_OK; index++) {
+        size_t count_before = log->epoch_count;
         enum pyr_err err =
             epochs_of_segment(log, &log->rows[index]->info, &epochs, recovery->reterr);
         if (err == PYR_ERR_CORRUPT && recovery->recovery_point->epoch_count > 0) {
+            /* The epochs that follow the corrupt entry would keep the missing one out. */
+            log->epoch_count = MIN(log->epoch_count, count_before);
             err = epochs_of_checkpoint(recovery, &log->rows[index]->info, &epochs);
         }
         if (err != PYR_OK) {

@@ -546,8 +546,12 @@ TEST(replica_compaction, starts_with_damaged_digest_file)
 {
     struct written keys;
     int leader = begin(&keys);
-    int other = (leader + 1) % REPLICAS;
     int32_t epoch = replica_consensus(node_of(leader)->replica)->promised_epoch;
+    trio_await_sync();
+    trio_stop(leader, false); /* The segment gets a second epoch, whose entry stays intact. */
+    trio_start(leader);
+    leader = trio_await_leader();
+    int other = (leader + 1) % REPLICAS;
     write_until_past(&keys, leader, &node_of(other)->log->cleaned.purged_to);
     trio_await_sync();
     int64_t end = node_of(leader)->log->offset_end;
