@@ -11,6 +11,7 @@
 #include "partition/cleanup/trash.h"
 #include "partition/recovery/load.h"
 #include "partition/recovery/recovery.h"
+#include "partition/shard/segment_memory.h"
 #include "wal/wal_limits.h"
 
 /* -- Opening -- */
@@ -119,6 +120,9 @@ static enum pyr_err shard_start(struct shard *shard,
         shard_set_space(shard, 0, 0, options->spare_bytes, false);
     }
     TRY(recovery_run(shard, report, reterr));
+    for (struct partition *at = shard->partitions; at; at = at->next) {
+        segment_memory_update(at); /* The node pays for the segments until their log is opened. */
+    }
     shard->files.recreates_files = shard->dir->is_node;
     return wal_start(shard->wal, reterr);
 }
