@@ -403,6 +403,15 @@ void fuzz_crash(struct fuzz *fuzz, int32_t number, uint64_t end_ns)
     }
 }
 
+/* A single node that crashes before it has saved a step takes it for downtime (decision 0091). The
+ * models do not expect years of downtime. */
+static int64_t choose_jump_ms(struct fuzz *fuzz)
+{
+    int64_t jump_ms = prng_between(&fuzz->prng, -JUMP_MS_MAX, JUMP_MS_MAX);
+
+    return fuzz->options->nodes == 1 ? MIN(jump_ms, 3600 * MS_PER_S) : jump_ms;
+}
+
 /* Inject @fault on node @number until @end_ns. */
 static void fault_begin(struct fuzz *fuzz, enum fuzz_fault fault, int32_t number, uint64_t end_ns)
 {
@@ -452,8 +461,7 @@ static void fault_begin(struct fuzz *fuzz, enum fuzz_fault fault, int32_t number
         fuzz->full_ns[number] = end_ns;
         break;
     case FUZZ_FAULT_clock_jump:
-        cluster_sim_step_clock(fuzz->cluster, number,
-                               prng_between(&fuzz->prng, -JUMP_MS_MAX, JUMP_MS_MAX));
+        cluster_sim_step_clock(fuzz->cluster, number, choose_jump_ms(fuzz));
         break;
     case FUZZ_FAULT_io_error:
         disks_inject_errors(fuzz, number);
