@@ -141,6 +141,12 @@ TEST(serve, advises_on_a_damaged_directory)
     CHECK_INT(chdir(case_dir()), 0);
     pid_t node = node_start(&log);
     (void)log_until(log, text, "cluster_formed");
+    /* A node that has no metadata yet would lose nothing, and rightly start. */
+    struct stat segment;
+    while (stat("data/one/__meta-0/00000000000000000000.log", &segment) != 0 ||
+           segment.st_size == 0) {
+        (void)usleep(1000);
+    }
     CHECK_INT(kill(node, SIGTERM), 0);
     CHECK_INT(program_wait(node), 0);
     CHECK_INT(rename("data/one/__meta-0", "elsewhere"), 0);
