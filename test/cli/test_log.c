@@ -360,6 +360,7 @@ TEST(log_verify, reports_a_lost_segment_before_and_after_a_start)
 {
     const char *message = "the records at offsets 0 to 159 of log 'load-0' are damaged";
     store_make();
+    case_forget_wal("store");
     CHECK_INT(unlink("store/load-0/00000000000000000000.log"), 0);
     CHECK_INT(unlink("store/load-0/00000000000000000000.digest"), 0);
     check_refused("load-0: 'store/load-0' begins at offset ", 3, message);
