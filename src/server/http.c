@@ -659,6 +659,7 @@ enum pyr_err http_open(const struct http_options *options,
     for (size_t kind = 0; kind < COUNT_OF(http->handlers); kind++) {
         (void)pthread_mutex_init(&http->handlers[kind].lock, NULL);
     }
+    errno = 0;
     /* libmicrohttpd's own limit is higher, because it counts connections that are being closed. */
     http->daemon = MHD_start_daemon(
         MHD_USE_THREAD_PER_CONNECTION | MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_ITC |
@@ -669,6 +670,7 @@ enum pyr_err http_open(const struct http_options *options,
         MHD_OPTION_NOTIFY_CONNECTION, on_connection, http, MHD_OPTION_URI_LOG_CALLBACK, on_target,
         http, MHD_OPTION_NOTIFY_COMPLETED, on_completed, NULL,
         options->tls ? MHD_OPTION_END : MHD_OPTION_LISTEN_SOCKET, file, MHD_OPTION_END);
+    int error = http->daemon ? 0 : errno;
     const struct tls_relay_options relay = {.io = options->io,
                                             .sockets = options->sockets,
                                             .logger = options->logger,
@@ -681,17 +683,19 @@ enum pyr_err http_open(const struct http_options *options,
                                             .on_accept = on_relayed,
                                             .ctx = http};
     (void)pthread_mutex_lock(&http->lock);
-    int error = http->daemon && options->tls ? tls_relay_open(&relay, &http->relay) : 0;
+    if (http->daemon && options->tls) {
+        error = tls_relay_open(&relay, &http->relay);
+    }
     (void)pthread_mutex_unlock(&http->lock);
-    if (error != 0) {
+    if (http->daemon && error != 0) {
         MHD_stop_daemon(http->daemon);
         http->daemon = NULL;
     }
     if (!http->daemon) {
         (void)close(file);
         io_free(options->io, http);
-        return err_set(reterr, PYR_ERR_IO, "cannot start the HTTP server at '%s'",
-                       options->address);
+        return err_set_errno(reterr, error > 0 ? error : EIO,
+                             "cannot start the HTTP server at '%s'", options->address);
     }
     *ret_http = http;
     return PYR_OK;

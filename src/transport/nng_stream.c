@@ -241,6 +241,9 @@ static const char *error_text(int error)
     if (error == NNG_ECONNSHUT || error == NNG_ECONNRESET || error == NNG_ECLOSED) {
         return "closed by the other end";
     }
+    if (error == NNG_ENOFILES) {
+        return pyr_err_text(PYR_ERR_NO_FILES);
+    }
     /* nng's own text, "Address invalid", misleads: a stopped container has no DNS name. */
     return error == NNG_EADDRINVAL ? "the host name does not resolve, or the address is invalid"
                                    : nng_strerror(error);
@@ -347,7 +350,7 @@ static enum pyr_err listen_at(struct stream_listener *listener,
     if (error != 0) {
         listener_close(listener);
         enum pyr_err err = error == NNG_EADDRINUSE ? PYR_ERR_EXISTS : PYR_ERR_IO;
-        return err_set(reterr, err, "%s", nng_strerror(error));
+        return err_set(reterr, err, "%s", error_text(error));
     }
     return PYR_OK;
 }

@@ -227,5 +227,8 @@ const char *socket_error_text(int error)
     if (error == ECONNRESET || error == EPIPE) {
         return "closed by the other end";
     }
+    if (error == EMFILE) {
+        return pyr_err_text(PYR_ERR_NO_FILES);
+    }
     return error < 0 ? gai_strerror(error) : strerrordesc_np(error);
 }

@@ -404,6 +404,10 @@ class ErrorFrames(Case):
             self.assertIn("too many client connections: the limit is 1", done.stderr)
 
 
+# The line of a node that exits, or of one that reports a shortage and keeps running.
+FILE_SHORTAGE = re.compile(r"^(pyralog: |(?!.*accept_failed).*(out of memory|Too many open files)).*\n", re.M)
+
+
 class OpenFiles(Case):
     def test_flood(self):
         """network: connections to all ports leave a node the file descriptors that its logs need"""
@@ -447,14 +451,14 @@ class OpenFiles(Case):
         cluster.type("produce", "-K:", "orders", lines="".join(f"{key}:x\n" for key in range(1000))).check_returncode()
         cluster.kill(1)
         limited = node.directory / "limited"
-        for limit in 24, 40:
+        # The threads of a starting node compete for descriptors, so the same limit can fail at different places.
+        for limit in *range(16, 30), 40:
             limited.write_text(f'#!/bin/sh\nulimit -n {limit} && exec "{harness.program()}" "$@"\n')
             limited.chmod(0o700)
             start = len(node.log.read_text())
             node.launch(limited)
-            failures = harness.wait_for("a failure", lambda: [line for line in node.log.read_text()[start:].splitlines()
-                                                             if "out of memory" in line or "Too many open files" in line and "accept_failed" not in line])
-            self.assertIn("Too many open files; raise the limit", failures[0])
+            failure = harness.wait_for("a failure", lambda: FILE_SHORTAGE.search(node.log.read_text(), start))
+            self.assertRegex(failure[0], r"raise the limit.*ulimit -n")
             node.process.kill()
             node.process.wait()
         cluster.start()
