@@ -242,7 +242,7 @@ static const char *error_text(int error)
         return "closed by the other end";
     }
     if (error == NNG_ENOFILES) {
-        return pyr_err_text(PYR_ERR_NO_FILES);
+        return err_text(PYR_ERR_NO_FILES);
     }
     /* nng's own text, "Address invalid", misleads: a stopped container has no DNS name. */
     return error == NNG_EADDRINVAL ? "the host name does not resolve, or the address is invalid"

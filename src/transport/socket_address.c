@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/err.h"
 #include "transport/transport.h"
 
 #define IPC_PREFIX "ipc://"
@@ -228,7 +229,7 @@ const char *socket_error_text(int error)
         return "closed by the other end";
     }
     if (error == EMFILE) {
-        return pyr_err_text(PYR_ERR_NO_FILES);
+        return err_text(PYR_ERR_NO_FILES);
     }
     return error < 0 ? gai_strerror(error) : strerrordesc_np(error);
 }
