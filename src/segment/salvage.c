@@ -90,7 +90,17 @@ static bool salvage_read_nothing(const struct salvage *salvage)
     return salvage->file_bytes > BLOCK_BYTES && salvage->bad_bytes >= salvage->file_bytes;
 }
 
-static bool is_read_by_recovery(const struct io_entry *entry, int64_t active_base)
+static bool is_sealed_log(const struct io_entry *entry, int64_t active_base)
+{
+    int64_t base = 0;
+    enum segment_kind kind;
+    enum segment_suffix suffix;
+
+    return segment_name_parse(entry->name, &base, &kind, &suffix) &&
+           suffix == SEGMENT_SUFFIX_NONE && kind == SEGMENT_KIND_LOG && base != active_base;
+}
+
+static bool is_always_read_by_recovery(const struct io_entry *entry, int64_t active_base)
 {
     int64_t base = 0;
     enum segment_kind kind;
@@ -99,28 +109,7 @@ static bool is_read_by_recovery(const struct io_entry *entry, int64_t active_bas
     if (!segment_name_parse(entry->name, &base, &kind, &suffix)) {
         return entry->kind == IO_KIND_FILE && strcmp(entry->name, SEGMENT_PREPARED_FILE_NAME) != 0;
     }
-    return suffix == SEGMENT_SUFFIX_NONE && (kind != SEGMENT_KIND_LOG || base == active_base);
-}
-
-/* Return the name of the only one of @entries that has bad sectors, or NULL. */
-static const char *salvage_find(struct salvage *salvage,
-                                const struct io_entries *entries,
-                                int64_t active_base)
-{
-    const char *found = NULL;
-
-    for (size_t index = 0; index < entries->count; index++) {
-        const struct io_entry *entry = &entries->rows[index];
-        if (!is_read_by_recovery(entry, active_base)) {
-            continue;
-        }
-        if (salvage_read_file(salvage, entry->name, NULL) != 0 || salvage_read_nothing(salvage) ||
-            (found && salvage->bad_bytes > 0)) {
-            return NULL;
-        }
-        found = salvage->bad_bytes > 0 ? entry->name : found;
-    }
-    return found;
+    return suffix == SEGMENT_SUFFIX_NONE && !is_sealed_log(entry, active_base);
 }
 
 /* The copy is written under the name of a preallocated segment, which recovery deletes. A crash
@@ -146,6 +135,49 @@ static bool salvage_replace(struct salvage *salvage, const char *name)
            io_rename(io, path_new, path) == 0 && io_sync_dir(io, salvage->dir) == 0;
 }
 
+/* Replace each sealed .log among @entries that has bad sectors. Return whether there was one. */
+static bool salvage_sealed_logs(struct salvage *salvage,
+                                const struct io_entries *entries,
+                                int64_t active_base)
+{
+    bool is_replaced = false;
+
+    for (size_t index = 0; index < entries->count; index++) {
+        const struct io_entry *entry = &entries->rows[index];
+        if (is_sealed_log(entry, active_base) &&
+            salvage_read_file(salvage, entry->name, NULL) == 0 && salvage->bad_bytes > 0) {
+            is_replaced |= salvage_replace(salvage, entry->name);
+        }
+    }
+    return is_replaced;
+}
+
+/* Find and replace what has kept recovery from reading the log. Return whether there was a file. */
+static bool salvage_entries(struct salvage *salvage,
+                            const struct io_entries *entries,
+                            int64_t active_base)
+{
+    const char *found = NULL;
+
+    for (size_t index = 0; index < entries->count; index++) {
+        const struct io_entry *entry = &entries->rows[index];
+        if (!is_always_read_by_recovery(entry, active_base)) {
+            continue;
+        }
+        if (salvage_read_file(salvage, entry->name, NULL) != 0 || salvage_read_nothing(salvage) ||
+            (found && salvage->bad_bytes > 0)) {
+            return false;
+        }
+        if (salvage->bad_bytes > 0) {
+            found = entry->name;
+        }
+    }
+    if (found) {
+        return salvage_replace(salvage, found);
+    }
+    return salvage_sealed_logs(salvage, entries, active_base);
+}
+
 bool segment_salvage(struct io *io, const char *dir, int64_t active_base)
 {
     struct salvage salvage = {.io = io,
@@ -155,8 +187,7 @@ bool segment_salvage(struct io *io, const char *dir, int64_t active_base)
     bool is_replaced = false;
 
     if (salvage.chunk && io_dir_list(io, dir, &entries, NULL) == PYR_OK) {
-        const char *name = salvage_find(&salvage, &entries, active_base);
-        is_replaced = name && salvage_replace(&salvage, name);
+        is_replaced = salvage_entries(&salvage, &entries, active_base);
         io_entries_free(io, &entries);
     }
     io_free(io, salvage.chunk);

@@ -7,16 +7,19 @@
  * or from other replicas. The original moves to quarantine/. Nothing is destroyed that way, and the
  * file system does not give the bad sectors to another file.
  *
- * If several files are unreadable, or all of a file that has several blocks, then the device or the
- * connection to it has failed, and the data may still be intact. Nothing is replaced in that case.
+ * Recovery reads a sealed .log only if its index is damaged. These files are large, so they are
+ * searched only if all the others are readable.
+ *
+ * If several of the others are unreadable, or all of a file that has several blocks, then the
+ * device or the connection to it has failed, and the data may still be intact. Nothing is replaced
+ * in that case.
  */
 #pragma once
 
 #include "io/io.h"
 
-/** Look for bad sectors in the closed log @dir, and return whether a file was replaced. Of the .log
- * files, only that of the segment at @active_base is searched, because recovery needs no other.
- * Blocks. */
+/** Look for bad sectors in the closed log @dir, whose last segment starts at @active_base, and
+ * return whether a file was replaced. Blocks. */
 bool segment_salvage(struct io *io, const char *dir, int64_t active_base);
 
 /** Write up to @bytes_max of @file to the new file @path and sync that, with zeros in place of

@@ -433,6 +433,24 @@ TEST(loss, a_damaged_index_does_not_add_to_the_loss)
     }
 }
 
+TEST(loss, a_bad_sector_in_a_sealed_segment_without_an_index_costs_only_its_own_records)
+{
+    for (enum index_damage damage = 0; damage < INDEX_DAMAGE_COUNT; damage++) {
+        struct fixture fixture;
+        char path[PATH_BYTES_MAX];
+        start_with_internal_entries(&fixture);
+        fixture_find_segment(&fixture, 0, path);
+        fixture_stop(&fixture);
+
+        fixture_inflict(&fixture, path, DAMAGE_SECTOR, 2 * (int64_t)BLOCK_BYTES);
+        damage_index(&fixture, path, damage);
+        resume_and_crash(&fixture);
+
+        check_loss(&fixture, damage == INDEX_ENTRY ? 2 * BLOCK_RECORDS : BLOCK_RECORDS);
+        cluster_sim_destroy(fixture.cluster);
+    }
+}
+
 /* SEG-21. Both blocks of zeros have internal entries, so the offsets between them are uncertain. */
 TEST(loss, records_between_two_gaps_keep_their_offsets_or_are_lost)
 {
