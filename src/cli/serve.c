@@ -181,10 +181,13 @@ static void print_recovery_advice(const struct config *config)
                       "replicate the data from the other nodes.\n",
                       dir);
     } else {
-        (void)fprintf(stderr,
-                      "  Next: restore the missing files, or run 'pyralog log verify %s' to see "
-                      "what is intact; there is no other replica.\n",
-                      dir);
+        (void)fprintf(
+            stderr,
+            "  Next: there is no other replica, so put back any files that were moved. "
+            "Otherwise move '%s' away, start this node with an empty directory, and run "
+            "'pyralog backup restore BACKUP'. To export the records of the old directory, "
+            "run 'pyralog log dump --records --json OLD_DIR'.\n",
+            dir);
     }
 }
 

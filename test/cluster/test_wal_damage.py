@@ -159,6 +159,46 @@ class WalDamage(unittest.TestCase):
         for round_ in range(ROUNDS):
             self.assertIn(value_of(round_), export.stdout)
 
+    def fail_to_start(self, node):
+        """Start @node, which must exit, and return its last message."""
+        node.launch()
+        harness.wait_for("the node exits", lambda: not node.is_running())
+        return node.log.read_text().splitlines()[-1]
+
+    def test_advice_to_put_the_wal_directory_back(self):
+        """WAL damage: a node that has refused to start without wal/ starts when that is back"""
+        self.start(1)
+        node = self.cluster.nodes[1]
+        self.cluster.kill(1)
+        moved = (node.data / "wal").rename(node.data.with_name("moved"))
+
+        self.assertIn("put back any files that were moved", self.fail_to_start(node))
+        shutil.move(moved, node.data / "wal")
+        self.cluster.start()
+
+        self.check_complete()
+
+    def test_advice_without_a_checkpoint(self):
+        """WAL damage: the advice of a single node that has lost its checkpoint restores the backup and exports the newer records"""
+        self.start(1)
+        node = self.cluster.nodes[1]
+        backup = node.data.with_name("backup")
+        self.assertEqual(self.cluster.type("backup", "create", backup).returncode, 0)
+        self.produce(ROUNDS + 1)
+        self.cluster.stop()
+        for path in node.data.glob("wal/*/checkpoint*"):
+            path.unlink()
+
+        advice = self.fail_to_start(node)
+        self.assertIn(f"move '{node.data}' away, start this node with an empty directory", advice)
+        old = node.data.rename(node.data.with_name("old"))
+        self.cluster.start()
+        restore, export = re.findall(r"'pyralog ([^']*)'", advice)
+
+        self.assertEqual(self.cluster.type(*restore.replace("BACKUP", str(backup)).split()).returncode, 0)
+        self.check_complete()
+        self.assertIn(value_of(ROUNDS + 1), run_offline(*export.replace("OLD_DIR", str(old)).split()).stdout)
+
     def test_deleted_after_a_crash(self):
         """WAL damage: without the WAL of a crash, a single node keeps its segments and reports a possible loss"""
         self.start(1)
