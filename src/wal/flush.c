@@ -195,6 +195,7 @@ static void flush_place(struct wal *wal, struct wal_flush *flush)
     flush->used = WAL_FLUSH_HEADER_BYTES;
     flush->entry_count = wal->repeat_count;
     flush->state_count = 0;
+    flush->state_bytes = 0;
     flush->bypass_bytes = 0;
     flush->needs_durable = false;
     flush->is_due = false;
@@ -350,7 +351,8 @@ static bool gathering_has_space(const struct wal *wal,
         return false;
     }
     uint64_t left = space_left(wal, flush->file, flush->header.position, class);
-    bool is_full = class == WAL_CLASS_STATE && flush->state_count == WAL_STATE_ENTRIES_MAX;
+    bool is_full = class == WAL_CLASS_STATE && (flush->state_count == WAL_STATE_ENTRIES_MAX ||
+                                                flush->state_bytes + bytes > WAL_STATE_BYTES_MAX);
     return flush->used + bytes <= left &&
            flush->used + flush->bypass_bytes + bytes + block_bytes <= flush->capacity && !is_full &&
            flush->bypass_count < WAL_BYPASS_WRITES_MAX;
@@ -406,6 +408,8 @@ static void repeat_add(struct wal *wal, const struct wal_entry *entry)
     ASSERT(entry->parts[0].count + entry->parts[1].count <= WAL_STATE_PAYLOAD_BYTES_MAX);
 
     struct wal_repeat *repeat = &repeats_of(wal, wal->repeat_list)[flush->state_count++];
+    flush->state_bytes += (uint32_t)wal_entry_bytes(entry);
+    ASSERT(flush->state_bytes <= WAL_STATE_BYTES_MAX);
     repeat->entry = *entry;
     size_t count = 0;
     for (size_t part = 0; part < 2; part++) {

@@ -47,6 +47,7 @@ struct wal_flush {
     /* Number of entries that record a truncation, a log reset or the epoch (Raft's currentTerm).
      * The next WAL write repeats these entries for redundancy. */
     uint32_t state_count;
+    uint32_t state_bytes; /* The size of those entries. */
     uint32_t written;     /* For buffered appends: bytes already in the page cache. */
     bool needs_durable;   /* An entry in this WAL write must reach stable storage. */
     bool is_due;          /* Submit this WAL write as soon as possible. */

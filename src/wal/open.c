@@ -33,7 +33,7 @@ enum { RESUME_POINTS_PER_FILE_MAX = 66 };
 /* Space that a WAL flush needs besides its first entry's payload. */
 #define FLUSH_OVERHEAD_BYTES                                                                 \
     (WAL_FLUSH_HEADER_BYTES + WAL_ENTRY_HEADER_BYTES + WAL_SEGMENT_REF_BYTES + BLOCK_BYTES + \
-     INT64_C(1) * WAL_STATE_ENTRIES_MAX * (WAL_ENTRY_HEADER_BYTES + WAL_STATE_PAYLOAD_BYTES_MAX))
+     WAL_STATE_BYTES_MAX)
 
 /* Extra space in a WAL write buffer, so that its last entry can run past the target write size. */
 #define FLUSH_SLACK_BYTES (64 * KIB)

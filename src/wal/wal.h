@@ -111,8 +111,8 @@ enum wal_entry_kind {
 };
 
 /* Maximum payload of a WAL entry other than an append. Such payloads are copied, because the next
- * WAL write repeats these entries for redundancy. */
-#define WAL_STATE_PAYLOAD_BYTES_MAX 128
+ * WAL write repeats these entries for redundancy. It fits a u32 and the longest log name. */
+#define WAL_STATE_PAYLOAD_BYTES_MAX 264
 
 /** Return whether an entry of @kind truncates a log, resets it, or raises the lowest leader epoch
  * that the replica accepts. Such entries are rare and small. They are synced at once and repeated

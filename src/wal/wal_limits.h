@@ -40,6 +40,9 @@
  * redundancy. */
 #define WAL_STATE_ENTRIES_MAX 64
 
+/* Maximum size of those entries together. Each WAL file must keep this much space for repeats. */
+#define WAL_STATE_BYTES_MAX (12 * KIB)
+
 /* After this idle time the WAL writes a block with no new entries, which proves to recovery that
  * the previous write completed. */
 #define WAL_IDLE_MS_DEFAULT 10

@@ -62,15 +62,13 @@ enum pyr_err promise_write_initial(struct partition *partition, struct pyr_error
         return PYR_OK;
     }
     /* Replaying this promise is harmless, because recovery keeps the highest epoch. */
-    struct wal_entry entry = {.kind = WAL_ENTRY_PROMISE,
-                              .epoch = partition->epoch,
-                              .commit_lag = wal_commit_lag(0, 0)};
     uint8_t assignment[sizeof(uint32_t)];
-    if (sizeof assignment + strlen(partition->name) <= WAL_STATE_PAYLOAD_BYTES_MAX) {
-        put_le32(assignment, partition->assignment_epoch);
-        entry.parts[0] = (struct bytes){assignment, sizeof assignment};
-        entry.parts[1] = bytes_of_text(partition->name);
-    }
+    put_le32(assignment, partition->assignment_epoch);
+    struct wal_entry entry = {
+        .kind = WAL_ENTRY_PROMISE,
+        .epoch = partition->epoch,
+        .commit_lag = wal_commit_lag(0, 0),
+        .parts = {{assignment, sizeof assignment}, bytes_of_text(partition->name)}};
     enum pyr_err err = append_state_entry(partition, &entry, partition->offset_end, reterr);
     shard_kick(partition->shard);
     return err;

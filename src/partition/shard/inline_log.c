@@ -8,6 +8,9 @@
 
 enum { CACHE_SHARE = 3 }; /* Inline logs may take a third of the write cache. */
 
+ASSERT_STATIC(sizeof(uint32_t) + LOG_NAME_BYTES_MAX - 1 == WAL_STATE_PAYLOAD_BYTES_MAX,
+              "a replica's first WAL entry holds any name, and any name in it fits a log");
+
 bool inline_is_allowed(const struct shard *shard,
                        const char *name,
                        const struct partition_options *options)
@@ -16,8 +19,7 @@ bool inline_is_allowed(const struct shard *shard,
     return options->is_replicated && from > 0 && shard->partition_count + 1 >= from &&
            !flush_log_is_metadata(shard, name) &&
            shard->inline_logs.count + shard->creating_inline_count <
-               shard->options.cache_bytes_max / CACHE_SHARE / BLOCK_BYTES &&
-           sizeof(uint32_t) + strlen(name) <= WAL_STATE_PAYLOAD_BYTES_MAX;
+               shard->options.cache_bytes_max / CACHE_SHARE / BLOCK_BYTES;
 }
 
 bool inline_entry_decode(const struct wal_entry *entry, struct log_state *ret_state)

@@ -149,6 +149,27 @@ TEST(inspect, refuses_without_a_checkpoint)
     wal_case_deinit(&c);
 }
 
+TEST(inspect, the_repeats_of_the_largest_promises_fit_the_space_that_is_kept_for_them)
+{
+    static const uint8_t payload[WAL_STATE_PAYLOAD_BYTES_MAX];
+    struct wal_case c;
+    wal_case_init(&c);
+    wal_case_start(&c);
+    uint64_t position = 0;
+    for (uint64_t number = 1; number <= WAL_STATE_ENTRIES_MAX; number++) {
+        const struct wal_entry promise = {.kind = WAL_ENTRY_PROMISE,
+                                          .number = number,
+                                          .parts = {{payload, sizeof payload}}};
+        CHECK_INT(wal_append(c.wal, &promise, (struct wal_need){0}, &position, &c.error), PYR_OK);
+    }
+    wal_case_wait(&c, position);
+    wal_case_kill(&c);
+
+    CHECK_INT(wal_case_replay(&c), PYR_OK);
+    CHECK_INT(c.replayed_count, WAL_STATE_ENTRIES_MAX);
+    wal_case_deinit(&c);
+}
+
 /* The next flush repeats promised epochs and truncations, so that replay can recover them. Replay
  * returns each only once. */
 TEST(inspect, finds_promises_and_truncations_repeated)

@@ -518,6 +518,41 @@ TEST(loss, a_deleted_directory_gets_back_what_the_wal_has)
     }
 }
 
+/* A checkpoint lists a new log within milliseconds. Until then, only its first WAL entry does. */
+TEST(loss, a_new_log_with_the_longest_name_survives_the_loss_of_its_directory)
+{
+    struct fixture fixture;
+    char topic[TOPIC_NAME_BYTES_MAX + 1] = "";
+    char name[LOG_NAME_BYTES_MAX];
+    char dir[PATH_BYTES_MAX];
+    int32_t leader = -1;
+    memset(topic, 'n', TOPIC_NAME_BYTES_MAX);
+    (void)snprintf(name, sizeof name, "%s-0", topic);
+    (void)snprintf(dir, sizeof dir, "/data/%s", name);
+    fixture_start(&fixture, ASK_TOPIC, (struct sim_settings){0});
+    struct shard *shard = fixture_partition(&fixture)->shard;
+    uint64_t checkpoint_count = shard->checkpoint.count;
+    struct wire_message create = {.kind = WIRE_TOPIC_CREATE,
+                                  .as.topic_create = {.request = {{2}},
+                                                      .name = ask_text(topic),
+                                                      .partition_count = 1,
+                                                      .timeout_ms = 5000}};
+    CHECK_INT(fixture_ask(&fixture, create).as.outcome.error, PYR_OK);
+    while (!logs_find_by_name(shard, name) || logs_find_by_name(shard, name)->epoch_durable == 0) {
+        cluster_sim_run(fixture.cluster, NS_PER_US);
+    }
+    CHECK_INT(shard->checkpoint.count, checkpoint_count);
+    cluster_sim_crash(fixture.cluster, 0);
+
+    delete_matching(&fixture, "/data/nnn*/*");
+    CHECK_INT(disk_remove(cluster_sim_disk(fixture.cluster, 0), dir), 0);
+    resume_and_crash(&fixture);
+
+    CHECK(ask_partition(fixture.cluster, 0, topic, &fixture.log, &leader));
+    check_loss(&fixture, 0);
+    cluster_sim_destroy(fixture.cluster);
+}
+
 /* -- The WAL -- */
 
 /* Add or delete an ACL, and return how many there were before. */
