@@ -22,6 +22,7 @@
 #include "node/service/settings.h"
 #include "node/shard/health.h"
 #include "node/shard/metadata_view.h"
+#include "node/shard/referrals.h"
 #include "objstore/objstore.h"
 #include "partition/reshard.h"
 #include "profile/resources.h"
@@ -73,6 +74,7 @@ struct server {
     struct view_publisher views;
     struct heartbeat_outbox heartbeats;
     struct disk_space disk;
+    struct referrals referrals;
     struct remote_options remote;
     struct server_access access;
     struct seed_node *seeds; /* One element per configured node. */
@@ -353,6 +355,7 @@ static void node_fill(struct server *server)
         .views = &server->views,
         .heartbeats = &server->heartbeats,
         .disk = &server->disk,
+        .referrals = &server->referrals,
         .start_ns = io_now_mono_ns(server->io),
         .access = &server->access.control,
         .boot_id = io_random_seed(server->io),

@@ -87,6 +87,7 @@ enum problem_cause {
     CAUSE_ROLLED_BACK = 7,       /* The replica's disk has lost writes that it had acknowledged. */
     CAUSE_LEADER_LACKS_DATA = 8, /* The replica has committed records that its leader lacks. */
     CAUSE_BATCHES_REJECTED = 9,  /* A leader's batches are damaged, or do not fit the local log. */
+    CAUSE_ADVERTISED_ADDRESS = 10, /* Kafka clients do not arrive at the advertised address. */
 };
 
 /* The activity of a replica that repairs corrupt data, for which a diagnosis has advice too. */

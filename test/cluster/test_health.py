@@ -49,6 +49,22 @@ class Health(unittest.TestCase):
         for _ in range(12):
             self.assertIn("\nhealth: healthy", self.succeed("cluster", "status"))
 
+    def test_wrong_advertised_address(self):
+        """health: a Kafka client that cannot reach the advertised address is a problem, and the advice lets it write"""
+        self.start(1, {"network.kafka_advertised_address": "127.0.0.1:1"})
+        self.succeed("topic", "create", "orders")
+        producer = subprocess.Popen(["kcat", "-b", self.cluster.kafka_bootstrap, "-P", "-E", "-t", "orders"], text=True,
+                                    stdin=subprocess.PIPE, stderr=subprocess.DEVNULL)
+        self.addCleanup(harness.end_process, producer)
+        producer.stdin.write("arrived\n")
+        producer.stdin.close()
+
+        harness.wait_for("a finding", lambda: "address_unreachable" in self.cluster.type("why", "--json").stdout)
+
+        self.assertIn("are told 127.0.0.1:1.", self.cluster.health.problems()[0]["why"])
+        self.cluster.health.follow_advice(ADDRESS=self.cluster.kafka_bootstrap)
+        harness.wait_for("the record", lambda: self.succeed("consume", "orders") == "arrived\n")
+
     def test_refused_writes(self):
         """health: writes that the node keeps refusing show everywhere, with the error, until the cause is gone"""
         self.start(1)

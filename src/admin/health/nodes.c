@@ -444,6 +444,9 @@ static enum rule_id rule_of_problem(const struct reported_problem *problem)
     if (problem->cause == CAUSE_REMOTE_READ) {
         return problem->is_request ? RULE_REMOTE_REQUESTS_FAILING : RULE_REMOTE_WORK_FAILING;
     }
+    if (problem->cause == CAUSE_ADVERTISED_ADDRESS) {
+        return RULE_ADDRESS_UNREACHABLE;
+    }
     if (problem->cause == CAUSE_BATCHES_REJECTED) {
         return RULE_REPLICATION_FAILING;
     }

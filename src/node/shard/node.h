@@ -16,6 +16,7 @@ struct disk_space;
 struct feature;
 struct heartbeat_outbox;
 struct object_store;
+struct referrals;
 struct shard_msg;
 struct view_publisher;
 
@@ -125,6 +126,7 @@ struct broker_node {
     struct view_publisher *views; /* Lets all shards read the cluster metadata. */
     struct heartbeat_outbox *heartbeats; /* Collects the heartbeats of all shards. */
     struct disk_space *disk;             /* Tracks the free space for all shards. */
+    struct referrals *referrals;         /* Tracks whether Kafka clients reach the node. */
     struct access_control *access;       /* NULL turns off authentication and quotas. */
     uint64_t boot_id;                    /* Random; chosen at each process start. */
     uint64_t start_ns;                   /* When the process started, on the monotonic clock. */

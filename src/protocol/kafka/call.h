@@ -184,7 +184,10 @@ void kafka_disconnect(struct kafka_call *call, const char *reason);
 /** Return whether @node, which may be NULL, has the listener that the client of @call uses. */
 bool kafka_node_is_listed(struct kafka_call *call, const struct cluster_node *node);
 
-/** Split the address of that listener on @node into a copy of its host, and its port. */
+/** Record that the response of @call sends its client to the node @id, and to no other. */
+void kafka_note_referral(struct kafka_call *call, struct node_id id);
+
+/** Split the address of the client's listener on @node into a copy of its host, and its port. */
 void kafka_node_address(struct kafka_call *call,
                         const struct cluster_node *node,
                         struct bytes *ret_host,

@@ -190,6 +190,7 @@ static void fill_coordinator(struct kafka_call *call, struct kafka_find_coordina
     } else if (node) {
         result->node_id = (int32_t)node->id.value;
         kafka_node_address(call, node, &result->host, &result->port);
+        kafka_note_referral(call, node->id);
     } else {
         result->error_code = KAFKA_COORDINATOR_NOT_AVAILABLE;
         result->error_message = explain_absence(call, topic, result->key);

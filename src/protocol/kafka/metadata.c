@@ -189,6 +189,32 @@ void kafka_node_address(struct kafka_call *call,
     *ret_port = colon ? (uint16_t)strtoul(colon + 1, NULL, 10) : -1;
 }
 
+/* Return the address of the client's listener on this node, or no bytes if it is not known yet. */
+static struct bytes own_address(struct kafka_call *call)
+{
+    const struct cluster_node *self =
+        view_node(service_metadata(call->broker), broker_node_of(call->broker)->self.node);
+
+    return self ? address_of(call, self) : (struct bytes){0};
+}
+
+void kafka_note_arrival(struct kafka_call *call)
+{
+    const struct bytes address = own_address(call);
+
+    if (address.count > 0) {
+        call_state_of(call)->session->has_arrived = true;
+        referrals_on_arrival(call->broker, address);
+    }
+}
+
+void kafka_note_referral(struct kafka_call *call, struct node_id id)
+{
+    if (node_id_equal(id, broker_node_of(call->broker)->self.node)) {
+        referrals_add(call->broker, &call_state_of(call)->session->referrals, own_address(call));
+    }
+}
+
 /* Return whether to send the response. If @view, this node's metadata, is stale, close the
  * connection so that the client asks another node. The stale response is still sent before the
  * close, unless no metadata is loaded yet or @implies_absence is set. That flag means that the
@@ -323,6 +349,29 @@ static void wanted_fill(struct kafka_call *call,
     row->topic_id = wanted->id;
 }
 
+/* Return the node that leads all partitions in @response, or the id 0 if there is none. A client
+ * that is told of a missing topic or leader has a reason of its own to ask again. */
+static struct node_id only_leader(const struct kafka_metadata_response *response)
+{
+    struct node_id leader = {0};
+
+    for (uint32_t index = 0; index < response->topics_count; index++) {
+        const struct kafka_metadata_response_topic *topic = &response->topics[index];
+        if (topic->error_code != KAFKA_NONE) {
+            return (struct node_id){0};
+        }
+        for (uint32_t number = 0; number < topic->partitions_count; number++) {
+            const struct kafka_metadata_response_partition *row = &topic->partitions[number];
+            bool has_other_leader = leader.value != 0 && row->leader_id != leader.value;
+            if (row->error_code != KAFKA_NONE || has_other_leader) {
+                return (struct node_id){0};
+            }
+            leader.value = row->leader_id;
+        }
+    }
+    return leader;
+}
+
 static void respond(struct kafka_call *call)
 {
     const struct metadata_view *view = service_metadata(call->broker);
@@ -347,6 +396,9 @@ static void respond(struct kafka_call *call)
     }
     for (uint32_t index = 0; index < lookup->topic_count; index++) {
         wanted_fill(call, view, &lookup->topics[index], &rows[index]);
+    }
+    if (!lookup->is_all) {
+        kafka_note_referral(call, only_leader(response));
     }
 }
 

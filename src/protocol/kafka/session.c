@@ -192,6 +192,14 @@ static const char *check_login(const struct call_state *state)
     return has_expired ? "the login has expired, and the client did not reauthenticate" : NULL;
 }
 
+/* Return whether clients send requests of the API @key to their bootstrap server. */
+static bool is_bootstrap_api(int16_t key)
+{
+    return key == KAFKA_API_ApiVersions || key == KAFKA_API_SaslHandshake ||
+           key == KAFKA_API_SaslAuthenticate || key == KAFKA_API_Metadata ||
+           key == KAFKA_API_FindCoordinator || key == KAFKA_API_InitProducerId;
+}
+
 static void start(struct call_state *state)
 {
     struct kafka_call *call = &state->call;
@@ -211,6 +219,9 @@ static void start(struct call_state *state)
     if (refusal) {
         reject(state, refusal);
         return;
+    }
+    if (!state->session->has_arrived && !is_bootstrap_api(state->header.key)) {
+        kafka_note_arrival(call);
     }
     struct pyr_error error;
     call_charge(state);

@@ -15,6 +15,7 @@
 #include <setjmp.h>
 
 #include "node/service/partition_ops.h"
+#include "node/shard/referrals.h"
 #include "protocol/kafka/call.h"
 #include "protocol/kafka/codec.h"
 #include "protocol/kafka/hash_set.h"
@@ -48,6 +49,9 @@ struct kafka_session {
     uint32_t watch_count; /* The pending watches of this and of earlier fetch sessions. */
     struct fetch_budget watch_budget; /* What they may read. Empty unless a Fetch waits. */
     struct share_closers share_closers;
+
+    struct referral_series referrals;
+    bool has_arrived; /* The client has sent a request that is not a part of its bootstrap. */
 
     const char *mechanism; /* Chosen by SaslHandshake, or NULL. */
     bool has_bare_sasl;    /* After SaslHandshake v0, SASL messages come without a Kafka header. */
@@ -107,6 +111,11 @@ kafka_step_fn *kafka_handler_of(int32_t key);
 /** Send the responses that are ready, and start the queued requests that no longer have to wait.
  * This may free any request of @session, and @session itself if its connection has closed. */
 void kafka_session_advance(struct kafka_session *session);
+
+/* -- metadata.c -- */
+
+/** Record that the client of @call has reached this node (node/shard/referrals.h). */
+void kafka_note_arrival(struct kafka_call *call);
 
 /* -- handshake.c -- */
 

@@ -232,6 +232,7 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
         err = identity_start(&node->dir, (struct node_id){node->number + 1}, cluster->seed_count,
                              &node->identity, reterr);
     }
+    node->referrals = (struct referrals){0};
     node->node = (struct broker_node){
         .features = cluster->options.features ? *cluster->options.features : all_features,
         .dir = &node->dir,
@@ -240,6 +241,7 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
         .views = &node->views,
         .heartbeats = &node->heartbeats,
         .disk = &node->space,
+        .referrals = &node->referrals,
         .start_ns = cluster->now_ns,
         .access = cluster->options.access,
         .boot_id = prng_next(&cluster->prng),

@@ -11,6 +11,7 @@
 #include "node/feature/task.h"
 #include "node/peer/node_heartbeat.h"
 #include "node/service/client_memory.h"
+#include "node/shard/referrals.h"
 #include "node/shard/shard_msg.h"
 #include "sim/cluster/cluster.h"
 
@@ -84,6 +85,7 @@ struct cluster_sim_node {
     struct view_publisher views;
     struct heartbeat_outbox heartbeats;
     struct disk_space space;
+    struct referrals referrals;
     struct broker_node node;
     struct cluster_sim_broker brokers[CLUSTER_SIM_SHARDS_MAX];
     struct cluster_sim_connection *connection; /* For cluster_sim_request() and its like. */

@@ -66,6 +66,11 @@ uint32_t broker_index(const struct broker_shard *broker)
     return 0;
 }
 
+void kafka_note_arrival(struct kafka_call *call)
+{
+    (void)call;
+}
+
 void kafka_list_features(struct kafka_call *call)
 {
     (void)call;

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tests of Kafka's Metadata request on a simulated cluster. Covers protocol/kafka/metadata.c. */
+/* Tests of Kafka's Metadata request on a simulated cluster. Covers protocol/kafka/metadata.c and
+ * node/shard/referrals.c. */
 #include "base/time_units.h"
 #include "lib/case.h"
 #include "node/broker_shard.h"
+#include "node/shard/health.h"
 #include "node/shard/metadata_view.h"
 #include "sim/cluster/client.h"
 #include "sim/cluster/kafka_client.h"
@@ -262,5 +264,85 @@ TEST(kafka_metadata, drops_a_stopping_node_at_once_and_lists_it_after_its_restar
     cluster_sim_start(cluster, gone);
     cluster_sim_run(cluster, NS_PER_S);
     CHECK_INT(ask_for(cluster, asked, ASK_TOPIC, false).broker_count, NODES);
+    cluster_sim_destroy(cluster);
+}
+
+/* -- The advertised address -- */
+
+enum verdict { VERDICT_HEALTHY, VERDICT_WARNING, VERDICT_PROBLEM };
+
+/* How a client behaves for twenty seconds. */
+struct polling {
+    int16_t api;
+    const char *topic; /* NULL for all. */
+    uint64_t pause_s;
+    bool reconnects;
+};
+
+static void ignore_response(void *ctx,
+                            const struct kafka_header *header,
+                            union kafka_response *response)
+{
+    (void)ctx;
+    (void)header;
+    (void)response;
+}
+
+static enum verdict poll_single_node(struct cluster_sim *cluster, struct polling polling)
+{
+    struct answer answer = {0};
+    struct kafka_client client = {.on_response = ignore_response,
+                                  .on_close = on_close,
+                                  .ctx = &answer};
+    struct kafka_metadata_request_topic topic = {0};
+    union kafka_request request;
+
+    memset(&request, 0, sizeof request);
+    if (polling.api == KAFKA_API_FindCoordinator) {
+        request.find_coordinator.key = ask_text("readers");
+    } else if (polling.topic) {
+        topic.name = ask_text(polling.topic);
+        request.metadata = (struct kafka_metadata_request){.topics = &topic, .topics_count = 1};
+    }
+    for (uint64_t time_s = 0; time_s < 20; time_s += polling.pause_s) {
+        CHECK(client.connection || kafka_client_connect(&client, cluster, 0, 0));
+        kafka_client_send(&client, polling.api, 1, &request);
+        cluster_sim_run(cluster, polling.pause_s * NS_PER_S);
+        if (polling.reconnects) {
+            kafka_client_disconnect(&client);
+        }
+    }
+    kafka_client_disconnect(&client);
+    kafka_client_deinit(&client);
+
+    struct broker_shard *broker = cluster_sim_broker(cluster, 0, 0);
+    if (health_problem_count(broker, true) > 0) {
+        return VERDICT_PROBLEM;
+    }
+    return health_last_error(broker, "address_unused") ? VERDICT_WARNING : VERDICT_HEALTHY;
+}
+
+TEST(kafka_metadata, reports_clients_that_keep_asking_and_never_arrive)
+{
+    static const struct {
+        struct polling polling;
+        enum verdict verdict;
+    } steps[] = {
+        {{KAFKA_API_Metadata, ASK_TOPIC, 1, false}, VERDICT_PROBLEM},
+        {{KAFKA_API_Metadata, NULL, 1, false}, VERDICT_HEALTHY},
+        {{KAFKA_API_Metadata, "missing", 1, false}, VERDICT_HEALTHY},
+        {{KAFKA_API_Metadata, ASK_TOPIC, 5, false}, VERDICT_HEALTHY},
+        {{KAFKA_API_Metadata, ASK_TOPIC, 5, true}, VERDICT_HEALTHY},
+        {{KAFKA_API_Metadata, ASK_TOPIC, 2, true}, VERDICT_WARNING},
+        {{KAFKA_API_FindCoordinator, NULL, 1, false}, VERDICT_PROBLEM},
+        {{KAFKA_API_ListGroups, NULL, 5, false}, VERDICT_HEALTHY}, /* A client arrives. */
+        {{KAFKA_API_Metadata, ASK_TOPIC, 1, false}, VERDICT_HEALTHY},
+    };
+    struct cluster_sim *cluster = cluster_sim_bootstrap(1, 1);
+    CHECK_INT(ask_create(cluster, 1, ASK_TOPIC, 1), PYR_OK);
+
+    for (size_t index = 0; index < COUNT_OF(steps); index++) {
+        CHECK_INT(poll_single_node(cluster, steps[index].polling), steps[index].verdict);
+    }
     cluster_sim_destroy(cluster);
 }
