@@ -11,13 +11,21 @@
 #include "io/mirror.h"
 #include "io/ops.h"
 
-/* A wall clock that is further behind than this has not been set, or is wrong. */
-#define WALL_BEHIND_MS_MAX INT64_C(3600000)
+/* After a step back by up to this much, the file keeps the higher skew, unless no skew is left.
+ * This is also the margin for comparing a wall clock with an earlier skew. */
+#define SMALL_STEP_MS_MAX INT64_C(3600000)
 
 /* The file starts with these bytes, the last four of which are its version. */
 static const uint8_t clock_file_head[] = {'P', 'C', 'L', 'K', 1, 0, 0, 0};
 
-enum { CLOCK_AT_TIME = 8, CLOCK_AT_SKEW = 16, CLOCK_AT_CRC = 24, CLOCK_FILE_BYTES = 28 };
+enum {
+    CLOCK_AT_TIME = 8,
+    CLOCK_AT_SKEW = 16,
+    CLOCK_AT_LAST_SKEW = 24,
+    CLOCK_AT_HIGHEST_SKEW = 32,
+    CLOCK_AT_CRC = 40,
+    CLOCK_FILE_BYTES = 44,
+};
 
 static int64_t boot_clock_ms(struct io *io)
 {
@@ -101,7 +109,7 @@ static enum pyr_err decode_clock_file(void *ctx,
                                       const char *path,
                                       struct pyr_error *reterr)
 {
-    struct expiry_clock *clock = ctx;
+    struct expiry_clock_file *saved = ctx;
     const struct bytes body = {file.data, CLOCK_AT_CRC};
 
     if (file.count != CLOCK_FILE_BYTES ||
@@ -109,9 +117,33 @@ static enum pyr_err decode_clock_file(void *ctx,
         get_le32(file.data + CLOCK_AT_CRC) != checksum_crc32c(0, body)) {
         return err_set(reterr, PYR_ERR_CORRUPT, "'%s' is damaged", path);
     }
-    clock->saved_ms = (int64_t)get_le64(file.data + CLOCK_AT_TIME);
-    clock->saved_skew_ms = (int64_t)get_le64(file.data + CLOCK_AT_SKEW);
+    saved->time_ms = (int64_t)get_le64(file.data + CLOCK_AT_TIME);
+    saved->skew_ms = (int64_t)get_le64(file.data + CLOCK_AT_SKEW);
+    saved->last_skew_ms = (int64_t)get_le64(file.data + CLOCK_AT_LAST_SKEW);
+    saved->highest_skew_ms = (int64_t)get_le64(file.data + CLOCK_AT_HIGHEST_SKEW);
     return PYR_OK;
+}
+
+/* Return whether the wall clock has gone back from @earlier_skew_ms, and seems to have returned
+ * there now that it has @skew_ms. */
+static bool may_have_returned(const struct expiry_clock_file *saved,
+                              int64_t earlier_skew_ms,
+                              int64_t skew_ms)
+{
+    bool was_behind = saved->skew_ms < earlier_skew_ms - SMALL_STEP_MS_MAX;
+
+    return was_behind && skew_ms >= earlier_skew_ms - SMALL_STEP_MS_MAX;
+}
+
+/* Return whether the wall clock has advanced since the file was saved only because time passed. */
+static bool can_measure_downtime(struct io *io)
+{
+    const struct expiry_clock_file *saved = &io->expiry_clock.saved;
+    int64_t skew_ms = expiry_clock_skew_ms(io);
+    bool was_set = expiry_clock_now_ms(io) + saved->skew_ms >= EXPIRY_CLOCK_MS_MIN;
+
+    return was_set && !may_have_returned(saved, saved->last_skew_ms, skew_ms) &&
+           !may_have_returned(saved, saved->highest_skew_ms, skew_ms);
 }
 
 enum pyr_err expiry_clock_load(struct io *io,
@@ -127,7 +159,7 @@ enum pyr_err expiry_clock_load(struct io *io,
                                      .is_read_only = is_read_only,
                                      .bytes_max = CLOCK_FILE_BYTES,
                                      .check = decode_clock_file,
-                                     .ctx = clock};
+                                     .ctx = &clock->saved};
     struct io_mirror_contents contents;
     struct pyr_error error;
 
@@ -138,30 +170,49 @@ enum pyr_err expiry_clock_load(struct io *io,
     } else if (err_is_shortage(err)) {
         return err_set(reterr, err, "%s", error.message);
     } else if (err != PYR_ERR_NOT_FOUND) {
-        clock->saved_skew_ms = -EXPIRY_CLOCK_MS_MAX; /* As if the wall clock had not been set. */
+        clock->saved.skew_ms = -EXPIRY_CLOCK_MS_MAX; /* As if the wall clock had not been set. */
     }
-    expiry_clock_advance(io, MAX(clock->saved_ms, EXPIRY_CLOCK_MS_MIN));
-
-    /* A wall clock that was behind may have been corrected since, which is not downtime. */
-    bool can_measure_downtime = clock->saved_skew_ms >= -WALL_BEHIND_MS_MAX;
-    if (can_measure_downtime) {
-        int64_t estimate_ms = io_now_wall_ms(io) - MAX(clock->saved_skew_ms, 0); /* CLK-1 */
+    expiry_clock_advance(io, MAX(clock->saved.time_ms, EXPIRY_CLOCK_MS_MIN));
+    if (can_measure_downtime(io)) {
+        int64_t estimate_ms = io_now_wall_ms(io) - clock->saved.skew_ms; /* CLK-1 */
         clock->estimate_offset_ms = estimate_ms - boot_clock_ms(io);
     }
     return PYR_OK;
 }
 
+/* Return what the file should contain now. */
+static struct expiry_clock_file current_clock_file(struct io *io)
+{
+    struct expiry_clock_file file = io->expiry_clock.saved;
+    int64_t skew_ms = expiry_clock_skew_ms(io);
+
+    file.time_ms = expiry_clock_now_ms(io);
+    if (skew_ms < file.skew_ms - SMALL_STEP_MS_MAX) {
+        file.last_skew_ms = file.skew_ms;
+        file.highest_skew_ms = MAX(file.highest_skew_ms, file.skew_ms);
+        file.skew_ms = skew_ms;
+    } else if (skew_ms > file.skew_ms || skew_ms == 0) {
+        file.skew_ms = skew_ms;
+    }
+    return file;
+}
+
+void expiry_clock_forget_steps(struct io *io)
+{
+    /* The old time makes the next save due. */
+    io->expiry_clock.saved = (struct expiry_clock_file){.time_ms = EXPIRY_CLOCK_MS_MIN};
+}
+
 bool expiry_clock_needs_save(struct io *io, int64_t age_ms_max)
 {
-    const struct expiry_clock *clock = &io->expiry_clock;
-
     if (!expiry_clock_is_confirmed(io)) {
         return false; /* The skew still includes the downtime. */
     }
-    int64_t skew_ms = expiry_clock_skew_ms(io);
-    bool has_changed = llabs(skew_ms - clock->saved_skew_ms) > CLOCK_TOLERANCE_MS;
-    bool is_old = expiry_clock_now_ms(io) - clock->saved_ms > age_ms_max;
-    return has_changed || (skew_ms != 0 && is_old);
+    const struct expiry_clock_file *saved = &io->expiry_clock.saved;
+    const struct expiry_clock_file current = current_clock_file(io);
+    bool has_changed = llabs(current.skew_ms - saved->skew_ms) > CLOCK_TOLERANCE_MS;
+    bool is_old = saved->time_ms != 0 && current.time_ms - saved->time_ms > age_ms_max;
+    return has_changed || is_old;
 }
 
 enum pyr_err expiry_clock_save(struct io *io, const char *dir, struct pyr_error *reterr)
@@ -172,16 +223,16 @@ enum pyr_err expiry_clock_save(struct io *io, const char *dir, struct pyr_error 
                                      .dir = dir,
                                      .name = EXPIRY_CLOCK_FILE_NAME,
                                      .reserves_space = true};
-    int64_t now_ms = expiry_clock_now_ms(io);
-    int64_t skew_ms = expiry_clock_skew_ms(io);
+    const struct expiry_clock_file current = current_clock_file(io);
     uint8_t file[CLOCK_FILE_BYTES];
 
     memcpy(file, clock_file_head, sizeof clock_file_head);
-    put_le64(file + CLOCK_AT_TIME, (uint64_t)now_ms);
-    put_le64(file + CLOCK_AT_SKEW, (uint64_t)skew_ms);
+    put_le64(file + CLOCK_AT_TIME, (uint64_t)current.time_ms);
+    put_le64(file + CLOCK_AT_SKEW, (uint64_t)current.skew_ms);
+    put_le64(file + CLOCK_AT_LAST_SKEW, (uint64_t)current.last_skew_ms);
+    put_le64(file + CLOCK_AT_HIGHEST_SKEW, (uint64_t)current.highest_skew_ms);
     put_le32(file + CLOCK_AT_CRC, checksum_crc32c(0, (struct bytes){file, CLOCK_AT_CRC}));
     TRY(io_mirror_write(&mirror, (struct bytes){file, sizeof file}, reterr));
-    io->expiry_clock.saved_ms = now_ms;
-    io->expiry_clock.saved_skew_ms = skew_ms;
+    io->expiry_clock.saved = current;
     return PYR_OK;
 }

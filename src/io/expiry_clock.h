@@ -9,6 +9,10 @@
  * the skew. It is saved in the file pyralog.clock, or the next start would take it for downtime. A
  * data directory that has never seen a step has no such file.
  *
+ * A wall clock that has gone back may return while the process is stopped, and that is not downtime
+ * either. The file therefore also has skews that the wall clock has gone back from. A downtime
+ * counts only if a return to one of them cannot explain it.
+ *
  * At startup, the clock resumes at the latest time that the file or any log has recorded. The time
  * that includes the downtime is only an estimate until the owner confirms it. An embedded store or
  * a single node does that at once, and other nodes ask their peers (node/peer/cluster_clock.h).
@@ -31,15 +35,24 @@
 #define EXPIRY_CLOCK_MS_MIN INT64_C(1735689600000)
 #define EXPIRY_CLOCK_MS_MAX INT64_C(253370764800000)
 
+/* The contents of the file. All fields are 0 if there is none. */
+struct expiry_clock_file {
+    int64_t time_ms;
+    int64_t skew_ms;
+    /* The last and the highest skew that the wall clock has gone back from. Either can belong to
+     * the correct time: the first if the clock was once ahead, the second if it went back twice. */
+    int64_t last_skew_ms;
+    int64_t highest_skew_ms;
+};
+
 /* A part of struct io. Only expiry_clock.c uses the fields. */
 struct expiry_clock {
     /* The expiry clock minus the boot clock, or 0 if no data directory has been opened. */
     _Atomic int64_t offset_ms;
     int64_t estimate_offset_ms; /* The same, if the estimated downtime is right. */
     _Atomic bool is_confirmed;
-    int64_t loaded_ms;     /* The boot clock when the data directory was opened. */
-    int64_t saved_ms;      /* The time in the file. */
-    int64_t saved_skew_ms; /* The skew in the file. */
+    int64_t loaded_ms; /* The boot clock when the data directory was opened. */
+    struct expiry_clock_file saved;
 };
 
 /** Start the clock of the data directory @dir, unconfirmed. If both copies of its file are
@@ -75,7 +88,10 @@ int64_t expiry_clock_uptime_ms(struct io *io);
  * corrections do not add up to a skew. */
 void expiry_clock_align(struct io *io);
 
-/** Return whether the skew has changed, or there is one and the file is over @age_ms_max old. */
+/** Forget all skews of the file. Only the thread that saves the clock may call this. */
+void expiry_clock_forget_steps(struct io *io);
+
+/** Return whether the skew has changed, or the file exists and is over @age_ms_max old. */
 bool expiry_clock_needs_save(struct io *io, int64_t age_ms_max);
 
 /** Durably replace the clock's file in the data directory @dir. Blocks. */

@@ -21,6 +21,9 @@ void shard_clock_start(struct shard *shard)
     }
     if (shard->options.accepts_clock_step) {
         expiry_clock_confirm(io, io_now_wall_ms(io));
+        if (shard->options.index == 0) {
+            expiry_clock_forget_steps(io);
+        }
     } else if (!has_peers) {
         expiry_clock_confirm(io, expiry_clock_estimate_ms(io));
     }

@@ -372,6 +372,51 @@ TEST(expiry_clock, expires_what_was_written_during_a_wrong_step)
     check_lives_for_a_week(reboot_after);
 }
 
+/* CLK-1 */
+TEST(expiry_clock, remembers_a_step_across_runs_with_a_stale_clock)
+{
+    site_open(1, 0);
+    create_everything();
+    step_clocks(YEAR_MS);
+    reboot_after(-30 * DAY_MS);
+    reboot_after(-30 * DAY_MS);
+    reboot_after(40 * DAY_MS);
+    reboot_after(40 * DAY_MS); /* The stale clocks have hidden 20 days of downtime. */
+    check_lives_for_a_week(reboot_after);
+}
+
+TEST(expiry_clock, tells_a_stale_clock_from_a_corrected_one)
+{
+    site_open(1, 0);
+    step_clocks(YEAR_MS);
+    step_clocks(-YEAR_MS);
+    reboot_after(-30 * DAY_MS);
+    create_everything();
+    reboot_after(30 * DAY_MS);
+    check_lives_for_a_week(reboot_after);
+}
+
+TEST(expiry_clock, counts_downtime_after_a_boot_in_the_future_is_corrected)
+{
+    for (int32_t nodes = 1; nodes <= 3; nodes += 2) {
+        site_open(nodes, YEAR_MS);
+        create_everything();
+        step_clocks(-YEAR_MS);
+        check_lives_for_a_week(reboot_after);
+    }
+}
+
+TEST(expiry_clock, ignores_the_return_from_a_small_step_back)
+{
+    site_open(1, 0);
+    step_clocks(DAY_MS);
+    int64_t before_ms = expiry_clock_now_ms(io_on(0));
+    step_clocks(-HOUR_MS / 2);
+    reboot_after(HOUR_MS / 2 + DAY_MS);
+    CHECK_INT((expiry_clock_now_ms(io_on(0)) - before_ms) / 60000, DAY_MS / 60000);
+    cluster_sim_destroy(site.cluster);
+}
+
 TEST(expiry_clock, counts_no_downtime_if_its_file_is_damaged)
 {
     site_open(1, 0);
