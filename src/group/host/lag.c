@@ -69,8 +69,7 @@ static uint32_t collect_group(const struct groups *groups,
         if (lag > 0) {
             const struct row_key key = offsets_row_key(name, &offset);
             const struct lag_position position = {partition->log, offset.offset, end};
-            uint64_t lag_ns =
-                time_lag_ns(time_lags, row_key_bytes(&key), &position, broker->now_ns);
+            uint64_t lag_ns = time_lag_ns(time_lags, row_key_bytes(&key), &position, broker);
             row.lag_ns = MAX(lag_ns, row.lag_ns);
         }
     }

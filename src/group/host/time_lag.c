@@ -9,6 +9,12 @@
 #include "node/shard/metadata_view.h"
 #include "record/batch.h"
 
+/* Producers take timestamps from their wall clocks, so the expiry clock is no use here. */
+static int64_t age_of_timestamp_ms(struct io *io, int64_t timestamp_ms)
+{
+    return MAX(io_now_wall_ms(io) - MAX(timestamp_ms, 0), 1);
+}
+
 /* -- On a partition's leader -- */
 
 /* Serves one OP_LAG. */
@@ -115,7 +121,8 @@ static enum task_result take_unread_batch(struct task *task)
     }
     int64_t timestamp_ms = (int64_t)get_be64(header + BATCH_MAX_TIMESTAMP_POSITION);
     if (timestamp_ms >= 0) {
-        result->age_ms = MAX(io_now_wall_ms(task->broker->io) - timestamp_ms, 1);
+        result->timestamp_ms = timestamp_ms;
+        result->age_ms = age_of_timestamp_ms(task->broker->io, timestamp_ms);
     }
     result->retention_percent = retention_percent(task->hosted, search->offset, result->age_ms);
     return TASK_DONE;
@@ -163,9 +170,9 @@ void time_lag_start(struct hosted_partition *hosted, struct op *op)
 struct lag_sample {
     struct lag_position current;
     struct lag_position measured;
-    int64_t age_ms; /* The leader's answer for `measured`, or -1. */
-    uint64_t measured_ns;
-    uint64_t due_ns; /* The earliest time of the next measurement. */
+    int64_t age_ms;       /* The leader's answer for `measured`, or -1. */
+    int64_t timestamp_ms; /* Of the record that has this age. */
+    uint64_t due_ns;      /* The earliest time of the next measurement. */
 };
 
 /* Measures the samples that are due, in the order of their keys. */
@@ -217,10 +224,10 @@ static bool sample_is_due(const struct lag_sample *sample, struct broker_shard *
 uint64_t time_lag_ns(struct time_lags *lags,
                      struct bytes key,
                      const struct lag_position *position,
-                     uint64_t now_ns)
+                     const struct broker_shard *broker)
 {
     /* A consumer that keeps up lags only for moments, which are not worth a read. */
-    struct lag_sample sample = {.age_ms = -1, .due_ns = now_ns + NS_PER_S};
+    struct lag_sample sample = {.age_ms = -1, .due_ns = broker->now_ns + NS_PER_S};
     struct kv_view view;
 
     if (kv_map_get(&lags->samples, key, &view)) {
@@ -229,11 +236,10 @@ uint64_t time_lag_ns(struct time_lags *lags,
     sample.current = *position;
     put_sample(lags, key, &sample, lags->pass);
 
-    uint64_t lag_ns = (uint64_t)MAX(sample.age_ms, 0) * NS_PER_MS;
     if (has_same_record(&sample)) {
-        lag_ns += now_ns - sample.measured_ns;
+        return (uint64_t)age_of_timestamp_ms(broker->io, sample.timestamp_ms) * NS_PER_MS;
     }
-    return lag_ns;
+    return (uint64_t)MAX(sample.age_ms, 0) * NS_PER_MS;
 }
 
 static enum task_result ask_for_age(struct task *task)
@@ -271,7 +277,7 @@ static enum task_result store_age(struct task *task)
     struct lag_sample sample = sample_of(&view);
     if (response->op.status == STATUS_OK && response->result.lag_response.age_ms >= 0) {
         sample.measured = refresh->asked;
-        sample.measured_ns = task->broker->now_ns;
+        sample.timestamp_ms = response->result.lag_response.timestamp_ms;
         sample.age_ms = response->result.lag_response.age_ms;
     }
     uint64_t wait_s = MAX(lags->samples.count / LAG_REFRESHES_PER_S, LAG_REFRESH_S_MIN);

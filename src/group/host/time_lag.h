@@ -5,7 +5,7 @@
  * Only a partition's leader can tell that age, which takes a read (OP_LAG). Tools ask the leader
  * themselves. For the metrics, each shard remembers the answers for the groups that it coordinates,
  * and one task refreshes them in turn. A group that has stopped costs no further reads, because its
- * lag simply grows with the clock.
+ * lag follows from the timestamp of the same record.
  *
  * Threads: the shard's thread.
  */
@@ -33,7 +33,7 @@ struct lag_position {
 uint64_t time_lag_ns(struct time_lags *lags,
                      struct bytes key,
                      const struct lag_position *position,
-                     uint64_t now_ns);
+                     const struct broker_shard *broker);
 
 /** Forget the offsets that time_lag_ns has not seen since the last call, and start to measure those
  * that are due. */

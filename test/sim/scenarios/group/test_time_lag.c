@@ -108,8 +108,13 @@ TEST(time_lag, is_the_age_of_the_oldest_unread_record)
         uint64_t lag_s = lag_metric_after(&readers, 5);
         CHECK_INT(lag_s / 100, 50);
         CHECK(lag_metric_after(&readers, 3) > lag_s);
+        for (int32_t number = 0; number < nodes; number++) {
+            cluster_sim_step_clock(test.cluster, number, 2000 * (int64_t)MS_PER_S);
+        }
+        CHECK_INT(lag_metric_after(&readers, 1) / 100, 70);
+        CHECK_INT(ask_lag(&test, 0).age_ms / 100000, 70);
         commit_offset(&test, &readers, 1);
-        CHECK_INT(lag_metric_after(&readers, 4) / 100, 10);
+        CHECK_INT(lag_metric_after(&readers, 4) / 100, 30);
         commit_offset(&test, &readers, 2);
         CHECK_INT(lag_metric_after(&readers, 1), 0);
         CHECK_INT(ask_lag(&test, 2).age_ms, 0);
