@@ -216,6 +216,16 @@ static void warn_of_inodes(struct broker_shard *broker)
 
 /* -- Surveys -- */
 
+/* Return the space to keep free for snapshots. No records are deleted for one that cannot fit. */
+static int64_t space_for_snapshots(struct broker_shard *broker, const struct disk_survey *survey)
+{
+    const struct disk_space *space = broker->node->disk;
+    int64_t attainable_bytes = disk_space_free_bytes(space) + survey->trimmable_bytes;
+    bool can_fit = attainable_bytes >= survey->snapshot_bytes + (3 * space->reserve_bytes / 2);
+
+    return disk_policy_deletes(broker) && can_fit ? survey->snapshot_bytes : 0;
+}
+
 static void finish_survey(struct broker_shard *broker)
 {
     struct disk_monitor *monitor = &broker->node->disk->monitor;
@@ -226,6 +236,7 @@ static void finish_survey(struct broker_shard *broker)
     }
     monitor->is_surveying = false;
     monitor->trimmable_bytes = survey.trimmable_bytes;
+    broker->node->disk->snapshot_bytes = space_for_snapshots(broker, &survey);
     if (logs && monitor->low_since_ns > 0) {
         disk_trim(broker, &survey, logs, monitor->low_since_ns);
     }

@@ -51,6 +51,13 @@ int64_t disk_space_free_bytes(const struct disk_space *space)
     return MAX(bytes, 0);
 }
 
+int64_t disk_space_low_bytes(const struct disk_space *space)
+{
+    int64_t snapshot_bytes = space->snapshot_bytes;
+
+    return space->reserve_bytes + MAX(space->reserve_bytes, snapshot_bytes);
+}
+
 int64_t disk_space_resume_bytes(const struct disk_space *space)
 {
     return space->reserve_bytes + space->reserve_bytes / 4;
@@ -151,7 +158,9 @@ static void measure_done(struct io_job *job)
 /* Each limit comes before one at which the node warns, alerts, or purges deleted topics. */
 static bool is_tight(const struct disk_space *space)
 {
-    return is_below(space, MAX(3 * space->reserve_bytes, (int64_t)space->total_bytes / 8));
+    int64_t tight_bytes = disk_space_low_bytes(space) + space->reserve_bytes;
+
+    return is_below(space, MAX(tight_bytes, (int64_t)space->total_bytes / 8));
 }
 
 static void update_state(struct broker_shard *broker)
@@ -159,7 +168,7 @@ static void update_state(struct broker_shard *broker)
     struct disk_space *space = broker->node->disk;
     _Atomic uint8_t *own = &space->states[broker->node->self.node.value];
     bool was_full = (*own & ~DISK_TIGHT) >= DISK_FULL;
-    enum disk_state state = is_below(space, 2 * space->reserve_bytes) ? DISK_LOW : DISK_OK;
+    enum disk_state state = is_below(space, disk_space_low_bytes(space)) ? DISK_LOW : DISK_OK;
     if (is_below(space, was_full ? disk_space_resume_bytes(space) : space->reserve_bytes)) {
         state = is_below(space, space->reserve_bytes / 2) ? DISK_EXHAUSTED : DISK_FULL;
     }
@@ -228,7 +237,7 @@ void disk_space_step(struct broker_shard *broker)
     }
     shard_set_space(broker->shard, space->total_bytes,
                     (uint64_t)default_reserve(space->total_bytes), spare_bytes(space),
-                    is_below(space, 2 * space->reserve_bytes));
+                    is_below(space, disk_space_low_bytes(space)));
     if (disk_space_state(broker, broker->node->self.node) == DISK_FULL) {
         shard_hurry_compaction(broker->shard);
     }

@@ -10,6 +10,8 @@
  *     1/2 of it         keys cannot be deleted, and followers stop copying user records
  *     1/4 of it         the node shrinks the file `ballast`, which it has allocated for this case
  *
+ * If that policy frees space for the snapshot of a large table, the first two levels are higher.
+ *
  * The free space is that of the file system, or what the data directory leaves of limits.disk if
  * that is less.
  *
@@ -46,6 +48,8 @@ struct disk_space {
     _Atomic int64_t flushed_bytes;
     _Atomic int64_t limit_bytes;        /* The value of appended_bytes at which no space is left. */
     _Atomic int64_t budget_limit_bytes; /* The same for limits.disk alone. */
+    _Atomic int64_t
+        snapshot_bytes; /* The space that limits.disk_policy keeps free for snapshots. */
     _Atomic int64_t free_inodes;
     _Atomic int64_t total_inodes;
     _Atomic uint64_t walk_ns;      /* How long it last took to add up the sizes of the files. */
@@ -84,6 +88,9 @@ void disk_space_step(struct broker_shard *broker);
 
 /** Return the free bytes, less those that the write caches have yet to write. */
 int64_t disk_space_free_bytes(const struct disk_space *space);
+
+/** Return the free space below which the disk is low. */
+int64_t disk_space_low_bytes(const struct disk_space *space);
 
 /** Return the free space at which a full node accepts produces again. */
 int64_t disk_space_resume_bytes(const struct disk_space *space);

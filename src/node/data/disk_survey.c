@@ -113,6 +113,8 @@ static void survey_log(const struct hosted_partition *hosted,
     int64_t bytes = (int64_t)(storage.segment_bytes + storage.unflushed_bytes);
 
     survey->log_bytes += extent.bytes + (int64_t)storage.unflushed_bytes;
+    int64_t snapshot_bytes = features_snapshot_space_bytes(hosted);
+    survey->snapshot_bytes = MAX(survey->snapshot_bytes, snapshot_bytes);
     if (disk_policy_covers(hosted)) {
         survey->trimmable_bytes += extent.closed_bytes;
         if (logs) {
@@ -166,6 +168,7 @@ static void survey_merge(struct disk_survey *sum, const struct disk_survey *part
     sum->log_bytes += part->log_bytes;
     sum->trimmable_bytes += part->trimmable_bytes;
     sum->uploaded_bytes += part->uploaded_bytes;
+    sum->snapshot_bytes = MAX(sum->snapshot_bytes, part->snapshot_bytes);
     sum->is_changing |= part->is_changing;
     sum->is_listed |= part->is_listed;
     sum->log_count += part->log_count;

@@ -34,6 +34,7 @@ struct disk_survey {
     int64_t log_bytes; /* The size of all logs, once the pending trims have finished. */
     int64_t trimmable_bytes;
     int64_t uploaded_bytes; /* Local data that is in the object store too. */
+    int64_t snapshot_bytes; /* The free space that the largest snapshot of a table needs. */
     int64_t bounded[DISK_RESOURCES];
     struct disk_headroom headroom[HORIZONS];
     bool is_changing; /* Replicas are starting, or deleted ones still take space. */

@@ -133,7 +133,7 @@ void disk_trim(struct broker_shard *broker,
         return; /* The records would be lost, and the node would still refuse produces. */
     }
     qsort(logs, survey->log_count, sizeof *logs, compare_trimmable);
-    int64_t wanted_bytes = 5 * space->reserve_bytes / 2;
+    int64_t wanted_bytes = disk_space_low_bytes(space) + (space->reserve_bytes / 2);
     while (free_bytes < wanted_bytes && trimmer->call_count < TRIM_CALLS_MAX) {
         struct trimmable_log *log = choose_log(logs, survey->log_count);
         if (!log) {

@@ -254,6 +254,20 @@ void features_describe(const struct hosted_partition *hosted, struct reported_re
     }
 }
 
+int64_t features_snapshot_space_bytes(const struct hosted_partition *hosted)
+{
+    const struct feature_list list = hosted->broker->node->features;
+    int64_t bytes_max = 0;
+
+    for (uint32_t index = 0; index < list.count; index++) {
+        if (hosted->features[index] && list.rows[index]->snapshot_space_bytes) {
+            int64_t bytes = list.rows[index]->snapshot_space_bytes(hosted->features[index]);
+            bytes_max = MAX(bytes_max, bytes);
+        }
+    }
+    return bytes_max;
+}
+
 /* -- The path of a write -- */
 
 bool features_admit_write(struct hosted_partition *hosted, struct produce_op *produce)

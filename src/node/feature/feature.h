@@ -88,6 +88,8 @@ struct feature {
     void (*describe)(const struct hosted_partition *hosted,
                      const void *state,
                      struct reported_replica *replica);
+    /** Return the free disk space that the feature needs to save the replica's state. */
+    int64_t (*snapshot_space_bytes)(const void *state);
 
     /* -- The path of a read -- */
 
@@ -170,6 +172,9 @@ void features_report(const struct hosted_partition *hosted, struct stats_summary
 
 /** Fill in @replica. */
 void features_describe(const struct hosted_partition *hosted, struct reported_replica *replica);
+
+/** Return the largest result. */
+int64_t features_snapshot_space_bytes(const struct hosted_partition *hosted);
 
 /** Return whether a feature has taken over @produce. */
 bool features_admit_write(struct hosted_partition *hosted, struct produce_op *produce);

@@ -112,6 +112,11 @@ static void report_table(const struct hosted_partition *hosted,
     summary->tables_stalled += table->failure.code != PYR_OK;
 }
 
+static int64_t measure_snapshot_space(const void *state)
+{
+    return table_snapshot_space_bytes(state);
+}
+
 const struct feature table_feature = {
     .handlers = table_handlers,
     .handler_count = COUNT_OF(table_handlers),
@@ -121,4 +126,5 @@ const struct feature table_feature = {
     .stop = stop_table,
     .close = close_table,
     .report = report_table,
+    .snapshot_space_bytes = measure_snapshot_space,
 };

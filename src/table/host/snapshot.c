@@ -195,6 +195,16 @@ static const struct task_kind snapshot_save_task = {
     .close = close_writer,
 };
 
+int64_t table_snapshot_space_bytes(const struct table_host *table)
+{
+    struct kv_table_stat stat = {0};
+
+    if (table->engine.table) {
+        kv_table_stat(table->engine.table, &stat);
+    }
+    return SPACE_FACTOR * (int64_t)stat.bytes;
+}
+
 static bool is_snapshot_due(const struct table_host *table)
 {
     const struct replica_status status = replica_status(table->hosted->replica);

@@ -229,6 +229,9 @@ void table_snapshot_load(struct table_host *table);
 /** Start saving a snapshot of @table if enough has changed since the last one. */
 void table_snapshot_save_if_due(struct table_host *table);
 
+/** Return the free disk space without which a snapshot of @table is not saved. */
+int64_t table_snapshot_space_bytes(const struct table_host *table);
+
 /** Record on disk whether @table is unadmitted, if that has changed. */
 void table_snapshot_update_mark(struct table_host *table);
 

@@ -7,6 +7,7 @@
 #include "node/internal.h"
 #include "sim/cluster/client.h"
 #include "sim/cluster/group_clients.h"
+#include "table/host/table.h"
 
 enum { RECORD_BYTES = 64 * 1024, BUDGET_RECORDS = 512, DAY_MS = 24 * 3600 * 1000 };
 
@@ -19,6 +20,7 @@ struct site {
     uint32_t key;
     uint32_t byte_warnings;
     uint32_t inode_warnings;
+    uint32_t failed_snapshots;
 };
 
 static void count_warning(void *ctx, int32_t number, const char *event, const char *text)
@@ -28,6 +30,7 @@ static void count_warning(void *ctx, int32_t number, const char *event, const ch
 
     site->byte_warnings += strcmp(event, "disk_low") == 0 || strcmp(event, "disk_full") == 0;
     site->inode_warnings += strcmp(event, "inodes_low") == 0 && strstr(text, "days");
+    site->failed_snapshots += strcmp(event, "table_snapshot_failed") == 0;
 }
 
 static void run(struct site *site, uint64_t seconds)
@@ -284,6 +287,30 @@ TEST(disk_policy, deletes_no_more_than_it_must)
         cluster_sim_run(site.cluster, NS_PER_MS);
     }
     CHECK(start_of(&site, "bulk-0") > 0 && start_of(&site, "bulk-0") < 100);
+    cluster_sim_destroy(site.cluster);
+}
+
+TEST(disk_policy, frees_space_for_the_snapshot_of_a_table)
+{
+    struct site site;
+    start(&site, 1, 1);
+    allow_deletion(&site);
+    create(&site, "bulk", 1, (struct sim_settings){0});
+    create(&site, "table", 1,
+           (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT, .table = SIM_TABLE_ON});
+    CHECK_INT(produce(&site, "table-0", 64), PYR_OK);
+    CHECK_INT(produce(&site, "bulk-0", 300), PYR_OK);
+    CHECK(start_of(&site, "bulk-0") > 0);
+
+    /* The next write makes a snapshot due. */
+    struct table_host *table = table_of(replica_on(&site, 0, "table-0"));
+    table->unsaved_bytes = GIB;
+    CHECK_INT(produce(&site, "table-0", 1), PYR_OK);
+    run(&site, 5);
+
+    CHECK_INT(site.failed_snapshots, 0);
+    CHECK(table->snapshot_bytes > 0);
+    CHECK_INT(site.byte_warnings, 0);
     cluster_sim_destroy(site.cluster);
 }
 
