@@ -48,6 +48,7 @@ class DiskBudget(unittest.TestCase):
         held, total = self.record_bytes(), shutil.disk_usage(self.data).total
         print(f"# keys and values: {held} of {total} bytes, {held / total:.1%}")
         self.assertGreater(held, share * total)
+        harness.wait_for("the advice", lambda: "limits.disk_policy=delete_oldest" in self.cluster.type("why").stdout)
         self.cluster.type("config", "set", "limits.disk_policy=delete_oldest").check_returncode()
         self.assertEqual(self.produce(), "")
         self.assertGreater(self.record_bytes(), held * 2 / 3)
@@ -66,8 +67,17 @@ class DiskBudget(unittest.TestCase):
             self.assertLess(shutil.disk_usage(self.data).used, 96 * MIB)
 
         harness.wait_for("no finding about space", lambda: not re.search("disk_low|disk_full", self.cluster.type("why", "--json").stdout))
+        self.assertRegex(self.cluster.type("why", "--json").stdout, r"disk_trimmed[^}]*log 'bulk-\d+' loses")
         self.assertGreater(self.record_bytes(), 16 * MIB)
         self.assertIn("kept", self.cluster.type("kv", "get", "users", "ann").stdout)
+
+    def test_policy_is_not_suggested_again(self):
+        """disk budget: if another file fills the disk, `why` explains why delete_oldest does not help"""
+        self.start(256 * MIB, EDGE | {"limits": EDGE["limits"] | {"disk": "64MiB"}})
+        (self.data / "other").write_bytes(bytes(64 * MIB))
+        harness.wait_for("the finding", lambda: "cannot free enough" in self.cluster.type("why", "--json").stdout)
+        self.assertNotIn("limits.disk_policy=", self.cluster.type("why", "--json").stdout)
+        (self.data / "other").unlink()
 
     def test_edge(self):
         """disk budget: a node with configs/edge.json stays within limits.disk, and keeps accepting records"""

@@ -166,12 +166,21 @@ static void report_disk_space(const struct diagnosis *diagnosis, const struct vi
                        findings_contain(diagnosis->findings, RULE_STORE_FOREIGN);
     char topics[FINDING_BYTES] = "";
     struct strbuf text = strbuf_of(topics, sizeof topics);
+    enum rule_id full_rule = RULE_DISK_FULL;
+    enum rule_id low_rule = RULE_DISK_LOW;
 
+    if (has_backlog) {
+        full_rule = RULE_DISK_FULL_OF_BACKLOG;
+        low_rule = RULE_DISK_LOW_FROM_BACKLOG;
+    } else if (node->counters.disk_policy_deletes) {
+        full_rule = RULE_DISK_FULL_DESPITE_POLICY;
+        low_rule = RULE_DISK_LOW_DESPITE_POLICY;
+    }
     if (node->counters.storage.full_ns > 0 || node->counters.is_disk_low) {
         put_largest_topics(diagnosis->now, node->row->node, &text);
     }
     if (node->counters.storage.full_ns > 0) {
-        REPORT(diagnosis, has_backlog ? RULE_DISK_FULL_OF_BACKLOG : RULE_DISK_FULL, node->row->node,
+        REPORT(diagnosis, full_rule, node->row->node,
                format_span(node->counters.storage.full_ns / NS_PER_MS).text, topics);
     } else if (node->counters.is_disk_low) {
         struct phrase when = {""};
@@ -180,7 +189,7 @@ static void report_disk_space(const struct diagnosis *diagnosis, const struct vi
         } else {
             phrase_add(&when, "if the use keeps growing");
         }
-        REPORT(diagnosis, has_backlog ? RULE_DISK_LOW_FROM_BACKLOG : RULE_DISK_LOW, node->row->node,
+        REPORT(diagnosis, low_rule, node->row->node,
                format_bytes(node->counters.disk_free_bytes).text, when.text, topics);
     }
 }

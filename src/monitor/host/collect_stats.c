@@ -238,6 +238,7 @@ void broker_collect_counters(struct broker_shard *broker)
         counters->disk_free_bytes = (uint64_t)free_bytes;
         counters->disk_spare_bytes =
             (uint64_t)MAX(free_bytes - disk_space_low_bytes(broker->node->disk), 1);
+        counters->disk_policy_deletes = disk_policy_deletes(broker);
         counters->storage.full_ns = disk_space_full_ns(broker);
         counters->disk_trimmable_bytes = (uint64_t)broker->node->disk->monitor.trimmable_bytes;
         const struct disk_outlook outlook = disk_monitor_outlook(broker);

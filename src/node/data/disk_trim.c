@@ -2,6 +2,7 @@
 #include "node/data/disk_trim.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "node/internal.h"
@@ -11,6 +12,9 @@ enum { TRIM_CALLS_MAX = 32, TRIM_TIMEOUT_MS = 2000 };
 
 /* The time for the space of a purged topic to be measured. */
 #define PURGE_SETTLE_NS (2 * NS_PER_S)
+
+/* How long `pyralog why` reports a deletion, so that a daily check sees each one. */
+#define TRIM_WARNING_NS (NS_PER_S * 3600 * 24)
 
 /* -- The node that lacks space -- */
 
@@ -167,11 +171,14 @@ void disk_trim_start(struct hosted_partition *hosted, struct op *op)
         return;
     }
     if (count > 0) {
-        broker_log(
-            broker, "disk_trimmed",
+        char text[PYR_ERROR_MESSAGE_MAX];
+        (void)snprintf(
+            text, sizeof text,
             "node %" PRId32 " is at its disk limit, so log '%s' loses %s before offset %" PRId64
             ", as limits.disk_policy allows",
             trim->node.value, hosted->name, plural((uint64_t)count, "record").text, trim->offset);
+        broker_log(broker, "disk_trimmed", "%s", text);
+        health_warn(broker, "disk_trimmed", text, broker->now_ns + TRIM_WARNING_NS);
     }
     if (broker->counters) {
         broker->counters->disk_trimmed_records += (uint64_t)count;
