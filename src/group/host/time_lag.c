@@ -39,13 +39,19 @@ static uint8_t retention_percent(struct hosted_partition *hosted,
 {
     const struct partition_options *options = replica_status(hosted->replica).options;
     const struct log_suffix suffix = segment_log_suffix(hosted->partition->segments, offset);
-    int64_t retained_ms = 0;
+    int64_t retained_ms = age_ms;
 
-    /* Retention counts from the append, but this node knows that time only for its own segments. */
-    if (hosted_is_remote(hosted, offset)) {
-        retained_ms = age_ms;
-    } else if (suffix.clock_ms > 0) {
-        retained_ms = partition_now_ms(hosted->partition) - suffix.clock_ms;
+    /* Retention counts from the append, but this node knows only when the record's segment got its
+     * last batch. The timestamp tells how much earlier the record came. Producers choose it, so it
+     * is ignored if it lies far outside the segment's span. */
+    if (!hosted_is_remote(hosted, offset)) {
+        int64_t segment_ms = 0;
+        if (suffix.clock_ms > 0) {
+            segment_ms = partition_now_ms(hosted->partition) - suffix.clock_ms;
+        }
+        bool is_plausible =
+            age_ms > segment_ms && (uint64_t)(age_ms - segment_ms) / 2 <= options->segment_age_ms;
+        retained_ms = is_plausible ? age_ms : segment_ms;
     }
     return MAX(percent_of_limit(retained_ms, options->retention_ms),
                percent_of_limit((int64_t)suffix.bytes, options->retention_bytes));

@@ -150,6 +150,25 @@ TEST(time_lag, shows_retention_coming_by_the_time_of_the_append)
     }
 }
 
+TEST(time_lag, counts_retention_from_the_record_and_not_the_end_of_its_segment)
+{
+    const struct wire_config_change limit = topic_config_pair("log.retention.ms", "20000");
+    const struct lag_case test = lag_case_begin(1);
+    struct wire_message request = {.kind = WIRE_CONFIG_ALTER,
+                                   .as.config_alter = {.configs = &limit, .config_count = 1}};
+
+    CHECK_INT(ask_topic_change(test.cluster, 1, &request), PYR_OK);
+    cluster_sim_run(test.cluster, 3 * NS_PER_S);
+    for (int second = 1; second <= RETENTION_S; second++) {
+        produce_aged(&test, 0);
+        cluster_sim_run(test.cluster, NS_PER_S);
+        if (second > RETENTION_S / 2) {
+            CHECK(abs(ask_lag(&test, 0).retention_percent - (100 * second / RETENTION_S)) <= 5);
+        }
+    }
+    cluster_sim_destroy(test.cluster);
+}
+
 static void count_known_age(struct op *op)
 {
     int *count = op->ctx;
