@@ -226,6 +226,15 @@ int64_t groups_retention_ms(const struct groups *groups)
            MS_PER_S;
 }
 
+static void log_expiry(const struct groups *groups, struct bytes name)
+{
+    broker_log(groups->hosted->broker, "group_expired",
+               "group '%.*s' loses its offsets, because it has had no members and no commits for "
+               "%s (offsets.retention.minutes)",
+               (int)name.count, (const char *)name.data,
+               plural((uint64_t)groups_retention_ms(groups) / 60 / MS_PER_S, "minute").text);
+}
+
 /* Check the group that has gone longest without a commit. If that is longer than
  * the retention time, delete the group, or restart its idle timer if it still has members. */
 static void expire_idle_group(struct groups *groups)
@@ -254,6 +263,9 @@ static void expire_idle_group(struct groups *groups)
         enum pyr_err err =
             hosted_append(groups->hosted, batch.batch, batch.expected_end, &response, NULL);
         groups->barrier_end = err == PYR_OK ? response.proposal.offset_end : groups->barrier_end;
+        if (err == PYR_OK && !offsets_has_members(groups->offsets, name)) {
+            log_expiry(groups, name);
+        }
         on_expiry_result(groups, err);
     } else {
         groups->is_pausing = false;

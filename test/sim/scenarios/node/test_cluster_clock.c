@@ -31,7 +31,15 @@ static struct {
     int32_t nodes;
     uint8_t request;
     char name[16]; /* Of a group and a transactional id that belong to partition 0. */
+    int expired_group_count;
 } site;
+
+static void count_expired_group(void *ctx, int32_t number, const char *event, const char *text)
+{
+    (void)ctx;
+    (void)number;
+    site.expired_group_count += strcmp(event, "group_expired") == 0 && strstr(text, site.name);
+}
 
 static void run_seconds(uint64_t seconds)
 {
@@ -84,11 +92,13 @@ static void site_open(int32_t nodes, int64_t clock_error_ms)
 {
     const struct cluster_sim_options options = {.nodes = nodes,
                                                 .seed = 1,
+                                                .on_log = count_expired_group,
                                                 .grace_ns = WEEK_MS * NS_PER_MS};
 
     site.cluster = cluster_sim_create(&options);
     site.nodes = nodes;
     site.request = 0;
+    site.expired_group_count = 0;
     step_clocks(clock_error_ms);
     power_on();
 }
@@ -285,11 +295,13 @@ static void check_lives_for_a_week(void (*pass)(int64_t ms))
     CHECK_TEXT(survivors(), EVERYTHING);
     CHECK_INT(producer_count(), 0);
     CHECK_INT(table_record_count(), 2);
+    CHECK_INT(site.expired_group_count, 0);
 
     pass(2 * DAY_MS);
     suspend_all(GROUP_RETURN_MS);
     CHECK_TEXT(survivors(), "");
     CHECK_INT(table_record_count(), 4); /* Watchers get both tombstones. */
+    CHECK_INT(site.expired_group_count, 1);
     cluster_sim_destroy(site.cluster);
 }
 
