@@ -128,6 +128,8 @@ class Tools(unittest.TestCase):
 
         self.cli("topic", "alter", name, "--retention-bytes=9000")
         harness.wait_for("the early warning", lambda: f"will soon delete records of {name}-0" in why())
+        with self.node.get("/api/v1/why", 60) as page:  # The console shows this.
+            self.assertIn("group_near_retention", page.read().decode())
         self.cli("topic", "alter", name, "--retention-ms=1")
         harness.wait_for("the loss", lambda: f"Up to 8 records of {name}-0 were deleted" in why())
         self.cli(*re.search(rf"run pyralog (group reset {name} \S+)\.", why())[1].split())

@@ -188,6 +188,9 @@ void diagnose_groups(struct pyr_client *client, const struct diagnosis *diagnosi
     struct pyr_groups *groups = NULL;
     struct pyr_error error;
 
+    if (diagnosis->findings->problem_count > 0) {
+        return; /* The requests might hang. */
+    }
     if (pyr_groups_read(client, &groups, &error) != PYR_OK) {
         return;
     }

@@ -66,8 +66,9 @@ MUST_CHECK enum pyr_err diagnose(struct client *client,
                                  const char *name,
                                  struct pyr_error *reterr);
 
-/** After diagnose, also look for groups whose offsets are past the end of a partition. This takes
- * up to three seconds, and requests for each group. */
+/** If diagnose has found no problem, also look for groups whose offsets are past the end of a
+ * partition, or near its retention limit. This takes up to three seconds, and requests for each
+ * group. */
 void diagnose_groups(struct pyr_client *client, const struct diagnosis *diagnosis);
 
 /** Write the verdict and the findings of @diagnosis as fields of a JSON object. */

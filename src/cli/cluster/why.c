@@ -221,7 +221,7 @@ static enum pyr_err run_diagnosis(struct cli_session *session, struct pyr_error 
         return diagnose_unreadable(session, reterr);
     }
     TRY(diagnose(session->client, diagnosis, name, reterr));
-    if (!name && diagnosis->findings->problem_count == 0) { /* Otherwise its requests may hang. */
+    if (!name) {
         diagnose_groups(session->api, diagnosis);
     }
     return PYR_OK;

@@ -148,10 +148,14 @@ static enum pyr_err put_diagnosis(struct http_request *request,
                                   struct pyr_error *reterr)
 {
     struct client *client = request->client->client;
+    const char *topic = http_query(request, "topic");
     struct diagnosis diagnosis = {.first = 0};
     enum pyr_err err = diagnosis_open(client, options, &diagnosis, reterr);
     if (err == PYR_OK) {
-        err = diagnose(client, &diagnosis, http_query(request, "topic"), reterr);
+        err = diagnose(client, &diagnosis, topic, reterr);
+    }
+    if (err == PYR_OK && !topic) {
+        diagnose_groups(request->client, &diagnosis);
     }
     if (err == PYR_OK) {
         diagnosis_put_json(request->out, &diagnosis);
