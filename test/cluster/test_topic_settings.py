@@ -80,6 +80,22 @@ class TopicSettings(unittest.TestCase):
                   lambda topic, rows: self.cli("topic", "alter", *(f"--reset={row.name}" for row in rows), topic),
                   lambda topic, rows: change("alter", topic, rows))
 
+    def test_changed_default(self):
+        """`config set`, `config unset` and `topic restore` name the topics that follow a default"""
+        def affected(*words):
+            rows = json.loads(self.cli(*words, "--json").stdout)["affected_topics"]
+            return [(row["topic"], row["setting"], row["may_delete_records"]) for row in rows if row["topic"].startswith("heir")]
+
+        self.cli("topic", "create", "heir")
+        self.cli("topic", "create", "heir-own", "--retention-ms=30d")
+        self.cli("topic", "create", "heir-compacted", "--compact")
+        self.cli("topic", "create", "heir-deleted")
+        self.cli("topic", "delete", "heir-deleted")
+        self.assertEqual(affected("config", "set", "log.retention.ms=604800000"), [("heir", "retention.ms", True)])
+        self.assertEqual(affected("topic", "restore", "heir-deleted"), [("heir-deleted", "retention.ms", True)])
+        self.assertEqual(affected("config", "unset", "topics.defaults.retention_ms"),
+                         [("heir", "retention.ms", False), ("heir-deleted", "retention.ms", False)])
+
     def test_cli(self):
         """topic settings: every row works with --config, --reset and its own option"""
         self.walk_cli("config", lambda row: f"--config={row.name}={row.value}")

@@ -2,11 +2,15 @@
 /*
  * `pyralog config set`, `unset` and `list`: the settings of a running cluster.
  */
+#include "cli/cluster/settings.h"
+
+#include <stdlib.h>
 #include <string.h>
 
 #include "admin/listing.h"
 #include "cli/commands.h"
-#include "wire/topic_config.h"
+#include "metadata/topics.h"
+#include "wire/topic_row.h"
 
 static bool is_changed(const struct wire_cluster_setting *row,
                        const struct wire_config_alter *alter)
@@ -28,34 +32,178 @@ static const char *scope_of(const struct wire_cluster_setting *row)
     return row->is_topic_default ? "topics" : "all nodes";
 }
 
-/* Send the request @alter and print the settings that it changed, or print all if it is NULL. */
-static enum pyr_err alter_and_list(struct cli_session *session,
-                                   struct wire_message *alter,
-                                   struct pyr_error *reterr)
+/* -- The topics that follow a default -- */
+
+/* A default for topics, as the controller has listed it. */
+struct topic_default {
+    const struct wire_cluster_setting *row;
+    enum topic_config key;
+    bool may_delete_records;
+};
+
+static bool is_retention_key(enum topic_config key)
+{
+    return key == TOPIC_CONFIG_RETENTION_MS || key == TOPIC_CONFIG_RETENTION_BYTES;
+}
+
+/* Store the topic defaults among @settings in @ret_defaults, and return their number. Select those
+ * that @alter has changed or, if it is NULL, those that are set or limit the retention. */
+static uint32_t select_defaults(const struct wire_config_response *settings,
+                                const struct wire_config_alter *alter,
+                                struct topic_default ret_defaults[TOPIC_CONFIG_COUNT])
+{
+    uint32_t count = 0;
+
+    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
+        const char *name = topic_config_info(key)->broker_name;
+        for (uint32_t index = 0; name && index < settings->setting_count; index++) {
+            const struct wire_cluster_setting *row = &settings->settings[index];
+            if (!bytes_equal(row->kafka_name, bytes_of_text(name))) {
+                continue;
+            }
+            int64_t number = strtoll(topic_config_text(row->value).text, NULL, 10);
+            bool is_limit = is_retention_key(key) && number > 0;
+            bool is_selected = alter ? is_changed(row, alter) : row->is_set || is_limit;
+            if (is_selected) {
+                bool may_delete = is_limit || key == TOPIC_CONFIG_CLEANUP;
+                ret_defaults[count++] = (struct topic_default){row, key, may_delete};
+            }
+            break;
+        }
+    }
+    return count;
+}
+
+static bool follows_default(const struct wire_topic *topic, enum topic_config key)
+{
+    const struct topic_setting setting = topic_setting_of(topic, key);
+
+    if (is_retention_key(key) &&
+        topic_number_of(topic, TOPIC_CONFIG_CLEANUP) == PYR_CLEANUP_COMPACT) {
+        return false;
+    }
+    return !setting.is_set && setting.has_effect && !cluster_topic_follows_cluster(topic->name);
+}
+
+/* List the topics that follow any of the @count @defaults, or only the topic @name. The controller
+ * changes them after it has answered (metadata/inheritance.h), so their values would not tell. */
+static enum pyr_err print_followers(struct cli_session *session,
+                                    const char *name,
+                                    const struct topic_default *defaults,
+                                    uint32_t count,
+                                    struct pyr_error *reterr)
+{
+    static const struct listing_column columns[] = {
+        {"topic", "AFFECTED TOPIC", -24, CELL_TEXT},
+        {"setting", "SETTING", -26, CELL_TEXT},
+        {"value", "DEFAULT", -10, CELL_TEXT},
+        {"may_delete_records", "MAY DELETE RECORDS", 0, CELL_FLAG},
+        {0},
+    };
+    struct listing listing = {0};
+
+    if (count == 0) {
+        return PYR_OK;
+    }
+    TRY(cli_get_metadata(session, name, reterr));
+    for (uint32_t index = 0; index < session->metadata->topic_count; index++) {
+        const struct wire_topic *topic = &session->metadata->topics[index];
+        for (const struct topic_default *at = defaults; at < defaults + count; at++) {
+            if (!follows_default(topic, at->key)) {
+                continue;
+            }
+            if (!listing.out) {
+                (void)fputs(session->is_json ? "" : "\n", stdout);
+                listing = listing_begin(stdout, cli_json(session), "affected_topics", columns);
+            }
+            LISTING_ROW(
+                &listing, {.bytes = topic->name}, {.text = topic_config_info(at->key)->name},
+                {.bytes = at->row->value},
+                {.number = at->may_delete_records, .text = at->may_delete_records ? "yes" : "no"});
+        }
+    }
+    listing_end(&listing);
+    return PYR_OK;
+}
+
+/* The command has made its change by now, so it must not fail. */
+static void warn_of_unlisted_topics(const struct pyr_error *error)
+{
+    (void)fprintf(stderr, "pyralog: warning: cannot list which topics follow which defaults: %s\n",
+                  error->message);
+}
+
+void settings_print_defaults_of(struct cli_session *session, const char *name)
+{
+    struct wire_message list = {.kind = WIRE_CONFIG_LIST};
+    struct topic_default defaults[TOPIC_CONFIG_COUNT];
+    struct client_call call = {0};
+    struct pyr_error error;
+
+    enum pyr_err err = client_run(session->client, NULL, &list, &call, &error);
+    if (err == PYR_OK) {
+        uint32_t count = select_defaults(&call.response.as.config_response, NULL, defaults);
+        err = print_followers(session, name, defaults, count, &error);
+    }
+    if (err != PYR_OK) {
+        warn_of_unlisted_topics(&error);
+    }
+    client_call_release(session->client, &call);
+}
+
+/* -- The commands -- */
+
+/* Print the @settings that @alter has changed, and the topics that they affect. If @alter is NULL,
+ * print all settings. */
+static void print_settings(struct cli_session *session,
+                           const struct wire_config_response *settings,
+                           const struct wire_config_alter *alter)
 {
     static const struct listing_column columns[] = {
         {"name", "SETTING", -39, CELL_TEXT}, {"kafka_name", NULL, 0, CELL_TEXT},
         {"value", "VALUE", -19, CELL_TEXT},  {"source", "SOURCE", -8, CELL_TEXT},
         {NULL, "APPLIES TO", 0, CELL_TEXT},  {0},
     };
-    struct wire_message list = {.kind = WIRE_CONFIG_LIST};
-
-    TRY(cli_connect(session, reterr));
-    if (alter) {
-        TRY(client_run(session->client, NULL, alter, NULL, reterr));
-    }
-    TRY(client_run(session->client, NULL, &list, &session->call, reterr));
-    const struct wire_config_response *response = &session->call.response.as.config_response;
     const struct listing listing = listing_begin(stdout, cli_json(session), "settings", columns);
-    for (uint32_t index = 0; index < response->setting_count; index++) {
-        const struct wire_cluster_setting *row = &response->settings[index];
-        if (!alter || is_changed(row, &alter->as.config_alter)) {
+
+    for (uint32_t index = 0; index < settings->setting_count; index++) {
+        const struct wire_cluster_setting *row = &settings->settings[index];
+        if (!alter || is_changed(row, alter)) {
             LISTING_ROW(&listing, {.bytes = row->name}, {.bytes = row->kafka_name},
                         {.bytes = row->value}, {.text = row->is_set ? "cluster" : "node"},
                         {.text = scope_of(row)});
         }
     }
-    return PYR_OK;
+    listing_end(&listing);
+    if (alter) {
+        struct topic_default defaults[TOPIC_CONFIG_COUNT];
+        struct pyr_error error;
+        uint32_t count = select_defaults(settings, alter, defaults);
+        if (print_followers(session, NULL, defaults, count, &error) != PYR_OK) {
+            warn_of_unlisted_topics(&error);
+        }
+    }
+}
+
+/* Send the request @alter, unless it is NULL, and print the settings. */
+static enum pyr_err alter_and_list(struct cli_session *session,
+                                   struct wire_message *alter,
+                                   struct pyr_error *reterr)
+{
+    struct wire_message list = {.kind = WIRE_CONFIG_LIST};
+    struct client_call call = {0};
+
+    TRY(cli_connect(session, reterr));
+    if (alter) {
+        TRY(client_run(session->client, NULL, alter, NULL, reterr));
+    }
+    enum pyr_err err = client_run(session->client, NULL, &list, &call, reterr);
+    if (err == PYR_OK) {
+        print_settings(session, &call.response.as.config_response,
+                       alter ? &alter->as.config_alter : NULL);
+    }
+    client_call_release(session->client, &call);
+    return err;
 }
 
 static enum pyr_err run_settings_list(struct cli_session *session, struct pyr_error *reterr)

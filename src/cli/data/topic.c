@@ -6,6 +6,7 @@
 
 #include "admin/transactions.h"
 #include "base/time_units.h"
+#include "cli/cluster/settings.h"
 #include "cli/commands.h"
 #include "cli/common/topic_print.h"
 #include "client/admin/topics.h"
@@ -322,6 +323,7 @@ static enum pyr_err restore_run(struct cli_session *session, struct pyr_error *r
     TRY(options->id ? client_topic_restore_by_id(session->client, name, options->id, reterr)
                     : pyr_topic_restore(session->api, name, reterr));
     print_state(session, "restored");
+    settings_print_defaults_of(session, name);
     if (transactions_are_open(session->client, name)) {
         warn_of_transaction(name);
     }
