@@ -227,6 +227,39 @@ static bool scan_choose_next(struct scan *scan,
     return replay->options.has_run && header->run == replay->options.run;
 }
 
+/* Return whether the next flush may start a new file, if the last valid one ends at @position of
+ * @file. */
+static bool may_have_rolled(const struct wal_replay *replay,
+                            const struct wal_file *file,
+                            uint64_t position)
+{
+    bool is_marked = (replay->last.flags & WAL_FLUSH_ROLL) != 0;
+    return is_marked || wal_files_left(replay->options.files, file, position) < WAL_ROLL_MARK_BYTES;
+}
+
+/* Return whether @file was recycled, and still starts with a flush of its previous use. Zeros would
+ * prove nothing, because damage can leave them too. */
+static bool file_is_unwritten(const struct wal_file *file)
+{
+    return file->generation_written > 0 && file->generation_written < file->generation;
+}
+
+/* Move the scan to the next file that may have been written (REPL-5). */
+static void scan_next_file(struct wal_replay *replay)
+{
+    const struct wal_files *files = replay->options.files;
+    const struct wal_file *file = wal_files_after(files, replay->scan_file->generation);
+
+    if (!replay->scan_may_have_rolled) {
+        while (file && file_is_unwritten(file)) {
+            file = wal_files_after(files, file->generation);
+        }
+    }
+    replay->scan_file = file;
+    replay->scan_position = WAL_FILE_DATA_POSITION;
+    replay->scan_may_have_rolled = false;
+}
+
 void wal_replay_scan_start(struct wal_replay *replay)
 {
     ASSERT(replay->link.position > 0);
@@ -236,9 +269,13 @@ void wal_replay_scan_start(struct wal_replay *replay)
     uint64_t generation = wal_generation_of(&files->identity, replay->link.position);
     replay->scan_file = wal_files_find(files, generation);
     replay->scan_position = wal_file_position_of(&files->identity, replay->link.position);
-    if (!replay->scan_file) {
+    if (replay->scan_file) {
+        replay->scan_may_have_rolled =
+            may_have_rolled(replay, replay->scan_file, replay->link.position);
+    } else {
         replay->scan_file = wal_files_after(files, generation);
         replay->scan_position = WAL_FILE_DATA_POSITION;
+        replay->scan_may_have_rolled = true;
     }
     replay->end = 0;
     replay->is_summary_due = false;
@@ -266,7 +303,6 @@ enum pyr_err wal_replay_scan_next(struct wal_replay *replay,
 {
     ASSERT(replay->scan_position % BLOCK_BYTES == 0);
 
-    const struct wal_files *files = replay->options.files;
     *ret_header = NULL;
     replay->end = 0;
     while (replay->scan_file) {
@@ -275,10 +311,12 @@ enum pyr_err wal_replay_scan_next(struct wal_replay *replay,
         if (replay->scan_position < end && replay->scan_file->state != WAL_FILE_DAMAGED) {
             TRY(scan_block(replay, &is_flush, reterr));
         }
+        if (is_flush) {
+            replay->scan_may_have_rolled = true;
+        }
         replay->scan_position += BLOCK_BYTES;
         if (replay->scan_position >= end) {
-            replay->scan_file = wal_files_after(files, replay->scan_file->generation);
-            replay->scan_position = WAL_FILE_DATA_POSITION;
+            scan_next_file(replay);
         }
         if (is_flush) {
             *ret_header = &replay->header;
@@ -397,9 +435,7 @@ static enum pyr_err tail_is_lost(struct wal_replay *replay,
         TRY(blocks_are_lost(replay, file, wal_file_position_of(&files->identity, position),
                             ret_is_lost, reterr));
     }
-    bool is_marked = (replay->last.flags & WAL_FLUSH_ROLL) != 0;
-    if (*ret_is_lost ||
-        (wal_files_left(files, file, position) >= WAL_ROLL_MARK_BYTES && !is_marked)) {
+    if (*ret_is_lost || !may_have_rolled(replay, file, position)) {
         return PYR_OK;
     }
     const struct wal_file *next = wal_files_after(files, generation);

@@ -41,6 +41,8 @@
  *   REPL-4  Replay reads from the device, bypassing the page cache, when it determines which flush
  *           (group-commit write to the WAL) is the last valid one, and how much of an unfinished
  *           flush was written.
+ *   REPL-5  The scan skips a file only on two independent signs that it is unused: it starts with
+ *           a valid flush from before it was recycled, and the file before it shows no roll.
  *
  * Threads: the caller's; blocks.
  */
@@ -100,6 +102,8 @@ struct wal_replay {
     /* State of the search for intact WAL writes past the point where replay stopped. */
     const struct wal_file *scan_file; /* NULL: done. */
     int64_t scan_position;
+    bool
+        scan_may_have_rolled; /* The WAL may have continued in the file after `scan_file`. */
     /* The highest position known to have been durable, once replay has ended. */
     uint64_t proof_upto;
     struct wal_flush_header last; /* The header of the last valid WAL write. */

@@ -475,3 +475,98 @@ TEST(replay, reports_a_missing_last_file)
 
     wal_case_deinit(&c);
 }
+
+/* -- Recycled spares -- */
+
+enum { LARGE_FILE_BYTES = 1 << 20, LARGE_ENTRY_BYTES = 30000, NAME_BYTES = 16 };
+
+/* Append until the WAL is past the middle of the file with @generation. */
+static uint64_t fill_until(struct wal_case *c, uint64_t generation)
+{
+    uint64_t position = 0;
+    while (position < generation * LARGE_FILE_BYTES + LARGE_FILE_BYTES / 2) {
+        position = wal_case_append(c, "x", LARGE_ENTRY_BYTES);
+        wal_case_wait(c, position);
+    }
+    return position;
+}
+
+/* Start a WAL whose files have all been recycled. Return the generation of the active one. */
+static uint64_t start_with_recycled_files(struct wal_case *c)
+{
+    enum { GENERATION_LAST = 12 };
+
+    wal_case_init(c);
+    c->options.file_bytes = LARGE_FILE_BYTES;
+    wal_case_start(c);
+    for (uint64_t generation = 1; generation <= GENERATION_LAST; generation++) {
+        wal_case_checkpoint(c, "", fill_until(c, generation));
+        wal_case_wait_for_spares(c);
+    }
+    return GENERATION_LAST;
+}
+
+static void name_file(struct wal_case *c, uint64_t generation, char name[NAME_BYTES])
+{
+    static uint8_t block[BLOCK_BYTES];
+    struct wal_file_header header = {0};
+
+    for (unsigned slot = 0; header.generation != generation; slot++) {
+        (void)snprintf(name, NAME_BYTES, "%08u.wal", slot);
+        wal_case_read(c, name, 0, (struct bytes_mut){block, sizeof block});
+        CHECK_INT(wal_file_header_decode(block, &header), WAL_HEADER_GOOD);
+    }
+}
+
+/* REPL-5 */
+TEST(replay, does_not_scan_recycled_spares)
+{
+    struct wal_case c;
+    (void)start_with_recycled_files(&c);
+    wal_case_durable(&c, "last");
+    wal_case_kill(&c);
+
+    wal_case_start(&c);
+
+    CHECK_TEXT(c.replayed[c.replayed_count - 1].text, "last");
+    CHECK(c.report.bytes_scanned <= LARGE_FILE_BYTES);
+    wal_case_deinit(&c);
+}
+
+/* A flash card can lose an erase block that holds the end of one file and the start of the next. */
+TEST(replay, reports_zeros_that_hide_the_move_to_a_recycled_file)
+{
+    static const uint8_t zeros[LARGE_FILE_BYTES / 4];
+    const struct bytes damage = {zeros, sizeof zeros};
+    char name[NAME_BYTES];
+    struct wal_case c;
+    uint64_t generation = start_with_recycled_files(&c);
+    (void)fill_until(&c, generation + 1);
+    wal_case_kill(&c);
+    name_file(&c, generation, name);
+    wal_case_damage(&c, name, LARGE_FILE_BYTES - sizeof zeros, damage);
+    name_file(&c, generation + 1, name);
+    wal_case_damage(&c, name, WAL_FILE_DATA_POSITION, damage);
+
+    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
+
+    wal_case_deinit(&c);
+}
+
+/* The file then looks unused, and only the file before it shows that it is not. */
+TEST(replay, reports_a_lost_first_write_to_a_recycled_file)
+{
+    static uint8_t stale[BLOCK_BYTES];
+    char name[NAME_BYTES];
+    struct wal_case c;
+    uint64_t generation = start_with_recycled_files(&c);
+    name_file(&c, generation + 1, name);
+    wal_case_read(&c, name, WAL_FILE_DATA_POSITION, (struct bytes_mut){stale, sizeof stale});
+    (void)fill_until(&c, generation + 1);
+    wal_case_kill(&c);
+    wal_case_damage(&c, name, WAL_FILE_DATA_POSITION, (struct bytes){stale, sizeof stale});
+
+    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
+
+    wal_case_deinit(&c);
+}

@@ -150,7 +150,7 @@ TEST(window, ignores_cached_data_after_a_failed_sync)
     sim_disk_destroy(disk);
 }
 
-/* Replay scans the spare files after a crash, but not after a clean shutdown. */
+/* Replay scans new spare files after a crash, but not after a clean shutdown. */
 TEST(window, reads_the_spares_after_a_kill_only)
 {
     struct sim_disk *disk = sim_disk_create();
