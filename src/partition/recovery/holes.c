@@ -9,6 +9,7 @@
 #include "base/mutant.h"
 #include "io/by_path.h"
 #include "io/full_io.h"
+#include "partition/log/bypass.h"
 #include "partition/log/internal.h"
 #include "partition/recovery/recovery.h"
 #include "quorum/epoch.h"
@@ -116,6 +117,20 @@ static int64_t find_segment(const struct io_entries *entries, int64_t offset)
     return found;
 }
 
+/* Return where to start looking for the next batch of @partition in the segment at @base. */
+static int64_t search_start(const struct partition *partition, int64_t base)
+{
+    const struct segment_end synced = segment_log_synced(partition->segments);
+
+    /* Unless a hole has changed its batches, the only copy has been replayed byte for byte. Passing
+     * over them again would read all that the WAL holds a second time. */
+    bool is_exact = holes_is_only_copy(partition) && !partition->holes.is_patched;
+    if (is_exact && base == segment_log_end(partition->segments).segment) {
+        return bypass_position(partition);
+    }
+    return base == synced.segment ? synced.bytes : 0;
+}
+
 /* Adopt batches from the segment at @base. Opening the log has renamed the segments that start past
  * the recovery point, but has not removed them yet. */
 static enum pyr_err adopt_segment(struct partition *partition,
@@ -126,7 +141,6 @@ static enum pyr_err adopt_segment(struct partition *partition,
 {
     static const enum segment_suffix suffixes[] = {SEGMENT_SUFFIX_DELETED, SEGMENT_SUFFIX_NONE};
     struct io *io = partition->shard->io;
-    const struct segment_end synced = segment_log_synced(partition->segments);
     char path[PATH_BYTES_MAX];
 
     for (size_t index = 0; index < COUNT_OF(suffixes); index++) {
@@ -137,8 +151,7 @@ static enum pyr_err adopt_segment(struct partition *partition,
             continue;
         }
         TRY(err_check_errno(reterr, errnum, "open '%s'", path));
-        int64_t position = base == synced.segment ? synced.bytes : 0;
-        enum pyr_err err = adopt_file(partition, file, position, end, reterr);
+        enum pyr_err err = adopt_file(partition, file, search_start(partition, base), end, reterr);
         io_close(io, file);
         TRY(err);
     }
