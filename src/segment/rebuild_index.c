@@ -17,8 +17,9 @@ enum {
     ENTRIES_BUFFERED = 256, /* Index entries compared at once. */
 };
 
-/* Read size for a scan, unless a batch is larger. */
-#define SCAN_BYTES (1 * MIB)
+/* The first and the largest read size of a scan, unless a batch is larger. */
+#define SCAN_FIRST_BYTES (8 * KIB)
+#define SCAN_BYTES       (1 * MIB)
 
 /* -- Files -- */
 
@@ -281,8 +282,10 @@ static enum pyr_err scan_fill(struct walk *walk,
     bool is_there = position >= walk->buffer_position && skip + count <= walk->buffer_count;
     if (!is_there) {
         TRY(scan_grow(walk, count, reterr));
-        int errnum =
-            io_read_whole(rebuild->io, walk->log, walk->buffer, position, &walk->buffer_count);
+        /* The reads grow with the scan, because most scans check only the last few batches. */
+        size_t read_bytes = MAX(count, SCAN_FIRST_BYTES + rebuild->bytes_scanned);
+        const struct bytes_mut space = {walk->buffer.data, MIN(read_bytes, walk->buffer.count)};
+        int errnum = io_read_whole(rebuild->io, walk->log, space, position, &walk->buffer_count);
         TRY(err_check_errno(reterr, errnum, "scan '%s/%020" PRId64 ".log'", rebuild->dir,
                             rebuild->info.identity.offset_base));
         walk->buffer_position = position;

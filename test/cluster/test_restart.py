@@ -2,6 +2,7 @@
 """Tests that the WAL bounds the work of a restart after a crash, and that /ready waits for that work."""
 import os
 import re
+import struct
 import subprocess
 import tempfile
 import unittest
@@ -26,6 +27,20 @@ def evict_from_page_cache(directory):
                 os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
+def live_wal_bytes(directory):
+    """Return the size of the WAL in @directory, from its checkpoint to the end of its last written file.
+
+    docs/reference/formats/wal.md describes the fields.
+    """
+    file_bytes, _, replay_position = struct.unpack_from("<QQQ", (directory / "checkpoint").read_bytes(), 56)
+    end = replay_position
+    for path in directory.glob("*.wal"):
+        with open(path, "rb") as file:
+            first_flush_position, = struct.unpack("<Q", os.pread(file.fileno(), 8, 8192 + 8))
+        end = max(end, (first_flush_position // file_bytes + 1) * file_bytes)
+    return end - replay_position
+
+
 def read_bytes(node):
     return int(re.search(r"^read_bytes: (\d+)", Path(f"/proc/{node.process.pid}/io").read_text(), re.M)[1])
 
@@ -43,19 +58,19 @@ class Restart(unittest.TestCase):
 
     @harness.margin
     def test_reads_after_a_crash(self):
-        """restart: with 200 partitions of 14 MB, a crash costs at most the WAL files and twice the reads of a clean start"""
+        """restart: with 200 partitions of 14 MB, a crash costs at most the live WAL and twice the reads of a clean start"""
         on_disk = Path(self.enterContext(tempfile.TemporaryDirectory(dir=harness.program().parent)))
         with harness.Cluster(1, with_proxy=False, keep=on_disk / "cluster") as cluster:
             cluster.start()
             node = cluster.nodes[1]
             load(node, 200, 200 * 14000, 16)
             cluster.kill(1)
-            wal_bytes = sum(path.stat().st_size for path in node.data.glob("wal/*/*.wal"))
+            wal_bytes = sum(map(live_wal_bytes, node.data.glob("wal/*.*")))
 
             after_crash = self.restart(cluster, 200)
             cluster.stop(1)
             after_stop = self.restart(cluster, 200)
 
-            print(f"# read {after_crash >> 20} MiB after the crash and {after_stop >> 20} MiB after a stop; the WAL has {wal_bytes >> 20} MiB")
+            print(f"# read {after_crash >> 20} MiB after the crash and {after_stop >> 20} MiB after a stop; the live WAL has {wal_bytes >> 20} MiB")
             self.assertGreater(after_stop, 0)
             self.assertLessEqual(after_crash, wal_bytes + 2 * after_stop)
