@@ -55,7 +55,7 @@ struct segment_aborts {
 /* The permission to drop the gaps of a segment. */
 struct segment_drop {
     int64_t offset;             /* Any raw offset in the segment. */
-    struct record_offset start; /* As for segment_loss_add(). */
+    struct record_offset start; /* Offsets below this that have no copy do not count as lost. */
     struct segment_loss accepted;
     /* Verified batches from a backup, in the order of their record offsets. Those that lie within a
      * gap take its place, and their records are not lost. */

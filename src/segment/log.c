@@ -449,6 +449,15 @@ int64_t segment_log_timestamp_before(const struct segment_log *log, struct recor
     return INT64_MAX;
 }
 
+struct record_offset segment_log_segment_end(const struct segment_log *log, int64_t offset)
+{
+    size_t index = segment_log_index_of(log, offset);
+    const struct digest_entry end =
+        index < log->count ? log->rows[index]->info.end : segment_log_end_entry(log);
+
+    return (struct record_offset){digest_entry_record_offset(&end)};
+}
+
 int64_t segment_log_segment_of(const struct segment_log *log, int64_t offset)
 {
     ASSERT(offset >= 0);

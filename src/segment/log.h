@@ -267,6 +267,9 @@ struct log_suffix segment_log_suffix(const struct segment_log *log, struct recor
 /** Return an upper bound on the timestamps before @offset; INT64_MAX if some are not written. */
 int64_t segment_log_timestamp_before(const struct segment_log *log, struct record_offset offset);
 
+/** Return the record offset at which the segment that holds the raw @offset ends so far. */
+struct record_offset segment_log_segment_end(const struct segment_log *log, int64_t offset);
+
 /** Return the base offset of the segment that holds or will hold @offset. */
 int64_t segment_log_segment_of(const struct segment_log *log, int64_t offset);
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A fixed-size hash table from each key to its latest offset, for compaction.
+ * A hash table from each key to its latest offset, for compaction.
  *
  * An entry holds a 128-bit hash of the key and an offset. Keys are not stored: with a secret seed,
  * collisions are negligible. The table accepts no new keys once it is three quarters full. Not
@@ -38,6 +38,9 @@ MUST_CHECK enum pyr_err offset_map_init(struct offset_map *map,
 
 /** Free the table. A zeroed @map is allowed. */
 void offset_map_deinit(struct offset_map *map);
+
+/** Double the size of @map. Fails only with PYR_ERR_NO_MEMORY, and then leaves it unchanged. */
+MUST_CHECK enum pyr_err offset_map_grow(struct offset_map *map);
 
 /** Return how many more keys fit in @map. */
 uint64_t offset_map_space(const struct offset_map *map);

@@ -22,6 +22,7 @@ modules = {
   'disk_replace': [],
   'doctor': [],
   'failover': ['Failover.test_leader'],
+  'fill_compacted': [],
   'group_members': [],
   'group_tools': ['Tools.test_consumer', 'Tools.test_share'],
   'health': [],

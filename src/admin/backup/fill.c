@@ -6,6 +6,11 @@
  *
  * A node handles one damaged segment at a time. For each, this asks the leader for the damaged
  * offsets, sends the backup's batches for them, and waits until the segment has been rewritten.
+ *
+ * If the segment is compacted, the backup may have records that later ones have replaced or
+ * deleted. The copies are then compacted here (LOS-4). The keys of the damaged records go into an
+ * offset map, and all later records in the compacted part of the log update it. Those come from the
+ * backup, which still has the tombstones that the log has purged, and then from the leader.
  */
 #include <inttypes.h>
 #include <string.h>
@@ -13,6 +18,7 @@
 #include "admin/backup/internal.h"
 #include "io/grow.h"
 #include "metadata/records.h"
+#include "segment/compact_filter.h"
 
 enum {
     FILL_POLL_MS = 200,
@@ -27,14 +33,21 @@ struct fill {
     bool has_requested_check;
 
     /* The backup's copies of the batches that are damaged in one segment. */
-    bool is_sending; /* Otherwise they are only being counted. */
     int64_t sent_bytes;
     uint8_t *copies; /* Those for the next request. */
     size_t copies_bytes;
     size_t copies_capacity;
-    int64_t copied_count; /* How many damaged offsets they cover. */
-    int64_t lost_count;   /* How many they do not cover. */
+    int64_t copied_count; /* How many damaged records they replace. */
+    int64_t lost_count;   /* How many they do not replace. */
+    /* The damage of that segment, and what compacts the copies if the segment is compacted. */
+    const struct wire_fill_loss_response *damage;
+    struct segment_rewrite rewrite;
 };
+
+/* Handles the verified batch at which @iter stands. */
+typedef enum pyr_err fill_batch_fn(struct fill *fill,
+                                   const struct batch_iter *iter,
+                                   struct pyr_error *reterr);
 
 /* Return how many of the damaged offsets in @damage lie from @first to @end. */
 static int64_t count_damaged(const struct wire_fill_loss_response *damage,
@@ -50,6 +63,103 @@ static int64_t count_damaged(const struct wire_fill_loss_response *damage,
     return count;
 }
 
+/* Return how many damaged offsets the batch with @header has a copy for. */
+static int64_t count_copied(const struct fill *fill, const struct batch_header *header)
+{
+    if (header->record_count == 0) {
+        return 0;
+    }
+    return count_damaged(fill->damage, header->base_offset, batch_offset_end(header));
+}
+
+static enum pyr_err fill_no_memory(struct pyr_error *reterr)
+{
+    return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading the backup");
+}
+
+/* -- Reading -- */
+
+static enum pyr_err visit_batches(struct fill *fill,
+                                  struct bytes batches,
+                                  fill_batch_fn *visit,
+                                  struct pyr_error *reterr)
+{
+    int64_t offset = 0;
+    struct batch_header last;
+
+    TRY(backup_check_batches(&(struct backup_totals){0}, batches, &offset, &last, reterr));
+    for (struct batch_iter iter = {.rest = batches}; batch_iter_next(&iter);) {
+        TRY(visit(fill, &iter, reterr));
+    }
+    return PYR_OK;
+}
+
+/* Visit the batches of the data files that have offsets from the first damaged one to @end. */
+static enum pyr_err visit_backup(struct fill *fill,
+                                 int64_t end,
+                                 fill_batch_fn *visit,
+                                 struct pyr_error *reterr)
+{
+    int64_t file_first = 0;
+
+    for (const cJSON *file = manifest_first(fill->partition, "files"); file; file = file->next) {
+        bool has_end = manifest_get(file, "end") != NULL;
+        int64_t file_end = has_end ? manifest_number(file, "end") : INT64_MAX;
+        if (file_first < end && file_end > fill->damage->ranges[0].first) {
+            struct bytes_mut data = {0};
+            TRY(backup_file_read(fill->backup, file, &data, reterr));
+            enum pyr_err err =
+                visit_batches(fill, (struct bytes){data.data, data.count}, visit, reterr);
+            io_free(fill->backup->io, data.data);
+            TRY(err);
+        }
+        if (has_end) {
+            file_first = file_end;
+        }
+    }
+    return PYR_OK;
+}
+
+/* Visit the batches of the log from the end of the backup to @end. As for the backup's next run,
+ * the leader fails with PYR_ERR_OUT_OF_RANGE if the reader would miss a tombstone. */
+static enum pyr_err visit_log(struct fill *fill,
+                              int64_t end,
+                              fill_batch_fn *visit,
+                              struct pyr_error *reterr)
+{
+    struct client *client = fill->backup->client;
+    uint64_t deadline_ns = client_deadline_ns(client, 0);
+    struct wire_fetch fetch = {.offset = manifest_number(fill->partition, "end"),
+                               .epoch = (int32_t)manifest_number(fill->partition, "epoch"),
+                               .cleaned_to = manifest_number(fill->partition, "cleaned_to"),
+                               .bytes_max = FILL_PART_BYTES};
+
+    while (fetch.offset < end) {
+        struct client_call call;
+        enum pyr_err err = backup_fetch(fill->backup, fill->route.partition, fetch, &call, reterr);
+        const struct wire_fetch_response response = call.response.as.fetch_response;
+        if (err == PYR_OK) {
+            err = visit_batches(fill, call.response.payload, visit, reterr);
+        }
+        client_call_release(client, &call);
+        TRY(err);
+        if (response.offset_next > fetch.offset) {
+            fetch.offset = response.offset_next;
+            fetch.epoch = 0;
+            fetch.cleaned_to = response.cleaned_to;
+            deadline_ns = client_deadline_ns(client, 0);
+        } else if (io_now_mono_ns(fill->backup->io) > deadline_ns) {
+            return err_set(reterr, PYR_ERR_TIMEOUT, "timed out fetching offset %" PRId64,
+                           fetch.offset);
+        } else {
+            engine_sleep(client, FILL_POLL_MS);
+        }
+    }
+    return PYR_OK;
+}
+
+/* -- Sending -- */
+
 /* Send the collected copies, again and again while the node is busy. */
 static enum pyr_err send_copies(struct fill *fill, bool has_more, struct pyr_error *reterr)
 {
@@ -61,7 +171,8 @@ static enum pyr_err send_copies(struct fill *fill, bool has_more, struct pyr_err
             .as.fill_loss = {.batches = {fill->copies, fill->copies_bytes},
                              .lost_max = fill->lost_count,
                              .position = fill->sent_bytes,
-                             .has_more = has_more}};
+                             .has_more = has_more,
+                             .compacted_end = fill->damage->compacted_end}};
         struct client_call call;
         enum pyr_err err = client_run(client, &fill->route, &message, &call, reterr);
         const struct wire_fill_loss_response response = call.response.as.fill_loss_response;
@@ -82,74 +193,49 @@ static enum pyr_err send_copies(struct fill *fill, bool has_more, struct pyr_err
     return PYR_OK;
 }
 
-/* Count or send those of @batches that @damage lists. */
-static enum pyr_err take_copies(struct fill *fill,
-                                const struct wire_fill_loss_response *damage,
-                                struct bytes batches,
-                                struct pyr_error *reterr)
+/* Add the batch to the next request if it is a copy of damaged records. */
+static enum pyr_err collect_copy(struct fill *fill,
+                                 const struct batch_iter *iter,
+                                 struct pyr_error *reterr)
 {
-    int64_t offset = 0;
-    struct batch_header last;
-    TRY(backup_check_batches(&(struct backup_totals){0}, batches, &offset, &last, reterr));
+    struct bytes batch = iter->data;
 
-    for (struct batch_iter iter = {.rest = batches}; batch_iter_next(&iter);) {
-        const struct batch_header *header = &iter.header;
-        int64_t count = count_damaged(damage, header->base_offset, batch_offset_end(header));
-        if (count == 0 || header->record_count == 0) {
-            continue;
-        }
-        if (!fill->is_sending) {
-            fill->copied_count += count;
-            continue;
-        }
-        if (fill->copies_bytes > 0 && fill->copies_bytes + iter.data.count > FILL_PART_BYTES) {
-            TRY(send_copies(fill, true, reterr));
-        }
-        if (!IO_RESERVE(fill->backup->io, &fill->copies, &fill->copies_capacity,
-                        fill->copies_bytes + iter.data.count)) {
-            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading the backup");
-        }
-        memcpy(fill->copies + fill->copies_bytes, iter.data.data, iter.data.count);
-        fill->copies_bytes += iter.data.count;
+    if (count_copied(fill, &iter->header) == 0) {
+        return PYR_OK;
     }
+    if (fill->damage->compacted_end > 0) {
+        if (segment_rewrite_batch(&fill->rewrite, iter->data, &batch) != PYR_OK) {
+            return fill_no_memory(reterr);
+        }
+        if (batch.count == 0 || batch_header_of(batch).record_count == 0) {
+            return PYR_OK;
+        }
+        fill->copied_count += batch_header_of(batch).record_count;
+    }
+    if (fill->copies_bytes > 0 && fill->copies_bytes + batch.count > FILL_PART_BYTES) {
+        TRY(send_copies(fill, true, reterr));
+    }
+    if (!IO_RESERVE(fill->backup->io, &fill->copies, &fill->copies_capacity,
+                    fill->copies_bytes + batch.count)) {
+        return fill_no_memory(reterr);
+    }
+    memcpy(fill->copies + fill->copies_bytes, batch.data, batch.count);
+    fill->copies_bytes += batch.count;
     return PYR_OK;
 }
 
-/* Read the data files that can have records of @damage. */
-static enum pyr_err read_copies(struct fill *fill,
-                                const struct wire_fill_loss_response *damage,
-                                struct pyr_error *reterr)
-{
-    int64_t first = 0;
+/* -- Checking the backup -- */
 
-    for (const cJSON *file = manifest_first(fill->partition, "files"); file; file = file->next) {
-        bool has_end = manifest_get(file, "end") != NULL;
-        int64_t end = has_end ? manifest_number(file, "end") : INT64_MAX;
-        if (count_damaged(damage, first, end) > 0) {
-            struct bytes_mut data = {0};
-            TRY(backup_file_read(fill->backup, file, &data, reterr));
-            enum pyr_err err =
-                take_copies(fill, damage, (struct bytes){data.data, data.count}, reterr);
-            io_free(fill->backup->io, data.data);
-            TRY(err);
-        }
-        if (has_end) {
-            first = end;
-        }
-    }
-    return PYR_OK;
+static int64_t damage_end(const struct fill *fill)
+{
+    return fill->damage->ranges[fill->damage->range_count - 1].end;
 }
 
-/* Count the copies for @damage, and check that they are enough. */
-static enum pyr_err check_coverage(struct fill *fill,
-                                   const struct wire_fill_loss_response *damage,
-                                   struct pyr_error *reterr)
+static enum pyr_err check_topic_id(const struct fill *fill, struct pyr_error *reterr)
 {
     const struct log_id log = client_partition_log(fill->backup->client, fill->route.partition);
     const struct topic_id topic = cluster_log_topic(&log, &(int32_t){0});
     struct wire_uuid id;
-    int64_t first = damage->ranges[0].first;
-    int64_t end = damage->ranges[damage->range_count - 1].end;
 
     memcpy(id.value, topic.value, sizeof id.value);
     if (!manifest_has_id(fill->topic, "id", id)) {
@@ -157,8 +243,26 @@ static enum pyr_err check_coverage(struct fill *fill,
                        "the backup has another topic of this name, from another cluster or from "
                        "before the topic was created again");
     }
-    TRY(read_copies(fill, damage, reterr));
-    fill->lost_count = count_damaged(damage, first, end) - fill->copied_count;
+    return PYR_OK;
+}
+
+static enum pyr_err count_copy(struct fill *fill,
+                               const struct batch_iter *iter,
+                               struct pyr_error *reterr)
+{
+    (void)reterr;
+    fill->copied_count += count_copied(fill, &iter->header);
+    return PYR_OK;
+}
+
+/* Count the copies for a segment that is not compacted, and check that they are enough. */
+static enum pyr_err check_coverage(struct fill *fill, struct pyr_error *reterr)
+{
+    int64_t first = fill->damage->ranges[0].first;
+    int64_t end = damage_end(fill);
+
+    TRY(visit_backup(fill, end, count_copy, reterr));
+    fill->lost_count = count_damaged(fill->damage, first, end) - fill->copied_count;
     if (fill->copied_count == 0) {
         return err_set(reterr, PYR_ERR_NOT_FOUND,
                        "the backup has none of the damaged records at offsets %" PRId64
@@ -175,6 +279,57 @@ static enum pyr_err check_coverage(struct fill *fill,
     }
     return PYR_OK;
 }
+
+/* Add the keys of a copy to the offset map. Any other batch only updates the keys in it. */
+static enum pyr_err map_batch(struct fill *fill,
+                              const struct batch_iter *iter,
+                              struct pyr_error *reterr)
+{
+    struct segment_rewrite *rewrite = &fill->rewrite;
+    int64_t offset = iter->header.base_offset;
+    int64_t end = MIN(batch_offset_end(&iter->header), fill->damage->compacted_end);
+
+    rewrite->adds_no_keys = count_copied(fill, &iter->header) == 0;
+    while (offset < end) {
+        bool is_full = offset_map_space(&rewrite->map) == 0;
+        if ((is_full && offset_map_grow(&rewrite->map) != PYR_OK) ||
+            segment_rewrite_map_keys(rewrite, iter->data, &offset) != PYR_OK) {
+            return fill_no_memory(reterr);
+        }
+    }
+    return PYR_OK;
+}
+
+/* Find the latest offset of each key that the backup has for the damage in a compacted segment.
+ * Any record that is unknown could have deleted such a key, so no loss can be accepted here. */
+static enum pyr_err map_damaged_keys(struct fill *fill, struct pyr_error *reterr)
+{
+    struct io *io = fill->backup->io;
+    int64_t compacted_end = fill->damage->compacted_end;
+    int64_t backup_end = manifest_number(fill->partition, "end");
+
+    /* A backup has only committed records, so all transactions are settled as committed. */
+    fill->rewrite = (struct segment_rewrite){.io = io, .aborts.range_end = INT64_MAX};
+    if (offset_map_init(&fill->rewrite.map, io, 0, io_random_seed(io)) != PYR_OK) {
+        return fill_no_memory(reterr);
+    }
+    enum pyr_err err = PYR_ERR_OUT_OF_RANGE;
+    if (backup_end >= damage_end(fill)) {
+        TRY(visit_backup(fill, compacted_end, map_batch, reterr));
+        err = visit_log(fill, compacted_end, map_batch, reterr);
+    }
+    if (err == PYR_ERR_OUT_OF_RANGE || err == PYR_ERR_CORRUPT) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND,
+                       "the backup ends at offset %" PRId64
+                       ", and the compacted log has lost later "
+                       "records or tombstones, so the backup could bring back deleted keys; use a "
+                       "newer one, or run 'pyralog topic accept-loss'",
+                       backup_end);
+    }
+    return err;
+}
+
+/* -- Filling -- */
 
 /* Count the copies, which the node has begun to write. */
 static void count_copies(struct fill *fill)
@@ -193,17 +348,19 @@ static void count_copies(struct fill *fill)
     }
 }
 
-/* Read the backup twice for @damage: to check that it has enough copies, and to send them. */
-static enum pyr_err fill_segment(struct fill *fill,
-                                 const struct wire_fill_loss_response *damage,
-                                 struct pyr_error *reterr)
+/* Read the backup twice: to check that it has enough copies, and to send them. */
+static enum pyr_err fill_segment(struct fill *fill, struct pyr_error *reterr)
 {
-    fill->is_sending = false;
     fill->copied_count = 0;
+    fill->lost_count = 0;
     fill->sent_bytes = 0;
-    TRY(check_coverage(fill, damage, reterr));
-    fill->is_sending = true;
-    TRY(read_copies(fill, damage, reterr));
+    TRY(check_topic_id(fill, reterr));
+    if (fill->damage->compacted_end > 0) {
+        TRY(map_damaged_keys(fill, reterr));
+    } else {
+        TRY(check_coverage(fill, reterr));
+    }
+    TRY(visit_backup(fill, damage_end(fill), collect_copy, reterr));
     TRY(send_copies(fill, false, reterr));
     count_copies(fill);
     return PYR_OK;
@@ -223,7 +380,9 @@ static enum pyr_err fill_next_segment(struct fill *fill,
     const struct wire_fill_loss_response *damage = &call.response.as.fill_loss_response;
     fill->has_requested_check = true;
     if (err == PYR_OK && damage->range_count > 0) {
-        err = fill_segment(fill, damage, reterr);
+        fill->damage = damage;
+        err = fill_segment(fill, reterr);
+        segment_rewrite_deinit(&fill->rewrite);
     }
     *ret_is_damaged = err == PYR_OK && damage->is_damaged;
     client_call_release(client, &call);

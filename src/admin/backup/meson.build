@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-backup_deps = [engine_dep, import_dep, objstore_dep]
+backup_deps = [engine_dep, import_dep, objstore_dep, segment_dep]
 backup_dep = declare_dependency(dependencies: backup_deps, link_with: static_library('backup',
   'access.c',
   'backup.c',

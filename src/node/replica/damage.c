@@ -127,10 +127,13 @@ void fill_loss_start(struct hosted_partition *hosted, struct op *op)
         replica_check_log(hosted->replica);
     }
     enum pyr_err err = check_loss(hosted, &error);
-    if (err == PYR_OK && request->batches.count > 0) {
+    /* Later records may have replaced all those that a compacted segment has lost. */
+    bool has_copies = request->batches.count > 0 || request->compacted_end > 0;
+    if (err == PYR_OK && has_copies) {
         const struct fill_part part = {.batches = request->batches,
                                        .position = request->position,
                                        .has_more = request->has_more,
+                                       .compacted_end = {request->compacted_end},
                                        .lost_max = MAX(request->lost_max, 0)};
         err = replica_fill_loss(hosted->replica, &part, &error);
     }
@@ -139,9 +142,10 @@ void fill_loss_start(struct hosted_partition *hosted, struct op *op)
         return;
     }
     const struct segment_loss_ranges *ranges = replica_loss_ranges(hosted->replica);
-    response->has_taken_batches = err == PYR_OK && request->batches.count > 0;
+    response->has_taken_batches = err == PYR_OK && has_copies;
     if (ranges && err == PYR_OK) {
         list_ranges(ranges, op, response);
+        response->compacted_end = replica_loss_compacted_end(hosted->replica).value;
     }
     response->is_damaged = err != PYR_ERR_NOT_FOUND;
     op_complete(hosted->broker, op, STATUS_OK);

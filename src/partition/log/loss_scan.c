@@ -121,22 +121,16 @@ void loss_scan_end(struct partition *partition, struct loss_scan *scan)
 
 /* -- Rewriting -- */
 
-enum pyr_err loss_check_fill(const struct partition *partition,
-                             int64_t offset,
-                             struct pyr_error *reterr)
+struct record_offset loss_compacted_end(const struct partition *partition, int64_t offset)
 {
     /* Copied segments count as compacted through their first offset, even if compaction never ran
      * (compaction_marks_accept). */
     int64_t base =
         MAX(segment_log_segment_of(partition->segments, offset), partition->offset_start);
-    if (base + 1 < partition->cleaned.end) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "the damaged part of log '%s' has been compacted, so records from a backup "
-                       "could bring back deleted keys; restore the whole backup instead, or accept "
-                       "the loss",
-                       partition->name);
+    if (base + 1 >= partition->cleaned.end) {
+        return (struct record_offset){0};
     }
-    return PYR_OK;
+    return segment_log_segment_end(partition->segments, partition->cleaned.end - 1);
 }
 
 bool loss_prepare_drop(struct partition *partition, int64_t end)

@@ -62,11 +62,14 @@ static inline bool loss_scan_is_done(const struct loss_scan *scan)
 /** Release the segment of @scan, if it has one. The results stay valid. */
 void loss_scan_end(struct partition *partition, struct loss_scan *scan);
 
-/** Check that batches from a backup may take the place of the damaged ones in the segment of
- * @partition that has the raw @offset. Returns PYR_ERR_UNSUPPORTED if not. */
-MUST_CHECK enum pyr_err loss_check_fill(const struct partition *partition,
-                                        int64_t offset,
-                                        struct pyr_error *reterr);
+/**
+ * If the segment of @partition that has the raw @offset is compacted, return the end of the last
+ * compacted segment. Otherwise return 0.
+ *
+ * Compaction never looks at the keys below that end again. A record from a backup that one of those
+ * keys has replaced would therefore stay forever, and outlive its tombstone.
+ */
+struct record_offset loss_compacted_end(const struct partition *partition, int64_t offset);
 
 /** Return whether a checkpoint covers the closed segment of @partition that ends at @end, as its
  * rewrite requires. If not, work toward that. A replica must append a batch after @end itself. */

@@ -30,6 +30,8 @@
  *   LOS-2  the marker of an aborted transaction is never dropped while its batches remain
  *   LOS-3  while a transaction may have ended in a gap, its producer appends nothing, because the
  *          next transaction would merge with it. No snapshot is saved, which would hide the doubt.
+ *   LOS-4  a compacted segment takes only copies that were compacted as far as the log is. The
+ *          sender does that, because only its backup may still have the purged tombstones.
  */
 #include <inttypes.h>
 
@@ -249,6 +251,11 @@ const struct segment_loss_ranges *replica_loss_ranges(const struct replica *repl
     return is_waiting ? &replica->loss->scan.ranges : NULL;
 }
 
+struct record_offset replica_loss_compacted_end(const struct replica *replica)
+{
+    return loss_compacted_end(replica->partition, replica->loss->offset);
+}
+
 enum pyr_err replica_check_loss(const struct replica *replica, struct pyr_error *reterr)
 {
     const struct replica_loss *loss = replica->loss;
@@ -327,6 +334,37 @@ static void finish_storing(struct replica_loss *loss)
     loss->state = LOSS_FOUND;
 }
 
+/* Check that @part may be used for the loss of @replica, which waits for a decision. */
+static enum pyr_err check_fill_part(const struct replica *replica,
+                                    const struct fill_part *part,
+                                    struct pyr_error *reterr)
+{
+    const struct replica_loss *loss = replica->loss;
+    const struct partition *partition = replica->partition;
+    const struct record_offset compacted_end = replica_loss_compacted_end(replica);
+
+    /* LOS-2. Compaction has removed the aborted batches only as far as it has got. */
+    bool may_drop_needed_marker = compacted_end.value > 0 &&
+                                  loss->scan.offset_end > partition->cleaned.end &&
+                                  loss->scan.found.abort_count > 0;
+    bool may_lack_outcome =
+        part->lost_max == 0 && producers_may_lack_markers(&replica->state.producers);
+    if (may_drop_needed_marker || may_lack_outcome) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "the damage in log '%s' may include the outcome of a transaction, which a "
+                       "backup cannot bring back; accept the loss, which aborts that transaction",
+                       partition->name);
+    }
+    bool is_outdated = part->compacted_end.value != compacted_end.value; /* LOS-4 */
+    if (is_outdated || part->position < 0 || part->position > loss->stored_bytes) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "the leader or the damage of log '%s' has changed during the fill; run the "
+                       "command again",
+                       partition->name);
+    }
+    return check_copies(part->batches, reterr);
+}
+
 enum pyr_err replica_fill_loss(struct replica *replica,
                                const struct fill_part *part,
                                struct pyr_error *reterr)
@@ -335,34 +373,22 @@ enum pyr_err replica_fill_loss(struct replica *replica,
     struct replica_loss *loss = replica->loss;
     struct partition *partition = replica->partition;
     struct io *io = partition->shard->io;
-    ASSERT(batches.count > 0);
 
     TRY(replica_check_loss(replica, reterr));
     if (loss->state != LOSS_FOUND) {
         return err_set(reterr, PYR_ERR_BUSY, "the damage in log '%s' is being examined",
                        partition->name);
     }
-    TRY(loss_check_fill(partition, loss->offset, reterr));
-    if (part->lost_max == 0 && producers_may_lack_markers(&replica->state.producers)) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "the damage in log '%s' may include the outcome of a transaction, which a "
-                       "backup cannot bring back; accept the loss, which aborts that transaction",
-                       partition->name);
+    TRY(check_fill_part(replica, part, reterr));
+    if (batches.count > 0) {
+        uint8_t *data = io_alloc_raw(io, batches.count, 1);
+        if (!data) {
+            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory repairing log '%s'; retry",
+                           partition->name);
+        }
+        budget_charge(io, ACCOUNT_NODE, MEMORY_SEGMENTS, (int64_t)batches.count);
+        loss->copies = (struct bytes_mut){memcpy(data, batches.data, batches.count), batches.count};
     }
-    if (part->position < 0 || part->position > loss->stored_bytes) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "the leader or the damage of log '%s' has changed during the fill; run the "
-                       "command again",
-                       partition->name);
-    }
-    TRY(check_copies(batches, reterr));
-    uint8_t *data = io_alloc_raw(io, batches.count, 1);
-    if (!data) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory repairing log '%s'; retry",
-                       partition->name);
-    }
-    budget_charge(io, ACCOUNT_NODE, MEMORY_SEGMENTS, (int64_t)batches.count);
-    loss->copies = (struct bytes_mut){memcpy(data, batches.data, batches.count), batches.count};
     loss->stored_bytes = part->position;
     if (part->has_more) {
         loss->state = LOSS_STORING;
@@ -370,6 +396,7 @@ enum pyr_err replica_fill_loss(struct replica *replica,
     } else {
         accept_records(loss, MIN(part->lost_max, loss->scan.found.record_count));
         loss->drop.permission.file_bytes = loss->stored_bytes;
+        loss->drop.permission.start = record_offset_max(loss->scan.start, part->compacted_end);
     }
     return PYR_OK;
 }

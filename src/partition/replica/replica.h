@@ -650,12 +650,17 @@ bool replica_loss_may_abort(const struct replica *replica);
 /** Return the offsets of replica_loss(), or NULL unless it waits to be accepted or filled. */
 const struct segment_loss_ranges *replica_loss_ranges(const struct replica *replica);
 
+/** Return loss_compacted_end() for the segment of replica_loss(), which must exist. */
+struct record_offset replica_loss_compacted_end(const struct replica *replica);
+
 /* Some of the batches from a backup that fill the gaps of one segment. */
 struct fill_part {
     struct bytes batches; /* Untrusted, and with record offsets. */
     int64_t position;     /* The total size of the earlier parts. */
     bool has_more;
     int64_t lost_max; /* The rewrite fails if more records than this have no copy. */
+    /* The sender has left out the records that others below this offset have replaced (LOS-4). */
+    struct record_offset compacted_end;
 };
 
 /** Take @part and, if it is the last, start to replace the records of replica_loss(). The errors

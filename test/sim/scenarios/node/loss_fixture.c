@@ -129,6 +129,9 @@ bool begins_with_record(struct bytes data, int64_t offset)
     struct record_iter walk;
     struct record_view record;
 
+    if (data.count == 0) {
+        return false;
+    }
     CHECK_INT(batch_read_verified(data, &header, NULL), PYR_OK);
     record_iter_init(&walk, &header, batch_records(data, &header));
     if (!record_iter_next(&walk, &record)) {
