@@ -53,8 +53,12 @@ static uint32_t topic_by_name(struct bytes name)
     return topic;
 }
 
-static struct bytes group_of(int16_t api)
+static struct bytes group_of(const struct sim_member_request *request)
 {
+    if (request->group) {
+        return bytes_of_text(request->group);
+    }
+    int16_t api = request->api;
     bool is_consumer = api == KAFKA_API_ConsumerGroupHeartbeat || api == KAFKA_API_OffsetCommit ||
                        api == KAFKA_API_OffsetFetch ||
                        (api >= KAFKA_API_JoinGroup && api <= KAFKA_API_SyncGroup);
@@ -97,7 +101,7 @@ const struct view_partition *member_client_route(struct member_client *client,
         return view_partition(view_topic_by_name(view, topic_name(partition)), 0);
     }
     return view_partition(view_topic_by_name(view, bytes_of_text(OFFSETS_TOPIC)),
-                          offsets_partition(group_of(request->api), OFFSETS_PARTITIONS));
+                          offsets_partition(group_of(request), OFFSETS_PARTITIONS));
 }
 
 uint32_t member_client_partitions(struct member_client *client)
@@ -132,7 +136,7 @@ static struct bytes member_id_of(struct member_client *client)
 }
 
 #define MEMBER_OF(client) \
-    .group_id = group_of((client)->request.api), .member_id = member_id_of(client)
+    .group_id = group_of(&(client)->request), .member_id = member_id_of(client)
 
 static void send_heartbeat(struct member_client *client)
 {
@@ -384,21 +388,21 @@ static void send_for_offsets(struct member_client *client)
         struct kafka_offset_fetch_request_topic topic = {.name = name,
                                                          .partition_indexes = &index,
                                                          .partition_indexes_count = 1};
-        SEND(client, OffsetFetch, offset_fetch, 7, .group_id = group_of(request->api),
-             .topics = &topic, .topics_count = 1);
+        SEND(client, OffsetFetch, offset_fetch, 7, .group_id = group_of(request), .topics = &topic,
+             .topics_count = 1);
     } else if (request->api == KAFKA_API_AlterShareGroupOffsets) {
         struct kafka_share_reset_request_partition row = {.start_offset = request->offset};
         struct kafka_share_reset_request_topic topic = {.topic_name = name,
                                                         .partitions = &row,
                                                         .partitions_count = 1};
         SEND(client, AlterShareGroupOffsets, alter_share_group_offsets, 0,
-             .group_id = group_of(request->api), .topics = &topic, .topics_count = 1);
+             .group_id = group_of(request), .topics = &topic, .topics_count = 1);
     } else if (request->api == KAFKA_API_DeleteGroups) {
-        struct bytes group = group_of(request->api);
+        struct bytes group = group_of(request);
         SEND(client, DeleteGroups, delete_groups, 2, .groups_names = &group,
              .groups_names_count = 1);
     } else {
-        struct kafka_share_offsets_request_group group = {.group_id = group_of(request->api)};
+        struct kafka_share_offsets_request_group group = {.group_id = group_of(request)};
         SEND(client, DescribeShareGroupOffsets, describe_share_group_offsets, 1, .groups = &group,
              .groups_count = 1);
     }
@@ -750,7 +754,7 @@ void member_client_send(struct member_client *client, const struct sim_member_re
     if (client->kafka.connection && (partition || has_session(request->api))) {
         send_request(client);
     } else if (client->kafka.connection) { /* This creates the coordinator's topic. */
-        SEND(client, FindCoordinator, find_coordinator, 3, .key = group_of(request->api));
+        SEND(client, FindCoordinator, find_coordinator, 3, .key = group_of(request));
     }
     memset(&client->response, 0, offsetof(struct sim_member_response, deliveries));
     client->response.offset = request->offset;

@@ -51,6 +51,7 @@ struct sim_plan {
 
 struct sim_member_request {
     int16_t api;
+    const char *group; /* NULL: SIM_CONSUMER_GROUP or SIM_SHARE_GROUP, as `api` implies. */
     uint32_t member;   /* Stands for the member id. */
     uint32_t instance; /* Stands for the instance id; 0: none. */
     int32_t epoch;     /* Of the member, or of the share session. */

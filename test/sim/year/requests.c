@@ -147,7 +147,7 @@ struct wire_message year_ask(const char *topic, int32_t partition, struct wire_m
 /* Return whether a Kafka request for @api has succeeded, or else wait for its next attempt. */
 static bool has_succeeded(int16_t api, int16_t error, int attempt)
 {
-    if (error == KAFKA_NONE) {
+    if (error == KAFKA_NONE || error == KAFKA_MEMBER_ID_REQUIRED) {
         return true;
     }
     if (!txn_client_is_retriable(error) || attempt == ATTEMPTS_MAX) {

@@ -4,10 +4,13 @@
  * is still there. Their counters start so close to a limit that they pass it in the first month.
  */
 #include "node/internal.h"
+#include "schema/codec/keys.h"
+#include "security/credential.h"
 #include "sim/year/year.h"
 #include "txn/host/coordinator.h"
 
 #define COUNTERS "counters"
+#define SUBJECT  "ledger-value"
 
 enum { RUNS_UNTIL_LIMIT = 10, QUEUE = SIM_TXN_LEFT, WIRE_ACKS_RESTORE = 3 };
 
@@ -67,6 +70,7 @@ void workload_start(void)
     memset(&workload, 0, sizeof workload);
     year_create_topic(LEDGER, "");
     year_create_topic(COUNTERS, "cleanup.policy=compact pyralog.table=true");
+    year_create_topic(REGISTRY_TOPIC, "cleanup.policy=compact pyralog.table=true");
     year_create_topic(txn_client_topic(SIM_TXN_LEFT), "retention.ms=604800000");
     year_create_topic(SIM_DLQ_TOPIC,
                       "retention.ms=604800000 errors.deadletterqueue.group.enable=true");
@@ -182,6 +186,122 @@ static void read_dead_letter(void)
     (void)year_ask_member(request);
 }
 
+/* Join a classic group, whose member of the day before has vanished, and continue at its offset. */
+static void audit_dead_letters(void)
+{
+    struct sim_member_request request = {.api = KAFKA_API_JoinGroup,
+                                         .group = "auditors",
+                                         .is_classic = true,
+                                         .topics = 1 << SIM_DLQ,
+                                         .partition = SIM_DLQ,
+                                         .offset = workload.run_count};
+
+    request.id = year_ask_member(request)->id;
+    const struct sim_member_response *response = year_ask_member(request);
+    CHECK(response->plan.is_leader);
+    request.epoch = response->epoch;
+    request.plan = response->plan;
+    request.api = KAFKA_API_SyncGroup;
+    CHECK_INT(year_ask_member(request)->assigned, 1 << SIM_DLQ);
+    request.api = KAFKA_API_OffsetFetch;
+    CHECK_INT(year_ask_member(request)->offset, (int64_t)workload.run_count - 1);
+    request.api = KAFKA_API_OffsetCommit;
+    (void)year_ask_member(request);
+}
+
+enum { ENTRIES_PER_USER = 3 };
+
+/* Store or delete a token, a quota and an ACL of the user @name. */
+static void alter_user(const char *name, bool is_deletion)
+{
+    const struct bytes user = bytes_of_text(name);
+    struct credential token;
+
+    CHECK(credential_from_token(user, &token));
+    struct wire_access entries[ENTRIES_PER_USER] = {
+        credential_entry(&token, user),
+        {.kind = ACCESS_QUOTA, .user = user, .number = MIB},
+        {.kind = ACCESS_ACL,
+         .user = user,
+         .type = ACL_TOPIC,
+         .name = bytes_of_text(LEDGER),
+         .pattern = ACL_LITERAL,
+         .operation = ACL_READ,
+         .permission = ACL_ALLOW,
+         .host = bytes_of_text(ACCESS_ANY)}};
+    entries[0].name = bytes_of_text("laptop");
+    for (size_t index = 0; index < COUNT_OF(entries); index++) {
+        entries[index].is_deletion = is_deletion;
+    }
+    const struct wire_message request = {
+        .kind = WIRE_ACCESS_ALTER,
+        .as.access_alter = {.changes = entries, .change_count = COUNT_OF(entries)}};
+    (void)year_ask(NULL, 0, request);
+}
+
+/* Replace the guest of the day before. The first day's guest stays for the whole year. */
+static void replace_guest(void)
+{
+    const struct wire_message list = {.kind = WIRE_ACCESS_LIST};
+    uint32_t user_count = MIN(workload.run_count, 2);
+
+    CHECK_INT(year_ask(NULL, 0, list).as.access_response.row_count, user_count * ENTRIES_PER_USER);
+    alter_user(year_name("guest", workload.run_count).text, false);
+    if (workload.run_count > 1) {
+        alter_user(year_name("guest", workload.run_count - 1).text, true);
+    }
+}
+
+/* Store or delete the schema @id, as the version of SUBJECT with the same number. The simulator has
+ * no REST API, so this writes the keys that a node reads. */
+static void write_schema(int32_t id, uint8_t kind)
+{
+    const struct subject_version version = {.subject = bytes_of_text(SUBJECT),
+                                            .number = id,
+                                            .id = {.number = id}};
+    uint8_t value[SUBJECT_VERSION_BYTES];
+
+    const struct {
+        struct registry_key key;
+        struct bytes value;
+    } rows[] = {{key_of_id("layout", id), bytes_of_text("layout")},
+                {key_of_use(id, &version), bytes_of_text("live")},
+                {key_of_version(version.subject, id), {value, sizeof value}}};
+
+    subject_version_put(&version, value);
+    for (size_t index = 0; index < COUNT_OF(rows); index++) {
+        struct wire_table_change change = {.kind = kind,
+                                           .key = bytes_of_text(rows[index].key.text)};
+        if (kind == WIRE_CHANGE_PUT) {
+            change.value = rows[index].value;
+        }
+        (void)year_write(REGISTRY_TOPIC, change);
+    }
+}
+
+static int32_t look_up_schema(struct wire_schema_lookup lookup)
+{
+    const struct wire_message request = {.kind = WIRE_SCHEMA_LOOKUP, .as.schema_lookup = lookup};
+
+    return year_ask(NULL, 0, request).as.schema_lookup_response.id;
+}
+
+/* Replace the schema of the day before. The first one stays for the whole year. */
+static void evolve_schema(void)
+{
+    int32_t previous_id = (int32_t)workload.run_count;
+
+    if (previous_id > 0) {
+        CHECK_INT(look_up_schema((struct wire_schema_lookup){.id = 1}), 1);
+        CHECK_INT(look_up_schema((struct wire_schema_lookup){.subject = bytes_of_text(SUBJECT)}),
+                  previous_id);
+    }
+    write_schema(previous_id + 1, WIRE_CHANGE_PUT);
+    if (previous_id > 1) {
+        write_schema(previous_id, WIRE_CHANGE_DELETE);
+    }
+}
+
 void workload_run(void)
 {
     append_to_ledger();
@@ -189,5 +309,8 @@ void workload_run(void)
     copy_in_transaction();
     work_off_queue();
     read_dead_letter();
+    audit_dead_letters();
+    replace_guest();
+    evolve_schema();
     workload.run_count++;
 }

@@ -89,7 +89,7 @@ struct wire_message year_ask(const char *topic, int32_t partition, struct wire_m
  * and epoch in @request. */
 const struct sim_txn_response *year_ask_txn(struct sim_txn_request *request, int16_t api);
 
-/** Send the Kafka request of a group's member, which must succeed. */
+/** Send the Kafka request of a group's member, which must succeed or be given a member id. */
 const struct sim_member_response *year_ask_member(struct sim_member_request request);
 
 /** Create the topic @name. @settings are "name=value" pairs, separated by spaces. */
