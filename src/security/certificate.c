@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "security/certificate.h"
 
+#include <openssl/err.h>
 #include <openssl/x509v3.h>
 
 #include "security/internal.h"
@@ -8,6 +9,7 @@
 enum {
     SERIAL_BITS = 128,
     BACKDATE_S = 86400, /* A node's clock may be behind that of the machine that issues. */
+    CLOCK_SET_S_MIN = 1577836800, /* A clock before 2020 has not been set. */
 };
 
 /* Append the contents of @bio to @pem, and free @bio. */
@@ -98,6 +100,37 @@ static bool fill(X509 *cert, X509 *issuer, EVP_PKEY *key, const struct certifica
            add_extension(cert, issuer, NID_subject_alt_name, request->names);
 }
 
+/* Return whether the clock is unset, or before the creation of the @authority, which may be NULL. */
+static bool clock_is_in_the_past(const X509 *authority)
+{
+    ASN1_TIME *earliest = ASN1_TIME_set(NULL, CLOCK_SET_S_MIN);
+    bool is_unset = earliest && X509_cmp_current_time(earliest) > 0;
+
+    ASN1_TIME_free(earliest);
+    return is_unset || (authority && X509_cmp_current_time(X509_get0_notBefore(authority)) > 0);
+}
+
+/* Check the @key to certify, and the @signer's key. The @authority is NULL for a new one. */
+static enum pyr_err check_inputs(const EVP_PKEY *key,
+                                 const EVP_PKEY *signer,
+                                 const X509 *authority,
+                                 struct pyr_error *reterr)
+{
+    if (!key) {
+        return err_set(reterr, PYR_ERR_INVALID, "its key file is damaged or encrypted");
+    }
+    if (!signer) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "the key file of the certificate authority is damaged or encrypted");
+    }
+    if (clock_is_in_the_past(authority)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "this machine's clock is in the past, so the certificate would expire too "
+                       "early; set the clock first");
+    }
+    return PYR_OK;
+}
+
 enum pyr_err certificate_issue(const struct certificate_request *request,
                                struct strbuf *pem,
                                struct pyr_error *reterr)
@@ -110,12 +143,18 @@ enum pyr_err certificate_issue(const struct certificate_request *request,
     X509 *issuer = is_ca ? cert : authority;
     BIO *bio = BIO_new(BIO_s_mem());
 
-    bool is_written = key && signer && cert && issuer && bio && fill(cert, issuer, key, request) &&
+    enum pyr_err err = check_inputs(key, signer, authority, reterr);
+    bool is_written = err == PYR_OK && cert && issuer && bio && fill(cert, issuer, key, request) &&
                       X509_check_private_key(issuer, signer) &&
                       X509_sign(cert, signer, EVP_sha256()) > 0 && PEM_write_bio_X509(bio, cert);
     X509_free(cert);
     X509_free(authority);
     EVP_PKEY_free(signer);
     EVP_PKEY_free(key);
+    if (err != PYR_OK) {
+        BIO_free(bio);
+        ERR_clear_error();
+        return err;
+    }
     return take_pem(bio, is_written, pem, reterr);
 }

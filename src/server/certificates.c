@@ -124,7 +124,7 @@ static void report_refused(const struct certificates *certificates,
         if (watched->is_refused) {
             char text[PYR_ERROR_MESSAGE_MAX];
             (void)snprintf(text, sizeof text,
-                           "It still uses the previous '%s', but could not start again.",
+                           "It still uses the previous '%s', but a restart would fail.",
                            tls_context_status(watched->tls).files->cert);
             health_warn(broker, "certificate_unusable", text, now_ns);
             return;

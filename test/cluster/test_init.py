@@ -168,6 +168,20 @@ class Init(unittest.TestCase):
         harness.wait_for("the end of the warning", lambda: "certificate" not in self.succeeds("pyralog why --json"))
         self.assertEqual([name for name in before if (self.files / "node1" / name).read_bytes() != before[name]], ["node.crt"])
 
+    def test_refused_renewal(self):
+        """init: cluster renew keeps the old certificate if the clock is in the past or a key is damaged"""
+        self.succeeds(f"pyralog cluster init --port={self.reserve_ports(1)} localhost")
+        certificate = (self.files / "node1/node.crt").read_bytes()
+        key = (self.files / "node1/node.key").read_bytes()
+
+        (self.files / "node1/node.key").write_text("garbage")
+        self.assertIn("its key file is damaged", self.execute("pyralog cluster renew").stderr)
+
+        (self.files / "node1/node.key").write_bytes(key)
+        self.redate("ca", 30 * DAY_S, 3650 * DAY_S)
+        self.assertIn("clock is in the past", self.execute("pyralog cluster renew").stderr)
+        self.assertEqual((self.files / "node1/node.crt").read_bytes(), certificate)
+
     @harness.margin
     def test_expiry(self):
         """init: `why` names a certificate that has expired under a running node, and a renewal ends the outage"""
