@@ -100,7 +100,7 @@ static bool fill(X509 *cert, X509 *issuer, EVP_PKEY *key, const struct certifica
            add_extension(cert, issuer, NID_subject_alt_name, request->names);
 }
 
-/* Return whether the clock is unset, or before the creation of the @authority, which may be NULL. */
+/* Return whether the clock is unset, or older than the @authority, which may be NULL. */
 static bool clock_is_in_the_past(const X509 *authority)
 {
     ASN1_TIME *earliest = ASN1_TIME_set(NULL, CLOCK_SET_S_MIN);

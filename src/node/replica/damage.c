@@ -3,11 +3,15 @@
 
 #include <inttypes.h>
 
+#include "io/expiry_clock.h"
 #include "node/internal.h"
 #include "node/replica/lifecycle.h"
 #include "node/service/settings.h"
 #include "node/shard/event_log.h"
 #include "node/shard/health.h"
+
+/* How long `pyralog why` reports records that storage.accept_loss has dropped. */
+#define DROPPED_WARNING_MS (INT64_C(7) * 24 * 3600 * 1000)
 
 /* A phrase such as "3 records between offsets 10 and 99". */
 struct loss_text {
@@ -251,6 +255,27 @@ static void report_lost_end(struct hosted_partition *hosted)
     health_warn(broker, "wal_lost", cause, broker->now_ns + WAL_LOST_WARNING_NS);
 }
 
+/* Warn of a recent loss, even one from before a restart, if no operator had to accept it. */
+static void report_dropped(struct hosted_partition *hosted, struct logged_events *logged)
+{
+    struct broker_shard *broker = hosted->broker;
+    int64_t loss_ms = replica_last_loss_ms(hosted->replica);
+    char text[PYR_ERROR_MESSAGE_MAX];
+
+    if (loss_ms == logged->loss_ms || !service_setting(broker, CLUSTER_CONFIG_ACCEPT_LOSS)) {
+        return;
+    }
+    logged->loss_ms = loss_ms;
+    int64_t left_ms = loss_ms + DROPPED_WARNING_MS - expiry_clock_now_ms(broker->io);
+    if (left_ms > 0) {
+        (void)snprintf(text, sizeof text,
+                       "The disk has damaged records of %s, and there was no other copy.",
+                       hosted->name);
+        health_warn(broker, "records_dropped", text,
+                    broker->now_ns + ((uint64_t)left_ms * NS_PER_MS));
+    }
+}
+
 void damage_report(struct hosted_partition *hosted, struct logged_events *logged)
 {
     const struct replica_counts *counts = replica_counts(hosted->replica);
@@ -269,6 +294,7 @@ void damage_report(struct hosted_partition *hosted, struct logged_events *logged
         logged->repairs = counts->repairs;
         logged->losses = counts->losses;
     }
+    report_dropped(hosted, logged);
     if (counts->installs > logged->installs) {
         logged->installs = counts->installs;
         broker_log(hosted->broker, "segments_installed",

@@ -15,6 +15,7 @@ struct logged_events {
     uint64_t repairs;
     uint64_t failed_repairs;
     uint64_t losses;
+    int64_t loss_ms; /* The time of the last loss that has caused a warning. */
     uint64_t lost_ends;
     bool was_leader;   /* At the last report about damage. */
     uint64_t installs; /* How often it has replaced its segments with copies from other replicas. */

@@ -28,8 +28,8 @@ enum {
     ROW_COUNTED_EPOCH_BYTES = 20, /* With the number of internal entries. */
     ROW_EPOCHS_POSITION = 92,
     ROW_BOUNDARY_BYTES = 36,
-    /* Two boundaries, the damaged offset and the highest timestamp. */
-    ROW_BOUNDARIES_BYTES = (2 * ROW_BOUNDARY_BYTES) + 16,
+    /* Two boundaries, the damaged offset, the highest timestamp and the time of the last loss. */
+    ROW_BOUNDARIES_BYTES = (2 * ROW_BOUNDARY_BYTES) + 24,
 };
 
 /* Flags in the epoch count. */
@@ -150,6 +150,7 @@ static void history_put(uint8_t *cursor, const struct log_state *state)
         boundary_put(cursor, &state->uncompacted);
         put_le64(cursor + ROW_BOUNDARY_BYTES, (uint64_t)state->damage_offset);
         put_le64(cursor + ROW_BOUNDARY_BYTES + 8, (uint64_t)state->timestamp_max);
+        put_le64(cursor + ROW_BOUNDARY_BYTES + 16, (uint64_t)state->loss_ms);
     }
 }
 
@@ -276,6 +277,7 @@ static bool history_get(const uint8_t *data, struct log_state *state)
     state->epoch_rows = data;
     state->damage_offset = (int64_t)get_le64(uncompacted + ROW_BOUNDARY_BYTES);
     state->timestamp_max = (int64_t)get_le64(uncompacted + ROW_BOUNDARY_BYTES + 8);
+    state->loss_ms = (int64_t)get_le64(uncompacted + ROW_BOUNDARY_BYTES + 16);
     return boundary_get(first, &state->first) && boundary_get(uncompacted, &state->uncompacted);
 }
 

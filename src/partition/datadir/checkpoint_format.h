@@ -20,10 +20,12 @@
  *   80   8  offset up to which the log is compacted
  *   88   4  epoch count, then for each: epoch (4), start offset (8)
  *           If bit 31 of the count is set, each epoch also has the number of internal entries
- *           before it (8), and the next two fields exist
+ *           before it (8), and the next four fields exist
  *    .  72  two segment boundaries (segment/log.h): offset (8), running hash (8), clock (8),
  *           internal entries before it (8), epoch of the previous batch (4)
  *    .   8  an offset at which the segments are known to be damaged, or -1
+ *    .   8  the highest record timestamp in the last segment
+ *    .   8  when damaged records were last dropped, by the expiry clock, or 0
  *    .  16  only if bit 29 of the epoch count is set: tombstones_end and markers_end
  *    .  48  only if bit 30 of the epoch count is set: the committed tier mark (record/control.h)
  *    .   2  name size, then the name
@@ -94,13 +96,14 @@ struct log_state {
     int64_t retaining_marker_span;
     const struct segment_epoch *epochs; /* Borrowed for encoding; NULL after decoding. */
     uint32_t epoch_count;
-    /* The next four fields are valid. An empty log and version 0.3.0 do not store them. */
+    /* The next six fields are valid. An empty log and version 0.3.0 do not store them. */
     bool has_boundaries;
     const uint8_t *epoch_rows;       /* After decoding: see checkpoint_entry_epoch(). */
     struct digest_entry first;       /* BOUNDARY_FIRST in segment/log.h. */
     struct digest_entry uncompacted; /* BOUNDARY_UNCOMPACTED. */
     int64_t damage_offset;           /* An offset at which the segments are damaged, or -1. */
     int64_t timestamp_max;           /* The highest record timestamp in the last segment. */
+    int64_t loss_ms;                 /* See struct partition. */
     struct tier_mark tier_mark;      /* Its phase is 0 if the log has none. */
     /* Copy of the segment's partial last disk block, up to segment_position. Borrowed. */
     struct bytes tail;

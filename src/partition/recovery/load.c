@@ -655,6 +655,7 @@ static enum pyr_err load_partition(struct log_load *load)
     partition->assignment_epoch =
         state->is_inline ? state->assignment_epoch : load->found.assignment_epoch;
     partition->damage_offset = known_damage(partition, load);
+    partition->loss_ms = state->has_boundaries ? state->loss_ms : 0;
     partition->has_restored_file |= load->found.has_reassembled;
     partition->quarantined = load->found.quarantine_total;
     load->partition = partition;

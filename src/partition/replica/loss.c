@@ -37,6 +37,7 @@
 
 #include "base/time_units.h"
 #include "io/budget.h"
+#include "io/expiry_clock.h"
 #include "partition/log/internal.h"
 #include "partition/log/loss_scan.h"
 #include "partition/replica/internal.h"
@@ -242,6 +243,11 @@ const struct segment_loss *replica_loss(const struct replica *replica)
         return NULL;
     }
     return &loss->scan.found;
+}
+
+int64_t replica_last_loss_ms(const struct replica *replica)
+{
+    return replica->partition->loss_ms;
 }
 
 const struct segment_loss_ranges *replica_loss_ranges(const struct replica *replica)
@@ -541,8 +547,9 @@ static bool prepare_drop(struct replica *replica)
 static void finish_drop(struct replica *replica)
 {
     struct replica_loss *loss = replica->loss;
+    struct partition *partition = replica->partition;
     const struct segment_compact_report *report = &loss->drop.report;
-    int64_t base = segment_log_segment_of(replica->partition->segments, loss->offset);
+    int64_t base = segment_log_segment_of(partition->segments, loss->offset);
 
     if (report->offset_damaged >= 0 && report->offset_damaged < base) {
         /* A transaction reaches back to a segment whose loss has not been accepted. */
@@ -562,6 +569,8 @@ static void finish_drop(struct replica *replica)
         replica->counts.last_loss = report->lost;
         replica->counts.last_aborts = replica->unreported_aborts;
         replica->unreported_aborts = (struct segment_aborts){0};
+        partition->loss_ms = expiry_clock_now_ms(partition->shard->io);
+        shard_checkpoint_request(partition->shard);
     }
     loss_free(replica);
     repair_on_rewrite(replica);

@@ -647,6 +647,9 @@ MUST_CHECK enum pyr_err replica_accept_loss(struct replica *replica, struct pyr_
 /** Return whether accepting the loss of @replica may abort transactions. */
 bool replica_loss_may_abort(const struct replica *replica);
 
+/** Return when the log last dropped damaged records, by the expiry clock, or 0. */
+int64_t replica_last_loss_ms(const struct replica *replica);
+
 /** Return the offsets of replica_loss(), or NULL unless it waits to be accepted or filled. */
 const struct segment_loss_ranges *replica_loss_ranges(const struct replica *replica);
 

@@ -381,6 +381,7 @@ void checkpoint_entry_fill(const struct partition *partition, struct log_state *
     state->tier_mark = has_state ? partition->state->tier.committed : partition->tier_mark;
     /* Only a replica finds out when damage is gone. */
     state->damage_offset = partition->is_replicated ? partition->damage_offset : -1;
+    state->loss_ms = partition->loss_ms;
 }
 
 /* Encode the entries of all logs. The caller must free ret_body->data with io_free(). */

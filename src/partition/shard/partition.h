@@ -343,6 +343,9 @@ struct partition {
     uint8_t *peer_acks;
     uint32_t peer_acks_bytes;
 
+    /* Owner: replica/loss.c. When damaged records were last dropped, by the expiry clock, or 0. */
+    int64_t loss_ms;
+
     /* Owner: replica/repair.c. The first unrepaired damage that the scrub has found, or -1. A
      * replica also sets the offset to any damage that it has confirmed, and checkpoints save it. */
     int64_t damage_segment;

@@ -88,6 +88,7 @@ TEST(checkpoint_entry, stores_what_lost_files_would_take_with_them)
     put.first = (struct digest_entry){.offset = 7, .digest = 8, .internal_count = 1, .epoch = 1025};
     put.uncompacted = (struct digest_entry){.offset = 700, .clock_ms = 9};
     put.damage_offset = 12;
+    put.loss_ms = 13;
     put.tier_mark = (struct tier_mark){.phase = 1, .end = 5};
     size_t bytes = body_build(body, &put);
 
@@ -99,6 +100,7 @@ TEST(checkpoint_entry, stores_what_lost_files_would_take_with_them)
     CHECK(got.first.offset == 7 && got.first.digest == 8 && got.first.epoch == 1025);
     CHECK(got.uncompacted.offset == 700 && got.uncompacted.clock_ms == 9);
     CHECK_INT(got.damage_offset, 12);
+    CHECK_INT(got.loss_ms, 13);
     CHECK_INT(got.tier_mark.end, 5);
 }
 

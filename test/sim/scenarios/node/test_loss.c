@@ -307,6 +307,18 @@ TEST(loss, a_compacted_segment_takes_only_copies_that_were_compacted_as_far)
     cluster_sim_destroy(fixture.cluster);
 }
 
+static bool warns_of_dropped_records(struct fixture *fixture)
+{
+    const struct health *health = &cluster_sim_broker(fixture->cluster, 0, 0)->health;
+
+    for (uint32_t index = 0; index < health->count; index++) {
+        if (strcmp(health->series[index].activity, "records_dropped") == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 TEST(loss, a_setting_accepts_losses_unattended)
 {
     struct fixture fixture;
@@ -329,6 +341,15 @@ TEST(loss, a_setting_accepts_losses_unattended)
     CHECK_INT(found.failed_count, 0);
     CHECK_INT(found.skipped_count, 1);
     CHECK(strstr(fixture.message, "dropped the record at offset 4"));
+    CHECK(warns_of_dropped_records(&fixture));
+
+    /* The warning lasts for a week, even if the node is switched off meanwhile. */
+    for (int days = 4; days <= 8; days += 4) {
+        fixture_shut_down(&fixture);
+        cluster_sim_skip(fixture.cluster, NS_PER_S * 3600 * 24 * 4);
+        fixture_resume(&fixture);
+        CHECK_INT(warns_of_dropped_records(&fixture), days < 7);
+    }
     cluster_sim_destroy(fixture.cluster);
 }
 
