@@ -58,7 +58,7 @@ class Kubernetes(unittest.TestCase):
     def install(self):
         command = guide_commands("kubernetes.md", "image.repository=registry.example/pyralog\n").strip()
         self.cluster.run("sh", "-ec", f"{command} --set spreadOverMachines=false")  # There is only one machine.
-        self.cluster.run("sh", "-ec", guide_commands("kubernetes.md", "for n in 1 2 3"))
+        self.cluster.run("sh", "-ec", guide_commands("kubernetes.md", "pyralog cluster init log-1."))
         self.cluster.run("kubectl", "rollout", "status", "statefulset/log", f"--timeout={SECONDS_MAX}s")
 
     def update_while_producing(self):
