@@ -47,6 +47,7 @@ static const struct field append_response[] = {
     FIELD(response.durable, append_response.durable),
     FIELD(response.buffered, append_response.held),
     POSITION(response.epoch_end, append_response.divergence),
+    FIELD(response.committed, append_response.committed),
 };
 
 static const struct field log_end[] = {
@@ -82,6 +83,7 @@ static const struct field repair[] = {
     FIELD(repair.boundary.internal_count, repair.boundary_internal_count),
     FIELD(repair.boundary.digest, repair.boundary_digest),
     FIELD(repair.boundary.clock_ms, repair.boundary_clock_ms),
+    FIELD(repair.boundary.epoch, repair.boundary_epoch),
 };
 
 /* Every wire body starts with a struct wire_replica, which is all that TIMEOUT_NOW has. */

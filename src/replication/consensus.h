@@ -441,8 +441,8 @@ struct consensus {
     /* Owner: epoch_cache.c, here for its contents and in partition/replica for its memory. */
     struct epoch_table epochs; /* The leader epoch cache, which also holds the log end offset. */
 
-    /* Owner: replica/replica.c. The leader cannot send the compacted batches below this offset. */
-    int64_t compacted_end;
+    /* Owner: replica/epoch_cache.c. The leader cannot send the compacted batches before this. */
+    struct quorum_position compacted_end;
 
     /* Owner: step.c and internal.h. The output of the last step, until another replica steps. */
     struct replica_effect *effects;
@@ -543,6 +543,12 @@ void consensus_move_progress(struct consensus *consensus,
  * deleted and are never sent. The leader epochs of those records stay in the epoch cache, because a
  * client may still ask whether its append at such an offset succeeded. */
 void consensus_set_log_start(struct consensus *consensus, struct quorum_position log_start);
+
+/** Return the offset from which a leader should next compare its log with that of a follower that
+ * has sent the DIVERGED @response. The result is below response->position, which must be past the
+ * log start and within the log. */
+int64_t consensus_next_probe_offset(const struct consensus *consensus,
+                                    const struct consensus_append_response *response);
 
 /** Set the log start after the log was replaced with segments copied from a peer. */
 void consensus_set_installed_start(struct consensus *consensus, struct quorum_position log_start);

@@ -15,6 +15,10 @@
  * can be found from the tables alone, one epoch at a time rather than one entry at a time. A
  * follower must never truncate to its own, possibly stale, commit offset instead (KIP-101).
  *
+ * The table has only the log's recent epochs. Those before its first row are *forgotten*: their
+ * batches are committed and in segments, so no truncation can reach them, and only the batches
+ * themselves still name them. The first row's epoch may have begun before that row's offset.
+ *
  * Invariants:
  *   EPT-1  Rows are strictly increasing in both epoch and start offset.
  *   EPT-2  If two logs have the same epoch at the same offset, they are identical up to and
@@ -63,6 +67,14 @@ static inline int32_t epochs_before(const struct epoch_table *table, int64_t off
     const struct epoch_row *last = epochs_last(table);
     bool is_last = last && offset_end > last->offset_start && offset_end <= table->offset_end;
     return is_last ? last->epoch : epochs_before_slow(table, offset_end);
+}
+
+/** Return whether @offset is at or before the first row of a table that lacks the log's oldest
+ * epochs. epochs_before() cannot tell the epoch of a batch that ends there. */
+static inline bool epochs_is_forgotten(const struct epoch_table *table, int64_t offset)
+{
+    return table->count > 0 && offset <= table->rows[0].offset_start &&
+           table->rows[0].offset_start > 0;
 }
 
 /** Return the log's last epoch and end offset. */
@@ -137,4 +149,15 @@ static inline bool epochs_contain(const struct epoch_table *table, struct quorum
 {
     return position.end <= table->offset_end &&
            epochs_before(table, position.end) == position.epoch;
+}
+
+/** Like epochs_contain(), but assume that the log has a forgotten @position unless its epoch is too
+ * high. That suits a position that is known to be committed. */
+static inline bool epochs_may_contain(const struct epoch_table *table,
+                                      struct quorum_position position)
+{
+    if (epochs_is_forgotten(table, position.end)) {
+        return position.epoch <= table->rows[0].epoch;
+    }
+    return epochs_contain(table, position);
 }

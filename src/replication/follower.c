@@ -25,7 +25,8 @@
  * If the follower's log ends below the leader's log start, the leader sends INSTALL_SNAPSHOT, and
  * the follower empties its log and continues from that position. This is equivalent to having
  * replicated the missing records, which are committed and no longer needed (decisions/0010).
- * Likewise, everything below the follower's own log start matches every leader's log.
+ * Likewise, everything below the follower's own log start matches every leader's log, and so do the
+ * batches whose epochs it has forgotten (epoch_cache.h).
  */
 #include "replication/internal.h"
 
@@ -55,24 +56,40 @@ static void follower_update_commit(struct consensus *consensus, int64_t committe
     consensus_commit(consensus, MIN(consensus->follower.leader_commit, known));
 }
 
+/* Return the first position that this follower can compare with the leader's log. The batches
+ * before it are committed, and have been deleted or their epochs forgotten. */
+static struct quorum_position first_comparable(const struct consensus *consensus)
+{
+    if (!epochs_is_forgotten(&consensus->epochs, consensus->log_start.end)) {
+        return consensus->log_start;
+    }
+    const struct epoch_row *first = &consensus->epochs.rows[0];
+    return (struct quorum_position){first->epoch, first->offset_start + 1};
+}
+
 static bool log_has_position(const struct consensus *consensus, struct quorum_position before)
 {
     ASSERT(before.epoch <= consensus->promised_epoch);
 
-    return epochs_contain(&consensus->epochs, before) || before.end < consensus->log_start.end;
+    return epochs_contain(&consensus->epochs, before) ||
+           before.end < first_comparable(consensus).end;
 }
 
-/* Return whether the leader's log, which has @epoch at @offset, contradicts the part of this
- * follower's log that was already deleted from the front. That part was committed and ended in
- * epoch log_start.epoch. Epochs never decrease along a log, so a higher epoch within that part is a
- * conflict. */
-static bool conflicts_below_log_start(const struct consensus *consensus,
-                                      int64_t offset,
-                                      int32_t epoch)
+/* Return whether @batches contradict the part of this follower's log that it cannot compare. Epochs
+ * never decrease along a log, so a higher epoch than the last one of that part is a conflict. So is
+ * a lower epoch that continues past that part. */
+static bool conflicts_with_old_batches(const struct consensus *consensus,
+                                       const struct consensus_batches *batches)
 {
-    ASSERT(consensus->log_start.end <= consensus->committed);
+    const struct quorum_position first = first_comparable(consensus);
+    ASSERT(first.end <= consensus->committed);
 
-    return offset < consensus->log_start.end && epoch > consensus->log_start.epoch;
+    if (batches->before.end >= first.end) {
+        return false;
+    }
+    bool is_too_high = batches->before.epoch > first.epoch || batches->epoch > first.epoch;
+    bool is_too_low = batches->offset_end >= first.end && batches->epoch < first.epoch;
+    return is_too_high || is_too_low;
 }
 
 /* Return the offset up to which the local log already contains @batches. */
@@ -84,7 +101,7 @@ static int64_t already_present_end(const struct consensus *consensus,
     ASSERT(start <= epochs->offset_end);
     ASSERT(batches->offset_end >= start);
 
-    start = MAX(start, consensus->log_start.end);
+    start = MAX(start, first_comparable(consensus).end);
     if (batches->offset_end <= start) {
         return batches->offset_end;
     }
@@ -175,9 +192,7 @@ void follower_on_append(struct consensus *consensus,
     consensus_follow(consensus, message->epoch, member, event->now_ns);
     consensus->follower.prev_offset = batches->before.end;
     consensus->follower.prev_epoch = batches->before.epoch;
-    if (conflicts_below_log_start(consensus, consensus->follower.prev_offset,
-                                  batches->before.epoch) ||
-        conflicts_below_log_start(consensus, consensus->follower.prev_offset, batches->epoch)) {
+    if (conflicts_with_old_batches(consensus, batches)) {
         consensus_stop(consensus, message->epoch, consensus->follower.prev_offset);
         return;
     }
@@ -323,7 +338,8 @@ void follower_send_responses(struct consensus *consensus)
             .outcome = CONSENSUS_OUTCOME_DIVERGED,
             .position = consensus->follower.prev_offset,
             .durable = QUORUM_END_UNKNOWN,
-            .epoch_end = epochs_end_of(&consensus->epochs, consensus->follower.prev_epoch)};
+            .epoch_end = epochs_end_of(&consensus->epochs, consensus->follower.prev_epoch),
+            .committed = consensus->committed};
         consensus->follower.is_diverged_pending = false;
     }
     if (consensus->follower.is_unknown_pending) {

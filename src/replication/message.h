@@ -112,6 +112,7 @@ struct consensus_append_response {
     /* If the logs diverge: the follower's highest epoch that does not exceed the one in the
      * request, and the offset at which that epoch ends. */
     struct quorum_position epoch_end;
+    int64_t committed; /* If the logs diverge: the follower's commit offset. */
 };
 
 /* Marks a GET_LOG_END request as part of a rollback check, not of a quorum read. */
@@ -173,6 +174,7 @@ struct consensus_repair {
         int64_t internal_count;
         uint64_t digest;
         int64_t clock_ms;
+        int32_t epoch;
     } boundary;
 };
 

@@ -16,6 +16,10 @@
  * Within an epoch, a follower's matched offset only increases, so delayed and duplicate responses
  * are harmless.
  *
+ * A follower may be so far behind that the leader has forgotten the epochs at its position. The
+ * leader then probes at the follower's commit offset, and the driver reads the epochs for each
+ * probe and APPEND from the segments. The follower checks them as usual.
+ *
  * A follower that needs batches which the leader has deleted or compacted is sent INSTALL_SNAPSHOT,
  * and is probed as usual until it has applied it.
  */
@@ -67,7 +71,7 @@ void progress_reset_all(struct consensus *consensus, uint64_t now_ns)
 }
 
 /* Fill in @message for the batches from @next up to @offset_end or the end of their epoch,
- * whichever comes first. */
+ * whichever comes first. If the epochs at @next are forgotten, they are left to the driver. */
 static void describe_batches(const struct consensus *consensus,
                              int64_t next,
                              int64_t offset_end,
@@ -82,7 +86,7 @@ static void describe_batches(const struct consensus *consensus,
                                    .offset_end = offset_end,
                                    .committed = consensus->committed,
                                    .durable = consensus->durable};
-    if (offset_end > next) {
+    if (offset_end > next && !epochs_is_forgotten(&consensus->epochs, next)) {
         int32_t epoch = epochs_before(&consensus->epochs, next + 1);
         int64_t epoch_end = epochs_end_of(&consensus->epochs, epoch).end;
         message->as.batches.epoch = epoch;
@@ -90,19 +94,24 @@ static void describe_batches(const struct consensus *consensus,
     }
 }
 
-/* Send @member the batches from @next on. Followers at the same offset share one effect. */
-static void send_batches(struct consensus *consensus, int32_t member, int64_t next)
+/* Let the driver send @member the batches from its next offset up to @offset_end. Followers that
+ * get the same batches share one effect. */
+static void send_batches(struct consensus *consensus, int32_t member, int64_t offset_end)
 {
+    int64_t next = consensus->progress[member].next;
+    bool is_probe = offset_end == next;
     ASSERT(member != consensus->peer);
     ASSERT(next < consensus->epochs.offset_end);
 
+    consensus->progress[member].is_reading = true;
     struct replica_effect *effects = consensus->effects;
     uint32_t count = consensus->effect_count;
-    bool is_shared = count > 0 && effects[count - 1].kind == CONSENSUS_EFFECT_SEND_BATCHES &&
-                     effects[count - 1].message.as.batches.before.end == next;
-    if (is_shared) {
-        effects[count - 1].members |= UINT32_C(1) << member;
-        return;
+    if (count > 0 && effects[count - 1].kind == CONSENSUS_EFFECT_SEND_BATCHES && !is_probe) {
+        const struct consensus_batches *batches = &effects[count - 1].message.as.batches;
+        if (batches->before.end == next && batches->offset_end > next) {
+            effects[count - 1].members |= UINT32_C(1) << member;
+            return;
+        }
     }
     struct replica_effect *effect = effect_add(consensus, CONSENSUS_EFFECT_SEND_BATCHES);
     effect->members = UINT32_C(1) << member;
@@ -110,16 +119,14 @@ static void send_batches(struct consensus *consensus, int32_t member, int64_t ne
     effect->message.epoch = consensus->promised_epoch;
     effect->message.promised_epoch = consensus->promised_epoch_durable;
     effect->message.config_end = consensus->config_end;
-    describe_batches(consensus, next, consensus->epochs.offset_end, &effect->message);
+    describe_batches(consensus, next, offset_end, &effect->message);
 }
 
 /* Return the position from which the leader can send appends. */
 static struct quorum_position first_sendable(const struct consensus *consensus)
 {
-    int64_t end = consensus->compacted_end;
-    return end > consensus->log_start.end
-               ? (struct quorum_position){epochs_before(&consensus->epochs, end), end}
-               : consensus->log_start;
+    return consensus->compacted_end.end > consensus->log_start.end ? consensus->compacted_end
+                                                                   : consensus->log_start;
 }
 
 struct consensus_message consensus_observer_message(const struct consensus *consensus, int64_t next)
@@ -165,6 +172,24 @@ static inline bool is_fully_sent(const struct consensus *consensus,
     return progress->next == consensus->epochs.offset_end && !progress->is_probing;
 }
 
+static void send_probe(struct consensus *consensus, int32_t member)
+{
+    struct consensus_progress *progress = &consensus->progress[member];
+
+    if (!epochs_is_forgotten(&consensus->epochs, progress->next)) {
+        progress->has_sent_request = true;
+        struct consensus_message *probe =
+            effect_send(consensus, member, CONSENSUS_APPEND, consensus->promised_epoch);
+        describe_batches(consensus, progress->next, progress->next, probe);
+    } else if (progress->next < consensus->compacted_end.end) {
+        /* The batch whose epoch the probe needs may be gone. */
+        send_install_snapshot(consensus, member, progress->last_activity_ns);
+    } else if (!progress->is_reading) {
+        progress->has_sent_request = true;
+        send_batches(consensus, member, progress->next);
+    }
+}
+
 /* Send @member a probe or more batches, if its window allows. */
 static void send_to_peer(struct consensus *consensus, int32_t member)
 {
@@ -173,7 +198,7 @@ static void send_to_peer(struct consensus *consensus, int32_t member)
     if (progress->next < consensus->log_start.end) {
         probe_from(progress, consensus->log_start.end, progress->last_activity_ns);
     }
-    if (progress->next < consensus->compacted_end && !progress->is_probing) {
+    if (progress->next < consensus->compacted_end.end && !progress->is_probing) {
         send_install_snapshot(consensus, member, progress->last_activity_ns);
     }
     if (is_fully_sent(consensus, progress)) {
@@ -184,18 +209,14 @@ static void send_to_peer(struct consensus *consensus, int32_t member)
 
     if (progress->is_probing) {
         if (!progress->has_sent_request) {
-            progress->has_sent_request = true;
-            struct consensus_message *probe =
-                effect_send(consensus, member, CONSENSUS_APPEND, consensus->promised_epoch);
-            describe_batches(consensus, progress->next, progress->next, probe);
+            send_probe(consensus, member);
         }
         return;
     }
     bool has_space = progress->inflight_count < REPLICA_IN_FLIGHT_MAX &&
                      progress->bytes < REPLICA_WINDOW_BYTES && !progress->is_reading;
     if (has_space) {
-        progress->is_reading = true;
-        send_batches(consensus, member, progress->next);
+        send_batches(consensus, member, consensus->epochs.offset_end);
     }
 }
 
@@ -230,7 +251,11 @@ static void record_sent(struct consensus *consensus,
         return;
     }
     progress->is_reading = false;
-    if (progress->is_probing || event->offset_end <= progress->next) {
+    if (progress->is_probing) {
+        send_to_peer(consensus, member); /* A probe may have waited for the end of the read. */
+        return;
+    }
+    if (event->offset_end <= progress->next) {
         return; /* Nothing could be read, or the follower's position changed during the read. */
     }
     ASSERT(progress->inflight_count < REPLICA_IN_FLIGHT_MAX);
@@ -301,6 +326,20 @@ static void on_matched(struct consensus *consensus,
     }
 }
 
+int64_t consensus_next_probe_offset(const struct consensus *consensus,
+                                    const struct consensus_append_response *response)
+{
+    const struct epoch_table *epochs = &consensus->epochs;
+    int64_t next = epochs_next_probe_offset(epochs, response->epoch_end, response->position);
+
+    if (!epochs_is_forgotten(epochs, MAX(next, consensus->log_start.end))) {
+        return next;
+    }
+    /* The logs match up to the follower's commit offset, unless an unclean election has replaced
+     * committed batches. The follower finds that conflict if it is sent the log from the start. */
+    return response->committed < response->position ? MAX(response->committed, 0) : 0;
+}
+
 /* Handle a response saying that @member lacks the batch before response->position. */
 static void on_diverged(struct consensus *consensus,
                         const struct consensus_append_response *response,
@@ -321,8 +360,7 @@ static void on_diverged(struct consensus *consensus,
         send_install_snapshot(consensus, member, now_ns);
         return;
     }
-    int64_t next =
-        epochs_next_probe_offset(&consensus->epochs, response->epoch_end, response->position);
+    int64_t next = consensus_next_probe_offset(consensus, response);
     probe_from(progress, MAX(next, matched), now_ns);
 }
 
@@ -377,7 +415,7 @@ void progress_tick(struct consensus *consensus, uint64_t now_ns)
         bool is_waiting =
             progress->is_probing || progress->inflight_count > 0 ||
             progress->next < consensus->log_start.end ||
-            progress->next < consensus->compacted_end ||
+            progress->next < consensus->compacted_end.end ||
             (progress->buffered > 0 && progress->buffered > consensus->matches[member]);
         bool has_timed_out = is_waiting && !progress->is_reading &&
                              now_ns > progress->last_activity_ns + consensus->timeout_ns / 2;

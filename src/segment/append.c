@@ -369,7 +369,6 @@ static void apply_result(struct segment_log *log, struct segment_append *job)
 {
     ASSERT(job->handle);
     ASSERT(!job->new_segment || log->count < log->capacity);
-    ASSERT(log->epoch_count + job->epoch_count <= log->epoch_capacity);
 
     if (job->new_segment) {
         struct segment *last = segment_log_last(log);
@@ -394,7 +393,7 @@ static void apply_result(struct segment_log *log, struct segment_append *job)
     log->was_buffered = !job->data.direct;
     segment_bypass_advance(log, open->info.end.position);
     for (uint32_t index = 0; index < job->epoch_count; index++) {
-        log->epochs[log->epoch_count++] = job->epochs[index];
+        segment_log_add_epoch(log, job->epochs[index]);
         log->epochs_dirty = true;
     }
     if (job->is_full) {

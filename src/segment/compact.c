@@ -138,6 +138,9 @@ static void visit_digest_point(struct digest_visitor *visit, const struct digest
 {
     struct history_visit *history = container_of(visit, struct history_visit, visit);
     uint16_t kind = point->kind & (DIGEST_ENTRY_EPOCH | DIGEST_ENTRY_STRIDE);
+    if (point->offset < history->compact->epochs_start) {
+        kind &= (uint16_t)~DIGEST_ENTRY_EPOCH;
+    }
     if (kind != 0 && history->err == PYR_OK) {
         history->err = add_history_entry(history->compact, point, kind);
     }
@@ -752,6 +755,7 @@ static bool plan_drop(struct segment_compact *compact, const struct segment_drop
         return false;
     }
     compact->drops_gaps = true;
+    compact->epochs_start = 0; /* Empty batches should get the epochs of those that they replace. */
     compact->drop = *drop;
     compact->epochs = segment_log_copy_epochs(compact->log);
     compact->epoch_count = compact->log->epoch_count;
@@ -787,6 +791,7 @@ enum pyr_err segment_compact_create(struct segment_log *log,
     compact->io = log->io;
     compact->dir = log->dir;
     compact->options = *options;
+    compact->epochs_start = segment_log_epochs_start(log);
     compact->report.offset_damaged = -1;
     compact->rewrite.io = log->io;
     bool has_work = options->drop ? plan_drop(compact, options->drop) : plan_compaction(compact);

@@ -63,7 +63,9 @@ struct segment_compact {
     struct digest_entry *history;
     uint32_t history_count;
     size_t history_capacity;
-    bool drops_gaps; /* The options had `drop`, of which this is a copy. */
+    int64_t
+        epochs_start; /* The history leaves out the leader epochs that start before this offset. */
+    bool drops_gaps;  /* The options had `drop`, of which this is a copy. */
     struct segment_drop drop;
     struct segment_epoch *epochs; /* With `drops_gaps`: a copy of the log's, if memory allowed. */
     size_t epoch_count;

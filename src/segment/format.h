@@ -194,6 +194,19 @@ struct segment_epoch {
     int64_t internal_count;
 };
 
+/* The leader epochs that a batch can have, with both limits included. They differ only if the epoch
+ * at the batch's offset has been forgotten. */
+struct epoch_range {
+    int32_t min;
+    int32_t max;
+};
+
+/** Return whether @epoch lies within @range. */
+static inline bool epoch_range_has(struct epoch_range range, int32_t epoch)
+{
+    return epoch >= range.min && epoch <= range.max;
+}
+
 /** Write the path of a segment file to @path (PATH_BYTES_MAX bytes). It fits, because dir_open()
  * limits the length of the data directory's path. */
 void segment_path(char *path,

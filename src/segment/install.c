@@ -68,10 +68,15 @@ static uint32_t epochs_below(const struct segment_manifest *manifest, int64_t of
     return low;
 }
 
-int32_t segment_manifest_epoch(const struct segment_manifest *manifest, int64_t offset)
+struct epoch_range segment_manifest_epochs(const struct segment_manifest *manifest, int64_t offset)
 {
     uint32_t count = epochs_below(manifest, offset + 1);
-    return count > 0 ? epoch_get(manifest, count - 1).epoch : boundary_get(manifest, 0).epoch;
+    if (count > 0) {
+        int32_t epoch = epoch_get(manifest, count - 1).epoch;
+        return (struct epoch_range){epoch, epoch};
+    }
+    int32_t max = manifest->epoch_count > 0 ? epoch_get(manifest, 0).epoch : manifest->end.epoch;
+    return (struct epoch_range){boundary_get(manifest, 0).epoch, max};
 }
 
 static void checksum_put(uint8_t *data, size_t bytes)
@@ -103,13 +108,19 @@ struct bytes_mut segment_manifest_encode(const struct segment_log *log,
     }
     uint32_t epoch_count = 0;
     for (size_t index = 0; index < log->epoch_count; index++) {
-        const struct segment_epoch *row = &log->epochs[index];
-        if (row->epoch > start->epoch && row->offset_start < offset_end) {
-            uint8_t *to = data + epoch_position(count, epoch_count++);
-            put_le32(to, (uint32_t)row->epoch);
-            put_le64(to + 4, (uint64_t)row->offset_start);
-            put_le64(to + 12, (uint64_t)row->internal_count);
+        struct segment_epoch row = log->epochs[index];
+        bool ends_before_start =
+            index + 1 < log->epoch_count && log->epochs[index + 1].offset_start <= start->offset;
+        if (ends_before_start || row.offset_start >= offset_end) {
+            continue;
         }
+        if (row.offset_start <= start->offset) {
+            row = (struct segment_epoch){row.epoch, start->offset, start->internal_count};
+        }
+        uint8_t *to = data + epoch_position(count, epoch_count++);
+        put_le32(to, (uint32_t)row.epoch);
+        put_le64(to + 4, (uint64_t)row.offset_start);
+        put_le64(to + 12, (uint64_t)row.internal_count);
     }
     memcpy(data, magic, sizeof magic);
     put_le32(data + 4, VERSION);
@@ -136,7 +147,7 @@ static bool is_consistent(const struct segment_manifest *manifest)
     }
     bool is_valid = manifest->record_start.value >= 0 && before.internal_count >= 0 &&
                     before.internal_count <= before.offset;
-    struct segment_epoch last = {.epoch = before.epoch, .offset_start = before.offset - 1};
+    struct segment_epoch last = {.epoch = before.epoch - 1, .offset_start = before.offset - 1};
     for (uint32_t index = 0; is_valid && index < manifest->epoch_count; index++) {
         struct segment_epoch row = epoch_get(manifest, index);
         is_valid = row.epoch > last.epoch && row.offset_start > last.offset_start &&
@@ -148,8 +159,8 @@ static bool is_consistent(const struct segment_manifest *manifest)
         struct digest_entry end = boundary_get(manifest, index);
         is_valid = end.offset > before.offset && end.clock_ms >= 0 &&
                    end.internal_count >= before.internal_count &&
-                   end.internal_count <= end.offset &&
-                   end.epoch == segment_manifest_epoch(manifest, end.offset - 1);
+                   end.internal_count <= end.offset && end.epoch >= before.epoch &&
+                   epoch_range_has(segment_manifest_epochs(manifest, end.offset - 1), end.epoch);
         before = end;
     }
     return is_valid;
@@ -227,6 +238,7 @@ static enum pyr_err history_write(struct segment_install *install,
                                   uint32_t epoch_first,
                                   struct digest_entry end)
 {
+    const struct digest_entry *start = &install->writer.info->start;
     uint32_t count = install->writer.info->history_count;
     struct digest_entry *rows =
         io_alloc(install->io, count * sizeof *rows, _Alignof(struct digest_entry));
@@ -235,12 +247,16 @@ static enum pyr_err history_write(struct segment_install *install,
     }
     for (uint32_t index = 0; index + 1 < count; index++) {
         struct segment_epoch row = epoch_get(&install->manifest, epoch_first + index);
-        rows[index] = (struct digest_entry){
-            .kind = DIGEST_ENTRY_EPOCH,
-            .offset = row.offset_start,
-            .internal_count = row.internal_count,
-            .epoch = segment_manifest_epoch(&install->manifest, row.offset_start - 1),
-            .batch_epoch = row.epoch};
+        /* If the previous epoch is forgotten, this is the row's own (recover_epochs.h). */
+        int32_t previous =
+            row.offset_start == start->offset
+                ? start->epoch
+                : segment_manifest_epochs(&install->manifest, row.offset_start - 1).max;
+        rows[index] = (struct digest_entry){.kind = DIGEST_ENTRY_EPOCH,
+                                            .offset = row.offset_start,
+                                            .internal_count = row.internal_count,
+                                            .epoch = previous,
+                                            .batch_epoch = row.epoch};
     }
     end.kind = DIGEST_ENTRY_END;
     end.batch_epoch = end.epoch;
@@ -260,10 +276,15 @@ static enum pyr_err segment_begin(struct segment_install *install)
     struct digest_entry start = boundary_get(&install->manifest, install->sealed_count);
     struct digest_entry end = boundary_get(&install->manifest, install->sealed_count + 1);
     uint32_t epoch_first = epochs_below(&install->manifest, start.offset);
+    uint32_t epoch_end = epochs_below(&install->manifest, end.offset);
+    if (epoch_first < epoch_end &&
+        epoch_get(&install->manifest, epoch_first).epoch <= start.epoch) {
+        epoch_first++; /* The first row's epoch has begun before this segment. */
+    }
     struct segment_info info = segment_info_after(&install->log, &start, start.clock_ms);
     info.is_cleaned = true;
     info.history_digest = end.digest;
-    info.history_count = epochs_below(&install->manifest, end.offset) - epoch_first + 1;
+    info.history_count = epoch_end - epoch_first + 1;
     info.entry_count = info.history_count + 1;
     *segment = segment_create(install->io, &info, SEGMENT_STATE_CLEANED);
     if (!*segment) {
@@ -322,7 +343,7 @@ static enum pyr_err batch_write(struct segment_install *install,
         *internal_count += batch_internal_count(data.data);
         return PYR_OK;
     }
-    if (batch.epoch != segment_manifest_epoch(manifest, batch.offset_base)) {
+    if (!epoch_range_has(segment_manifest_epochs(manifest, batch.offset_base), batch.epoch)) {
         return PYR_ERR_CORRUPT;
     }
     TRY(seal_below(install, batch.offset_base));
@@ -332,6 +353,9 @@ static enum pyr_err batch_write(struct segment_install *install,
     if (batch.offset_end > end.offset) {
         /* The empty batch for a gap can span two local segments. Readers do not need it. */
         return header.record_count == 0 ? PYR_OK : PYR_ERR_CORRUPT;
+    }
+    if (batch.epoch > end.epoch) {
+        return PYR_ERR_CORRUPT;
     }
     return segment_writer_add(&install->writer, data, end.clock_ms, &batch, &why, NULL);
 }
@@ -371,9 +395,11 @@ enum pyr_err segment_install_write_gap(struct segment_install *install,
     if (count > 0) {
         /* The order within the gap is unknown, so its internal entries come first. */
         int64_t first = end->offset - count;
+        int32_t epoch = segment_manifest_epochs(&install->manifest, first).min;
         const struct batch_lost lost = {.offset = first,
                                         .offset_count = (int32_t)count,
-                                        .epoch = segment_manifest_epoch(&install->manifest, first),
+                                        .epoch =
+                                            MAX(MAX(epoch, install->writer.info->end.epoch), 0),
                                         .timestamp_max = limit.clock_ms};
         batch_build_lost(&lost, data);
         batches.count = sizeof data;
@@ -428,8 +454,13 @@ bool segment_install_split(struct segment_install *install, struct digest_entry 
         }
         bool fits = boundary.clock_ms >= 0 && boundary.internal_count >= start.internal_count &&
                     boundary.internal_count <= MIN(end.internal_count, boundary.offset);
-        boundary.epoch = segment_manifest_epoch(manifest, boundary.offset - 1);
-        return fits && boundary_insert(install, index + 1, &boundary);
+        const struct epoch_range epochs = segment_manifest_epochs(manifest, boundary.offset - 1);
+        if (epochs.min == epochs.max) {
+            boundary.epoch = epochs.min;
+        }
+        bool has_valid_epoch =
+            boundary.epoch >= start.epoch && boundary.epoch <= MIN(end.epoch, epochs.max);
+        return fits && has_valid_epoch && boundary_insert(install, index + 1, &boundary);
     }
     return true;
 }
@@ -522,10 +553,12 @@ void segment_install_apply(struct segment_install *install,
         log->rows[index]->serial = ++log->serial_last;
         install->segments[index] = NULL;
     }
-    for (uint32_t index = 0; replaces_all && index < manifest->epoch_count; index++) {
-        log->epochs[index] = epoch_get(manifest, index);
+    if (replaces_all) {
+        log->epoch_count = 0;
+        for (uint32_t index = 0; index < manifest->epoch_count; index++) {
+            segment_log_add_epoch(log, epoch_get(manifest, index));
+        }
     }
-    log->epoch_count = replaces_all ? manifest->epoch_count : log->epoch_count;
     log->epochs_dirty = true;
     log->cleaned_end = end;
     log->mirror.has_new_copies = true;

@@ -58,8 +58,8 @@ struct bytes_mut segment_manifest_encode(const struct segment_log *log,
  * untrusted @data. Returns false if @data does not start with a valid manifest. */
 MUST_CHECK bool segment_manifest_decode(struct bytes data, struct segment_manifest *ret_manifest);
 
-/** Return the epoch of the batch that was written at @offset. */
-int32_t segment_manifest_epoch(const struct segment_manifest *manifest, int64_t offset);
+/** Return the epochs that the batch which was written at @offset can have. */
+struct epoch_range segment_manifest_epochs(const struct segment_manifest *manifest, int64_t offset);
 
 /* State of a segment install, which replaces a log's segments with copies from another replica.
  * Callers may access only `manifest`. */

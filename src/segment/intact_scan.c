@@ -80,7 +80,7 @@ static bool candidate_is_intact(const struct intact_scan *scan,
     if (found->data.count == 0 || batch_read_verified(found->data, &header, NULL) != PYR_OK) {
         return false;
     }
-    int32_t epoch = segment_outline_epoch(scan->outline, header.base_offset);
+    const struct epoch_range epochs = segment_outline_epochs(scan->outline, header.base_offset);
     bool has_right_offset = found->is_confirmed || header.base_offset == scan->offset;
 
     /* A placeholder stands for internal entries anywhere after the previous batch, and has that
@@ -89,9 +89,9 @@ static bool candidate_is_intact(const struct intact_scan *scan,
         batch_is_control(&header) && header.record_count == 0 && !batch_is_lost(&header);
     if (is_placeholder) {
         return has_right_offset && scan->may_be_compacted && !follows_damage &&
-               header.epoch <= epoch;
+               header.epoch <= epochs.max;
     }
-    return has_right_offset && header.epoch == epoch;
+    return has_right_offset && epoch_range_has(epochs, header.epoch);
 }
 
 static int find_intact_batch(struct intact_scan *scan, struct intact_batch *ret_batch)

@@ -70,6 +70,7 @@ struct segment_log {
     struct segment_epoch *epochs;
     size_t epoch_count;
     size_t epoch_capacity;
+    size_t epochs_max;
 
     /* Segments past the log end that recovery renamed to *.deleted. Unlinking them is left to the
      * next removal job, to keep startup fast. */
@@ -153,6 +154,10 @@ bool segment_pre_reset_removal_plan(struct segment_log *log, struct segment_remo
 void segment_log_take_view(struct segment_log *log,
                            struct segment *segment,
                            struct segment_view *ret_view);
+
+/** Add @row to the epoch table, which must have the capacity. Forget the oldest epoch if the table
+ * would exceed its limit. */
+void segment_log_add_epoch(struct segment_log *log, struct segment_epoch row);
 
 /** Trim the front of the epoch table to the new log start @offset. */
 void segment_log_trim_epochs(struct segment_log *log, int64_t offset);

@@ -59,8 +59,8 @@ enum pyr_err segment_log_reserve_epochs(struct segment_log *log, size_t count)
 {
     ASSERT(count > 0);
 
-    bool has_space =
-        IO_RESERVE(log->io, &log->epochs, &log->epoch_capacity, log->epoch_count + count);
+    size_t capacity = MIN(log->epoch_count + count, log->epochs_max);
+    bool has_space = IO_RESERVE(log->io, &log->epochs, &log->epoch_capacity, capacity);
     return has_space ? PYR_OK : PYR_ERR_NO_MEMORY;
 }
 
@@ -137,6 +137,16 @@ void segment_log_replace(struct segment_log *log, size_t first, size_t end, stru
     log->rows[first] = segment;
     log->count++;
     log->cleaned_end = MAX(log->cleaned_end, segment->info.end.offset);
+}
+
+void segment_log_add_epoch(struct segment_log *log, struct segment_epoch row)
+{
+    if (log->epoch_count == log->epochs_max) {
+        log->epoch_count--;
+        memmove(log->epochs, log->epochs + 1, log->epoch_count * sizeof log->epochs[0]);
+    }
+    ASSERT(log->epoch_count < log->epoch_capacity);
+    log->epochs[log->epoch_count++] = row;
 }
 
 void segment_log_trim_epochs(struct segment_log *log, int64_t offset)
@@ -506,6 +516,16 @@ const struct segment_epoch *segment_log_epochs(const struct segment_log *log, si
 {
     *ret_count = log->epoch_count;
     return log->epochs;
+}
+
+int64_t segment_log_epochs_start(const struct segment_log *log)
+{
+    return log->epoch_count > 0 ? log->epochs[0].offset_start : segment_log_end(log).offset;
+}
+
+size_t segment_log_epochs_max(const struct segment_log *log)
+{
+    return log->epochs_max;
 }
 
 /* -- Views -- */

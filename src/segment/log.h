@@ -62,7 +62,8 @@ struct segment_log_options {
     /* Age at which a segment rolls, measured by the clock_ms argument of segment_append_plan. 0
      * means unlimited. */
     int64_t segment_age_max_ms;
-    bool use_mmap; /* Read through mmap. */
+    uint32_t epochs_max; /* Leader epochs to remember, at least 2; 0: SEGMENT_EPOCHS_MAX. */
+    bool use_mmap;       /* Read through mmap. */
     /* Optional SIGBUS protection for reads of mapped files; must outlive the log. */
     const struct segment_guard *guard;
 };
@@ -302,8 +303,15 @@ MUST_CHECK enum pyr_err segment_log_reset_check(struct segment_log *log, struct 
  */
 void segment_log_reset(struct segment_log *log, const struct segment_end *new_start);
 
-/** Return the epoch table, in ascending order. It is valid until the log next changes. */
+/** Return the log's newest epochs, in ascending order. They are valid until the log changes. */
 const struct segment_epoch *segment_log_epochs(const struct segment_log *log, size_t *ret_count);
+
+/** Return the offset from which segment_log_epochs() is complete. It has only the newest epochs,
+ * and after a copy from another replica possibly none. */
+int64_t segment_log_epochs_start(const struct segment_log *log);
+
+/** Return the most epochs that segment_log_epochs() can have. */
+size_t segment_log_epochs_max(const struct segment_log *log);
 
 /** Cut the preallocated or stale bytes off the active segment. Blocks. */
 MUST_CHECK enum pyr_err segment_log_trim(struct segment_log *log, struct pyr_error *reterr);

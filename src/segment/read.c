@@ -451,6 +451,7 @@ static enum pyr_err read_run(struct reader *reader)
     TRY(seek_offset(reader));
     struct digest_entry after = reader->point;
     run->internal_count = after.internal_count;
+    run->epoch_before = after.epoch;
     run->position = after.position;
     if (reader->point.position < info->end.position) {
         struct bytes data = {0};

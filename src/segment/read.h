@@ -53,6 +53,7 @@ struct segment_run {
     int64_t offset_next;    /* The offset to read next. */
     int64_t internal_count; /* Internal entries in the log before `data`. */
     int64_t record_next;    /* The record offset to read next. */
+    int32_t epoch_before;   /* The epoch of the batch before `data`, or -1. */
     uint32_t position;      /* Where `data` starts in the .log file. */
     uint32_t batches;
     uint32_t records;      /* Record count, according to the batch headers. */

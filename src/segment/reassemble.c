@@ -123,11 +123,13 @@ static bool merge_has_copy(const struct batch_merge *merge)
     const struct segment_remains *remains = merge->remains;
     const struct intact_batch *copy = &merge->copy;
 
+    if (copy->data.count == 0 || copy->offset < MAX(merge->offset, remains->compacted_end) ||
+        copy->offset_end > remains->outline.end.offset) {
+        return false;
+    }
     /* A batch that was truncated has another epoch than the one that took its offset. */
-    return copy->data.count > 0 && copy->offset >= MAX(merge->offset, remains->compacted_end) &&
-           copy->offset_end <= remains->outline.end.offset &&
-           batch_header_of(copy->data).epoch ==
-               segment_outline_epoch(&remains->outline, copy->offset);
+    const struct epoch_range epochs = segment_outline_epochs(&remains->outline, copy->offset);
+    return epochs.min == epochs.max && batch_header_of(copy->data).epoch == epochs.min;
 }
 
 /* Get the next batch of either source. After the last one, get the outline's end without data. */
@@ -248,9 +250,11 @@ static enum pyr_err assemble_lost_batch(struct assembly *assembly,
     if (count > INT32_MAX) {
         return report_mismatch(outline, reterr);
     }
+    int32_t epoch =
+        MAX(segment_outline_epochs(outline, offset).min, assembly->result.info.end.epoch);
     struct batch_lost lost = {.offset = offset,
                               .offset_count = (int32_t)count,
-                              .epoch = MAX(segment_outline_epoch(outline, offset), 0),
+                              .epoch = MAX(epoch, 0),
                               .timestamp_max = -1,
                               .is_internal = is_internal};
     assembly->missing_offsets -= count;
@@ -365,7 +369,7 @@ static enum pyr_err plan_assembly(struct assembly *assembly,
     TRY(assemble_batches(&dry_run, reterr));
     if (end->offset < outline->end.offset) {
         outline->end = *end;
-        outline->end.epoch = segment_outline_epoch(outline, end->offset - 1);
+        outline->end.epoch = segment_outline_epochs(outline, end->offset - 1).max;
     }
     bool has_same_hash = end->digest == outline->end.digest;
     bool may_differ =

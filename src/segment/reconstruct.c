@@ -32,8 +32,15 @@ struct segment_outline segment_outline_of(struct io *io,
     return outline;
 }
 
-int32_t segment_outline_epoch(const struct segment_outline *outline, int64_t offset)
+struct epoch_range segment_outline_epochs(const struct segment_outline *outline, int64_t offset)
 {
+    if (outline->epoch_count == 0) {
+        return (struct epoch_range){outline->start.epoch, outline->end.epoch};
+    }
+    if (offset < outline->epochs[0].offset_start) {
+        return (struct epoch_range){outline->start.epoch,
+                                    MIN(outline->epochs[0].epoch, outline->end.epoch)};
+    }
     int32_t epoch = outline->start.epoch;
     size_t low = 0;
     size_t high = outline->epoch_count;
@@ -47,7 +54,7 @@ int32_t segment_outline_epoch(const struct segment_outline *outline, int64_t off
             high = middle;
         }
     }
-    return epoch;
+    return (struct epoch_range){epoch, epoch};
 }
 
 int64_t segment_compacted_end(const struct segment_log *log)
@@ -80,6 +87,8 @@ bool segment_outline_epoch_entry(const struct segment_outline *outline,
                                        .kind = DIGEST_ENTRY_EPOCH};
     if (row > 0) {
         ret_entry->epoch = MAX(outline->epochs[row - 1].epoch, outline->start.epoch);
+    } else if (epoch->offset_start > outline->start.offset) {
+        ret_entry->epoch = epoch->epoch; /* The previous one is forgotten (recover_epochs.h). */
     }
     return true;
 }
@@ -258,7 +267,7 @@ static void limit_to_one_segment(struct segment_outline *outline)
     /* Where the internal entries were is unknown. Only their number matters for later offsets. */
     end->offset = start->offset + INT32_MAX;
     end->internal_count = MIN(end->internal_count, start->internal_count + INT32_MAX);
-    end->epoch = segment_outline_epoch(outline, end->offset - 1);
+    end->epoch = segment_outline_epochs(outline, end->offset - 1).min;
 }
 
 enum pyr_err segment_reconstruct_lost(const struct segment_outline *outline,

@@ -29,7 +29,7 @@ struct segment_outline {
     struct log_id log;
     struct digest_entry start;
     struct digest_entry end;            /* With the running hash from before any compaction. */
-    const struct segment_epoch *epochs; /* Those of the whole log. */
+    const struct segment_epoch *epochs; /* The newest ones of the whole log. */
     size_t epoch_count;
     bool is_compacted; /* See segment_is_compacted(). */
 };
@@ -41,8 +41,8 @@ struct segment_outline segment_outline_of(struct io *io,
                                           const struct segment_epoch *epochs,
                                           size_t epoch_count);
 
-/** Return the epoch of the batch at @offset, which lies within @outline. */
-int32_t segment_outline_epoch(const struct segment_outline *outline, int64_t offset);
+/** Return the epochs that the batch at @offset, which lies within @outline, can have. */
+struct epoch_range segment_outline_epochs(const struct segment_outline *outline, int64_t offset);
 
 /** Return whether the epoch @row starts within @outline, and if so get its index entry. */
 bool segment_outline_epoch_entry(const struct segment_outline *outline,

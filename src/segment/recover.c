@@ -722,6 +722,7 @@ static struct segment_log *make_log(const struct segment_log_options *options,
     log->log = options->log;
     log->bytes_max = bytes_max <= 0 ? SEGMENT_BYTES_MAX : MIN(bytes_max, SEGMENT_BYTES_MAX);
     log->age_max_ms = options->segment_age_max_ms;
+    log->epochs_max = options->epochs_max > 0 ? options->epochs_max : SEGMENT_EPOCHS_MAX;
     log->use_mmap = options->use_mmap;
     log->is_only_copy = recovery_point->is_only_copy;
     log->guard = options->guard;

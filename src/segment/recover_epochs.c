@@ -9,6 +9,7 @@
 #include "segment/digest_index.h"
 #include "segment/internal.h"
 #include "segment/rebuild_index.h"
+#include "segment/reconstruct.h"
 #include "segment/writer.h"
 
 /* Collects the epochs that start in a segment. */
@@ -21,6 +22,14 @@ struct epoch_visit {
     enum pyr_err err;
 };
 
+/* Empty the table unless it ends with @epoch: otherwise an index lacks the epochs in between. */
+static void expect_newest_epoch(struct segment_log *log, int32_t epoch)
+{
+    if (log->epoch_count > 0 && log->epochs[log->epoch_count - 1].epoch != epoch) {
+        log->epoch_count = 0;
+    }
+}
+
 static void visit_epoch(struct digest_visitor *visit, const struct digest_entry *point)
 {
     struct epoch_visit *epochs = container_of(visit, struct epoch_visit, visit);
@@ -29,6 +38,7 @@ static void visit_epoch(struct digest_visitor *visit, const struct digest_entry 
     if (!(point->kind & DIGEST_ENTRY_EPOCH) || point->batch_epoch <= newest) {
         return;
     }
+    expect_newest_epoch(log, point->epoch);
     if (log->epoch_count > 0 && log->epochs[log->epoch_count - 1].offset_start >= point->offset) {
         log->epoch_count--; /* The previous epoch has no records left, so drop it. */
     }
@@ -36,11 +46,21 @@ static void visit_epoch(struct digest_visitor *visit, const struct digest_entry 
         epochs->err = segment_log_reserve_epochs(log, 1);
     }
     if (epochs->err == PYR_OK) {
-        log->epochs[log->epoch_count++] =
-            (struct segment_epoch){.epoch = point->batch_epoch,
-                                   .offset_start = point->offset,
-                                   .internal_count = point->internal_count};
+        segment_log_add_epoch(log, (struct segment_epoch){.epoch = point->batch_epoch,
+                                                          .offset_start = point->offset,
+                                                          .internal_count = point->internal_count});
     }
+}
+
+/* If the table is empty, the segment @info may start in the middle of a leader epoch. As in Kafka,
+ * record that epoch as starting at the segment's first offset. */
+static void visit_start(struct epoch_visit *epochs, const struct segment_info *info)
+{
+    struct digest_entry point = info->start;
+
+    point.kind = DIGEST_ENTRY_EPOCH;
+    point.batch_epoch = point.epoch;
+    visit_epoch(&epochs->visit, &point);
 }
 
 /* Collect the leader epochs of a compacted segment. They come from its checksum index (@digest),
@@ -153,13 +173,18 @@ static enum pyr_err epochs_of_checkpoint(const struct recovery_point *point,
     if (report->offset_damaged < 0) {
         report->offset_damaged = info->identity.offset_base;
     }
-    for (size_t index = 0; index < point->epoch_count; index++) {
-        const struct segment_epoch *row = &point->epochs[index];
-        const struct digest_entry entry = {.offset = row->offset_start,
-                                           .internal_count = row->internal_count,
-                                           .batch_epoch = row->epoch,
-                                           .kind = DIGEST_ENTRY_EPOCH};
-        if (row->epoch <= info->end.epoch) {
+    struct segment_log *log = epochs->log;
+    const struct segment_outline outline =
+        segment_outline_of(log->io, log->dir, info, point->epochs, point->epoch_count);
+
+    /* The epochs that follow the corrupt entry would keep the missing one out. */
+    while (log->epoch_count > 0 && log->epochs[log->epoch_count - 1].epoch > info->start.epoch) {
+        log->epoch_count--;
+    }
+    visit_start(epochs, info);
+    for (size_t row = 0; row < outline.epoch_count; row++) {
+        struct digest_entry entry;
+        if (segment_outline_epoch_entry(&outline, row, &entry)) {
             visit_epoch(&epochs->visit, &entry);
         }
     }
@@ -196,27 +221,25 @@ enum pyr_err segment_recover_epochs(struct segment_log *log,
     struct epoch_visit epochs = {.visit.on_entry = visit_epoch,
                                  .log = log,
                                  .must_be_complete = recovery_point->may_repair};
-    if (log->count > 0 && log->rows[0]->info.start.epoch >= 0) {
-        /* The first segment starts in the middle of a leader epoch. As in Kafka, record that epoch
-         * as starting at the segment's first offset. */
-        struct digest_entry point = log->rows[0]->info.start;
-        point.kind = DIGEST_ENTRY_EPOCH;
-        point.batch_epoch = point.epoch;
-        visit_epoch(&epochs.visit, &point);
-    }
+    int64_t forgotten_end =
+        recovery_point->epoch_count > 0 ? recovery_point->epochs[0].offset_start : 0;
+
     for (size_t index = 0; index < log->count && epochs.err == PYR_OK; index++) {
-        size_t count_before = log->epoch_count;
-        enum pyr_err err = epochs_of_segment(log, &log->rows[index]->info, &epochs, reterr);
-        if (err == PYR_ERR_CORRUPT && recovery_point->epoch_count > 0) {
-            /* The epochs that follow the corrupt entry would keep the missing one out. */
-            log->epoch_count = MIN(log->epoch_count, count_before);
-            err = epochs_of_checkpoint(recovery_point, report, &log->rows[index]->info, &epochs);
+        const struct segment_info *info = &log->rows[index]->info;
+        if (info->end.offset <= forgotten_end && index + 1 < log->count) {
+            continue;
+        }
+        visit_start(&epochs, info);
+        enum pyr_err err = epochs_of_segment(log, info, &epochs, reterr);
+        if (err == PYR_ERR_CORRUPT && recovery_point->epochs) {
+            err = epochs_of_checkpoint(recovery_point, report, info, &epochs);
         }
         if (err != PYR_OK) {
-            report->offset_intact = log->rows[index]->info.identity.offset_base;
+            report->offset_intact = info->identity.offset_base;
             return err_set(reterr, err, "cannot read the leader epochs of '%s': %s", log->dir,
                            err_text(err));
         }
+        expect_newest_epoch(log, info->end.epoch);
     }
     if (epochs.err != PYR_OK) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening '%s'", log->dir);

@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The last step of recovery (recover.c): finds where each leader epoch of a log starts.
+ *
+ * The index of a compacted, copied or reconstructed segment lacks the epochs that the log had
+ * forgotten when that index was written. Each entry and each end of a segment names the previous
+ * epoch, or else its own, so recovery sees where epochs are missing, and keeps only the later ones.
  */
 #pragma once
 

@@ -21,6 +21,10 @@
  * appended. */
 #define SEGMENT_APPEND_EPOCHS_MAX 8
 
+/* The newest leader epochs that a log keeps in memory and in checkpoints, at about 40 and 20 bytes
+ * each. A follower or consumer that has missed more elections takes a slower or coarser path. */
+#define SEGMENT_EPOCHS_MAX 64
+
 /* Small batches of a compacted segment are coalesced into writes of this size. */
 #define SEGMENT_GATHER_BYTES (256 * KIB)
 

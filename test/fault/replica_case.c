@@ -354,6 +354,19 @@ static bool is_in_sync(void)
     return true;
 }
 
+int trio_elect_next(int leader)
+{
+    int next = (leader + 1) % REPLICAS;
+
+    while (!trio.nodes[next].replica) {
+        next = (next + 1) % REPLICAS;
+    }
+    replica_transfer_leadership(trio.nodes[leader].replica, &trio.nodes[next].self);
+    leader = trio_await_leader();
+    trio_await_sync();
+    return leader;
+}
+
 void trio_await_sync(void)
 {
     for (int round = 0; round < GROUP_TICKS_MAX && (trio_leader() < 0 || !is_in_sync()); round++) {

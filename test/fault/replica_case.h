@@ -103,6 +103,9 @@ int trio_leader(void);
 /** Run until a leader is elected, and return its index. */
 int trio_await_leader(void);
 
+/** Let @leader transfer the leadership to the next running replica. Return the new leader. */
+int trio_elect_next(int leader);
+
 /** Append a one-record batch on replica @number, retrying on PYR_ERR_BUSY. */
 MUST_CHECK enum pyr_err trio_append(int number,
                                     uint64_t value,

@@ -567,3 +567,54 @@ TEST(replica_compaction, starts_with_damaged_digest_file)
     check_replicas(&keys);
     trio_deinit();
 }
+
+/* Hold more elections than a log remembers, and compact their batches. Return the last leader. */
+static int compact_many_epochs(struct written *keys, int leader)
+{
+    for (int election = 0; election < 2 * SEGMENT_EPOCHS_MAX; election++) {
+        leader = trio_elect_next(leader);
+        put(keys, leader, (uint8_t)(KEYS_HOT + election), false);
+        trio_await_sync();
+    }
+    write_until_past(keys, leader, &node_of(leader)->log->cleaned.purged_to);
+    return leader;
+}
+
+/* Check that the epoch table of replica @number agrees with its batches wherever it has a row. */
+static void check_epochs(int number)
+{
+    const struct epoch_table *epochs = replica_status(node_of(number)->replica).epochs;
+    size_t count = 0;
+    uint8_t *data = trio_read(number, &count);
+
+    CHECK(epochs_is_forgotten(epochs, 1));
+    for (struct batch_iter iter = {.rest = {data, count}}; batch_iter_next(&iter);) {
+        int64_t end = batch_offset_end(&iter.header);
+        if (iter.header.record_count > 0 && !epochs_is_forgotten(epochs, end)) {
+            CHECK_INT(epochs_before(epochs, end), iter.header.epoch);
+        }
+    }
+    free(data);
+}
+
+TEST(replica_compaction, copies_segments_whose_epochs_are_forgotten)
+{
+    struct written keys;
+    int leader = begin(&keys);
+    int away = leave_follower_behind(&keys, leader);
+    leader = compact_many_epochs(&keys, leader);
+
+    trio_start(away);
+    TICK_UNTIL(node_of(away)->log->offset_committed == node_of(leader)->log->offset_end);
+    CHECK_INT(replica_counts(node_of(away)->replica)->installs, 1);
+    check_replicas(&keys);
+    check_epochs(away);
+
+    for (int number = 0; number < REPLICAS; number++) {
+        trio_stop(number, true);
+        trio_start(number);
+        check_replicas(&keys);
+        check_epochs(number);
+    }
+    trio_deinit();
+}

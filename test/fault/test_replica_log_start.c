@@ -516,22 +516,12 @@ static int begin_after_ten_years(void)
     return leader;
 }
 
-static int elect_next(int leader)
-{
-    int next = (leader + 1) % REPLICAS;
-
-    replica_transfer_leadership(node_of(leader)->replica, &node_of(next)->self);
-    leader = trio_await_leader();
-    trio_await_sync();
-    return leader;
-}
-
 TEST(replica_epochs, are_dropped_with_their_records)
 {
     int leader = begin_after_ten_years();
 
     for (int election = 0; election < 20; election++) {
-        leader = elect_next(leader);
+        leader = trio_elect_next(leader);
         trio_append_many(leader, 0, 8);
         trio_await_sync();
         delete_before(leader, node_of(leader)->log->offset_committed);
@@ -542,21 +532,64 @@ TEST(replica_epochs, are_dropped_with_their_records)
     trio_deinit();
 }
 
-SLOW_TEST(replica_epochs, have_no_limit_while_their_records_stay)
+/* Hold more elections than a log remembers, with records in each epoch. Return the last leader. */
+static int forget_epochs(int leader)
 {
-    trio.wal_file_bytes = 8 << 20; /* Each checkpoint writes all epochs, so make them rare. */
-    int leader = trio_init_small(64 << 20);
-
-    while (replica_status(node_of(leader)->replica).epochs->count < 66000) {
-        leader = elect_next(leader);
+    for (int election = 0; election < 2 * SEGMENT_EPOCHS_MAX; election++) {
+        leader = trio_elect_next(leader);
+        trio_append_many(leader, 0, 2);
+        trio_await_sync();
     }
     for (int number = 0; number < REPLICAS; number++) {
-        trio_stop(number, number == leader);
+        if (node_of(number)->replica) {
+            trio_stop(number, false);
+            trio_start(number);
+        }
     }
-    for (int number = 0; number < REPLICAS; number++) {
-        trio_start(number);
-    }
-    trio_append_many(trio_await_leader(), 0, 1);
+    leader = trio_await_leader();
     trio_await_sync();
+    return leader;
+}
+
+TEST(replica_epochs, are_bounded_while_their_records_stay)
+{
+    int leader = trio_init_small(SEGMENT_BYTES);
+
+    for (int election = 0; election < 3 * SEGMENT_EPOCHS_MAX; election++) {
+        leader = trio_elect_next(leader);
+        trio_append_many(leader, 0, 4);
+        trio_await_sync();
+    }
+    for (int number = 0; number < REPLICAS; number++) {
+        size_t count = 0;
+        (void)segment_log_epochs(node_of(number)->log->segments, &count);
+        CHECK_INT(count, SEGMENT_EPOCHS_MAX);
+        /* The table of the consensus state machine also has the epochs of unflushed batches. */
+        CHECK(replica_status(node_of(number)->replica).epochs->count < 2 * SEGMENT_EPOCHS_MAX);
+    }
+    trio_deinit();
+}
+
+/* The deposed leader must truncate one batch, and keep all before it. */
+TEST(replica_epochs, need_not_be_remembered_for_a_diverged_follower)
+{
+    struct replica_proposal lost;
+    int away = begin(RECORDS);
+    trio_await_sync();
+    node_of(away)->is_isolated = true;
+    assert_int_equal(trio_append(away, 1, &lost), PYR_OK);
+    trio_run(10);
+    trio_stop(away, false);
+    int leader = forget_epochs(trio_await_leader());
+    CHECK(epochs_is_forgotten(replica_status(node_of(leader)->replica).epochs, lost.offset_end));
+
+    trio_start(away);
+    CHECK_INT(node_of(away)->log->offset_end, lost.offset_end);
+    trio_await_sync();
+
+    trio_check_equal();
+    CHECK_INT(replica_counts(node_of(away)->replica)->resets, 0);
+    int64_t messages = (int64_t)replica_counts(node_of(leader)->replica)->batch_msgs_sent;
+    CHECK(messages < node_of(leader)->log->offset_end - (RECORDS / 2));
     trio_deinit();
 }

@@ -75,7 +75,7 @@ static void complete_with_offset(struct hosted_partition *hosted,
 }
 
 /* Answer as Kafka's OffsetForLeaderEpoch does: an epoch that is newer than the log has no end, and
- * one that is older than the log ends where the log starts. */
+ * one that is older than the epoch table ends where that table starts. */
 static void complete_with_epoch_end(struct hosted_partition *hosted, struct find_offset_op *find)
 {
     struct epoch_end end = hosted_epoch_end(hosted, find->epoch);

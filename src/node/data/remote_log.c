@@ -59,7 +59,8 @@ bool hosted_is_epoch_remote(const struct hosted_partition *hosted, int32_t epoch
     }
     const struct replica_status status = replica_status(hosted->replica);
     const struct quorum_position end = epochs_end_of(status.epochs, epoch);
-    return end.epoch == EPOCH_NONE || end.end < status.start;
+    /* A forgotten epoch may be local, unless the table goes back to the log start. */
+    return end.epoch == EPOCH_NONE ? end.end <= status.start : end.end < status.start;
 }
 
 enum pyr_err hosted_check_attached(const struct hosted_partition *hosted, struct pyr_error *reterr)

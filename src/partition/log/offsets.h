@@ -42,9 +42,9 @@ struct record_bounds partition_record_bounds(const struct partition *partition);
 /**
  * Return the record offset at the raw @offset, without reading from disk.
  *
- * The result is exact if @offset is at a segment boundary, at the start of a leader epoch, or in
- * the write cache (which holds everything from the high watermark on). Elsewhere it may be too high
- * by the number of internal entries between the nearest of these points and @offset.
+ * The result is exact if @offset is at a segment boundary, at the start of a recent leader epoch,
+ * or in the write cache (which holds everything from the high watermark on). Elsewhere it may be
+ * too high by the number of internal entries between the nearest of these points and @offset.
  */
 struct record_offset partition_record_offset(const struct partition *partition, int64_t offset);
 

@@ -218,6 +218,7 @@ static enum pyr_err partition_segments_open(struct partition *partition,
         .log = partition->id,
         .segment_bytes_max = retention_limit(partition->options.segment_bytes),
         .segment_age_max_ms = retention_limit(partition->options.segment_age_ms),
+        .epochs_max = shard->options.epochs_max,
         .use_mmap = partition->options.use_mmap,
         .guard = shard->options.map_guard,
     };

@@ -4,7 +4,8 @@
  *
  * The epochs come from the segments on disk and from the newer batches that are cached in memory.
  * If the start of the log has been deleted, the table also holds the epoch of the batch just before
- * the first remaining one, because peers ask about that position.
+ * the first remaining one, because peers ask about that position. The segments list only
+ * their recent epochs, and the table forgets the older ones with them.
  */
 #include "io/grow.h"
 #include "partition/replica/internal.h"
@@ -40,6 +41,24 @@ void replica_epochs_grow(struct replica *replica)
     epochs_drop_before(table, replica->consensus.log_start.end);
     if (table->count_max - table->count < ROWS_SPARE) {
         (void)table_resize(replica, 2 * table->count_max);
+    }
+}
+
+void replica_epochs_follow_segments(struct replica *replica)
+{
+    const struct segment_log *segments = replica->partition->segments;
+    struct consensus *consensus = &replica->consensus;
+
+    if (consensus->epochs.count > segment_log_epochs_max(segments)) {
+        epochs_drop_before(&consensus->epochs, segment_log_epochs_start(segments));
+    }
+    int64_t cleaned_end = segment_log_cleaned_end(segments);
+    if (cleaned_end != consensus->compacted_end.end) {
+        const struct segment_end end = segment_log_end(segments);
+        int32_t epoch = cleaned_end == end.offset
+                            ? end.epoch
+                            : segment_log_boundary(segments, cleaned_end).epoch;
+        consensus->compacted_end = (struct quorum_position){epoch, cleaned_end};
     }
 }
 
@@ -102,8 +121,12 @@ void replica_epochs_fill(const struct partition *partition, struct epoch_table *
     ASSERT(count == 0 || rows[0].offset_start <= partition->offset_written);
 
     table->count = 0;
-    if (floor.end > 0) {
+    int64_t known_from = segment_log_epochs_start(partition->segments);
+    if (known_from <= floor.end && floor.end > 0) {
         epochs_reset(table, floor);
+    } else if (known_from > floor.end && known_from == partition->offset_written) {
+        int32_t epoch = segment_log_end(partition->segments).epoch;
+        epochs_reset(table, (struct quorum_position){epoch, known_from});
     }
     for (size_t index = 0; index < count; index++) {
         if (rows[index].epoch > epochs_position(table).epoch) {

@@ -412,7 +412,8 @@ static struct digest_entry boundary_of(const struct consensus_repair *response)
     return (struct digest_entry){.offset = response->boundary.offset,
                                  .internal_count = response->boundary.internal_count,
                                  .digest = response->boundary.digest,
-                                 .clock_ms = response->boundary.clock_ms};
+                                 .clock_ms = response->boundary.clock_ms,
+                                 .epoch = response->boundary.epoch};
 }
 
 /* Handle the response @msg, whose sender lacks the next batch. */
@@ -518,7 +519,7 @@ static bool is_useful(const struct replica_install *install, const struct segmen
 
     return !install->is_repair && end->offset <= offered->end.offset &&
            end->offset > offered->offset_start && install->offset >= offered->offset_start &&
-           segment_manifest_epoch(offered, end->offset - 1) == end->epoch &&
+           epoch_range_has(segment_manifest_epochs(offered, end->offset - 1), end->epoch) &&
            log_lacks(install->replica, end);
 }
 

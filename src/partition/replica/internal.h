@@ -313,6 +313,9 @@ void replica_epochs_fill(const struct partition *partition, struct epoch_table *
  * records. If memory is short, the replica takes no part in a new epoch until a later call. */
 void replica_epochs_grow(struct replica *replica);
 
+/** Forget the epochs that the segments have forgotten, and note where their compacted part ends. */
+void replica_epochs_follow_segments(struct replica *replica);
+
 /** Make space in the epoch table for the @count epochs of new segments. Returns false if out of
  * memory. */
 bool replica_epochs_reserve(struct replica *replica, uint32_t count);
@@ -428,7 +431,7 @@ bool observer_is_served(const struct replica *replica, const struct replica_id *
 void observer_send(struct replica *replica, const struct replica_id *to, int64_t next);
 
 /** Send the batches that @read has fetched for an observer. */
-void observer_on_read(struct replica *replica, const struct peer_read *read);
+void observer_on_read(struct replica *replica, struct peer_read *read);
 
 /** Handle the APPEND response @msg of an observer. */
 void observer_on_response(struct replica *replica, const struct peer_msg *msg);

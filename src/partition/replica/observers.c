@@ -44,7 +44,9 @@ void observer_send(struct replica *replica, const struct replica_id *to, int64_t
         replica_send_to(replica, to, &message, (struct bytes){0});
         return;
     }
-    struct cache_chunk *chunk = cache_acquire(&replica->partition->cached, next);
+    bool has_epochs = wanted->epoch != EPOCH_NONE;
+    struct cache_chunk *chunk =
+        has_epochs ? cache_acquire(&replica->partition->cached, next) : NULL;
     if (!chunk) {
         struct peer_read *read = repair_source_add(replica, to, &message, next, wanted->offset_end);
         if (read) {
@@ -61,17 +63,14 @@ void observer_send(struct replica *replica, const struct replica_id *to, int64_t
     cache_chunk_release(chunk);
 }
 
-void observer_on_read(struct replica *replica, const struct peer_read *read)
+void observer_on_read(struct replica *replica, struct peer_read *read)
 {
-    const struct segment_run *run = &read->log.reader.run;
-    struct consensus_message message = read->message;
+    struct bytes batches;
 
-    /* Compacted batches must not be sent as appends. */
-    if (read->log.err == PYR_OK && run->data.count > 0 && !read->log.view.info.is_cleaned &&
-        observer_is_served(replica, &read->to) &&
-        message.epoch == replica->consensus.promised_epoch) {
-        message.as.batches.offset_end = run->offset_next;
-        replica_send_to(replica, &read->to, &message, run->data);
+    if (observer_is_served(replica, &read->to) &&
+        read->message.epoch == replica->consensus.promised_epoch &&
+        peer_read_finish_append(read, &batches)) {
+        replica_send_to(replica, &read->to, &read->message, batches);
     }
 }
 
@@ -93,8 +92,7 @@ void observer_on_response(struct replica *replica, const struct peer_msg *msg)
                response->position <= consensus->committed && response->epoch_end.end >= 0) {
         /* Nothing lies before the log start that could be probed; ask for a snapshot instead. */
         int64_t next = response->position > consensus->log_start.end
-                           ? epochs_next_probe_offset(&consensus->epochs, response->epoch_end,
-                                                      response->position)
+                           ? consensus_next_probe_offset(consensus, response)
                            : response->position - 1;
         observer_send(replica, &msg->envelope.from, next);
     }

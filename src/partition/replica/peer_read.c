@@ -2,6 +2,7 @@
 #include "partition/replica/peer_read.h"
 
 #include "partition/replica/internal.h"
+#include "record/batch.h"
 
 static void read_done(struct log_read *log)
 {
@@ -42,6 +43,40 @@ void peer_read_start(struct peer_read *read)
 {
     read->replica->reads++;
     log_read_start(&read->log, read->replica->partition->shard->loop);
+}
+
+bool peer_read_finish_append(struct peer_read *read, struct bytes *ret_batches)
+{
+    const struct segment_run *run = &read->log.reader.run;
+    struct consensus_batches *append = &read->message.as.batches;
+
+    /* Compacted batches must not be sent as appends. If the segment was compacted just before the
+     * read, the follower will get INSTALL_SNAPSHOT instead. */
+    if (read->log.err != PYR_OK || run->data.count == 0 || read->log.view.info.is_cleaned) {
+        return false;
+    }
+    if (append->epoch != EPOCH_NONE) {
+        append->offset_end = run->offset_next;
+        *ret_batches = run->data;
+        return true;
+    }
+
+    /* A follower whose log conflicts with this one can name an offset inside a batch. */
+    const struct batch_header first = batch_header_of(run->data);
+    bool is_inside_batch = first.base_offset < append->before.end;
+    bool is_probe = append->offset_end == append->before.end || is_inside_batch;
+    append->before.epoch = is_inside_batch ? first.epoch : MAX(run->epoch_before, EPOCH_NONE);
+    append->offset_end = append->before.end;
+
+    struct bytes batches = {run->data.data, 0};
+    struct batch_iter iter = {.rest = run->data};
+    while (!is_probe && batch_iter_next(&iter) && iter.header.epoch == first.epoch) {
+        append->epoch = first.epoch;
+        append->offset_end = batch_offset_end(&iter.header);
+        batches.count += iter.data.count;
+    }
+    *ret_batches = batches;
+    return true;
 }
 
 void peer_read_free(struct peer_read *read)

@@ -36,5 +36,10 @@ struct peer_read *peer_read_create(struct replica *replica,
 /** Start @read. It must not be freed until is_done is set. */
 void peer_read_start(struct peer_read *read);
 
+/** Fit the APPEND read->message to what the finished @read has found, including any epochs that the
+ * consensus state machine has forgotten. Get its batches, of which a probe has none. Returns false
+ * if nothing can be sent. */
+MUST_CHECK bool peer_read_finish_append(struct peer_read *read, struct bytes *ret_batches);
+
 /** Free @read and its data, and release its reference to the segment. */
 void peer_read_free(struct peer_read *read);

@@ -172,7 +172,8 @@ static void repair_send_response(struct replica *replica, const struct peer_read
     response->boundary = (struct consensus_boundary){.offset = info->end.offset,
                                                      .internal_count = info->end.internal_count,
                                                      .digest = info->history_digest,
-                                                     .clock_ms = info->end.clock_ms};
+                                                     .clock_ms = info->end.clock_ms,
+                                                     .epoch = info->end.epoch};
     response->internal_count = run->internal_count;
     response->checksum = response->is_copy ? checksum_crc32c(0, msg.batches) : 0;
     repair_respond(replica, &read->to, &msg.message, msg.batches);

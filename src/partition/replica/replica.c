@@ -633,7 +633,7 @@ void replica_step(struct replica *replica)
     }
     if (replica->failure.code == PYR_OK && !replica->is_stopping) {
         install_step(replica);
-        replica->consensus.compacted_end = segment_log_cleaned_end(replica->partition->segments);
+        replica_epochs_follow_segments(replica);
     }
     if (replica->failure.code == PYR_OK && !replica->is_stopping && replica->is_config_unknown) {
         step_without_config(replica);

@@ -256,12 +256,17 @@ static void send_or_read(struct replica *replica, int32_t number)
     if (message.as.batches.epoch == consensus->promised_epoch) {
         message.as.batches.offset_end = consensus->epochs.offset_end;
     }
-    if (send_from_cache(replica, number, &message)) {
+    bool has_epochs = message.as.batches.epoch != EPOCH_NONE;
+    if (has_epochs && send_from_cache(replica, number, &message)) {
         return;
     }
     int64_t offset = message.as.batches.before.end;
-    stream->read = peer_read_create(replica, &message, offset, message.as.batches.offset_end,
-                                    message_bytes_max(replica, number, THROTTLE_CHUNK_BYTES));
+    if (message.as.batches.offset_end == offset) { /* A probe needs only the header of one batch. */
+        stream->read = peer_read_create(replica, &message, offset, INT64_MAX, BATCH_HEADER_BYTES);
+    } else {
+        stream->read = peer_read_create(replica, &message, offset, message.as.batches.offset_end,
+                                        message_bytes_max(replica, number, THROTTLE_CHUNK_BYTES));
+    }
     if (!stream->read) {
         replica->counts.segment_read_errors++;
         record_sent(replica, number, &message, offset, 0);
@@ -285,16 +290,19 @@ static void send_read_result(struct replica *replica, int32_t number)
     bool is_led =
         consensus->role == CONSENSUS_LEADER && consensus->promised_epoch == message->epoch;
     replica->streams[number].read = NULL;
-    const struct segment_run *run = &read->log.reader.run;
-    bool is_wanted = is_led && !replica->is_stopping;
-    /* Compacted batches must not be sent as appends. If the segment was compacted just before the
-     * read, send nothing now; the follower will get INSTALL_SNAPSHOT instead. */
-    bool is_original = !read->log.view.info.is_cleaned;
-    if (is_wanted && is_original && read->log.err == PYR_OK && run->data.count > 0) {
-        send_batches(replica, number, message, run->data, run->offset_next);
-    } else if (is_wanted) {
+    if (!is_led || replica->is_stopping) {
+        peer_read_free(read);
+        return;
+    }
+    struct bytes batches;
+    if (!peer_read_finish_append(read, &batches)) {
         replica->counts.segment_read_errors++;
         record_sent(replica, number, message, place, 0);
+    } else if (batches.count == 0) {
+        replica_send_to(replica, consensus_peer(consensus, number), message, (struct bytes){0});
+        record_sent(replica, number, message, place, 0);
+    } else {
+        send_batches(replica, number, message, batches, message->as.batches.offset_end);
     }
     peer_read_free(read);
 }

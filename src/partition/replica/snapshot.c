@@ -89,7 +89,7 @@ static enum pyr_err snapshot_await(struct replica *replica, struct bytes data)
     bool is_ahead = partition_state_inspect(data, &partition->id, &info) == PYR_OK &&
                     info.position.end > partition->offset_start &&
                     info.position.end >= replica_replay_start(replica) &&
-                    !epochs_contain(&replica->consensus.epochs, info.position);
+                    !epochs_may_contain(&replica->consensus.epochs, info.position);
     if (!is_ahead) {
         return PYR_ERR_CORRUPT;
     }
@@ -158,6 +158,11 @@ static enum pyr_err snapshot_load(struct replica *replica, struct bytes data)
         err = PYR_OK;
     } else if (replica_replay_start(replica) == 0) {
         partition_state_start(&replica->state, 0, partition->offset_committed);
+        if (err == PYR_ERR_OUT_OF_RANGE) {
+            /* Replace the snapshot now. Once the epoch at its offset is forgotten, nothing would
+             * show that it does not match the log. */
+            replica->state.bytes_since_snapshot = INT64_MAX;
+        }
         err = PYR_OK;
     } else if (!err_is_shortage(err)) {
         err = snapshot_await(replica, data);
@@ -393,7 +398,7 @@ void replica_snapshot_await(struct replica *replica, struct quorum_position posi
 static bool has_reached_snapshot(const struct replica *replica)
 {
     return replica->snapshot_awaited.end == 0 ||
-           epochs_contain(&replica->consensus.epochs, replica->snapshot_awaited);
+           epochs_may_contain(&replica->consensus.epochs, replica->snapshot_awaited);
 }
 
 /* -- Saving -- */

@@ -88,7 +88,7 @@ static struct replica_response response_of(const struct replica *replica,
                                         .depends_on = batch_before(replica, producer->offset_end),
                                         .epoch = replica->consensus.promised_epoch,
                                         .validated_ns = replica_now_ns(replica)};
-    /* A batch with no known epoch is below the log start, and therefore committed. */
+    /* A batch with no known epoch is deleted or forgotten, and therefore committed. */
     if (response.depends_on.epoch == EPOCH_NONE) {
         response.depends_on = (struct replica_proposal){0};
     }

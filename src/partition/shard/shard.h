@@ -51,6 +51,7 @@ struct shard_options {
     uint64_t compact_segment_bytes_min; /* 0: COMPACT_SEGMENT_BYTES_MIN. */
     uint64_t delete_grace_ns;           /* How long a deleted log can be restored. */
     uint32_t segment_handles_max; /* Maximum open segments, with two files each; 0: the default. */
+    uint32_t epochs_max; /* Leader epochs that each log remembers; 0: SEGMENT_EPOCHS_MAX. */
     /* Optional: records append-to-durable latency. Must outlive the shard. */
     struct histogram *append_ns;
     struct histogram *flush_ns; /* Optional: records WAL write latency. Must outlive the shard. */

@@ -89,6 +89,9 @@ uint8_t *partition_state_encode(const struct partition_state *state,
         (state->producers.expiry_end > conditions.offset_end && !options.is_for_peer)) {
         return NULL;
     }
+    if (conditions.offset_end > 0 && epochs_is_forgotten(epochs, conditions.offset_end)) {
+        return NULL; /* The state is still far behind the log. */
+    }
     struct producers_plan plan = {.offset = conditions.offset_end,
                                   .bytes_max = options.is_for_peer ? BATCH_BYTES_MAX
                                                                    : SNAPSHOT_BYTES_MAX - MIB};
@@ -210,7 +213,7 @@ enum pyr_err partition_state_decode(struct partition_state *state,
         start > offset || record_start > (uint64_t)offset || internal_count > (uint64_t)offset) {
         return PYR_ERR_CORRUPT;
     }
-    bool is_in_log = offset <= epochs->offset_end && epochs_before(epochs, offset) == epoch;
+    bool is_in_log = epochs_may_contain(epochs, (struct quorum_position){epoch, offset});
     if (!is_in_log && !MUTANT(snapshot_ahead_of_log)) { /* FOL-2 */
         return PYR_ERR_OUT_OF_RANGE;
     }

@@ -356,6 +356,12 @@ static enum task_result await_snapshot_commit(struct task *task)
         snapshot->table->memory.is_unadmitted = true;
         snapshot->table->unadmitted_end = replica_status(hosted->replica).end;
     }
+    const struct epoch_table *epochs = replica_status(hosted->replica).epochs;
+    if (snapshot->error.code == PYR_OK &&
+        epochs_is_forgotten(epochs, snapshot->position.offset_end)) {
+        (void)err_set(&snapshot->error, PYR_ERR_CONDITION,
+                      "the table snapshot is too old to be compared with the log");
+    }
     if (snapshot->error.code == PYR_OK && !matches_log(snapshot->table, &snapshot->position)) {
         (void)err_set(&snapshot->error, PYR_ERR_CONDITION,
                       "the table snapshot does not match the log");

@@ -303,6 +303,7 @@ static enum pyr_err broker_begin(struct cluster_sim_broker *broker, struct pyr_e
                                                .wal_files_max = 16,
                                                .bypass_bytes = BLOCK_BYTES,
                                                .inline_from = node->cluster->options.inline_from,
+                                               .epochs_max = node->cluster->options.epochs_max,
                                                .scrub_bytes_per_s = scrub_ns > 0 ? MIB : 0,
                                                .scrub_interval_ns = scrub_ns,
                                                .delete_grace_ns = node->cluster->options.grace_ns},

@@ -51,6 +51,7 @@ struct cluster_sim_options {
     uint64_t metadata_segment_bytes; /* This and the next: see struct broker_node. */
     uint32_t requests_max;
     uint32_t inline_from;                /* See struct shard_options. */
+    uint32_t epochs_max;                 /* See struct shard_options. */
     uint64_t scrub_interval_ns;          /* Time between two scrub passes; 0: no scrub. */
     struct access_control *access;       /* Shared by all nodes; may be NULL. */
     const struct feature_list *features; /* NULL for all features. */

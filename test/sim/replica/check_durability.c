@@ -63,6 +63,9 @@ static struct epoch_table epochs_of(const struct world_replica *replica,
 
 static bool has_kept(const struct world_durable_state *kept, int32_t epoch, int64_t offset_end)
 {
+    if (kept->row_count > 0 && offset_end <= kept->rows[0].offset_start) {
+        return kept->durable_end >= offset_end && epoch <= kept->rows[0].epoch; /* Forgotten. */
+    }
     return kept->durable_end >= offset_end &&
            epoch_in(kept->rows, kept->row_count, offset_end - 1) == epoch;
 }
@@ -85,7 +88,7 @@ struct world_holders checker_holders(struct world *world,
             struct epoch_row *rows;
             const struct epoch_table epochs = epochs_of(replica, &rows);
             has_it = durable_end_of(replica) >= offset_end &&
-                     epochs_before(&epochs, offset_end) == epoch;
+                     epochs_may_contain(&epochs, (struct quorum_position){epoch, offset_end});
             free(rows);
         }
         holders.nodes |= (uint32_t)has_it << number;
@@ -287,7 +290,7 @@ void checker_on_start(struct world *world, struct world_replica *replica)
     }
     int32_t epoch = epoch_in(kept->rows, kept->row_count, kept->durable_end - 1);
     bool is_there = epochs->offset_end >= kept->durable_end &&
-                    epochs_before(epochs, kept->durable_end) == epoch;
+                    epochs_may_contain(epochs, (struct quorum_position){epoch, kept->durable_end});
     /* Recovery may scan a whole segment and find old corruption. The loss is acceptable if the
      * replica knows about it. */
     bool is_known =

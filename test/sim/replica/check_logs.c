@@ -348,9 +348,7 @@ void checker_check_replica(struct world *world, struct world_replica *replica)
     static const char *const roles[] = {"follows", "campaigns", "leads", "stops"};
     const struct consensus *core = replica_consensus(replica->replica);
     struct quorum_position position = epochs_position(&core->epochs);
-    bool was_truncated =
-        position.end < replica->position.end ||
-        epochs_before(&core->epochs, replica->position.end) != replica->position.epoch;
+    bool was_truncated = !epochs_may_contain(&core->epochs, replica->position);
     replica->position = position;
     if (was_truncated) {
         world_count(world, WORLD_COUNT_truncations);
@@ -467,9 +465,12 @@ void checker_on_ack(struct world *world,
     struct world_batch *known = history_find(log, place->offset);
     /* Its epoch and replicas may be gone too. */
     bool is_gone = place->offset_end <= log->state.start;
+    bool may_lack_epoch =
+        is_gone ||
+        epochs_is_forgotten(&replica_consensus(replica->replica)->epochs, place->offset_end);
     bool is_there =
         known && known->offset == place->offset && known->offset_end == place->offset_end &&
-        (known->epoch == place->epoch || (is_gone && place->epoch == EPOCH_NONE)) &&
+        (known->epoch == place->epoch || (may_lack_epoch && place->epoch == EPOCH_NONE)) &&
         (is_refused || (known->crc == proposal->crc &&
                         (!proposal->offer.is_validated ||
                          known->record_offset == proposal->response.record_offset.value)));
@@ -481,7 +482,7 @@ void checker_on_ack(struct world *world,
         return;
     }
     struct world_holders holders =
-        checker_holders(world, replica->log, place->epoch, place->offset_end);
+        checker_holders(world, replica->log, known->epoch, place->offset_end);
     int32_t missing = members_missing(world, replica->log, place->offset_end, &holders);
     if (missing > 0 && !is_gone) {
         world_violate(

@@ -90,7 +90,9 @@ void offsets_check_read(struct world *world, struct world_replica *replica)
     const struct epoch_table *epochs = &replica_consensus(replica->replica)->epochs;
     int64_t epoch_start =
         epochs->rows[prng_below(&world->checker_prng, epochs->count)].offset_start;
-    if (epoch_start >= partition->offset_start && epoch_start <= partition->offset_committed) {
+    int64_t known_from =
+        MAX(partition->offset_start, segment_log_epochs_start(partition->segments));
+    if (epoch_start >= known_from && epoch_start <= partition->offset_committed) {
         expect(world, replica, "the start of an epoch",
                partition_record_offset(partition, epoch_start).value,
                records_before(log, epoch_start));

@@ -23,8 +23,7 @@ static bool holds(const struct world_replica *replica, struct quorum_position pl
     if (place.end < core->log_start.end) {
         return true; /* Below the log start; check_logs.c covers it. */
     }
-    return place.end <= core->epochs.offset_end &&
-           epochs_before(&core->epochs, place.end) == place.epoch;
+    return epochs_may_contain(&core->epochs, place);
 }
 
 int64_t relaxed_ack_end(const struct world_relaxed_ack *relaxed_ack)

@@ -81,6 +81,7 @@ bool world_disk_open(const struct world_options *options,
         .wal_files_max = options->wal_files,
         .bypass_bytes = BLOCK_BYTES,
         .inline_from = 2, /* Every log but the first starts without a directory. */
+        .epochs_max = options->epochs_max,
         .direct_batch_bytes = DIRECT_BATCH,
         .direct_buffer_bytes = 2 * BLOCK_BYTES,
         .delete_grace_ns = HOUR_NS,

@@ -7,6 +7,7 @@
  */
 
 #include "base/time_units.h"
+#include "segment/segment_limits.h"
 #include "sim/replica/internal.h"
 
 /* N and W. Small clusters are listed more often because they run faster. */
@@ -118,7 +119,7 @@ static void clients_draw(struct prng *prng, struct world_options *options)
 }
 
 /* Half of the seeds advance the log start offset, except with old nodes, which do not support log
- * resets. */
+ * resets. In half of the seeds, logs forget their epochs after a few elections. */
 static void starts_draw(uint64_t seed, struct world_options *options)
 {
     struct prng prng = prng_of(seed, 1);
@@ -127,6 +128,8 @@ static void starts_draw(uint64_t seed, struct world_options *options)
         options->retention_bytes = 1 + prng_below(&prng, 2 * options->segment_bytes);
         options->deletes = is_chosen(&prng, 5) ? 0 : (uint32_t)prng_below(&prng, 20);
     }
+    options->epochs_max =
+        is_chosen(&prng, 5) ? 2 + (uint32_t)prng_below(&prng, 3) : SEGMENT_EPOCHS_MAX;
 }
 
 /* Half of the seeds use compacted logs, except with old nodes. */

@@ -83,6 +83,7 @@ static bool is_same(const struct consensus_message *left, const struct consensus
         return responses[0]->outcome == responses[1]->outcome &&
                responses[0]->position == responses[1]->position &&
                responses[0]->durable == responses[1]->durable &&
+               responses[0]->committed == responses[1]->committed &&
                is_same_position(responses[0]->epoch_end, responses[1]->epoch_end);
     case CONSENSUS_GET_LOG_END:
     case CONSENSUS_GET_LOG_END_RESPONSE:

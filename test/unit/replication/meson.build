@@ -16,6 +16,7 @@ test('replication', executable('test_replication', files(
   'test_peers.c',
   'test_quorum_read.c',
   'test_force_reconfigure.c',
+  'test_forgotten_epochs.c',
   'test_rollback_check.c',
   'test_scenarios.c',
   'test_recovering.c',
