@@ -16,13 +16,13 @@ static const struct {
     const char *name;
     uint64_t tolerance; /* By how much a later mean may exceed an earlier one. */
 } resources[RESOURCE_COUNT] = {
-    [MEMORY] = {"bytes of memory outside caches", 256 * KIB},
-    [DISK] = {"bytes on the disk", 1536 * KIB},
-    [LOGS] = {"bytes in segments", 128 * KIB},
-    [FILES] = {"files", 60},
+    [MEMORY] = {"bytes of memory outside caches", 96 * KIB},
+    [DISK] = {"bytes on the disk", 512 * KIB},
+    [LOGS] = {"bytes in segments", 64 * KIB},
+    [FILES] = {"files", 30},
     [OBJECTS] = {"objects in the store", 10},
-    [RESTART_BYTES] = {"bytes read by a restart", 4 * MIB},
-    [RESTART_OPS] = {"file operations of a restart", 2500},
+    [RESTART_BYTES] = {"bytes read by a restart", 1 * MIB},
+    [RESTART_OPS] = {"file operations of a restart", 1000},
 };
 
 static uint64_t peaks[YEAR_DAYS][RESOURCE_COUNT];

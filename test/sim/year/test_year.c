@@ -4,6 +4,8 @@
  * they fail. Day 0 is a Monday.
  */
 #include "config/keys.h"
+#include "features/features.h"
+#include "node/internal.h"
 #include "sim/io/object_store.h"
 #include "sim/year/year.h"
 
@@ -44,6 +46,7 @@ static struct {
     bool is_on;
     enum incident incidents[INCIDENT_COUNT]; /* Those that have not had their turn yet. */
     uint32_t incident_count;
+    struct feature_list features;
 } site;
 
 /* -- Machines -- */
@@ -225,6 +228,33 @@ static void run_day(int day, bool is_nonstop)
 
 /* -- The whole run -- */
 
+/* Start each log as if it had seen an election a minute for ten years, which is five eighths of the
+ * limit. */
+static enum pyr_err age_leader_epoch(struct hosted_partition *hosted, struct pyr_error *reterr)
+{
+    const int32_t round = 10 * 366 * 24 * 60;
+    const int32_t promised = hosted->partition->epoch;
+
+    (void)reterr;
+    CHECK(promised == EPOCH_NONE || epoch_round(promised) > round);
+    replica_set_epoch_floor(hosted->replica, epoch_of(round, hosted->self.node));
+    return PYR_OK;
+}
+
+/* Return the node's features, and one more that calls age_leader_epoch(). */
+static struct feature_list features_with_old_epochs(void)
+{
+    static const struct feature aging = {.open = age_leader_epoch};
+    static const struct feature *rows[FEATURES_MAX];
+    CHECK(all_features.count < FEATURES_MAX);
+
+    for (uint32_t index = 0; index < all_features.count; index++) {
+        rows[index] = all_features.rows[index];
+    }
+    rows[all_features.count] = &aging;
+    return (struct feature_list){rows, all_features.count + 1};
+}
+
 static void install(int32_t nodes)
 {
     uint64_t seed = case_seed(1);
@@ -232,11 +262,13 @@ static void install(int32_t nodes)
     memset(&site, 0, sizeof site);
     struct config_target target = config_init(&site.defaults);
     config_defaults(&target);
+    site.features = features_with_old_epochs();
     year = (struct year){.nodes = nodes, .store = sim_store_create(seed), .prng = prng_of(seed, 1)};
     year.cluster = cluster_sim_create(
         &(struct cluster_sim_options){.nodes = nodes,
                                       .seed = seed,
                                       .config = &site.defaults.config,
+                                      .features = &site.features,
                                       .link_ns = NS_PER_MS / 5,
                                       .memory_bytes = {MEMORY_BYTES, MEMORY_BYTES, MEMORY_BYTES},
                                       .cache_bytes = MEMORY_BYTES / FRACTION_WRITE_CACHE,
