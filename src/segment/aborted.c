@@ -148,7 +148,8 @@ static enum pyr_err seek_abort(struct abort_search *search)
 
     const struct digest_index index = {.io = view->io,
                                        .digest = view->handle->digest,
-                                       .info = &view->info};
+                                       .info = &view->info,
+                                       .is_irreparable = view->has_gaps};
     TRY(digest_index_floor(&index, SEGMENT_KEY_OFFSET, search->offset, &range, &search->error));
     if (range.before.abort_count == view->info.end.abort_count) {
         skip_to(search, view->info.end.offset);

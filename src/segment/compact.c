@@ -208,7 +208,7 @@ static enum pyr_err open_input(struct segment_compact *compact, struct segment_v
         view->info.is_cleaned ? copy_history(compact, view) : collect_history(compact, view);
 
     /* The index cannot be rebuilt while the segment has gaps, so dropping them must not need it. */
-    if (err == PYR_ERR_CORRUPT && compact->epochs) {
+    if ((err == PYR_ERR_CORRUPT || err == PYR_ERR_IO) && compact->epochs) {
         compact->history_count = count_before;
         compact->error = (struct pyr_error){0};
         return collect_epochs(compact, view);

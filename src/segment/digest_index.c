@@ -9,6 +9,9 @@
 enum {
     BLOCK_ENTRIES = 64, /* Entries per read; about 4 KiB. */
     BAD_ENTRIES_MAX = 16,
+    /* The same for an irreparable index: about 1 MiB of batches. Beyond that, a gap could grow
+     * too much, and it is better to reassemble the segment without its index. */
+    IRREPARABLE_BAD_ENTRIES_MAX = 256,
     PROBE_ENTRIES = 4, /* Entries read per binary search step, in case the first is corrupt. */
     INTERPOLATION_STEPS_MAX = 4,
     INTERPOLATION_ENTRIES = 16, /* Entries read per interpolation step. */
@@ -24,6 +27,27 @@ struct block {
     uint32_t count;
 };
 
+/* Fill @span from @position of the index, with zeros in place of unreadable blocks. */
+static int read_around_bad_sectors(const struct digest_index *points,
+                                   struct bytes_mut span,
+                                   int64_t position)
+{
+    for (size_t done = 0; done < span.count;) {
+        int64_t at = position + (int64_t)done;
+        size_t count = MIN((size_t)(BLOCK_BYTES - (at % BLOCK_BYTES)), span.count - done);
+        const struct bytes_mut part = {span.data + done, count};
+
+        int errnum = io_read_exact(points->io, points->digest, part, at);
+        if (io_error_is_damage(errnum)) {
+            memset(part.data, 0, part.count);
+        } else if (errnum != 0) {
+            return errnum;
+        }
+        done += count;
+    }
+    return 0;
+}
+
 static enum pyr_err read_block(const struct digest_index *points,
                                uint32_t first,
                                uint32_t count,
@@ -37,6 +61,10 @@ static enum pyr_err read_block(const struct digest_index *points,
     struct bytes_mut span = {block->data, (size_t)count * DIGEST_ENTRY_BYTES};
     int errnum = io_read_or_miss(points->io, points->digest, span, digest_entry_position(first),
                                  points->miss, &bytes);
+    if (errnum == EIO && points->is_irreparable) {
+        errnum = read_around_bad_sectors(points, span, digest_entry_position(first));
+        bytes = span.count;
+    }
     TRY(err_check_errno(reterr, errnum, "read %020lld.digest",
                         (long long)points->info->identity.offset_base));
     block->first = first;
@@ -184,6 +212,46 @@ static enum pyr_err bisect(const struct digest_index *points,
     return PYR_OK;
 }
 
+static enum pyr_err report_bad_entries(const struct digest_index *points, struct pyr_error *reterr)
+{
+    return err_set(reterr, PYR_ERR_CORRUPT,
+                   "%020lld.digest: too many entries of this segment index are corrupt",
+                   (long long)points->info->identity.offset_base);
+}
+
+/* Bisect an irreparable index. Each step uses the first valid entry from the middle on, so the
+ * search ends with two valid entries that have only corrupt ones between them. */
+static enum pyr_err search_past_damage(const struct digest_index *points,
+                                       struct search *search,
+                                       struct pyr_error *reterr)
+{
+    struct block block = {.count = 0};
+    struct digest_entry point;
+
+    while (search->high - search->low > 1) {
+        uint32_t middle = search->low + (search->high - search->low) / 2;
+        uint32_t slot = middle;
+        for (; slot < search->high; slot++) {
+            if (slot < block.first || slot >= block.first + block.count) {
+                TRY(read_block(points, slot, MIN(BLOCK_ENTRIES, search->high - slot), &block,
+                               reterr));
+            }
+            if (block_entry(points, &block, slot, &point)) {
+                break;
+            }
+        }
+        if (slot < search->high) {
+            narrow_search(search, true, slot, &point);
+        } else {
+            search->high = middle;
+        }
+    }
+    if (search->after_slot - search->slot > IRREPARABLE_BAD_ENTRIES_MAX) {
+        return report_bad_entries(points, reterr);
+    }
+    return PYR_OK;
+}
+
 /* Narrow the search down to one block, then scan it. */
 static enum pyr_err search_from(const struct digest_index *points,
                                 struct search *search,
@@ -209,9 +277,7 @@ static enum pyr_err search_from(const struct digest_index *points,
         }
     }
     if (search->bad_count > BAD_ENTRIES_MAX) {
-        return err_set(reterr, PYR_ERR_CORRUPT,
-                       "%020lld.digest: too many entries of this segment index are corrupt",
-                       (long long)points->info->identity.offset_base);
+        return report_bad_entries(points, reterr);
     }
     return PYR_OK;
 }
@@ -234,15 +300,17 @@ enum pyr_err digest_index_floor(const struct digest_index *points,
         .after = info->end,
         .after_slot = info->entry_count,
     };
-    TRY(search_from(points, &search, reterr));
+    TRY(points->is_irreparable ? search_past_damage(points, &search, reterr)
+                               : search_from(points, &search, reterr));
     ASSERT(search.slot >= info->history_count && search.slot < info->entry_count);
     ASSERT(search.slot < search.after_slot);
     *ret_range = (struct digest_range){
         .before = search.point,
         .slot = search.slot,
         /* If many corrupt entries were skipped, the next valid one is too far away to use. */
-        .has_after = search.after_slot - search.slot <= BAD_ENTRIES_MAX,
+        .has_after = points->is_irreparable || search.after_slot - search.slot <= BAD_ENTRIES_MAX,
         .after = search.after,
+        .after_slot = search.after_slot,
     };
     return PYR_OK;
 }
@@ -301,6 +369,7 @@ enum pyr_err digest_index_ceiling(const struct digest_index *points,
     TRY(digest_index_floor(points, SEGMENT_KEY_POSITION, position, &stretch, reterr));
     *slot = stretch.slot + 1;
     if (stretch.has_after) {
+        *slot = stretch.after_slot;
         *ret_point = stretch.after;
         return PYR_OK;
     }

@@ -17,6 +17,9 @@ struct digest_index {
     struct io_file *digest;
     const struct segment_info *info;
     struct io_miss *miss; /* As in struct segment_view. */
+    /* The index cannot be rebuilt, because the .log has gaps. A search then passes whole blocks of
+     * corrupt or unreadable entries, where it would otherwise fail to start a repair. */
+    bool is_irreparable;
 };
 
 /* The field to search by. */
@@ -37,6 +40,7 @@ struct digest_range {
     uint32_t slot;  /* Slot of that entry. */
     bool has_after; /* The search also found the index entry after the target (`after`). */
     struct digest_entry after; /* The index entry that follows `before`, or the segment's end. */
+    uint32_t after_slot;
 };
 
 /** Search the segment's checksum index (.digest) for the entries just before and after @value. @key

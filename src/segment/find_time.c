@@ -67,7 +67,8 @@ enum pyr_err segment_view_find_time(struct segment_view *view,
     TRY(segment_view_open(view, reterr));
     struct digest_index points = {.io = view->io,
                                   .digest = view->handle->digest,
-                                  .info = &view->info};
+                                  .info = &view->info,
+                                  .is_irreparable = view->has_gaps};
     TRY(digest_index_floor(&points, SEGMENT_KEY_TIMESTAMP, timestamp_ms, &range, reterr));
     cursor.entry = range.before;
     cursor.slot = range.slot;

@@ -24,6 +24,7 @@ struct interval {
     struct digest_entry after;
     uint32_t slot; /* About where `after` is in the index. */
     struct bytes_mut data;
+    bool lacks_entries;      /* The index has corrupt entries between the two. */
     bool has_intact_headers; /* Only then can the interval have several gaps. */
     /* The two ends of the current gap. Both equal `after` if there is none. */
     struct digest_entry gap_start;
@@ -208,8 +209,11 @@ static void split_interval(struct interval *interval)
     }
     interval->gap_start = point;
 
-    /* A batch that started later would have an index entry of its own. */
+    /* A batch that started later would have an index entry of its own, unless that is corrupt. */
     uint32_t last = MIN(interval->before.position + SEGMENT_INDEX_INTERVAL_BYTES, after->position);
+    if (interval->lacks_entries) {
+        last = after->position;
+    }
     for (uint32_t position = point.position + BATCH_HEADER_BYTES; position <= last; position++) {
         if (try_gap_end(interval, position)) {
             return;
@@ -230,8 +234,10 @@ static void find_next_gap(struct interval *interval)
 
 static struct digest_index index_of_view(const struct segment_view *view)
 {
-    return (
-        struct digest_index){.io = view->io, .digest = view->handle->digest, .info = &view->info};
+    return (struct digest_index){.io = view->io,
+                                 .digest = view->handle->digest,
+                                 .info = &view->info,
+                                 .is_irreparable = view->has_gaps};
 }
 
 /* Make @interval the empty one that ends just before the record or the raw @offset. */
@@ -265,6 +271,7 @@ static enum pyr_err interval_load_next(struct interval *interval, struct pyr_err
     io_free(view->io, interval->data.data);
     interval->data = (struct bytes_mut){0};
     interval->before = interval->after;
+    uint32_t slot_before = interval->slot;
     TRY(digest_index_ceiling(&index, interval->before.position + 1, &interval->slot,
                              &interval->after, reterr));
     if (interval->after.position > view->info.end.position ||
@@ -275,6 +282,7 @@ static enum pyr_err interval_load_next(struct interval *interval, struct pyr_err
     }
     TRY(load_range(view, interval->before.position, interval->after.position, &interval->data,
                    reterr));
+    interval->lacks_entries = interval->slot > slot_before + 1;
     split_interval(interval);
     return PYR_OK;
 }

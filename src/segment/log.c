@@ -551,6 +551,7 @@ void segment_log_take_view(struct segment_log *log,
         .use_mmap = log->use_mmap,
         .is_active = segment->state == SEGMENT_STATE_OPEN,
         .passes_gaps = log->is_only_copy || segment->damage.has_gaps,
+        .has_gaps = segment->damage.has_gaps,
     };
     if (!ret_view->handle && segment->pinned) {
         segment_handle_acquire(segment->pinned);

@@ -109,7 +109,10 @@ static enum pyr_err read_log(struct reader *reader,
 
 static struct digest_index digest_index_of(const struct segment_view *view)
 {
-    return (struct digest_index){view->io, view->handle->digest, &view->info, view->miss};
+    return (struct digest_index){.io = view->io,
+                                 .digest = view->handle->digest,
+                                 .info = &view->info,
+                                 .miss = view->miss};
 }
 
 static bool window_holds(const struct window *window, uint32_t position, size_t count)

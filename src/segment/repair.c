@@ -73,7 +73,8 @@ enum pyr_err segment_repair_find(struct segment_view *view,
     TRY(segment_view_open(view, reterr));
     const struct digest_index points = {.io = view->io,
                                         .digest = view->handle->digest,
-                                        .info = info};
+                                        .info = info,
+                                        .is_irreparable = view->has_gaps};
     struct digest_range range;
     TRY(digest_index_floor(&points, SEGMENT_KEY_OFFSET, offset, &range, reterr));
     struct segment_repair repair = {.before = range.before, .after = range.after};

@@ -671,12 +671,17 @@ void log_load_run(struct log_load *load)
         return;
     }
     load->err = load_partition(load);
-    if (load->err == PYR_ERR_IO && load->state.is_replicated) {
-        char dir[PATH_BYTES_MAX];
-        dir_path(load->shard->dir, load->state.name, dir);
-        if (segment_salvage(load->shard->io, dir, load->state.segment_base)) {
-            load->err = load_partition(load);
+    if (load->err != PYR_ERR_IO || !load->state.is_replicated) {
+        return;
+    }
+    char dir[PATH_BYTES_MAX];
+    dir_path(load->shard->dir, load->state.name, dir);
+    /* Once an unreadable index is replaced, recovery may meet a bad sector in its .log too. */
+    for (int turn = 0; turn < 2 && load->err == PYR_ERR_IO; turn++) {
+        if (!segment_salvage(load->shard->io, dir, load->state.segment_base)) {
+            return;
         }
+        load->err = load_partition(load);
     }
 }
 

@@ -47,7 +47,9 @@ void fixture_start_node(struct fixture *fixture,
                                                       .name = ask_text(topic),
                                                       .partition_count = 1,
                                                       .timeout_ms = 5000}};
-    settings.segment_bytes = SEGMENT_BYTES;
+    if (settings.segment_bytes == 0) {
+        settings.segment_bytes = SEGMENT_BYTES;
+    }
     sim_put_settings(&create, settings);
     *fixture = (struct fixture){0};
     fixture->cluster = cluster_sim_create(

@@ -474,9 +474,8 @@ TEST(loss, a_damaged_index_does_not_add_to_the_loss)
         (void)survey(&fixture);
         fixture_run_s(&fixture, 5);
         int64_t lost_max = lost_max_of(damage);
-        if (index_damage == INDEX_ENTRY && damage == DAMAGE_ZEROS) {
-            lost_max +=
-                BLOCK_RECORDS; /* A sealed segment keeps its index, with a longer interval. */
+        if (index_damage == INDEX_ENTRY && damage == DAMAGE_ZEROS && turn / 6 % 3 == 1) {
+            lost_max += BLOCK_RECORDS; /* The entry marked the start of an epoch. */
         }
         check_loss(&fixture, has_wal ? 0 : lost_max);
         cluster_sim_destroy(fixture.cluster);
@@ -496,7 +495,45 @@ TEST(loss, a_bad_sector_in_a_sealed_segment_without_an_index_costs_only_its_own_
         damage_index(&fixture, path, damage);
         resume_and_crash(&fixture);
 
-        check_loss(&fixture, damage == INDEX_ENTRY ? 2 * BLOCK_RECORDS : BLOCK_RECORDS);
+        check_loss(&fixture, BLOCK_RECORDS);
+        cluster_sim_destroy(fixture.cluster);
+    }
+}
+
+/* A block of the index has the entries for 270 KiB of batches. The damage in the .log lies before
+ * those batches, among them, or after them. */
+SLOW_TEST(loss, a_bad_block_in_the_middle_of_an_index_does_not_add_to_the_loss)
+{
+    enum { LARGE_SEGMENT_BYTES = MIB, COUNT = 1120 };
+
+    static const int64_t positions[] = {100 * KIB, 500 * KIB, 900 * KIB};
+    int step = case_step() > 1 ? 7 : 1;
+
+    for (int turn = 0; turn < 2 * 2 * (int)COUNT_OF(positions); turn += step) {
+        bool is_running = turn % 2 == 1;
+        enum damage damage = turn / 2 % 2 == 0 ? DAMAGE_ZEROS : DAMAGE_SECTOR;
+        struct fixture fixture;
+        char path[PATH_BYTES_MAX];
+        fixture_start(&fixture, ASK_TOPIC,
+                      (struct sim_settings){.segment_bytes = LARGE_SEGMENT_BYTES});
+        fixture_produce(&fixture, COUNT);
+        fixture_run_s(&fixture, 10);
+        fixture_find_segment(&fixture, 0, path);
+        fixture_stop(&fixture);
+        if (is_running) {
+            fixture_resume(&fixture);
+        }
+
+        fixture_inflict(&fixture, path, damage, positions[turn / 4]);
+        fixture_inflict(&fixture, TOPIC_DIR "/00000000000000000000.digest", damage,
+                        DIGEST_ENTRIES_AT + BLOCK_BYTES);
+        if (!is_running) {
+            fixture_resume(&fixture);
+        }
+        (void)survey(&fixture);
+        fixture_run_s(&fixture, 20);
+
+        check_loss(&fixture, BLOCK_RECORDS);
         cluster_sim_destroy(fixture.cluster);
     }
 }
