@@ -79,10 +79,10 @@ static enum pyr_err fill_no_memory(struct pyr_error *reterr)
 
 /* -- Reading -- */
 
-static enum pyr_err visit_batches(struct fill *fill,
-                                  struct bytes batches,
-                                  fill_batch_fn *visit,
-                                  struct pyr_error *reterr)
+static enum pyr_err visit_verified(struct fill *fill,
+                                   struct bytes batches,
+                                   fill_batch_fn *visit,
+                                   struct pyr_error *reterr)
 {
     int64_t offset = 0;
     struct batch_header last;
@@ -109,7 +109,7 @@ static enum pyr_err visit_backup(struct fill *fill,
             struct bytes_mut data = {0};
             TRY(backup_file_read(fill->backup, file, &data, reterr));
             enum pyr_err err =
-                visit_batches(fill, (struct bytes){data.data, data.count}, visit, reterr);
+                visit_verified(fill, (struct bytes){data.data, data.count}, visit, reterr);
             io_free(fill->backup->io, data.data);
             TRY(err);
         }
@@ -139,7 +139,7 @@ static enum pyr_err visit_log(struct fill *fill,
         enum pyr_err err = backup_fetch(fill->backup, fill->route.partition, fetch, &call, reterr);
         const struct wire_fetch_response response = call.response.as.fetch_response;
         if (err == PYR_OK) {
-            err = visit_batches(fill, call.response.payload, visit, reterr);
+            err = visit_verified(fill, call.response.payload, visit, reterr);
         }
         client_call_release(client, &call);
         TRY(err);
