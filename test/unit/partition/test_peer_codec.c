@@ -17,7 +17,7 @@ static const struct consensus_message messages[KINDS] = {
     [CONSENSUS_VOTE_RESPONSE] = {.as.vote_response = {.is_granted = true, .is_removed = false}},
     [CONSENSUS_APPEND] = {.as.batches = {{17, 18}, 19, 20, 21, 38}},
     [CONSENSUS_APPEND_RESPONSE] =
-        {.as.response = {CONSENSUS_OUTCOME_DIVERGED, 22, 23, 49, {24, 25}}},
+        {.as.response = {CONSENSUS_OUTCOME_DIVERGED, 22, 23, 49, {24, 25}, 63}},
     [CONSENSUS_GET_LOG_END] =
         {.as.log_end = {26, 27, {28, 29}, {39, 40}, 47, {50, 51}, {0, false}}},
     [CONSENSUS_GET_LOG_END_RESPONSE] =
@@ -25,7 +25,7 @@ static const struct consensus_message messages[KINDS] = {
     [CONSENSUS_INSTALL_SNAPSHOT] = {.as.install_snapshot = {{34, 35}, 36, 37, 38}},
     [CONSENSUS_REPAIR] = {.as.repair = {43, 44, false, true, false, 0, 0, 0, 0, 0, {0}}},
     [CONSENSUS_REPAIR_RESPONSE] =
-        {.as.repair = {45, 46, true, false, true, 54, 55, 56, 1, 57, {59, 60, 61, 62}}},
+        {.as.repair = {45, 46, true, false, true, 54, 55, 56, 1, 57, {59, 60, 61, 62, 64}}},
 };
 
 static const struct consensus_envelope envelope = {.log = {{1, 2}},
