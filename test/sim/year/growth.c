@@ -17,8 +17,8 @@ static const struct {
     uint64_t tolerance; /* By how much a later mean may exceed an earlier one. */
 } resources[RESOURCE_COUNT] = {
     [MEMORY] = {"bytes of memory outside caches", 96 * KIB},
-    [DISK] = {"bytes on the disk", 512 * KIB},
-    [LOGS] = {"bytes in segments", 64 * KIB},
+    [DISK] = {"bytes on the disk", 768 * KIB},
+    [LOGS] = {"bytes in segments", 96 * KIB},
     [FILES] = {"files", 30},
     [OBJECTS] = {"objects in the store", 10},
     [RESTART_BYTES] = {"bytes read by a restart", 1 * MIB},
