@@ -62,7 +62,7 @@ struct segment_log_options {
     /* Age at which a segment rolls, measured by the clock_ms argument of segment_append_plan. 0
      * means unlimited. */
     int64_t segment_age_max_ms;
-    uint32_t epochs_max; /* Leader epochs to remember, at least 2; 0: SEGMENT_EPOCHS_MAX. */
+    uint32_t epochs_max; /* Leader epochs to remember; 0: SEGMENT_EPOCHS_MAX. */
     bool use_mmap;       /* Read through mmap. */
     /* Optional SIGBUS protection for reads of mapped files; must outlive the log. */
     const struct segment_guard *guard;

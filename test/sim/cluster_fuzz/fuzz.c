@@ -690,8 +690,10 @@ static void fuzz_begin(struct fuzz *fuzz)
                                           .ctx = fuzz};
     /* In half of the runs, every log but a shard's first starts without a directory. */
     cluster.inline_from = cluster.seed % 2 == 0 ? 2 : 0;
-    /* In two of five runs, logs forget their epochs after only two or three elections. */
-    cluster.epochs_max = cluster.seed % 5 < 2 ? 2 + (uint32_t)(cluster.seed % 5) : 0;
+    /* In two of five runs, the segments of a log remember only one epoch, or two. */
+    if (cluster.seed % 5 < 2) {
+        cluster.epochs_max = 1 + (uint32_t)(cluster.seed % 5);
+    }
     memcpy(cluster.shards, options->shards, sizeof options->shards);
     memcpy(cluster.memory_bytes, options->memory_bytes, sizeof options->memory_bytes);
     cluster.tier = tier_workload_init(fuzz);

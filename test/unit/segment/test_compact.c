@@ -313,6 +313,34 @@ TEST(segment_compact, keeps_exactly_the_newest_of_each_key)
     teardown(&fixture);
 }
 
+/* Recovery must not conclude that the first epoch lasted up to the next entry that it finds. */
+TEST(segment_compact, leaves_out_forgotten_epochs)
+{
+    static struct fixture fixture;
+    int64_t starts[8];
+    setup(&fixture, 4096);
+    append_keyed(&fixture, 300);
+
+    for (size_t index = 0; index < COUNT_OF(starts); index++) {
+        starts[index] = fixture.count;
+        fixture.log.epoch++;
+        append_keyed(&fixture, 1);
+    }
+    append_keyed(&fixture, 150);
+    CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
+    log_case_close(&fixture.log);
+    fixture.log.options.epochs_max = 2;
+    CHECK_INT(log_case_open(&fixture.log), PYR_OK);
+    const struct segment_compact_options options = options_up_to(&fixture, 0);
+    CHECK(compact(&fixture, &options).records_dropped > 0);
+
+    log_case_close(&fixture.log);
+    fixture.log.options.epochs_max = 0;
+    CHECK_INT(log_case_open(&fixture.log), PYR_OK);
+    CHECK_INT(segment_log_epochs_start(fixture.log.log), starts[6]);
+    teardown(&fixture);
+}
+
 TEST(segment_compact, drops_tombstones_below_the_horizon_only)
 {
     static struct fixture fixture;
