@@ -330,6 +330,19 @@ static bool starts_later_file(const struct segment_remains *remains, int64_t off
     return false;
 }
 
+/* Return whether the epoch just before @batch is certain, which it must be at a segment's end. */
+static bool knows_epoch_before(const struct assembly *assembly, struct intact_batch batch)
+{
+    const struct segment_outline *outline = &assembly->remains->outline;
+    const struct digest_entry *end = &assembly->result.info.end;
+
+    if (outline->epoch_count > 0 && batch.offset > outline->epochs[0].offset_start) {
+        return true;
+    }
+    bool follows_original = end->offset == batch.offset && !assembly->is_compacted;
+    return follows_original || batch_header_of(batch.data).epoch == end->epoch;
+}
+
 static enum pyr_err assemble_batches(struct assembly *assembly, struct pyr_error *reterr)
 {
     merge_rewind(assembly->merge);
@@ -345,8 +358,11 @@ static enum pyr_err assemble_batches(struct assembly *assembly, struct pyr_error
             assembly->missing_internal += batch_internal_count(batch.data.data);
             continue;
         }
+        bool is_end =
+            batch.data.count == 0 || (starts_later_file(assembly->remains, batch.offset) &&
+                                      knows_epoch_before(assembly, batch));
         TRY(assemble_gap(assembly, batch.offset, internal_count, reterr));
-        if (batch.data.count == 0 || starts_later_file(assembly->remains, batch.offset)) {
+        if (is_end) {
             return PYR_OK;
         }
         TRY(assemble_batch(assembly, batch.data, reterr));

@@ -569,7 +569,23 @@ static void check_ok(const char *failure)
     CHECK_TEXT(failure ? failure : "", "");
 }
 
+static void restart_nodes(struct damage_fixture *fixture)
+{
+    for (int32_t number = 0; number < fixture->nodes; number++) {
+        damage_fixture_shut_down(fixture, number);
+    }
+    cluster_sim_start_nodes(fixture->cluster, fixture->nodes);
+    run_ms(fixture, 10000);
+}
+
 void damage_fixture_start(struct damage_fixture *fixture, int32_t nodes)
+{
+    damage_fixture_start_with_epochs(fixture, nodes, 0);
+}
+
+void damage_fixture_start_with_epochs(struct damage_fixture *fixture,
+                                      int32_t nodes,
+                                      uint32_t epochs_max)
 {
     struct sim_store *store = sim_store_create(76);
     const struct cluster_sim_options options = {.nodes = nodes,
@@ -579,6 +595,7 @@ void damage_fixture_start(struct damage_fixture *fixture, int32_t nodes)
                                                 .disk_bytes = 1024 * MIB,
                                                 .metadata_segment_bytes = 4 * KIB,
                                                 .inline_from = 1,
+                                                .epochs_max = epochs_max,
                                                 .tier = {.store = &store->base,
                                                          .object_bytes = 4 * KIB,
                                                          .shard_memory_bytes = 128 * KIB,
@@ -604,6 +621,9 @@ void damage_fixture_start(struct damage_fixture *fixture, int32_t nodes)
     while (fixture->round < ROUNDS) {
         check_ok(damage_fixture_write(fixture));
         check_ok(put_round(fixture, ASK_TOPIC));
+        if (epochs_max > 0 && fixture->round % 4 == 1) {
+            restart_nodes(fixture);
+        }
         if (fixture->round == ROUNDS - 5) {
             trim_topic(fixture);
             save_table(fixture);

@@ -44,6 +44,12 @@ struct damage_fixture {
  * with damage_fixture_stop(). */
 void damage_fixture_start(struct damage_fixture *fixture, int32_t nodes);
 
+/** Like damage_fixture_start(). Unless @epochs_max is 0, a log remembers only that many leader
+ * epochs, and the nodes restart between writes so that it has more. */
+void damage_fixture_start_with_epochs(struct damage_fixture *fixture,
+                                      int32_t nodes,
+                                      uint32_t epochs_max);
+
 /** Free the cluster. */
 void damage_fixture_stop(struct damage_fixture *fixture);
 

@@ -545,11 +545,11 @@ static uint32_t run_moment(enum moment moment)
     return failures;
 }
 
-static void run_matrix(int32_t nodes)
+static void run_matrix(int32_t nodes, uint32_t epochs_max)
 {
     uint32_t failures = 0;
 
-    damage_fixture_start(&fixture, nodes);
+    damage_fixture_start_with_epochs(&fixture, nodes, epochs_max);
     CHECK(!damage_fixture_write(&fixture));
     cluster_sim_run(fixture.cluster, 1500 * NS_PER_MS); /* For the flush. */
     for (enum moment moment = 0; moment < MOMENTS; moment++) {
@@ -565,10 +565,15 @@ static void run_matrix(int32_t nodes)
 /* SEG-20, SEG-21, SEG-22 */
 TEST(damage_matrix, one_node)
 {
-    run_matrix(1);
+    run_matrix(1, 0);
 }
 
 TEST(damage_matrix, three_nodes)
 {
-    run_matrix(3);
+    run_matrix(3, 0);
+}
+
+SLOW_TEST(damage_matrix, three_nodes_with_forgotten_epochs)
+{
+    run_matrix(3, 2);
 }
