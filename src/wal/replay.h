@@ -102,8 +102,7 @@ struct wal_replay {
     /* State of the search for intact WAL writes past the point where replay stopped. */
     const struct wal_file *scan_file; /* NULL: done. */
     int64_t scan_position;
-    bool
-        scan_may_have_rolled; /* The WAL may have continued in the file after `scan_file`. */
+    bool scan_may_have_rolled; /* The WAL may have continued in the file after `scan_file`. */
     /* The highest position known to have been durable, once replay has ended. */
     uint64_t proof_upto;
     struct wal_flush_header last; /* The header of the last valid WAL write. */
