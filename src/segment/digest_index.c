@@ -219,6 +219,29 @@ static enum pyr_err report_bad_entries(const struct digest_index *points, struct
                    (long long)points->info->identity.offset_base);
 }
 
+/* Advance *@inout_slot to the next valid entry and return that, or else advance it to @slot_end.
+ * @block caches the entries that were read last. */
+static enum pyr_err skip_bad_entries(const struct digest_index *points,
+                                     uint32_t slot_end,
+                                     struct block *block,
+                                     uint32_t *inout_slot,
+                                     struct digest_entry *ret_point,
+                                     struct pyr_error *reterr)
+{
+    uint32_t slot = *inout_slot;
+
+    for (; slot < slot_end; slot++) {
+        if (slot < block->first || slot >= block->first + block->count) {
+            TRY(read_block(points, slot, MIN(BLOCK_ENTRIES, slot_end - slot), block, reterr));
+        }
+        if (block_entry(points, block, slot, ret_point)) {
+            break;
+        }
+    }
+    *inout_slot = slot;
+    return PYR_OK;
+}
+
 /* Bisect an irreparable index. Each step uses the first valid entry from the middle on, so the
  * search ends with two valid entries that have only corrupt ones between them. */
 static enum pyr_err search_past_damage(const struct digest_index *points,
@@ -226,20 +249,12 @@ static enum pyr_err search_past_damage(const struct digest_index *points,
                                        struct pyr_error *reterr)
 {
     struct block block = {.count = 0};
-    struct digest_entry point;
+    struct digest_entry point = {0};
 
     while (search->high - search->low > 1) {
         uint32_t middle = search->low + (search->high - search->low) / 2;
         uint32_t slot = middle;
-        for (; slot < search->high; slot++) {
-            if (slot < block.first || slot >= block.first + block.count) {
-                TRY(read_block(points, slot, MIN(BLOCK_ENTRIES, search->high - slot), &block,
-                               reterr));
-            }
-            if (block_entry(points, &block, slot, &point)) {
-                break;
-            }
-        }
+        TRY(skip_bad_entries(points, search->high, &block, &slot, &point, reterr));
         if (slot < search->high) {
             narrow_search(search, true, slot, &point);
         } else {

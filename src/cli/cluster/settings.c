@@ -46,6 +46,20 @@ static bool is_retention_key(enum topic_config key)
     return key == TOPIC_CONFIG_RETENTION_MS || key == TOPIC_CONFIG_RETENTION_BYTES;
 }
 
+/* Return the row of @settings that holds the default for @key, or NULL. */
+static const struct wire_cluster_setting *find_default(const struct wire_config_response *settings,
+                                                       enum topic_config key)
+{
+    const char *name = topic_config_info(key)->broker_name;
+
+    for (uint32_t index = 0; name && index < settings->setting_count; index++) {
+        if (bytes_equal(settings->settings[index].kafka_name, bytes_of_text(name))) {
+            return &settings->settings[index];
+        }
+    }
+    return NULL;
+}
+
 /* Store the topic defaults among @settings in @ret_defaults, and return their number. Select those
  * that @alter has changed or, if it is NULL, those that are set or limit the retention. */
 static uint32_t select_defaults(const struct wire_config_response *settings,
@@ -55,20 +69,16 @@ static uint32_t select_defaults(const struct wire_config_response *settings,
     uint32_t count = 0;
 
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
-        const char *name = topic_config_info(key)->broker_name;
-        for (uint32_t index = 0; name && index < settings->setting_count; index++) {
-            const struct wire_cluster_setting *row = &settings->settings[index];
-            if (!bytes_equal(row->kafka_name, bytes_of_text(name))) {
-                continue;
-            }
-            int64_t number = strtoll(topic_config_text(row->value).text, NULL, 10);
-            bool is_limit = is_retention_key(key) && number > 0;
-            bool is_selected = alter ? is_changed(row, alter) : row->is_set || is_limit;
-            if (is_selected) {
-                bool may_delete = is_limit || key == TOPIC_CONFIG_CLEANUP;
-                ret_defaults[count++] = (struct topic_default){row, key, may_delete};
-            }
-            break;
+        const struct wire_cluster_setting *row = find_default(settings, key);
+        if (!row) {
+            continue;
+        }
+        int64_t number = strtoll(topic_config_text(row->value).text, NULL, 10);
+        bool is_limit = is_retention_key(key) && number > 0;
+        bool is_selected = alter ? is_changed(row, alter) : row->is_set || is_limit;
+        if (is_selected) {
+            bool may_delete = is_limit || key == TOPIC_CONFIG_CLEANUP;
+            ret_defaults[count++] = (struct topic_default){row, key, may_delete};
         }
     }
     return count;
@@ -85,13 +95,11 @@ static bool follows_default(const struct wire_topic *topic, enum topic_config ke
     return !setting.is_set && setting.has_effect && !cluster_topic_follows_cluster(topic->name);
 }
 
-/* List the topics that follow any of the @count @defaults, or only the topic @name. The controller
- * changes them after it has answered (metadata/inheritance.h), so their values would not tell. */
-static enum pyr_err print_followers(struct cli_session *session,
-                                    const char *name,
-                                    const struct topic_default *defaults,
-                                    uint32_t count,
-                                    struct pyr_error *reterr)
+/* Add a row to @listing if @topic follows the default @followed. The first row begins it. */
+static void print_if_follower(struct cli_session *session,
+                              struct listing *listing,
+                              const struct wire_topic *topic,
+                              const struct topic_default *followed)
 {
     static const struct listing_column columns[] = {
         {"topic", "AFFECTED TOPIC", -24, CELL_TEXT},
@@ -100,6 +108,28 @@ static enum pyr_err print_followers(struct cli_session *session,
         {"may_delete_records", "MAY DELETE RECORDS", 0, CELL_FLAG},
         {0},
     };
+
+    if (!follows_default(topic, followed->key)) {
+        return;
+    }
+    if (!listing->out) {
+        (void)fputs(session->is_json ? "" : "\n", stdout);
+        *listing = listing_begin(stdout, cli_json(session), "affected_topics", columns);
+    }
+    LISTING_ROW(listing, {.bytes = topic->name}, {.text = topic_config_info(followed->key)->name},
+                {.bytes = followed->row->value},
+                {.number = followed->may_delete_records,
+                 .text = followed->may_delete_records ? "yes" : "no"});
+}
+
+/* List the topics that follow any of the @count @defaults, or only the topic @name. The controller
+ * changes them after it has answered (metadata/inheritance.h), so their values would not tell. */
+static enum pyr_err print_followers(struct cli_session *session,
+                                    const char *name,
+                                    const struct topic_default *defaults,
+                                    uint32_t count,
+                                    struct pyr_error *reterr)
+{
     struct listing listing = {0};
 
     if (count == 0) {
@@ -107,19 +137,8 @@ static enum pyr_err print_followers(struct cli_session *session,
     }
     TRY(cli_get_metadata(session, name, reterr));
     for (uint32_t index = 0; index < session->metadata->topic_count; index++) {
-        const struct wire_topic *topic = &session->metadata->topics[index];
         for (const struct topic_default *at = defaults; at < defaults + count; at++) {
-            if (!follows_default(topic, at->key)) {
-                continue;
-            }
-            if (!listing.out) {
-                (void)fputs(session->is_json ? "" : "\n", stdout);
-                listing = listing_begin(stdout, cli_json(session), "affected_topics", columns);
-            }
-            LISTING_ROW(
-                &listing, {.bytes = topic->name}, {.text = topic_config_info(at->key)->name},
-                {.bytes = at->row->value},
-                {.number = at->may_delete_records, .text = at->may_delete_records ? "yes" : "no"});
+            print_if_follower(session, &listing, &session->metadata->topics[index], at);
         }
     }
     listing_end(&listing);

@@ -349,24 +349,31 @@ static void wanted_fill(struct kafka_call *call,
     row->topic_id = wanted->id;
 }
 
+/* Return whether @leader leads all partitions of @topic. */
+static bool leads_whole_topic(struct node_id leader,
+                              const struct kafka_metadata_response_topic *topic)
+{
+    for (uint32_t index = 0; index < topic->partitions_count; index++) {
+        const struct kafka_metadata_response_partition *row = &topic->partitions[index];
+        if (row->error_code != KAFKA_NONE || row->leader_id != leader.value) {
+            return false;
+        }
+    }
+    return topic->error_code == KAFKA_NONE;
+}
+
 /* Return the node that leads all partitions in @response, or the id 0 if there is none. A client
  * that is told of a missing topic or leader has a reason of its own to ask again. */
 static struct node_id only_leader(const struct kafka_metadata_response *response)
 {
-    struct node_id leader = {0};
+    if (response->topics_count == 0 || response->topics[0].partitions_count == 0) {
+        return (struct node_id){0};
+    }
+    const struct node_id leader = {response->topics[0].partitions[0].leader_id};
 
     for (uint32_t index = 0; index < response->topics_count; index++) {
-        const struct kafka_metadata_response_topic *topic = &response->topics[index];
-        if (topic->error_code != KAFKA_NONE) {
+        if (!leads_whole_topic(leader, &response->topics[index])) {
             return (struct node_id){0};
-        }
-        for (uint32_t number = 0; number < topic->partitions_count; number++) {
-            const struct kafka_metadata_response_partition *row = &topic->partitions[number];
-            bool has_other_leader = leader.value != 0 && row->leader_id != leader.value;
-            if (row->error_code != KAFKA_NONE || has_other_leader) {
-                return (struct node_id){0};
-            }
-            leader.value = row->leader_id;
         }
     }
     return leader;
