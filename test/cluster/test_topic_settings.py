@@ -95,6 +95,8 @@ class TopicSettings(unittest.TestCase):
         self.assertEqual(affected("topic", "restore", "heir-deleted"), [("heir-deleted", "retention.ms", True)])
         self.assertEqual(affected("config", "unset", "topics.defaults.retention_ms"),
                          [("heir", "retention.ms", False), ("heir-deleted", "retention.ms", False)])
+        self.assertIn(("heir", "pyralog.sync", False), affected("config", "set", "topics.defaults.sync=always"))
+        self.cli("config", "unset", "topics.defaults.sync")
 
     def test_cli(self):
         """topic settings: every row works with --config, --reset and its own option"""

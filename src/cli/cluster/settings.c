@@ -50,10 +50,10 @@ static bool is_retention_key(enum topic_config key)
 static const struct wire_cluster_setting *find_default(const struct wire_config_response *settings,
                                                        enum topic_config key)
 {
-    const char *name = topic_config_info(key)->broker_name;
+    const char *name = topic_config_info(key)->node_key;
 
     for (uint32_t index = 0; name && index < settings->setting_count; index++) {
-        if (bytes_equal(settings->settings[index].kafka_name, bytes_of_text(name))) {
+        if (bytes_equal(settings->settings[index].name, bytes_of_text(name))) {
             return &settings->settings[index];
         }
     }
