@@ -93,6 +93,14 @@ class FillCompacted(unittest.TestCase):
         self.start(1, "--compact")
         self.check_fill()
 
+    def test_accept_loss_setting(self):
+        """fill: its search for damage does not make storage.accept_loss drop the records"""
+        self.start(1, "--compact")
+        self.succeed("config", "set", "storage.accept_loss=true")
+        refused = self.cluster.type("backup", "fill", self.recent)
+        self.assertEqual(refused.returncode, 2, refused.stderr)
+        self.assertIn("config set storage.accept_loss=false", refused.stderr)
+
     def test_three_replicas(self):
         """fill: three replicas with the same damage in a compacted segment get it back"""
         self.start(3, "--compact")

@@ -127,6 +127,12 @@ void fill_loss_start(struct hosted_partition *hosted, struct op *op)
         &((struct message_op *)op)->result.fill_loss_response;
     struct pyr_error error;
 
+    if (service_setting(hosted->broker, CLUSTER_CONFIG_ACCEPT_LOSS)) {
+        op_fail_as(hosted->broker, op, STATUS_INVALID_REQUEST,
+                   "storage.accept_loss would drop the damaged records before they are filled in; "
+                   "first run 'pyralog config set storage.accept_loss=false'");
+        return;
+    }
     if (request->checks_log && replica_may_drop_loss(hosted->replica)) {
         replica_check_log(hosted->replica);
     }
