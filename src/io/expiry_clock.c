@@ -141,8 +141,10 @@ static bool can_measure_downtime(struct io *io)
     const struct expiry_clock_file *saved = &io->expiry_clock.saved;
     int64_t skew_ms = expiry_clock_skew_ms(io);
     bool was_set = expiry_clock_now_ms(io) + saved->skew_ms >= EXPIRY_CLOCK_MS_MIN;
+    /* The clock started without a skew, whatever steps have followed. */
+    bool may_be_reset = saved->skew_ms < 0 && skew_ms >= -SMALL_STEP_MS_MAX;
 
-    return was_set && !may_have_returned(saved, saved->last_skew_ms, skew_ms) &&
+    return was_set && !may_be_reset && !may_have_returned(saved, saved->last_skew_ms, skew_ms) &&
            !may_have_returned(saved, saved->highest_skew_ms, skew_ms);
 }
 
