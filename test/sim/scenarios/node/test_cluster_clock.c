@@ -411,8 +411,8 @@ TEST(expiry_clock, tells_a_stale_clock_from_a_corrected_one)
 TEST(expiry_clock, ignores_the_return_to_its_first_setting)
 {
     site_open(1, 0);
-    step_clocks(DAY_MS);
-    step_clocks(-31 * DAY_MS);
+    step_clocks(YEAR_MS);
+    step_clocks(-YEAR_MS - 30 * DAY_MS);
     create_everything();
     reboot_after(30 * DAY_MS);
     check_lives_for_a_week(reboot_after);
