@@ -147,6 +147,27 @@ struct scan {
     struct key_scan keys;
 };
 
+/* Check that the replica may lack the batches from the scan's offset up to @offset_end. A run
+ * without keys compacts nothing, but its reassembled and copied segments have that format. */
+static void check_missing(struct scan *scan, int64_t offset_end)
+{
+    struct world_replica *replica = scan->replica;
+    struct world_log *log = &scan->world->logs[replica->log];
+
+    if (scan->world->tables) {
+        keys_check_missing(scan->world, replica, &scan->keys, scan->offset_next, offset_end);
+        return;
+    }
+    for (int64_t offset = scan->offset_next; offset < offset_end; offset++) {
+        const struct world_batch *known = history_find(log, offset);
+        if (known && !known->is_internal) {
+            world_violate(scan->world, "node %d log %u: lacks the record at %" PRId64,
+                          replica->node + 1, replica->log, offset);
+            return;
+        }
+    }
+}
+
 /* Check a batch from a compacted segment, and the records that are missing before it. */
 static bool visit_compacted(struct scan *scan, const struct batch_header *header, struct bytes data)
 {
@@ -156,16 +177,21 @@ static bool visit_compacted(struct scan *scan, const struct batch_header *header
     }
     const struct world_batch *known =
         history_find(&scan->world->logs[replica->log], header->base_offset);
+    bool is_original = batch_is_control(header) || !scan->world->tables;
     if (!known || known->offset != header->base_offset || known->offset < scan->offset_next ||
         known->offset_end != batch_offset_end(header) || known->epoch != header->epoch ||
-        (batch_is_control(header) && known->crc != header->crc)) {
+        (is_original && known->crc != header->crc)) {
         world_violate(scan->world,
                       "node %d log %u: the compacted batch at %" PRId64
                       " was never committed there",
                       replica->node + 1, replica->log, header->base_offset);
         return false;
     }
-    keys_check_batch(scan->world, replica, &scan->keys, scan->offset_next, header, data);
+    if (scan->world->tables) {
+        keys_check_batch(scan->world, replica, &scan->keys, scan->offset_next, header, data);
+    } else {
+        check_missing(scan, header->base_offset);
+    }
     scan->offset_next = known->offset_end;
     return !scan->world->is_over;
 }
@@ -176,7 +202,7 @@ static void scan_skip_to(struct scan *scan, int64_t offset)
     int64_t cleaned_end = segment_log_cleaned_end(scan->replica->partition->segments);
     offset = offset < cleaned_end ? offset : cleaned_end;
     if (scan->offset_next < offset) {
-        keys_check_missing(scan->world, scan->replica, &scan->keys, scan->offset_next, offset);
+        check_missing(scan, offset);
         scan->offset_next = offset;
     }
 }
