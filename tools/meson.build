@@ -5,7 +5,8 @@ foreach name : ['bench', 'commit_check', 'hunt', 'long', 'model', 'run', 'setup'
     protocol: 'tap', suite: ['tools', 'slow'])
 endforeach
 
-test('regressions', python, args: [files('hunt.py'), '--regressions'], depends: program_sim, protocol: 'tap', suite: 'sim')
+test('regressions', python, args: [files('hunt.py'), '--regressions'], depends: program_sim, protocol: 'tap',
+  suite: ['tools', 'sim', 'slow'])
 
 test('tidy', python, args: [files('tidy.py'), '--tap'], protocol: 'tap', suite: 'lint')
 foreach check : ['clang-tidy', 'cppcheck', 'format', 'headers', 'symbols']
