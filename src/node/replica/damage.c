@@ -275,7 +275,7 @@ static void report_dropped(struct hosted_partition *hosted, struct logged_events
     int64_t left_ms = loss_ms + DROPPED_WARNING_MS - expiry_clock_now_ms(broker->io);
     if (left_ms > 0) {
         (void)snprintf(text, sizeof text,
-                       "The disk has damaged records of %s, and there was no other copy.",
+                       "Records of %s were damaged on disk, and there was no other copy.",
                        hosted->name);
         health_warn(broker, "records_dropped", text,
                     broker->now_ns + ((uint64_t)left_ms * NS_PER_MS));
