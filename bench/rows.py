@@ -20,6 +20,8 @@ A row is a group of related entries; an entry is one result, with these fields:
     is_warmed_up     warm the nodes up until all WAL files exist, and reuse them for all runs
     seconds       the measurement time, overriding the command line
     experiment    for rows K1 to K13: a method of Experiments in peers/kafka.py, and its arguments
+    on_disk       for rows D1 to D4: the modeled disk, a method of Node in peers/disks.py, and its arguments
+    side, age     for rows D1 to D4: the server, and whether it is new or used
     apart_ms      the round-trip time that a relay adds between the experiment's nodes
     writes        (count, case of bench_device): the target allows Kafka's latency plus that many bare durable writes
     aim           the target; empty for informational results
@@ -337,3 +339,24 @@ ROWS += [kafka("K13", count, f"{workload}, {figure}", ("pipeline", workload), fi
 # Container engines block io_uring, so these cases of one node are also measured with the backend that containers get.
 ROWS += [one | {"case": one["case"].replace("against Kafka", f"against {POSIX}"), "against": POSIX, "aim": "", "writes": None}
          for one in ROWS if one.get("against") == "Kafka" and one["nodes"] == 1 and one["row"] in ("K1", "K2", "K3", "K4", "K5", "K9")]
+
+
+def on_disk(row, case, experiment, aims, sides=None):
+    """Return the entries of @experiment for each server, new and used. @aims has Pyralog's target for each figure, and @sides the
+    sync policy of each server."""
+    return [entry(row, f"{experiment[0]}, {case}, {figure}: {side}, {age}", "peer_kafka", "" if "Kafka" in side else aim,
+                  on_disk=experiment, side=side, age=age, figure=figure, sync=sync)
+            for figure, aim in aims.items() for age in ("new", "used") for side, sync in (sides or ALL_SIDES).items()]
+
+
+UNSYNCED_SIDES = {"io_uring": "always", "POSIX backend": "always", "Kafka": "never"}
+ALL_SIDES = UNSYNCED_SIDES | {SYNCED: "always"}
+PER_BYTE, PER_DAY = "bytes written per byte", "written per day"
+ROWS += on_disk("D1", "librdkafka in bulk", ("volume", "bulk"), {"rate": "ratio>=0.85", PER_BYTE: "value<=1.15"})
+for disk in ("volume", "card"):
+    for kind, name in (("random", "random"), ("json", "JSON")):
+        ROWS += on_disk("D2", f"Java producer, {name} records", (disk, "overload", kind), {"rate": "ratio>=0.65", PER_BYTE: "value<=1.4"})
+ROWS += on_disk("D3", "10 records/s of 200 B", ("card", "trickle", False), {PER_DAY: "value<=4.5"})
+ROWS += on_disk("D3", "the same with a sync interval", ("card", "trickle", True), {PER_DAY: "value<=0.6"}, dict.fromkeys(UNSYNCED_SIDES, "every 10 s"))
+ROWS += on_disk("D3", "ten idle consumers", ("card", "idle"), {PER_DAY: "value<=0.1"}, UNSYNCED_SIDES)
+ROWS += on_disk("D4", "a fifth of its rate with retention", ("card", "paced"), {"p99": "ratio<=5"})

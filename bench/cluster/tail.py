@@ -23,9 +23,9 @@ SECONDS = 120
 PERCENTILES = {"p50": 500, "p90": 900, "p99": 990, "p99.9": 999}
 
 
-def paced_writes(path, write_bytes, flags, seconds):
-    """Overwrite the file at @path at BYTES_PER_S, and return the latency of each write in milliseconds."""
-    data, interval, latencies = memoryview(mmap.mmap(-1, COMBINED_MAX * write_bytes)), write_bytes / BYTES_PER_S, []
+def paced_writes(path, write_bytes, flags, bytes_per_s, seconds):
+    """Overwrite the file at @path at @bytes_per_s, and return the latency of each write in milliseconds."""
+    data, interval, latencies = memoryview(mmap.mmap(-1, COMBINED_MAX * write_bytes)), write_bytes / bytes_per_s, []
     data[:] = os.urandom(len(data))
     with open(os.open(path, os.O_WRONLY | os.O_DIRECT | flags), "wb", buffering=0) as file:
         due = start = time.monotonic()
@@ -41,15 +41,23 @@ def paced_writes(path, write_bytes, flags, seconds):
     return latencies
 
 
+def durable_writes(path, bytes_per_s, seconds):
+    return paced_writes(path, BATCH_BYTES, os.O_DSYNC, bytes_per_s, seconds)
+
+
+def fill(path):
+    with open(path, "wb") as file:
+        file.write(b"x" * FILE_BYTES)
+        os.fsync(file.fileno())
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
 def bare_latencies(directory, seconds):
     for name in ("durable", "stream"):
-        with open(directory / name, "wb") as file:
-            file.write(b"x" * FILE_BYTES)
-            os.fsync(file.fileno())
-            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-    stream = multiprocessing.get_context("fork").Process(target=paced_writes, args=(directory / "stream", STREAM_BYTES, 0, seconds))
+        fill(directory / name)
+    stream = multiprocessing.get_context("fork").Process(target=paced_writes, args=(directory / "stream", STREAM_BYTES, 0, BYTES_PER_S, seconds))
     stream.start()
-    cuts = statistics.quantiles(paced_writes(directory / "durable", BATCH_BYTES, os.O_DSYNC, seconds), n=1000)
+    cuts = statistics.quantiles(durable_writes(directory / "durable", BYTES_PER_S, seconds), n=1000)
     stream.join()
     return {name: cuts[rank - 1] for name, rank in PERCENTILES.items()}
 

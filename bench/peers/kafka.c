@@ -47,6 +47,7 @@ struct producer {
     pthread_t thread;
     uint8_t *value;
     uint32_t in_flight;
+    uint64_t acknowledged_count; /* Including the records that are not counted for the rate. */
     uint64_t counted_from_ns, end_ns;
     struct histogram *latency; /* Of the records that were acknowledged between these times. */
 };
@@ -89,6 +90,7 @@ static void on_delivery(rd_kafka_t *client, const rd_kafka_message_t *message, v
         bench_fail("%s: %s", rd_kafka_name(client), rd_kafka_err2str(message->err));
     }
     producer->in_flight--;
+    producer->acknowledged_count++;
     if (now_ns >= producer->counted_from_ns && now_ns < producer->end_ns) {
         histogram_record(producer->latency, now_ns - (uintptr_t)message->_private, 1);
     }
@@ -172,7 +174,8 @@ static void produce(const char *name, const struct bench_options *options, struc
     for (struct producer *one = producers; one < end; one++) {
         flush(one);
     }
-    uint64_t from_ns = bench_now_ns() + NS_A_SECOND;
+    uint64_t start_ns = bench_now_ns();
+    uint64_t from_ns = start_ns + NS_A_SECOND;
     uint64_t span_ns = (uint64_t)(options->seconds * 1e9);
     for (struct producer *one = producers; one < end; one++) {
         one->counted_from_ns = from_ns;
@@ -187,8 +190,10 @@ static void produce(const char *name, const struct bench_options *options, struc
     uint64_t cpu_ns = bench_server_cpu_ns() - before_ns;
 
     struct histogram *latency = bench_histogram();
+    uint64_t acknowledged_count = 0;
     for (struct producer *one = producers; one < end; one++) {
         (void)pthread_join(one->thread, NULL);
+        acknowledged_count += one->acknowledged_count;
         histogram_merge(latency, one->latency);
         producer_close(one);
     }
@@ -202,6 +207,12 @@ static void produce(const char *name, const struct bench_options *options, struc
     bench_print(&(struct bench_result){.name = "server CPU",
                                        .value = (double)cpu_ns / (double)latency->count,
                                        .unit = "ns/record"});
+    bench_print(&(struct bench_result){.name = "all records",
+                                       .value = (double)acknowledged_count,
+                                       .unit = "records"});
+    bench_print(&(struct bench_result){.name = "total time",
+                                       .value = (double)(bench_now_ns() - start_ns) / 1e9,
+                                       .unit = "s"});
     free(latency);
 }
 

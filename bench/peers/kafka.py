@@ -240,18 +240,59 @@ def for_existing(entries, options):
             and (entry["nodes"], entry["apart_ms"]) == (min(ours, 3), 0)]
 
 
-class Experiments:
-    """The experiments of @entries, which all need the same clusters. @options are those of bench/run."""
+class Clients:
+    """The clients of both systems. @options are those of bench/run."""
 
-    def __init__(self, entries, options, build, log):
-        self.count, self.apart_ms, self.options, self.build, self.log = entries[0]["nodes"], entries[0]["apart_ms"], options, build, log
-        self.directory, self.closing, self.warm, self.java = Path(options.dir).resolve(), contextlib.ExitStack(), {}, None
-        self.seconds, self.jvms = options.seconds or SECONDS, {}
-        self.loads = sorted({entry["experiment"] for entry in entries if entry["experiment"][0] in ("produce", "pipeline", "queue")})
+    def __init__(self, options, build):
+        self.options, self.build, self.directory = options, build, Path(options.dir).resolve()
+        self.closing, self.jvms, self.java = contextlib.ExitStack(), {}, None
 
     def close(self):
         self.closing.close()
-        self.warm, self.jvms, self.java = {}, {}, None
+        self.jvms, self.java = {}, None
+
+    def client(self, servers, topic, case, seconds):
+        """Run a case of kafka.c. Return its figures, and the most memory that the servers used meanwhile."""
+        environment = {"PYRALOG_BOOTSTRAP": servers.bootstrap, "PYRALOG_TOPIC": topic, "PYRALOG_PROCESSES": ",".join(map(str, servers.pids()))}
+        memory = []
+        with subprocess.Popen([self.build / "bench" / "peer_kafka", f"--case={case}", f"--seconds={seconds}"], env=os.environ | environment,
+                              stdout=subprocess.PIPE) as process:
+            while not memory or process.poll() is None:
+                memory.append(servers.resident_mib())
+                time.sleep(0.2)
+            lines = [json.loads(line) for line in process.stdout]
+        if process.returncode != 0:
+            raise harness.ClusterError(f"peer_kafka --case='{case}' exited with status {process.returncode}")
+        return {"rate": lines[0], "memory": figure(max(memory), "MiB")} | latency_figures(lines[0]) | {line["case"]: line for line in lines[1:]}
+
+    def use_java(self, source):
+        """Make the program @source the Java client. It keeps running, so that it stays warm."""
+        if source not in self.jvms:
+            words = apache_kafka.java(Path(__file__).with_name(source), jvm=["-Xms1g", "-Xmx1g", "-Dorg.slf4j.simpleLogger.log.org=error"])
+            self.jvms[source] = self.closing.enter_context(subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
+        self.java = self.jvms[source]
+
+    def ask_java(self, *words):
+        """Send the command @words, if any, to the Java client, and return its next response."""
+        if words and self.java.poll() is None:
+            print(*words, file=self.java.stdin, flush=True)
+        if not (line := self.java.stdout.readline()):
+            raise harness.ClusterError(f"the Java client exited with status {self.java.wait()}")
+        return json.loads(line)
+
+
+class Experiments(Clients):
+    """The experiments of @entries, which all need the same clusters."""
+
+    def __init__(self, entries, options, build, log):
+        super().__init__(options, build)
+        self.count, self.apart_ms, self.log = entries[0]["nodes"], entries[0]["apart_ms"], log
+        self.seconds, self.warm = options.seconds or SECONDS, {}
+        self.loads = sorted({entry["experiment"] for entry in entries if entry["experiment"][0] in ("produce", "pipeline", "queue")})
+
+    def close(self):
+        super().close()
+        self.warm = {}
 
     def servers(self, side):
         """Return the warm cluster of @side. On first use, start it and run the loads against it in turn."""
@@ -286,39 +327,10 @@ class Experiments:
         yield
         pin(own + servers.pids(), cores)
 
-    def client(self, servers, topic, case, seconds):
-        """Run a case of kafka.c. Return its figures, and the most memory that the servers used meanwhile."""
-        environment = {"PYRALOG_BOOTSTRAP": servers.bootstrap, "PYRALOG_TOPIC": topic, "PYRALOG_PROCESSES": ",".join(map(str, servers.pids()))}
-        memory = []
-        with subprocess.Popen([self.build / "bench" / "peer_kafka", f"--case={case}", f"--seconds={seconds}"], env=os.environ | environment,
-                              stdout=subprocess.PIPE) as process:
-            while not memory or process.poll() is None:
-                memory.append(servers.resident_mib())
-                time.sleep(0.2)
-            lines = [json.loads(line) for line in process.stdout]
-        if process.returncode != 0:
-            raise harness.ClusterError(f"peer_kafka --case='{case}' exited with status {process.returncode}")
-        return {"rate": lines[0], "memory": figure(max(memory), "MiB")} | latency_figures(lines[0]) | {line["case"]: line for line in lines[1:]}
-
     def produce(self, side, case, seconds=None):
         servers = self.servers(side)
         with servers.topic(LOADS[case], {"flush.messages": "1"} if side == SYNCED else None) as topic, self.pinned(servers, case):
             return self.client(servers, topic, case, seconds or self.options.seconds or (self.options.bulk_seconds if "bulk" in case else SECONDS))
-
-    def use_java(self, source):
-        """Make the program @source the Java client. It keeps running, so that it stays warm."""
-        if source not in self.jvms:
-            words = apache_kafka.java(Path(__file__).with_name(source), jvm=["-Xms1g", "-Xmx1g", "-Dorg.slf4j.simpleLogger.log.org=error"])
-            self.jvms[source] = self.closing.enter_context(subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
-        self.java = self.jvms[source]
-
-    def ask_java(self, *words):
-        """Send the command @words, if any, to the Java client, and return its next response."""
-        if words and self.java.poll() is None:
-            print(*words, file=self.java.stdin, flush=True)
-        if not (line := self.java.stdout.readline()):
-            raise harness.ClusterError(f"the Java client exited with status {self.java.wait()}")
-        return json.loads(line)
 
     def pipeline(self, side, case, seconds=None, meanwhile=None):
         """Run a load of Pipeline.java for @seconds, or until the function @meanwhile returns, which gets the servers and the topic."""

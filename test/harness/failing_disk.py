@@ -21,6 +21,16 @@ FUSE_BIG_WRITES, FOPEN_DIRECT_IO, FIBMAP = 1 << 5, 1, 1
 NO_SECTOR = -1
 
 
+@contextlib.contextmanager
+def mount_fuse_file(path):
+    """Mount a FUSE file on the file @path, and yield the channel on which the kernel sends its requests."""
+    with open("/dev/fuse", "r+b", buffering=0) as channel:
+        options = f"fd={channel.fileno()},rootmode={stat.S_IFREG:o},user_id=0,group_id=0,allow_other"
+        if ctypes.CDLL(None, use_errno=True).mount(b"test_disk", bytes(path), b"fuse", 0, options.encode()) != 0:
+            raise OSError(ctypes.get_errno(), "cannot mount a FUSE file")
+        yield channel
+
+
 class FailingDisk:
     """A file system of @size_bytes, mounted on the new @directory."""
 
@@ -42,10 +52,7 @@ class FailingDisk:
             self.close = stack.pop_all().close
 
     def mount_device(self, image, device):
-        with open("/dev/fuse", "r+b", buffering=0) as channel, open(image, "r+b", buffering=0) as file:
-            options = f"fd={channel.fileno()},rootmode={stat.S_IFREG:o},user_id=0,group_id=0,allow_other"
-            if ctypes.CDLL(None, use_errno=True).mount(b"failing_disk", bytes(device), b"fuse", 0, options.encode()) != 0:
-                raise OSError(ctypes.get_errno(), "cannot mount a FUSE file")
+        with open(image, "r+b", buffering=0) as file, mount_fuse_file(device) as channel:
             if os.fork() == 0:
                 try:
                     self.serve(channel, file.fileno())

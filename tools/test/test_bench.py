@@ -100,6 +100,10 @@ class TestBench(unittest.TestCase):
         """every entry has a valid target, and names a case that exists in its program"""
         for entry in bench.ROWS:
             bench.read_aim(entry["aim"])
+            if "on_disk" in entry:
+                model, load, *_ = entry["on_disk"]
+                self.assertTrue(model in bench.disks.MODELS and hasattr(bench.disks.Node, load) and entry["side"] in bench.disks.SIDES, entry)
+                continue
             if "experiment" in entry:
                 name, *arguments = entry["experiment"]
                 self.assertTrue(name in bench.kafka.ORDER and hasattr(bench.kafka.Experiments, name), entry)
