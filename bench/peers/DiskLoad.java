@@ -78,7 +78,9 @@ public class DiskLoad {
         var latencies = java.util.stream.LongStream.builder();
         var timer = new Thread(this::keepTime);
         long bytes = 0;
-        try (var producer = new KafkaProducer<>(Map.of("bootstrap.servers", bootstrap), new LongSerializer(), new ByteArraySerializer())) {
+        // Synced Kafka on the card needs about the default two minutes to work off the producer's full buffer.
+        Map<String, Object> settings = Map.of("bootstrap.servers", bootstrap, "delivery.timeout.ms", 600_000);
+        try (var producer = new KafkaProducer<>(settings, new LongSerializer(), new ByteArraySerializer())) {
             producer.send(new ProducerRecord<>(topic, 0L, values[0])).get();
             timer.start();
             for (long count = 0, startNs = System.nanoTime(); !isStopping; count++) {

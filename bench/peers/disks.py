@@ -23,8 +23,8 @@ NEW, USED = "new", "used"
 SECONDS, LEAD_IN_SECONDS, PARTITIONS = 60, 20, 16
 OVERLOAD, RECORD_BYTES = 1.25, 1000  # The producer offers this multiple of the device's rate.
 TRICKLE_PER_S, TRICKLE_BYTES, SYNC_INTERVAL_MS, IDLE_CONSUMERS = 10, 200, 10_000, 10
-# D4 produces at a fifth of the device's rate. A partition rolls every 10 s, and retention begins within the lead-in.
-PACED_SHARE, RETENTION = 0.2, {"segment.bytes": str(2 << 20), "retention.bytes": str(1 << 20)}
+# D4 produces at a fifth of the device's rate. A partition rolls every 21 s, and retention deletes its previous segment soon after.
+PACED_SHARE, PACED_PARTITIONS, RETENTION = 0.2, 4, {"segment.bytes": str(16 << 20), "retention.bytes": str(1 << 20)}
 # A server has written what it had deferred once the device has been nearly idle for QUIET_SECONDS.
 QUIET_SECONDS, QUIET_SHARE, SAMPLE_SECONDS = 2, 0.1, 0.25
 SECONDS_PER_DAY = 86400
@@ -113,7 +113,7 @@ class Node:
         bytes_per_s = PACED_SHARE * self.disk.model.bytes_per_s
         tail.fill(self.disk.place / "durable")
         bare_ms = statistics.median(tail.durable_writes(self.disk.place / "durable", bytes_per_s, 3))
-        with self._topic(PARTITIONS, RETENTION) as topic:
+        with self._topic(PACED_PARTITIONS, RETENTION) as topic:
             # With its headers, a record has the size of the bare write. It exceeds batch.size, so the producer does not linger.
             line, _ = self._steady(topic, "produce", round(bytes_per_s / tail.BATCH_BYTES), tail.BATCH_BYTES - 200, "random")
         return {"p99": line | kafka.figure(line["p99"], "us") | {"against": "a bare durable write", "against_value": round(1000 * bare_ms)}}
