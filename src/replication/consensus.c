@@ -319,7 +319,7 @@ static void on_durable(struct consensus *consensus, const struct consensus_event
     consensus_record_durable(consensus, event->offset_end, event->epoch);
     switch (consensus->role) {
     case CONSENSUS_FOLLOWER:
-        voter_on_durable(consensus);
+        voter_on_durable(consensus, event->now_ns);
         follower_send_responses(consensus);
         return;
     case CONSENSUS_CANDIDATE:
@@ -356,11 +356,12 @@ static void on_time(struct consensus *consensus, const struct consensus_event *e
         recovering_tick(consensus, now_ns);
         return;
     }
-    /* Do not start another election while this candidate's epoch is still being written to disk:
-     * that would only queue another write. */
-    bool is_persisting_epoch = consensus->role == CONSENSUS_CANDIDATE &&
-                               !consensus->campaign.is_prevote &&
-                               !consensus->campaign.has_sent_request;
+    /* Do not start another election while this replica's own epoch, or its vote, is still being
+     * written to disk. That would only queue another write, and depose the winner. */
+    bool is_persisting_epoch =
+        consensus->vote.is_pending ||
+        (consensus->role == CONSENSUS_CANDIDATE && !consensus->campaign.is_prevote &&
+         !consensus->campaign.has_sent_request);
     if (consensus->role == CONSENSUS_LEADER) {
         leader_tick(consensus, event);
     } else if (is_persisting_epoch || event->postpones_election ||

@@ -304,7 +304,7 @@ void voter_on_vote(struct consensus *consensus,
                    int32_t member);
 
 /** Send the granted vote that was waiting for the promised epoch to become durable. */
-void voter_on_durable(struct consensus *consensus);
+void voter_on_durable(struct consensus *consensus, uint64_t now_ns);
 
 /** Set the peer index of the candidate voted for. QUORUM_NO_MEMBER forgets the vote. */
 void voter_set_candidate(struct consensus *consensus, int32_t member);

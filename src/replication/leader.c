@@ -16,7 +16,8 @@
  *     1. Stop accepting proposals and wait for the successor to catch up.
  *        If that takes more than an election timeout, accept proposals again.
  *     2. Send TIMEOUT_NOW, and repeat it on every tick until the successor campaigns.
- *     3. If it has not campaigned within another timeout, campaign for a new epoch.
+ *     3. If it has not campaigned within another timeout, campaign for a new epoch. A successor
+ *        that was responding also gets the grace period, because it must first fsync its epoch.
  *
  * Voters grant a transfer vote without waiting for their election timeout, and a delayed
  * TIMEOUT_NOW can arrive at any time. So the leader cannot trust its lease for the rest of the
@@ -227,10 +228,17 @@ static void step_down_after_removal(struct consensus *consensus, uint64_t now_ns
 }
 
 /* Resend TIMEOUT_NOW, or abort the transfer if it has timed out. */
-static void retry_transfer(struct consensus *consensus, uint64_t now_ns)
+static void retry_transfer(struct consensus *consensus, const struct consensus_event *event)
 {
-    bool is_late = now_ns > consensus->leadership.transfer_ns + consensus->timeout_ns;
-    if (!is_late) {
+    uint64_t now_ns = event->now_ns;
+    uint64_t deadline_ns = consensus->leadership.transfer_ns + consensus->timeout_ns;
+    bool was_responding =
+        consensus->confirmed_ns[consensus->leadership.successor] + consensus->timeout_ns >
+        consensus->leadership.transfer_ns;
+    if (consensus->leadership.has_sent_timeout_now && was_responding) {
+        deadline_ns += event->grace_ns;
+    }
+    if (now_ns <= deadline_ns) {
         if (consensus->leadership.has_sent_timeout_now) {
             (void)effect_send(consensus, consensus->leadership.successor, CONSENSUS_TIMEOUT_NOW,
                               consensus->promised_epoch);
@@ -278,7 +286,7 @@ void leader_tick(struct consensus *consensus, const struct consensus_event *even
     advance_reconfiguration(consensus);
     int32_t better = slow_disk_choose_successor(consensus, event);
     if (consensus->leadership.successor != QUORUM_NO_MEMBER) {
-        retry_transfer(consensus, now_ns);
+        retry_transfer(consensus, event);
     } else if (better != QUORUM_NO_MEMBER && consensus->leadership.epoch_start >= 0) {
         consensus->leadership.step_down = CONSENSUS_STEP_DOWN_SLOW_DISK;
         start_transfer(consensus, better, now_ns);

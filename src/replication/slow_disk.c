@@ -13,14 +13,21 @@
  * trails the commit offset, so leadership is not transferred; a transfer would not help anyway.
  *
  * The successor is the voter with the lowest acknowledgement latency among those that have all
- * committed data and have responded within an election timeout. The latency is a moving average of
- * the time from sending a batch to its durable acknowledgement, sampled one batch at a time.
+ * committed data and have responded within an election timeout. The latency is the time from
+ * sending a batch to its durable acknowledgement, sampled one batch at a time. It rises with a slow
+ * sample at once, and falls gradually.
+ *
+ * If producers offer more than the disks can write, the writes queue on all replicas, and any of
+ * them may be the last by seconds. A transfer would only interrupt the producers. So the leader
+ * must also have waited SUCCESSOR_SPEEDUP_MIN times as long as the successor takes.
  */
 #include "replication/internal.h"
 
 enum {
     /* Weight of the old average, against a weight of 1 for the new sample. */
     HISTORY_WEIGHT = 7,
+    /* How many times faster than the leader's disk a successor must be. */
+    SUCCESSOR_SPEEDUP_MIN = 10,
 };
 
 void slow_disk_on_sent(struct consensus_progress *progress, int64_t offset_end, uint64_t now_ns)
@@ -42,10 +49,9 @@ void slow_disk_on_ack(struct consensus_progress *progress, int64_t durable, uint
         return;
     }
     uint64_t spent_ns = now_ns - progress->timed_ns;
-    bool is_first = !progress->has_ack_latency;
-    progress->ack_latency_ns =
-        is_first ? spent_ns
-                 : (HISTORY_WEIGHT * progress->ack_latency_ns + spent_ns) / (HISTORY_WEIGHT + 1);
+    uint64_t old_ns = progress->has_ack_latency ? progress->ack_latency_ns : 0;
+    uint64_t average_ns = (HISTORY_WEIGHT * old_ns + spent_ns) / (HISTORY_WEIGHT + 1);
+    progress->ack_latency_ns = MAX(spent_ns, average_ns);
     progress->has_ack_latency = true;
     progress->timed_end = 0;
 }
@@ -85,8 +91,12 @@ int32_t slow_disk_choose_successor(struct consensus *consensus, const struct con
     }
     bool is_behind =
         consensus->number != QUORUM_NO_MEMBER && consensus->durable < consensus->committed;
-    uint64_t limit_ns = consensus->timeout_ns + event->grace_ns;
-    bool is_slow = is_behind && (event->flush_age_ns > limit_ns ||
-                                 now_ns > consensus->disk_sample.taken_ns + limit_ns);
-    return is_slow ? best_successor(consensus, now_ns) : QUORUM_NO_MEMBER;
+    uint64_t waited_ns = MAX(event->flush_age_ns, now_ns - consensus->disk_sample.taken_ns);
+    if (!is_behind || waited_ns <= consensus->timeout_ns + event->grace_ns) {
+        return QUORUM_NO_MEMBER;
+    }
+    int32_t best = best_successor(consensus, now_ns);
+    bool would_help = best != QUORUM_NO_MEMBER &&
+                      waited_ns > SUCCESSOR_SPEEDUP_MIN * consensus->progress[best].ack_latency_ns;
+    return would_help ? best : QUORUM_NO_MEMBER;
 }

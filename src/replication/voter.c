@@ -86,7 +86,7 @@ void voter_on_vote(struct consensus *consensus, const struct consensus_event *ev
     if (message->epoch == consensus->promised_epoch && consensus->vote.candidate == member) {
         /* Grant the vote again: the first response may have been lost. */
         consensus->vote.is_pending = true;
-        voter_on_durable(consensus);
+        voter_on_durable(consensus, event->now_ns);
         return;
     }
     if (!would_grant(consensus, message, event->now_ns)) {
@@ -98,11 +98,11 @@ void voter_on_vote(struct consensus *consensus, const struct consensus_event *ev
     consensus->vote.is_pending = true;
     consensus->vote.candidate = consensus_retain_peer(consensus, member);
     if (MUTANT(promise_after_response)) {
-        voter_on_durable(consensus);
+        voter_on_durable(consensus, event->now_ns);
     }
 }
 
-void voter_on_durable(struct consensus *consensus)
+void voter_on_durable(struct consensus *consensus, uint64_t now_ns)
 {
     ASSERT(consensus->promised_epoch_durable <= consensus->promised_epoch);
     ASSERT(!consensus->vote.is_pending || consensus->vote.candidate != QUORUM_NO_MEMBER);
@@ -110,6 +110,8 @@ void voter_on_durable(struct consensus *consensus)
     bool is_durable = consensus->promised_epoch_durable == consensus->promised_epoch; /* RPL-2 */
     if (consensus->vote.is_pending && (is_durable || MUTANT(promise_after_response))) {
         consensus->vote.is_pending = false;
+        /* The candidate gets a whole timeout to win, however long the fsync has taken. */
+        consensus_restart_timer(consensus, now_ns);
         send_vote_response(consensus, consensus->vote.candidate, CONSENSUS_VOTE_RESPONSE,
                            consensus->promised_epoch,
                            (struct consensus_vote_response){.is_granted = true});

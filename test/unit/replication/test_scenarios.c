@@ -673,7 +673,8 @@ TEST(scenario, transfers_leadership_from_a_slow_disk)
     scripted_play(3, 2, table);
 }
 
-/* The driver reports a single flush that has taken longer than a timeout. */
+/* The driver reports a single flush that has taken longer than a timeout. A waits until that is
+ * also ten times as long as its followers took. */
 TEST(scenario, transfers_leadership_from_a_hung_disk)
 {
     static const char table[] = "step                    A             B             C\n"
@@ -687,9 +688,9 @@ TEST(scenario, transfers_leadership_from_a_hung_disk)
                                 "B>A, C>A                L+1A:1Ao/a|   .             .\n"
                                 "wait 3, beat A          .             .             .\n"
                                 "A>>B, A>>C, B>>A, C>>A  .             F1A:1Aoa|     F1A:1Aoa|\n"
-                                "look A 10               .             .             .\n"
+                                "look A 30               .             .             .\n"
                                 "silent A>B, silent A>C  .             .             .\n"
-                                "wait 3, look A 11       L1A:1Ao/a|    .             .\n"
+                                "wait 3, look A 31       L1A:1Ao/a|    .             .\n"
                                 "refuse A                .             .             .\n"
                                 "A>B                     .             C2B?:1Aoa|    .\n";
     scripted_play(3, 2, table);

@@ -185,6 +185,76 @@ TEST(failover, logs_the_transfers_of_a_restart)
     cluster_sim_destroy(fixture.cluster);
 }
 
+/* Append to the log every 100 ms for @seconds, without waiting for the responses. */
+static void keep_appending(struct fixture *fixture, int32_t seconds)
+{
+    for (int32_t count = 0; count < 10 * seconds; count++) {
+        ask_post(fixture->cluster, fixture->leader, &fixture->log, "x");
+        cluster_sim_run(fixture->cluster, 100 * NS_PER_MS);
+    }
+}
+
+static void slow_all_disks(struct fixture *fixture, uint64_t ms)
+{
+    for (int32_t number = 0; number < NODES; number++) {
+        cluster_sim_slow_disk(fixture->cluster, number, ms * NS_PER_MS);
+    }
+}
+
+/* Writes queue for up to 1 s on the followers, and for up to 3 s on the leader. */
+TEST(failover, overloaded_disks_cause_no_election)
+{
+    struct fixture fixture;
+    start(&fixture, 6);
+
+    slow_all_disks(&fixture, 1000);
+    keep_appending(&fixture, 2);
+    cluster_sim_slow_disk(fixture.cluster, fixture.leader, 3000 * NS_PER_MS);
+    keep_appending(&fixture, 30);
+
+    assert_string_equal(fixture.lines, "");
+    cluster_sim_destroy(fixture.cluster);
+}
+
+TEST(failover, replaces_a_leader_whose_disk_hangs)
+{
+    struct fixture fixture;
+    start(&fixture, 7);
+
+    cluster_sim_slow_disk(fixture.cluster, fixture.leader, 3600 * NS_PER_S);
+    keep_appending(&fixture, 2);
+
+    CHECK(has_new_leader(&fixture));
+    CHECK(strstr(fixture.lines, "this node's disk has stalled"));
+    cluster_sim_destroy(fixture.cluster);
+}
+
+/* Each new epoch and each vote must be synced, which here takes longer than an election timeout. */
+TEST(failover, a_transfer_between_slow_disks_takes_one_election)
+{
+    enum { TRANSFERS = 8 };
+    struct fixture fixture;
+    start(&fixture, 8);
+    slow_all_disks(&fixture, 600);
+
+    for (int32_t count = 0; count < TRANSFERS; count++) {
+        int32_t from = fixture.leader;
+        fixture.leader = (from + 1) % NODES;
+        struct wire_message response;
+        struct wire_message transfer = {
+            .kind = WIRE_LEADER_MOVE,
+            .as.leader_move = {.log = fixture.log, .node = {fixture.leader + 1}}};
+        fixture.lines[0] = '\0';
+        CHECK(cluster_sim_request(fixture.cluster, from, &transfer, NS_PER_S, &response));
+        cluster_sim_run(fixture.cluster, 5 * NS_PER_S);
+
+        const char *elected = strstr(fixture.lines, "now the leader");
+        CHECK(elected && strstr(elected, ") transferred the leadership"));
+        CHECK(!strstr(elected + 1, "now the leader"));
+    }
+    cluster_sim_destroy(fixture.cluster);
+}
+
 static void ignore_completion(struct op *op)
 {
     (void)op;
