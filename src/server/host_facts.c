@@ -3,11 +3,13 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <sys/sysmacros.h>
 
 #include "base/limits.h"
 #include "base/strbuf.h"
 
-enum { LINE_BYTES = 512 };
+enum { LINE_BYTES = 512, STAT_SECTOR_BYTES = 512 };
 
 /* The unit of /proc/stat (USER_HZ). */
 #define TICK_SECONDS 0.01
@@ -15,9 +17,11 @@ enum { LINE_BYTES = 512 };
 /* A number in a file of /proc or /sys. */
 struct fact {
     const char *name;
-    const char *path; /* '#' stands for the cgroup, '*' for the interface of the default route. */
-    const char *key;  /* The start of the line. */
-    int field;        /* The position of the number after the key, from 0. */
+    /* '#' stands for the cgroup, '*' for the interface of the default route, and '@' for the
+     * device of the data directory. */
+    const char *path;
+    const char *key; /* The start of the line. */
+    int field;       /* The position of the number after the key, from 0. */
     double scale;
 };
 
@@ -35,6 +39,13 @@ static const struct fact facts[] = {
     {"quota_periods_throttled", "/sys/fs/cgroup#/cpu.stat", "nr_throttled ", 0, 1},
     {"thermal_throttles", "/sys/devices/system/cpu/cpu0/thermal_throttle/package_throttle_count",
      "", 0, 1},
+    {"disk_reads", "/sys/dev/block/@/stat", "", 0, 1},
+    {"disk_read_bytes", "/sys/dev/block/@/stat", "", 2, STAT_SECTOR_BYTES},
+    {"disk_writes", "/sys/dev/block/@/stat", "", 4, 1},
+    {"disk_written_bytes", "/sys/dev/block/@/stat", "", 6, STAT_SECTOR_BYTES},
+    {"disk_busy_seconds", "/sys/dev/block/@/stat", "", 9, 0.001},
+    {"disk_request_seconds", "/sys/dev/block/@/stat", "", 10,
+     0.001}, /* The sum of their latencies. */
     {"link_bytes_per_s", "/sys/class/net/*/speed", "", 0, 125000},
     {"link_sent_bytes", "/sys/class/net/*/statistics/tx_bytes", "", 0, 1},
     {"link_received_bytes", "/sys/class/net/*/statistics/rx_bytes", "", 0, 1},
@@ -69,10 +80,17 @@ static void line_find(const char *root,
     (void)fclose(file);
 }
 
-void host_put_facts(const char *root, struct json *json)
+void host_put_facts(const char *root, const char *data_dir, struct json *json)
 {
+    char device[LINE_BYTES] = "";
+    struct stat status;
+    if (stat(data_dir, &status) == 0) {
+        (void)snprintf(device, sizeof device, "%u:%u", major(status.st_dev), minor(status.st_dev));
+    }
+    static const char marks[] = "#*@";
     char cgroup[LINE_BYTES];
     char link[LINE_BYTES];
+    const char *const values[] = {cgroup, link, device};
     line_find(root, "/proc/self/cgroup", "0::", "", cgroup);
     line_find(root, "/proc/net/route", "", "\t00000000\t", link);
     link[strcspn(link, "\t")] = '\0';
@@ -81,10 +99,10 @@ void host_put_facts(const char *root, struct json *json)
         char path[2 * LINE_BYTES];
         char line[LINE_BYTES];
         struct strbuf name = strbuf_of(path, sizeof path);
-        int mark = (int)strcspn(fact->path, "#*");
+        int mark = (int)strcspn(fact->path, marks);
         strbuf_format(&name, "%.*s", mark, fact->path);
         if (fact->path[mark] != '\0') {
-            strbuf_put(&name, fact->path[mark] == '#' ? cgroup : link);
+            strbuf_put(&name, values[strchr(marks, fact->path[mark]) - marks]);
             strbuf_put(&name, fact->path + mark + 1);
         }
         line_find(root, path, fact->key, "", line);

@@ -8,5 +8,6 @@
 #include "base/json.h"
 
 /** Write each fact into the open object of @json. The value is null if the host does not offer
- * it. @root is prepended to the /proc and /sys paths; pass "" for the real ones. Blocks briefly. */
-void host_put_facts(const char *root, struct json *json);
+ * it. @root is prepended to the /proc and /sys paths; pass "" for the real ones. The disk is that
+ * of @data_dir. Blocks briefly. */
+void host_put_facts(const char *root, const char *data_dir, struct json *json);

@@ -49,6 +49,7 @@ modules = {
   'requests': [],
   'share_groups': ['Queues.test_crash'],
   'share_sessions': [],
+  'slow_disks': [],
   'soak': [],
   'socket_calls': [],
   'table_requests': [],

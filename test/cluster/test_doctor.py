@@ -25,6 +25,8 @@ FSYNC, READ = "wal_fsync_duration_seconds", "pyralog_read_duration_seconds"
 LIVE = {"node_unreachable", "too_many_shards", "fsync_slow", "fsync_per_write", "fsync_spikes", "slow_writes", "cache_disabled",
         "small_writes", "wal_rotation", "small_segments", "compaction_backlog", "cache_misses", "compression_cpu",
         "large_records", "cpu_contended", "replication_lag", "write_errors"}
+BUSY_DISK = {"disk_busy_seconds": [0, 1], "disk_request_seconds": [0, 8], "disk_reads": 0, "disk_read_bytes": 0,
+             FSYNC + "_count": [0, 2], FSYNC + "_sum": [0, 0.02]}  # test_slow_disks.py has these findings on real nodes too.
 # The other findings need a certain host or a certain share of its CPU. Each is provoked by editing a real reading: a number is
 # the value in both readings, and a list has the values in two readings that are one second apart.
 EDITS = {
@@ -32,6 +34,8 @@ EDITS = {
     "clients_throttled": {"pyralog_quota_throttled_seconds_total": [0, 1]},
     "disk_space": {"pyralog_disk_free_bytes": GIB, "pyralog_disk_total_bytes": 20 * GIB, "pyralog_disk_trimmable_bytes": 0},
     "io_wait": {"machine_iowait_seconds": [0, 3], FSYNC + "_count": [0, 2], FSYNC + "_sum": [0, 0.02]},
+    "disk_bandwidth": BUSY_DISK | {"disk_writes": [0, 500], "disk_written_bytes": [0, 125 * MIB]},
+    "disk_operations": BUSY_DISK | {"disk_writes": [0, 3000], "disk_written_bytes": [0, 12 * MIB]},
     "slow_recovery": {"recovery_seconds": 42},
     "compaction_heavy": {"pyralog_compaction_processed_bytes_total": [0, 100 * MIB], FSYNC + "_count": [0, 100],
                          FSYNC + '_bucket{le="0.025"': [0, 80], FSYNC + '_bucket{le="0.25"': [0, 100]},

@@ -1,0 +1,63 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Real nodes with default settings on modeled disks that are too slow for their producers."""
+import json
+import subprocess
+import unittest
+
+import harness
+import modeled_disk
+from life_overload import unrequested_leader_changes
+from test_doctor import background, doctor
+
+OVERLOAD_S = 30
+LIMITS = {"disk_bandwidth", "disk_operations"}
+
+
+class SlowDisks(unittest.TestCase):
+    def start(self, count, model, partition_count):
+        self.cluster = self.enterContext(harness.Cluster(count, with_proxy=False))
+        try:
+            modeled_disk.attach(self.cluster, model)
+        except (OSError, subprocess.CalledProcessError):
+            self.skipTest("a modeled disk needs root, a loop device and FUSE")
+        self.cluster.start()
+        self.cluster.type("topic", "create", "load", f"--partitions={partition_count}").check_returncode()
+
+    def load(self, *options):
+        """Return the command that produces records."""
+        return [harness.program().with_name("pyralog-load"), f"--cluster={self.cluster.nodes[1].client}", "--topic=load", "--json", "--quiet", *options]
+
+    def limits(self):
+        """Return the limits of the device that a deep diagnosis reports."""
+        return {finding["kind"] for finding in doctor(f"--http={self.cluster.nodes[1].http}", "--seconds=2")} & LIMITS
+
+    def test_bandwidth(self):
+        """why --deep is silent about an idle card, and reports when large batches reach its limit of bytes"""
+        self.start(1, modeled_disk.CARD, 4)
+        self.assertEqual(self.limits(), set())
+        with background(self.load("--size=1000B", "--batch=100", "--async=16", "--duration=5m")):
+            harness.wait_for("the limit of bytes is reported", lambda: self.limits() == {"disk_bandwidth"})
+
+    def test_operations(self):
+        """why --deep reports when many small appends reach a card's limit of operations"""
+        self.start(1, modeled_disk.CARD, 4)
+        with background(self.load("--size=100B", "--rate=1000", "--async=100", "--duration=5m")):
+            harness.wait_for("the limit of operations is reported", lambda: self.limits() == {"disk_operations"})
+
+    @harness.margin
+    def test_light_load(self):
+        """why --deep reports no limit of a volume under a light load"""
+        self.start(1, modeled_disk.VOLUME, 4)
+        with background(self.load("--size=1000B", "--rate=1000", "--async=100", "--duration=5m")):
+            self.assertEqual(self.limits() | self.limits(), set())
+
+    @harness.margin
+    def test_no_election(self):
+        """three nodes on overloaded cards slow their producer down, and keep their leaders"""
+        self.start(3, modeled_disk.CARD, 16)
+        done = subprocess.run(self.load("--size=1000B", "--batch=16", "--async=2000", f"--duration={OVERLOAD_S}s"), capture_output=True, text=True, check=False)
+        self.assertEqual((done.returncode, done.stderr), (0, ""))
+        share = json.loads(done.stdout)["append"]["bytes_per_second"] / modeled_disk.CARD.bytes_per_s
+        print(f"# the producer got {share:.2f} of a card's rate")
+        self.assertTrue(0.1 < share < 1, share)
+        self.assertEqual(unrequested_leader_changes(self.cluster), set())
