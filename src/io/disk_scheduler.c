@@ -18,6 +18,45 @@ void disk_scheduler_on_append(struct disk_scheduler *scheduler, uint64_t now_ns)
     }
 }
 
+static uint64_t bytes_per_s_of(const struct disk_scheduler *scheduler)
+{
+    uint64_t measured = atomic_load(&scheduler->bytes_per_s);
+    return measured > 0 ? measured : DISK_BYTES_PER_S_MAX;
+}
+
+/* The estimate moves by a limited fraction, so that one stall cannot spoil it. It rises faster than
+ * it falls, and settles among the faster writes, which have not waited for others or for a core. */
+void disk_scheduler_on_write(struct disk_scheduler *scheduler, uint64_t bytes, uint64_t spent_ns)
+{
+    if (bytes < DISK_STEP_BYTES_MIN) {
+        return; /* It shows the device's latency, and not its speed. */
+    }
+    uint64_t rate = bytes_per_s_of(scheduler);
+    uint64_t sample = bytes * NS_PER_S / MAX(spent_ns, 1U);
+    uint64_t lowest = MAX(rate - (rate / 16), DISK_BYTES_PER_S_MIN);
+    uint64_t highest = MIN(rate + (rate / 4), DISK_BYTES_PER_S_MAX);
+    rate = MAX(sample, lowest);
+    rate = MIN(rate, highest);
+    atomic_store(&scheduler->bytes_per_s, rate); /* Another shard's update may be lost. */
+}
+
+uint64_t disk_scheduler_step_bytes(const struct disk_scheduler *scheduler)
+{
+    uint64_t most = bytes_per_s_of(scheduler) * DISK_STEP_NS / NS_PER_S;
+    uint64_t bytes = DISK_STEP_BYTES_MIN;
+    while (2 * bytes <= most) {
+        bytes *= 2;
+    }
+    return bytes;
+}
+
+uint32_t disk_scheduler_backlog_by_age(const struct disk_scheduler *scheduler,
+                                       uint64_t age_ns,
+                                       uint64_t limit_ns)
+{
+    return backlog_of(age_ns, limit_ns * (DISK_BYTES_PER_S_MAX / bytes_per_s_of(scheduler)));
+}
+
 bool disk_scheduler_is_pacing(const struct disk_scheduler *scheduler,
                               uint32_t backlog,
                               uint64_t now_ns)
@@ -38,8 +77,9 @@ uint64_t disk_scheduler_reserve(struct disk_scheduler *scheduler,
     if (cost_bytes == 0 || !disk_scheduler_is_pacing(scheduler, backlog, now_ns)) {
         return now_ns;
     }
-    uint64_t slot_ns = MIN(cost_bytes, DISK_BYTES_PER_S_MIN) * NS_PER_S / DISK_BYTES_PER_S_MIN;
-    slot_ns = shorten(shorten(slot_ns, backlog), backlog);
+    uint64_t rate = bytes_per_s_of(scheduler);
+    uint64_t busy_ns = MIN(cost_bytes, rate) * NS_PER_S / rate;
+    uint64_t slot_ns = shorten(shorten(DISK_SLOT_FACTOR * busy_ns, backlog), backlog);
     uint64_t free_ns = atomic_load(&scheduler->free_ns);
     uint64_t wait_ns = 0;
     do {

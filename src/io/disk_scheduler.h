@@ -10,9 +10,12 @@
  *      | flush | zero-fill | flush | fsync | compaction |      free
  *      now                                              free_ns
  *
+ * The scheduler measures the device by the time that paced writes take. A slot is DISK_SLOT_FACTOR
+ * times as long as its step will occupy the device, and a slow device gets smaller writes.
+ *
  * Each reservation states the backlog of its work, from 0 to BACKLOG_FULL. A larger backlog
- * shortens both the slot and the wait for it, so the rate settles where the work keeps up, whatever
- * the speed of the device. Nothing waits while no records are being appended.
+ * shortens both the slot and the wait for it, so the rate settles where the work keeps up. Nothing
+ * waits while no records are being appended.
  *
  * Invariants:
  *   SCH-1  A step waits at most DISK_WAIT_NS_MAX, and not at all if its backlog is full.
@@ -25,16 +28,25 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* The rate of background I/O without a backlog. At half of the full backlog, it is four times as
- * high. */
-#define DISK_BYTES_PER_S_MIN UINT64_C(32000000)
-#define DISK_WAIT_NS_MAX     UINT64_C(200000000)
-#define DISK_IDLE_NS         UINT64_C(50000000) /* The disk is idle this long after an append. */
-#define BACKLOG_FULL         1000U
+/* Without a backlog, background work gets a quarter of the device's time. At half of the full
+ * backlog, it gets all of it. */
+#define DISK_SLOT_FACTOR 4U
+/* The range of measured speeds. A device that is faster, or not measured yet, counts as the
+ * fastest, because it may only be filling a cache of its own. */
+#define DISK_BYTES_PER_S_MAX UINT64_C(128000000)
+#define DISK_BYTES_PER_S_MIN UINT64_C(8000000)
+/* A paced write occupies the device for about DISK_STEP_NS, but is never smaller than
+ * DISK_STEP_BYTES_MIN. */
+#define DISK_STEP_NS        UINT64_C(9000000)
+#define DISK_STEP_BYTES_MIN (UINT64_C(64) << 10)
+#define DISK_WAIT_NS_MAX    UINT64_C(200000000)
+#define DISK_IDLE_NS        UINT64_C(50000000) /* The disk is idle this long after an append. */
+#define BACKLOG_FULL        1000U
 
 struct disk_scheduler {
-    _Atomic uint64_t free_ns; /* The end of the last reserved slot. */
-    _Atomic uint64_t idle_ns; /* When the disk counts as idle, unless another append arrives. */
+    _Atomic uint64_t free_ns;     /* The end of the last reserved slot. */
+    _Atomic uint64_t idle_ns;     /* When the disk counts as idle, unless another append arrives. */
+    _Atomic uint64_t bytes_per_s; /* The measured speed of the device, or 0 until it is known. */
 };
 
 /** Return the backlog of work that has accumulated @amount, and must not accumulate over @limit. */
@@ -42,6 +54,18 @@ uint32_t backlog_of(uint64_t amount, uint64_t limit);
 
 /** Record that records were appended at @now_ns. */
 void disk_scheduler_on_append(struct disk_scheduler *scheduler, uint64_t now_ns);
+
+/** Record that a paced write of @bytes took @spent_ns. */
+void disk_scheduler_on_write(struct disk_scheduler *scheduler, uint64_t bytes, uint64_t spent_ns);
+
+/** Return the largest size for a paced write, which is a power of two. */
+uint64_t disk_scheduler_step_bytes(const struct disk_scheduler *scheduler);
+
+/** Return the backlog of work that has waited or run for @age_ns, and must be done after
+ * @limit_ns on the fastest device. A slower device gets proportionally more time. */
+uint32_t disk_scheduler_backlog_by_age(const struct disk_scheduler *scheduler,
+                                       uint64_t age_ns,
+                                       uint64_t limit_ns);
 
 /** Return whether work with @backlog has to wait for slots at @now_ns. @scheduler may be NULL. */
 bool disk_scheduler_is_pacing(const struct disk_scheduler *scheduler,

@@ -323,6 +323,7 @@ static enum pyr_err start(struct segment_append *job)
         .buffer = job->buffer,
         .is_padded = job->expects_bypass,
         .follows_buffered = job->data.follows_buffered && !job->new_segment,
+        .step_bytes = job->data.step_bytes,
         .parts = job->parts,
         .position = position,
         .end = job->info.end.position,

@@ -48,11 +48,19 @@ static size_t skip_written(struct data_writer *writer)
     return (size_t)(writer->end - writer->position);
 }
 
+/* Return how much one step may give the device, of at most @bytes. */
+static size_t step_bytes_of(const struct data_writer *writer, size_t bytes)
+{
+    return writer->step_bytes > 0 ? MIN(writer->step_bytes, bytes) : bytes;
+}
+
 /* Describe the writeback of the next chunk that buffered writes are done with, if any (SEG-16). */
 static bool plan_write_back(struct data_writer *writer, struct io_transfer *transfer)
 {
-    const int64_t bytes = SEGMENT_WRITE_BACK_BYTES;
+    const int64_t bytes = (int64_t)step_bytes_of(writer, SEGMENT_WRITE_BACK_BYTES);
     int64_t chunk = (writer->position - writer->write_back_bytes) / bytes * bytes;
+    /* An earlier append with larger steps may have left the chunks before this one. */
+    int64_t first = (int64_t)align_down((uint64_t)chunk, SEGMENT_WRITE_BACK_BYTES);
     if (writer->direct && writer->follows_buffered) {
         writer->follows_buffered = false;
     } else if (chunk + bytes <= writer->position) {
@@ -62,8 +70,8 @@ static bool plan_write_back(struct data_writer *writer, struct io_transfer *tran
     }
     *transfer = (struct io_transfer){.kind = IO_OP_WRITE_BACK,
                                      .file = writer->file,
-                                     .count = (size_t)bytes,
-                                     .position = chunk};
+                                     .count = (size_t)(chunk + bytes - first),
+                                     .position = first};
     return true;
 }
 
@@ -150,7 +158,7 @@ enum segment_step data_writer_step(struct data_writer *writer,
     }
     size_t lead = (size_t)(writer->position % BLOCK_BYTES);
     if (writer->direct && (writer->is_padded || (lead == 0 && count >= BLOCK_BYTES))) {
-        count = MIN(count, writer->buffer.count - lead);
+        count = MIN(count, step_bytes_of(writer, writer->buffer.count) - lead);
         count = writer->is_padded ? count : (size_t)align_down(count, BLOCK_BYTES);
         bool must_block = lead > 0 || count > COPY_BYTES_MAX;
         return must_block && !may_block ? SEGMENT_STEP_BLOCK
@@ -158,7 +166,7 @@ enum segment_step data_writer_step(struct data_writer *writer,
     }
     int64_t position = writer->position;
     /* A write to the page cache costs CPU time, so it goes only as far as the next writeback. */
-    size_t unit = writer->direct ? BLOCK_BYTES : SEGMENT_WRITE_BACK_BYTES;
+    size_t unit = writer->direct ? BLOCK_BYTES : step_bytes_of(writer, SEGMENT_WRITE_BACK_BYTES);
     struct bytes data = take(writer, MIN(count, unit - (size_t)position % unit));
     *transfer = (struct io_transfer){.kind = IO_OP_WRITE,
                                      .file = writer->file,

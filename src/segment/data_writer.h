@@ -48,7 +48,10 @@ struct data_writer {
      * page can be larger than a block, and the kernel reports a dirty page under their write as an
      * I/O error. */
     bool is_padded;
-    bool follows_buffered;     /* The previous append did not use direct I/O. */
+    bool follows_buffered; /* The previous append did not use direct I/O. */
+    /* Limits each direct write and writeback, unless it is 0. It is a power of two, at least a
+     * block, and the caller may change it between steps. */
+    size_t step_bytes;
     const struct bytes *parts; /* The data for [position, end). */
     int64_t position;
     int64_t end;

@@ -125,7 +125,9 @@ static void scrub_enter_log(struct shard *shard, int64_t offset)
 static void pass_start(struct shard *shard, uint64_t now_ns)
 {
     struct shard_scrub *scrub = &shard->scrub;
-    if (segment_scrub_init(&scrub->inner, shard->io, SCRUB_STEP_BYTES) != PYR_OK) {
+    uint64_t paced_bytes = disk_scheduler_step_bytes(&shard->dir->scheduler);
+    scrub->step_bytes = (size_t)MIN(paced_bytes, SCRUB_STEP_BYTES);
+    if (segment_scrub_init(&scrub->inner, shard->io, scrub->step_bytes) != PYR_OK) {
         scrub_schedule(shard, now_ns + SCRUB_YIELD_NS);
         return;
     }
@@ -262,7 +264,7 @@ void shard_scrub_step(struct shard *shard)
     }
     while (scrub->partition &&
            (scrub->partition->is_deleting ||
-            !segment_scrub_plan(&scrub->inner, scrub->partition->segments, SCRUB_STEP_BYTES))) {
+            !segment_scrub_plan(&scrub->inner, scrub->partition->segments, scrub->step_bytes))) {
         pass_next(shard);
     }
     if (!scrub->partition) {

@@ -53,7 +53,8 @@ uint32_t checkpoint_backlog(const struct shard *shard, uint64_t now_ns)
     /* The checkpoint must finish long before the WAL is full. */
     uint64_t bytes = MAX(shard->position_end, checkpoint->position) - checkpoint->position;
     uint32_t by_bytes = backlog_of(bytes, checkpoint->wal_file_bytes);
-    uint32_t by_age = backlog_of(now_ns - checkpoint->start_ns, checkpoint->spread_ns);
+    uint32_t by_age = disk_scheduler_backlog_by_age(
+        &shard->dir->scheduler, now_ns - checkpoint->start_ns, checkpoint->spread_ns);
     return MAX(by_bytes, by_age);
 }
 

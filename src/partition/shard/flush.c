@@ -679,7 +679,10 @@ uint32_t flush_backlog(const struct shard *shard, uint64_t now_ns)
     uint64_t due_ns = first ? first->flush.since_ns + buffer_ns + deferral : IO_TIME_NEVER;
     /* With a short buffer time, a flush that is due must not wait. */
     uint64_t spread_ns = (buffer_ns < DISK_WAIT_NS_MAX ? 0 : FLUSH_SPREAD_NS) + deferral;
-    uint32_t by_age = now_ns < due_ns ? 0 : backlog_of(now_ns - due_ns, spread_ns);
+    uint32_t by_age = 0;
+    if (now_ns >= due_ns) {
+        by_age = disk_scheduler_backlog_by_age(&shard->dir->scheduler, now_ns - due_ns, spread_ns);
+    }
     uint64_t deferred = flush_deferred_bytes(shard);
     uint32_t by_bytes = backlog_of(shard->cache.bytes_unwritten - deferred,
                                    shard->cache.bytes_max / FLUSH_BACKLOG_SHARE - deferred);

@@ -57,6 +57,7 @@ struct shard_scrub {
     uint64_t pass_due_ns; /* Earliest start of the next scrub pass. */
     struct io_timer timer;
     struct shard_scrub_report report;
+    size_t step_bytes; /* What each step of this pass reads. */
     bool has_position; /* A pass is in progress, or was when the shard last closed. */
     struct scrub_position position;
 };

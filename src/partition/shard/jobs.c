@@ -81,7 +81,7 @@ static void work_run(struct io_job *job)
         }
         return;
     case WORK_COMPACT:
-        segment_compact_run(work->as.compact, work_step_bytes(work));
+        segment_compact_run(work->as.compact, work->compaction_bytes);
         return;
     case WORK_SCRUB:
         segment_scrub_run(work->as.scrub);
@@ -111,7 +111,10 @@ static uint64_t step_cost_bytes(const struct work *work, bool is_first)
     if (work->step == SEGMENT_STEP_IO) {
         bool is_buffered =
             transfer->kind == IO_OP_WRITE && transfer->file != work->as.append.direct;
-        return is_buffered ? 0 : transfer->count;
+        /* The earlier part of a writeback's range is usually clean. */
+        size_t step_bytes = work->as.append.data.step_bytes;
+        size_t bytes = step_bytes > 0 ? MIN(transfer->count, step_bytes) : transfer->count;
+        return is_buffered ? 0 : bytes;
     }
     if (work->kind == WORK_SYNC && is_first) {
         return (uint64_t)work->as.sync.full_count * SEGMENT_KIND_COUNT * FSYNC_COST_BYTES;
@@ -126,9 +129,11 @@ static uint64_t step_cost_bytes(const struct work *work, bool is_first)
     if (work->kind == WORK_COMPACT) { /* Only the size of the previous step is known. */
         return MIN(work->partition->compaction.step_bytes, PACED_STEP_BYTES) / 2;
     }
+    if (work->kind == WORK_SCRUB) {
+        return work->as.scrub->bytes_max;
+    }
     static const uint64_t costs[WORK_KINDS] = {[WORK_APPEND] = FSYNC_COST_BYTES / 4,
                                                [WORK_PREPARE] = FSYNC_COST_BYTES / 4,
-                                               [WORK_SCRUB] = SCRUB_STEP_BYTES,
                                                [WORK_CLEAR] = FSYNC_COST_BYTES,
                                                [WORK_CREATE] = 3 * FSYNC_COST_BYTES};
     return is_first ? costs[work->kind] : 0;
@@ -173,7 +178,8 @@ static uint32_t own_backlog(const struct work *work, uint64_t now_ns)
         return BACKLOG_FULL;
     }
     if (log && work->kind == WORK_COMPACT) {
-        return backlog_of(now_ns - log->compaction.start_ns, COMPACT_SPREAD_NS);
+        return disk_scheduler_backlog_by_age(&shard->dir->scheduler,
+                                             now_ns - log->compaction.start_ns, COMPACT_SPREAD_NS);
     }
     if (work->kind == WORK_REMOVE) {
         return backlog_of(now_ns - shard->retention.removal_start_ns, REMOVAL_SPREAD_NS);
@@ -199,11 +205,24 @@ static void step_start(struct io_timer *timer)
         work->transfer.is_background = true;
         work->transfer.complete = work_transfer_complete;
         work->transfer.ctx = work;
+        work->start_ns = io_now_mono_ns(work->shard->io);
         io_transfer_start(work->shard->loop, &work->transfer);
     } else {
         work->removal_bytes = is_urgent(work->shard) ? INT64_MAX : (int64_t)work_step_bytes(work);
         io_job_start(work->shard->loop, &work->job);
     }
+}
+
+/* Limit how much the coming steps of an append or a compaction give the device at once. */
+static void set_step_bytes(struct work *work)
+{
+    uint64_t write_bytes = disk_scheduler_step_bytes(&work->shard->dir->scheduler);
+
+    if (work->kind == WORK_APPEND) {
+        work->as.append.data.step_bytes = work->is_paced ? write_bytes : 0;
+    }
+    work->compaction_bytes =
+        work->is_paced ? MIN(2 * write_bytes, PACED_STEP_BYTES) : HURRIED_STEP_BYTES;
 }
 
 /* Start @step of @work as soon as the disk scheduler allows it. */
@@ -222,8 +241,9 @@ static void step_schedule(struct work *work, enum segment_step step, bool is_fir
     struct disk_scheduler *scheduler = &shard->dir->scheduler;
     uint32_t backlog = work_backlog(work, now_ns);
     work->is_paced = disk_scheduler_is_pacing(scheduler, backlog, now_ns);
-    uint64_t start_ns =
-        disk_scheduler_reserve(scheduler, step_cost_bytes(work, is_first), backlog, now_ns);
+    work->cost_bytes = step_cost_bytes(work, is_first);
+    set_step_bytes(work);
+    uint64_t start_ns = disk_scheduler_reserve(scheduler, work->cost_bytes, backlog, now_ns);
     if (start_ns > now_ns) {
         io_timer_start(shard->loop, &work->timer, start_ns);
     } else {
@@ -260,6 +280,12 @@ void shard_hurry_works(struct shard *shard)
 static void work_transfer_complete(struct io_transfer *transfer)
 {
     struct work *work = transfer->ctx; /* The step overwrites the transfer. */
+    struct shard *shard = work->shard;
+
+    if (work->kind == WORK_APPEND && work->is_paced && transfer->error == 0) {
+        disk_scheduler_on_write(&shard->dir->scheduler, work->cost_bytes,
+                                io_now_mono_ns(shard->io) - work->start_ns);
+    }
     step_schedule(work, work_step(work, false), false);
 }
 
@@ -308,6 +334,7 @@ void work_run_now(struct work *work)
     work->transfer.error = 0;
     work->is_paced = false;
     work->removal_bytes = INT64_MAX;
+    work->compaction_bytes = HURRIED_STEP_BYTES;
     do {
         work_run(&work->job);
         if (work->step == SEGMENT_STEP_IO) {

@@ -13,7 +13,11 @@
 
 #define MS ((uint64_t)NS_PER_MS)
 
-enum { KEYED_LOG = 3, BURST_BYTES = 2 << 20, BYTES_PER_MS = DISK_BYTES_PER_S_MIN / 1000 };
+enum {
+    KEYED_LOG = 3,
+    BURST_BYTES = 2 << 20,
+    BYTES_PER_MS = DISK_BYTES_PER_S_MAX / DISK_SLOT_FACTOR / 1000
+};
 
 TEST(disk_scheduler, spaces_steps_by_cost_and_backlog)
 {
@@ -30,6 +34,36 @@ TEST(disk_scheduler, spaces_steps_by_cost_and_backlog)
     CHECK(disk_scheduler_reserve(&disk, cost, 0, 0) == DISK_WAIT_NS_MAX);
     CHECK(disk_scheduler_reserve(&disk, cost, BACKLOG_FULL, 0) == 0);
     CHECK(disk_scheduler_reserve(&disk, cost, 0, DISK_IDLE_NS) == DISK_IDLE_NS);
+}
+
+/* Report @count writes to a device that takes 1 ms for 16 KiB. */
+static void write_to_card(struct disk_scheduler *disk, int count)
+{
+    for (int index = 0; index < count; index++) {
+        uint64_t bytes = disk_scheduler_step_bytes(disk);
+        disk_scheduler_on_write(disk, bytes, bytes / (16 << 10) * MS);
+    }
+}
+
+TEST(disk_scheduler, follows_the_measured_speed)
+{
+    struct disk_scheduler disk = {0};
+    CHECK_INT(disk_scheduler_step_bytes(&disk), 1 << 20);
+    disk_scheduler_on_write(&disk, 1 << 20, 5000 * MS); /* One stall changes little. */
+    CHECK_INT(disk_scheduler_step_bytes(&disk), 1 << 20);
+
+    write_to_card(&disk, 50);
+
+    CHECK_INT(disk_scheduler_step_bytes(&disk), 128 << 10);
+    disk_scheduler_on_append(&disk, 0);
+    CHECK(disk_scheduler_reserve(&disk, 128 << 10, 0, 0) == 0);
+    CHECK(disk.free_ns == 8 * MS * DISK_SLOT_FACTOR);
+    CHECK_INT(disk_scheduler_backlog_by_age(&disk, 700 * MS, 1000 * MS), BACKLOG_FULL / 10);
+
+    for (int index = 0; index < 10; index++) {
+        disk_scheduler_on_write(&disk, 128 << 10, 0);
+    }
+    CHECK(disk.bytes_per_s == DISK_BYTES_PER_S_MAX);
 }
 
 static struct partition *open_log(struct shard_fixture *fixture, uint64_t cache_bytes)
@@ -79,6 +113,39 @@ TEST(pacing, a_flush_speeds_up_with_its_backlog)
     CHECK(behind_ns > 2 * MS && behind_ns < calm_ns / 2);
     CHECK(flush_ns(3 << 20, 0) < 2 * MS);
     CHECK(flush_ns(256 << 20, INT64_MAX) < 2 * MS); /* A follower that is catching up. */
+}
+
+TEST(pacing, a_slow_disk_gets_small_writes)
+{
+    static struct shard_fixture fixture;
+    struct partition *log = open_log(&fixture, 256 << 20);
+    const struct disk_scheduler *disk = &fixture.dir.scheduler;
+
+    fixture.dir.scheduler.idle_ns = IO_TIME_NEVER;
+    fixture.shard->files.direct_batch_bytes = UINT32_MAX;
+    sim_set_latency(fixture.sim, 20 * MS, 20 * MS);
+    while (disk_scheduler_step_bytes(disk) > DISK_STEP_BYTES_MIN) {
+        append(&fixture, 50);
+        CHECK(segment_log_end(log->segments).offset < 1000000);
+    }
+
+    int64_t offset = log->offset_written;
+    while (log->offset_written == offset) { /* Finish the flush that began with larger writes. */
+        append(&fixture, 50);
+    }
+    while (log->cached.bytes_unwritten < FLUSH_BYTES_TARGET) {
+        append(&fixture, 50);
+    }
+    uint64_t write_backs = sim_count(fixture.sim, SIM_WRITE_BACK);
+    uint64_t bytes = log->cached.bytes_unwritten;
+    while (log->cached.bytes_unwritten >= FLUSH_BYTES_TARGET) {
+        shard_case_tick(&fixture);
+    }
+    bytes -= log->cached.bytes_unwritten;
+    CHECK(bytes > 0);
+    CHECK(sim_count(fixture.sim, SIM_WRITE_BACK) - write_backs > bytes / DISK_STEP_BYTES_MIN / 2);
+    CHECK(shard_case_check(&fixture, 0, false));
+    shard_case_destroy(&fixture);
 }
 
 /* Append to log @index until it has a sealed segment of about BURST_BYTES. */
