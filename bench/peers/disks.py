@@ -112,8 +112,8 @@ class Node:
     def paced(self):
         bytes_per_s = PACED_SHARE * self.disk.model.bytes_per_s
         tail.fill(self.disk.place / "durable")
-        bare_ms = statistics.median(tail.durable_writes(self.disk.place / "durable", bytes_per_s, 3))
         with self._topic(PACED_PARTITIONS, RETENTION) as topic:
+            bare_ms = statistics.median(tail.durable_writes(self.disk.place / "durable", bytes_per_s / 4, 3))  # They must not queue.
             # With its headers, a record has the size of the bare write. It exceeds batch.size, so the producer does not linger.
             line, _ = self._steady(topic, "produce", round(bytes_per_s / tail.BATCH_BYTES), tail.BATCH_BYTES - 200, "random")
         return {"p99": line | kafka.figure(line["p99"], "us") | {"against": "a bare durable write", "against_value": round(1000 * bare_ms)}}
