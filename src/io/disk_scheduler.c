@@ -18,7 +18,7 @@ void disk_scheduler_on_append(struct disk_scheduler *scheduler, uint64_t now_ns)
     }
 }
 
-static uint64_t bytes_per_s_of(const struct disk_scheduler *scheduler)
+uint64_t disk_scheduler_bytes_per_s(const struct disk_scheduler *scheduler)
 {
     uint64_t measured = atomic_load(&scheduler->bytes_per_s);
     return measured > 0 ? measured : DISK_BYTES_PER_S_MAX;
@@ -31,7 +31,7 @@ void disk_scheduler_on_write(struct disk_scheduler *scheduler, uint64_t bytes, u
     if (bytes < DISK_STEP_BYTES_MIN) {
         return; /* It shows the device's latency, and not its speed. */
     }
-    uint64_t rate = bytes_per_s_of(scheduler);
+    uint64_t rate = disk_scheduler_bytes_per_s(scheduler);
     uint64_t sample = bytes * NS_PER_S / MAX(spent_ns, 1U);
     uint64_t lowest = MAX(rate - (rate / 16), DISK_BYTES_PER_S_MIN);
     uint64_t highest = MIN(rate + (rate / 4), DISK_BYTES_PER_S_MAX);
@@ -42,7 +42,7 @@ void disk_scheduler_on_write(struct disk_scheduler *scheduler, uint64_t bytes, u
 
 uint64_t disk_scheduler_step_bytes(const struct disk_scheduler *scheduler)
 {
-    uint64_t most = bytes_per_s_of(scheduler) * DISK_STEP_NS / NS_PER_S;
+    uint64_t most = disk_scheduler_bytes_per_s(scheduler) * DISK_STEP_NS / NS_PER_S;
     uint64_t bytes = DISK_STEP_BYTES_MIN;
     while (2 * bytes <= most) {
         bytes *= 2;
@@ -54,7 +54,8 @@ uint32_t disk_scheduler_backlog_by_age(const struct disk_scheduler *scheduler,
                                        uint64_t age_ns,
                                        uint64_t limit_ns)
 {
-    return backlog_of(age_ns, limit_ns * (DISK_BYTES_PER_S_MAX / bytes_per_s_of(scheduler)));
+    return backlog_of(age_ns,
+                      limit_ns * (DISK_BYTES_PER_S_MAX / disk_scheduler_bytes_per_s(scheduler)));
 }
 
 bool disk_scheduler_is_pacing(const struct disk_scheduler *scheduler,
@@ -77,7 +78,7 @@ uint64_t disk_scheduler_reserve(struct disk_scheduler *scheduler,
     if (cost_bytes == 0 || !disk_scheduler_is_pacing(scheduler, backlog, now_ns)) {
         return now_ns;
     }
-    uint64_t rate = bytes_per_s_of(scheduler);
+    uint64_t rate = disk_scheduler_bytes_per_s(scheduler);
     uint64_t busy_ns = MIN(cost_bytes, rate) * NS_PER_S / rate;
     uint64_t slot_ns = shorten(shorten(DISK_SLOT_FACTOR * busy_ns, backlog), backlog);
     uint64_t free_ns = atomic_load(&scheduler->free_ns);

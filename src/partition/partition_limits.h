@@ -91,9 +91,11 @@
 #define FLUSH_DEFERRED_SHARE       4
 
 /* The backlogs at which background work runs at full speed (io/disk_scheduler.h): unflushed data in
- * 1/FLUSH_BACKLOG_SHARE of the cache, a flush that is overdue by FLUSH_SPREAD_NS, and a checkpoint,
- * a pass of removals or a compaction that has run for this long. */
+ * 1/FLUSH_BACKLOG_SHARE of the cache or that takes the device FLUSH_BACKLOG_S, a flush that is
+ * overdue by FLUSH_SPREAD_NS, and a checkpoint, a pass of removals or a compaction that has run for
+ * this long. */
 #define FLUSH_BACKLOG_SHARE  3
+#define FLUSH_BACKLOG_S      2
 #define FLUSH_SPREAD_NS      UINT64_C(1000000000)
 #define CHECKPOINT_SPREAD_NS UINT64_C(3000000000)
 #define REMOVAL_SPREAD_NS    UINT64_C(60000000000)

@@ -684,8 +684,10 @@ uint32_t flush_backlog(const struct shard *shard, uint64_t now_ns)
         by_age = disk_scheduler_backlog_by_age(&shard->dir->scheduler, now_ns - due_ns, spread_ns);
     }
     uint64_t deferred = flush_deferred_bytes(shard);
-    uint32_t by_bytes = backlog_of(shard->cache.bytes_unwritten - deferred,
-                                   shard->cache.bytes_max / FLUSH_BACKLOG_SHARE - deferred);
+    uint64_t cache_limit = shard->cache.bytes_max / FLUSH_BACKLOG_SHARE - deferred;
+    uint64_t device_limit = FLUSH_BACKLOG_S * disk_scheduler_bytes_per_s(&shard->dir->scheduler);
+    uint32_t by_bytes =
+        backlog_of(shard->cache.bytes_unwritten - deferred, MIN(cache_limit, device_limit));
     return MAX(by_age, by_bytes);
 }
 
