@@ -27,6 +27,10 @@
 #define GROUP_RETURN_MS       INT64_C(600000)
 #define GROUP_EXPIRY_CHECK_NS UINT64_C(10000000000)
 
+/* A commit of unchanged offsets is written only this often per retention time, which is every 20
+ * minutes by default. */
+#define GROUP_RENEWALS_PER_RETENTION 512
+
 /* How long new offset commits may be delayed while the deletion of a consumer group waits for
  * writes in flight. */
 #define GROUP_DRAIN_NS UINT64_C(1000000000)

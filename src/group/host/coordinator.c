@@ -226,6 +226,11 @@ int64_t groups_retention_ms(const struct groups *groups)
            MS_PER_S;
 }
 
+int64_t groups_renewal_ms(const struct groups *groups)
+{
+    return groups_retention_ms(groups) / GROUP_RENEWALS_PER_RETENTION;
+}
+
 static void log_expiry(const struct groups *groups, struct bytes name)
 {
     broker_log(groups->hosted->broker, "group_expired",
@@ -252,7 +257,8 @@ static void expire_idle_group(struct groups *groups)
     struct bytes_mut memory = {0};
     int64_t retention_ms = groups_retention_ms(groups);
     bool has_just_started = expiry_clock_uptime_ms(io) < MIN(retention_ms, GROUP_RETURN_MS);
-    if (!has_just_started && offsets_find_idle(groups->offsets, now_ms, retention_ms, &name) &&
+    int64_t idle_ms = retention_ms + groups_renewal_ms(groups); /* GRP-2 */
+    if (!has_just_started && offsets_find_idle(groups->offsets, now_ms, idle_ms, &name) &&
         !group_is_joining(groups, name)) {
         memory = groups_alloc_deletion(groups, name);
     }

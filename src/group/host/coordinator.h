@@ -107,6 +107,10 @@ bool groups_report_lag(struct broker_shard *broker,
 /** Return how long an idle group is kept. */
 int64_t groups_retention_ms(const struct groups *groups);
 
+/** Return how often a group that repeats its offsets has them written again. Its last commit may be
+ * that much newer than its last record, so it expires that much later. */
+int64_t groups_renewal_ms(const struct groups *groups);
+
 /** Return a buffer for the batch that deletes or expires the group @name, or as much of it as the
  * log accepts at a time. The caller frees it. Its data is NULL if memory runs out. */
 struct bytes_mut groups_alloc_deletion(const struct groups *groups, struct bytes name);

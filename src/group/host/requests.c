@@ -281,6 +281,34 @@ static bool drop_deleted_topics(struct groups *groups, struct bytes name)
     return stale.row_count > 0;
 }
 
+/* Return whether @group already has @row, and no open transaction may change it. */
+static bool is_offset_stored(const struct offsets *offsets,
+                             struct bytes group,
+                             const struct wire_group_offset *row)
+{
+    struct wire_group_offset stored = *row;
+
+    return offsets_find(offsets, group, &stored) && stored.offset == row->offset &&
+           stored.epoch == row->epoch && bytes_equal(stored.metadata, row->metadata) &&
+           !offsets_is_pending(offsets, group, row);
+}
+
+/* Return whether @commit needs no record, as when an idle consumer repeats its offsets. */
+static bool is_repeated_commit(const struct groups *groups, const struct group_commit *commit)
+{
+    const struct offsets *offsets = groups->offsets;
+    bool is_applied = offsets_end(offsets) >= replica_status(groups->hosted->replica).end;
+    int64_t age_ms = commit->now_ms - offsets_written_ms(offsets, commit->group);
+    bool is_repeated = is_applied && !commit->is_transactional &&
+                       age_ms < groups_renewal_ms(groups) &&
+                       offsets_owner(offsets, commit->group) == commit->owner;
+
+    for (size_t index = 0; is_repeated && index < commit->row_count; index++) {
+        is_repeated = is_offset_stored(offsets, commit->group, &commit->rows[index]);
+    }
+    return is_repeated;
+}
+
 bool groups_write_offsets(struct groups *groups,
                           struct group_op *op,
                           const struct wire_group_offset *rows,
@@ -304,7 +332,7 @@ bool groups_write_offsets(struct groups *groups,
         err = share_record_store(groups->offsets, &commit, share, memory, &batch, &error);
     } else if (op->op.kind != OP_OFFSETS_COMMIT) {
         err = offsets_delete(groups->offsets, &commit, memory, &batch, &error);
-    } else {
+    } else if (!is_repeated_commit(groups, &commit)) {
         err = offsets_commit(groups->offsets, &commit, memory, &batch, &error);
     }
     bool is_handled = true;

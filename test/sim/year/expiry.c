@@ -315,8 +315,8 @@ static const struct kind kinds[] = {
     {"producer", create_producer, has_producer, DAY_MS, DAY_MS + HOUR_MS, KNOWN_TIME},
     {"open transaction", create_transaction, has_transaction, LEASE_MS, LEASE_MS, UPTIME},
     {"transactional id", create_txn_id, has_txn_id, WEEK_MS, WEEK_MS, KNOWN_TIME},
-    {"consumer group", create_group, has_group, WEEK_MS, WEEK_MS, KNOWN_TIME},
-    {"share group", create_share_group, has_share_group, WEEK_MS, WEEK_MS, KNOWN_TIME},
+    {"consumer group", create_group, has_group, WEEK_MS, WEEK_MS + HOUR_MS, KNOWN_TIME},
+    {"share group", create_share_group, has_share_group, WEEK_MS, WEEK_MS + HOUR_MS, KNOWN_TIME},
     {"group setting", create_settings, has_settings, WEEK_MS, WEEK_MS + DAY_MS, KNOWN_TIME},
     {"deleted topic", create_deleted_topic, can_restore_topic, HOUR_MS, HOUR_MS, KNOWN_TIME},
 };

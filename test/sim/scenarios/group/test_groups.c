@@ -246,7 +246,7 @@ SLOW_TEST(groups, expire_beside_busy_ones)
     CHECK_INT(call(&readers, WIRE_GROUP_DESCRIBE).as.group_describe_response.verdict,
               WIRE_VERDICT_DONE);
     for (int32_t node = 0; node < 3; node++) {
-        cluster_sim_suspend(cluster, node, WEEK_NS);
+        cluster_sim_suspend(cluster, node, WEEK_NS + WEEK_NS / GROUP_RENEWALS_PER_RETENTION);
     }
 
     for (uint64_t number = 1; number < 80000; number++) {
