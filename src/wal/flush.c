@@ -199,7 +199,7 @@ static void flush_place(struct wal *wal, struct wal_flush *flush)
     flush->bypass_bytes = 0;
     flush->needs_durable = false;
     flush->is_due = false;
-    flush->deadline_ns = IO_TIME_NEVER;
+    flush->deadline_ns = wal->proof_due_ns;
     flush->header = (struct wal_flush_header){
         .position = wal->link.position,
         .sequence = wal->link.sequence + 1,
@@ -263,6 +263,8 @@ void wal_flush_close(struct wal *wal)
     wal->tail_end = wal->link.position;
     wal->has_written = true;
     wal->is_last_empty = (flush->header.flags & WAL_FLUSH_EMPTY) != 0;
+    bool is_awaited = flush->is_due && flush->needs_durable;
+    wal->proof_due_ns = is_awaited ? io_now_mono_ns(wal->io) + WAL_TRICKLE_NS : IO_TIME_NEVER;
     wal->gathering = NULL;
     flush->state = WAL_FLUSH_STATE_QUEUED;
     if (!wal->queue_first) {

@@ -213,6 +213,15 @@ struct wal {
     bool is_idle_timed;
     uint64_t idle_position; /* The durable position when the WAL became idle. */
     uint64_t idle_from_ns;  /* When the WAL became idle. */
+    /* The last pause before an append was longer than options.idle_ns, but shorter than
+     * WAL_TRICKLE_NS. Shorter pauses do not count. */
+    bool is_trickling;
+    /* When the next flush is due at the latest, to prove that the last one was durable. It is
+     * IO_TIME_NEVER if no caller waited for the last one. */
+    uint64_t proof_due_ns;
+    /* Equals `entries_end` if only commit offsets, whose loss does no harm, follow the last flush
+     * that needs a proof. */
+    uint64_t optional_end;
     bool is_clean_written; /* The last WAL write, which marks a clean shutdown, has been started. */
 
     /* Checkpoint. */

@@ -69,6 +69,33 @@ static bool tail_is_durable(const struct wal *wal)
     return !wal->gathering && wal->durable_position == end;
 }
 
+/* Return whether the WAL is idle, and ends with entries that no later flush proves durable. */
+static bool tail_needs_proof(const struct wal *wal)
+{
+    bool has_entries = !wal->is_last_empty || wal->open;
+
+    return tail_is_durable(wal) && has_entries && wal->optional_end != wal->entries_end;
+}
+
+/* Return when the idle WAL writes an empty flush. In a trickle, the next append will soon serve the
+ * same purpose. The second copy of a state entry does not wait for that. */
+static uint64_t idle_deadline_ns(const struct wal *wal)
+{
+    bool expects_append = wal->is_trickling && wal->repeat_count == 0;
+
+    return wal->idle_from_ns + (expects_append ? WAL_TRICKLE_NS : wal->options.idle_ns);
+}
+
+/* Record that an entry has arrived after all earlier ones were durable. */
+static void idle_end(struct wal *wal)
+{
+    uint64_t pause_ns = io_now_mono_ns(wal->io) - wal->idle_from_ns;
+
+    if (wal->idle_from_ns > 0 && pause_ns >= wal->options.idle_ns) {
+        wal->is_trickling = pause_ns < WAL_TRICKLE_NS;
+    }
+}
+
 static void idle_fire(struct io_timer *timer)
 {
     struct wal *wal = timer->ctx;
@@ -77,12 +104,11 @@ static void idle_fire(struct io_timer *timer)
     if (wal->state != WAL_STATE_OPEN) {
         return;
     }
-    bool is_idle = tail_is_durable(wal) && wal->idle_position == wal->durable_position;
-    if (!is_idle || (wal->is_last_empty && !wal->open)) {
+    if (!tail_needs_proof(wal) || wal->idle_position != wal->durable_position) {
         wal_poll(wal);
         return;
     }
-    uint64_t deadline_ns = wal->idle_from_ns + wal->options.idle_ns;
+    uint64_t deadline_ns = idle_deadline_ns(wal);
     if (io_now_mono_ns(wal->io) < deadline_ns) {
         wal->is_idle_timed = true;
         io_timer_start(wal->loop, &wal->idle_timer, deadline_ns);
@@ -100,15 +126,15 @@ static void idle_watch(struct wal *wal)
 {
     ASSERT(wal->state == WAL_STATE_OPEN);
 
-    bool is_tail = tail_is_durable(wal) && (!wal->is_last_empty || wal->open);
-    if (!is_tail || wal->idle_position == wal->durable_position) {
+    if (!tail_needs_proof(wal) || wal->idle_position == wal->durable_position) {
         return;
     }
     wal->idle_position = wal->durable_position;
     wal->idle_from_ns = io_now_mono_ns(wal->io);
-    if (!wal->is_idle_timed) {
+    uint64_t deadline_ns = idle_deadline_ns(wal);
+    if (!wal->is_idle_timed || deadline_ns < wal->idle_timer.deadline_ns) {
         wal->is_idle_timed = true;
-        io_timer_start(wal->loop, &wal->idle_timer, wal->idle_from_ns + wal->options.idle_ns);
+        io_timer_start(wal->loop, &wal->idle_timer, deadline_ns);
     }
 }
 
@@ -258,6 +284,15 @@ enum pyr_err wal_append(struct wal *wal,
     if (entry->kind != WAL_ENTRY_COMMIT) {
         wal->final_position = 0;
     }
+    bool was_idle = tail_is_durable(wal);
+    bool is_optional = entry->kind == WAL_ENTRY_COMMIT && need.kind == WAL_NEED_DURABLE_BY &&
+                       (was_idle || wal->optional_end == wal->entries_end);
+    if (was_idle && !is_optional) {
+        idle_end(wal);
+    }
+    if (entry->blocks.file) {
+        wal->is_trickling = false; /* One more block adds little to a batch of this size. */
+    }
     bool is_append = entry->kind == WAL_ENTRY_APPEND || entry->kind == WAL_ENTRY_APPEND_INDIRECT;
     if (need.kind == WAL_NEED_WRITTEN_NOW && is_append) {
         return wal_buffered_append(wal, entry, ret_position, reterr);
@@ -266,6 +301,9 @@ enum pyr_err wal_append(struct wal *wal,
                          reterr));
     if (is_state) {
         need.kind = WAL_NEED_DURABLE_NOW;
+    }
+    if (is_optional) {
+        wal->optional_end = wal->entries_end;
     }
     need_apply(wal->gathering, need);
     if (wal->gathering->used + wal->gathering->bypass_bytes >= wal->options.flush_bytes_target) {
@@ -401,5 +439,6 @@ void wal_timers_init(struct wal *wal)
     wal->retry_timer = (struct io_timer){.fire = wal_prealloc_on_timer, .ctx = wal};
     wal->growth.retry_timer = (struct io_timer){.fire = wal_growth_retry, .ctx = wal};
     wal->growth.slot_timer = (struct io_timer){.fire = wal_growth_retry, .ctx = wal};
+    wal->proof_due_ns = IO_TIME_NEVER;
     wal->gather_timer_ns = IO_TIME_NEVER;
 }

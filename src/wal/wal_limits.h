@@ -47,6 +47,10 @@
  * the previous write completed. */
 #define WAL_IDLE_MS_DEFAULT 10
 
+/* If appends come in a trickle, that block would double the writes. The WAL then waits this long
+ * for the next append, which is the same proof. A sensor often reports once a second. */
+#define WAL_TRICKLE_NS UINT64_C(2000000000)
+
 /* Logs that a summary can list (summary.h). If one flush has entries of more logs, recovery cannot
  * tell what damage to that flush has cost. */
 #define WAL_SUMMARY_LOGS_MAX 512
