@@ -283,6 +283,7 @@ void partition_update_options(struct partition *partition, const struct partitio
         ASSERT(options->policy != PARTITION_POLICY_OS);
         partition->options.policy = options->policy;
         partition->options.interval_ns = options->interval_ns;
+        partition->options.has_long_interval = options->has_long_interval;
         partition->options.compression = options->compression;
     }
     partition->options.is_compacted = options->is_compacted;

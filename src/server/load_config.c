@@ -121,7 +121,8 @@ void settings_describe(const struct config *config, struct settings_notes *ret_n
                   plural((uint64_t)topic->replication_factor, "replica").text);
     if (topic->sync != PYR_SYNC_ALWAYS) {
         strbuf_format(&text,
-                      "; it is fsynced within %" PRId64 " ms, and a crash before that can lose it",
+                      "; it is fsynced within %" PRId64
+                      " ms; until then, consumers do not see it and a crash can lose it",
                       topic->sync_interval_ms);
     }
     const struct quorum_rules rules = settings_quorums(config);

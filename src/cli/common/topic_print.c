@@ -147,7 +147,7 @@ void topic_put_text(const struct wire_topic *topic)
         (void)printf("on stable storage");
     } else {
         (void)printf(
-            "in memory, synced within %s",
+            "in memory; synced and visible to consumers within %s",
             format_duration(topic_number_of(topic, TOPIC_CONFIG_SYNC_INTERVAL_MS) * NS_PER_MS)
                 .text);
     }

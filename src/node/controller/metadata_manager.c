@@ -209,6 +209,29 @@ static void apply_tiering(const struct cluster_topic *topic,
     options->segment_age_ms = segment_age_ms(topic, ms > 0 ? MAX(ms, 1000) : 0);
 }
 
+static void apply_sync_policy(const struct cluster_topic *topic,
+                              const struct broker_node *node,
+                              struct partition_options *options)
+{
+    /* Consumers see a record only after fsync. Under the sync policy `os` (never fsync) they would
+     * see nothing, so use `batch` (fsync periodically) instead. */
+    bool syncs_first = topic_config_number(topic, TOPIC_CONFIG_SYNC) == PARTITION_POLICY_ALWAYS;
+    options->policy = syncs_first ? PARTITION_POLICY_ALWAYS : PARTITION_POLICY_BATCH;
+    options->interval_ns =
+        (uint64_t)topic_config_number(topic, TOPIC_CONFIG_SYNC_INTERVAL_MS) * 1000000;
+
+    /* In a cluster, a leadership transfer has to wait for the next fsync, and a leader that waits a
+     * whole election timeout for one concludes that its disk is slow. The requests to a table or a
+     * coordinator wait for it on any node. */
+    uint64_t short_ns = node->timeout_ns / 2;
+    bool is_alone = node->dir->is_only_node && !node->can_grow;
+    bool is_awaited = options->is_internal || topic_config_number(topic, TOPIC_CONFIG_TABLE) != 0;
+    if (!is_alone || is_awaited) {
+        options->interval_ns = MIN(options->interval_ns, short_ns);
+    }
+    options->has_long_interval = !syncs_first && options->interval_ns > short_ns;
+}
+
 /* Fill @msg with the log options and the target replica set. */
 static void fill_start_msg(const struct metadata_manager *manager,
                            const struct cluster_topic *topic,
@@ -218,18 +241,7 @@ static void fill_start_msg(const struct metadata_manager *manager,
 {
     int64_t cleanup = topic_config_number(topic, TOPIC_CONFIG_CLEANUP);
     bool is_table = topic_config_number(topic, TOPIC_CONFIG_TABLE) != 0;
-    bool syncs_first = topic_config_number(topic, TOPIC_CONFIG_SYNC) == PARTITION_POLICY_ALWAYS;
-    /* Cap the sync interval at half the election timeout. A leadership transfer has to wait for the
-     * next fsync, and a leader that waits a whole election timeout for one concludes that its disk
-     * is slow. */
-    uint64_t interval_ns_max = manager->broker->node->timeout_ns / 2;
-    uint64_t interval_ns =
-        (uint64_t)topic_config_number(topic, TOPIC_CONFIG_SYNC_INTERVAL_MS) * 1000000;
     msg->options = (struct partition_options){
-        /* In a cluster, consumers see a record only after fsync. Under the sync policy `os` (never
-         * fsync) they would see nothing, so use `batch` (fsync periodically) instead. */
-        .policy = syncs_first ? PARTITION_POLICY_ALWAYS : PARTITION_POLICY_BATCH,
-        .interval_ns = MIN(interval_ns, interval_ns_max),
         .compression = (enum batch_codec)topic_config_number(topic, TOPIC_CONFIG_COMPRESSION),
         .use_mmap = manager->broker->node->use_mmap,
         .is_cached = true,
@@ -255,6 +267,7 @@ static void fill_start_msg(const struct metadata_manager *manager,
                   (enum pyr_table_partitioner)topic_config_number(topic,
                                                                   TOPIC_CONFIG_TABLE_PARTITIONER)}};
     msg->options.segment_age_ms = segment_age_ms(topic, msg->options.retention_ms);
+    apply_sync_policy(topic, manager->broker->node, &msg->options);
     apply_tiering(topic, manager->broker->node->disk->total_bytes, &msg->options);
     apply_migration(topic, msg);
     msg->round_floor = topic->round_floor;

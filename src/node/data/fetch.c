@@ -672,13 +672,28 @@ static enum fetch_progress fetch_run(struct hosted_partition *hosted, struct fet
     return progress;
 }
 
+/* Make @fetch see all records that the leader has acknowledged. With a long sync interval, a
+ * consumer gets them only after the next regular sync, or it would cause one with every fetch. */
+static void require_acknowledged(struct hosted_partition *hosted, struct fetch_op *fetch)
+{
+    const struct partition *partition = hosted->partition;
+
+    if (partition->options.has_long_interval && !fetch->is_query) {
+        return;
+    }
+    fetch->check.relaxed_ack_end = replica_relaxed_ack_end(hosted->replica);
+    if (fetch->level == READ_LEADER && fetch->check.relaxed_ack_end > partition->offset_committed) {
+        partition_cut_interval_short(partition);
+    }
+}
+
 void fetch_start(struct hosted_partition *hosted, struct op *op)
 {
     struct fetch_op *fetch = (struct fetch_op *)op;
 
     fetch->offset_next = fetch->offset;
     fetch->cleaned_to_given = fetch->cleaned_to;
-    fetch->check.relaxed_ack_end = replica_relaxed_ack_end(hosted->replica);
+    require_acknowledged(hosted, fetch);
     if (fetch_run(hosted, fetch) == FETCH_RETRIES) {
         hosted_wake(hosted);
     }

@@ -152,6 +152,7 @@ struct fetch_op {
     bool is_watch;
     /* Return no records, rather than wait for the object store beyond the timeout. */
     bool has_strict_timeout;
+    bool is_query; /* A native client reads what is there, and does not wait for new records. */
     bool is_probe; /* No client waits for the records, so statistics and health ignore the fetch. */
     /* Input and output: how far the log had been compacted when the client's earlier fetches read
      * it. Used to detect that compaction removed a tombstone before the client read it. A client

@@ -50,6 +50,7 @@ enum pyr_err partition_reserve(struct partition *partition,
     enum pyr_err err = cache_reserve(&shard->cache, &partition->cached, bytes, ret_space);
     if (err != PYR_OK) {
         partition->appends_waited++;
+        partition_cut_interval_short(partition);
         shard_flush_request(shard);
         return err_set(reterr, err, "log '%s': %s", partition->name,
                        err == PYR_ERR_BUSY ? "the write cache is full of unflushed appends"

@@ -126,6 +126,7 @@ enum pyr_err propose_control(struct replica *replica,
     if (err != PYR_OK && replica->has_reserved) {
         memcpy(space, held, sizeof held);
     }
+    partition_cut_interval_short(partition); /* A control batch takes effect when it commits. */
     return err;
 }
 

@@ -99,6 +99,7 @@ enum pyr_err uncommitted_check(struct partition *partition,
     }
     partition->appends_waited++;
     inline_request_dir(partition);
+    partition_cut_interval_short(partition);
     flush_request(shard);
     shard->inline_logs.is_cache_short |= all > (is_old ? all_max / 2 : all_max);
     return err_set(reterr, PYR_ERR_BUSY,

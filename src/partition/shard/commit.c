@@ -211,9 +211,12 @@ void commit_write_entry(struct partition *partition)
         .parts = {{partition->peer_acks, partition->peer_acks_bytes}},
         .commit_lag = wal_commit_lag(partition->offset_end, partition->offset_committed)};
     /* No caller waits for this WAL entry, which records the commit offset. The next WAL write or a
-     * timer syncs it. */
-    struct wal_need need = {WAL_NEED_DURABLE_BY,
-                            io_now_mono_ns(shard->io) + shard->options.buffer_time_ns};
+     * timer syncs it. That timer must not cut the log's sync interval short. */
+    uint64_t wait_ns = shard->options.buffer_time_ns;
+    if (partition->options.has_long_interval) {
+        wait_ns = MAX(wait_ns, partition->options.interval_ns);
+    }
+    struct wal_need need = {WAL_NEED_DURABLE_BY, io_now_mono_ns(shard->io) + wait_ns};
     if (flush_is_immediate(partition)) {
         /* Recovery keeps in the segments only what it knows to be committed. */
         need = (struct wal_need){.kind = WAL_NEED_DURABLE_NOW};

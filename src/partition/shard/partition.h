@@ -36,6 +36,8 @@ enum partition_policy {
 struct partition_options {
     enum partition_policy policy;
     uint64_t interval_ns; /* The interval for policies `batch` and `os`. */
+    /* The interval of this replicated log is too long for a request to wait for the next sync. */
+    bool has_long_interval;
     /* With PARTITION_POLICY_OS: write to the kernel before the append returns. */
     bool write_through;
     /* Fsync the segment before committing an append. Applies only if is_cached is false. */

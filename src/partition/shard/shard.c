@@ -242,6 +242,13 @@ void shard_sync_start(struct shard *shard)
     wal_kick(shard->wal);
 }
 
+void partition_cut_interval_short(const struct partition *partition)
+{
+    if (partition->options.has_long_interval) {
+        shard_sync_start(partition->shard);
+    }
+}
+
 uint64_t shard_progress(const struct shard *shard)
 {
     return shard->progress;

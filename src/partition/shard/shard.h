@@ -126,6 +126,10 @@ bool shard_can_flush(const struct shard *shard);
 /** Start syncing everything appended so far, regardless of sync policies. */
 void shard_sync_start(struct shard *shard);
 
+/** Start the next sync now if @partition has a long sync interval, because a request waits for its
+ * batches to commit. */
+void partition_cut_interval_short(const struct partition *partition);
+
 /** Return a counter that increases whenever space is freed or an offset advances. A blocked caller
  * should retry when it changes. */
 uint64_t shard_progress(const struct shard *shard);

@@ -75,6 +75,7 @@ static enum pyr_err fetch_in(struct fetch_op *fetch,
     fetch->bounds.start.value = -1; /* Reported if the fetch does not reach its partition. */
     fetch->offset.value = args->offset;
     fetch->op.timeout_ms = args->wait_ms;
+    fetch->is_query = args->wait_ms == 0;
     fetch->level = (enum read_level)args->level;
     bool asks_high_watermark = args->offset == INT64_MAX && args->bytes_max == 0;
     fetch->isolation =

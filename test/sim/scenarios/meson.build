@@ -2,7 +2,7 @@
 # The test programs, and their files.
 scenarios = {
   'cluster_sim': ['node/test_cluster.c', 'node/test_full_disk.c', 'node/test_cluster_clock.c', 'node/test_relaxed_ack.c',
-    'node/test_metadata.c', 'node/test_reassign.c', 'kafka/test_kafka_rules.c'],
+    'node/test_metadata.c', 'node/test_reassign.c', 'node/test_trickle.c', 'kafka/test_kafka_rules.c'],
   'leaders': ['node/test_failover.c', 'node/test_leaders.c', 'node/test_node_heartbeat.c'],
   'disk_budget': ['node/test_disk_budget.c'],
   'healing': ['node/test_healing.c'],
