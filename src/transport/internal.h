@@ -68,6 +68,7 @@ struct link {
      * uses the control link. This stays set during the first attempt to reconnect: the peer's shard
      * may be stalled, and its frames must not fill the control connection. */
     _Atomic bool is_accepted;
+    _Atomic bool is_used; /* The route was given a frame since the housekeeper last looked. */
     _Atomic uint64_t connection; /* ID of the open connection; 0: none. */
     _Atomic bool is_refused;     /* The last connection attempt was refused. */
     /* The peer has connected to this node, so it is up, and a failed attempt is retried at once. */
@@ -90,6 +91,8 @@ struct link {
     /* Time of the next connection attempt, or the deadline of the one in progress. */
     uint64_t due_ns;
     uint64_t opened_ns;
+    uint64_t used_ns; /* When `is_used` was last found set. */
+    bool is_unused;   /* That was so long ago that a route needs no connection. */
     struct dial dial;
 
     struct {

@@ -14,7 +14,8 @@
  * immediately, because our responses travel on our own connection.
  *
  * The connection of a route is open only while the peer's control connection is, so a peer that is
- * down is dialed once and not once per route.
+ * down is dialed once and not once per route. It is also closed while the route is unused, which
+ * saves its keepalives.
  */
 #include <string.h>
 
@@ -199,7 +200,8 @@ static void link_dialed(struct transport *transport, struct link *link, uint64_t
 /* Return whether the connection of @link should be open. */
 static bool link_is_wanted(const struct link *link)
 {
-    return link->address.url_count > 0 && (!link->control || link->control->state == LINK_OPEN);
+    return link->address.url_count > 0 &&
+           (!link->control || (link->control->state == LINK_OPEN && !link->is_unused));
 }
 
 /* Take over the peer's latest address, unless @link is using the old one. Return whether it is. The
@@ -216,14 +218,25 @@ static bool link_update_address(struct link *link)
     return link->address_version != control->target_version;
 }
 
+static void link_update_use(const struct transport *transport, struct link *link, uint64_t now_ns)
+{
+    uint64_t unused_ns = transport->limits.idle_ms * NS_PER_MS * TRANSPORT_UNUSED_IDLES;
+
+    if (atomic_exchange(&link->is_used, false) || link->used_ns == 0) {
+        link->used_ns = now_ns;
+    }
+    link->is_unused = link->control && now_ns - link->used_ns > unused_ns;
+}
+
 static void link_step(struct transport *transport, struct link *link, uint64_t now_ns)
 {
     io_mutex_lock(&transport->lock);
     bool is_done = link->dial.is_done;
     bool has_moved = link_update_address(link);
     io_mutex_unlock(&transport->lock);
-    const char *reason =
-        has_moved ? "the node was removed or has a new address" : "the control connection was lost";
+    link_update_use(transport, link, now_ns);
+    const char *reason = has_moved ? "the node was removed or has a new address"
+                                   : "the route is unused, or the control connection was lost";
     uint64_t id = atomic_load(&link->connection);
 
     switch (link->state) {
@@ -425,6 +438,9 @@ static struct link *link_of_route(struct transport *transport, struct transport_
     struct link *link = control->lanes[route.lane];
     while (link && link->route.peer_lane != route.peer_lane) {
         link = link->lane_next;
+    }
+    if (link && !link->is_used) {
+        link->is_used = true;
     }
     return link && !link->is_accepted ? control : link;
 }

@@ -265,9 +265,9 @@ void transport_peer_set_handshake(struct transport *transport,
                                   struct transport_buffer *handshake);
 
 /**
- * Keep a connection open for the new @route, whenever the control connection to its peer is open.
- * Until the peer has accepted it, the route's frames use the control connection. @handshake must
- * tell the peer which lane to pass to transport_assign_lane.
+ * Keep a connection open for the new @route, while the route is in use and the control connection
+ * to its peer is open. Until the peer has accepted it, the route's frames use the control
+ * connection. @handshake must tell the peer which lane to pass to transport_assign_lane.
  *
  * Return false if the peer was not added or memory runs out. Does not block. Only one thread may
  * add the routes of a lane.

@@ -40,6 +40,9 @@
 #define TRANSPORT_IDLE_MS_DEFAULT 5000
 #define TRANSPORT_HEARTBEATS      4
 
+/* The connection of a route is closed if no frame has used it for this many idle timeouts. */
+#define TRANSPORT_UNUSED_IDLES 6
+
 /* A closing connection may drain its send queue for this fraction of the idle timeout, which is one
  * second by default. */
 #define TRANSPORT_DRAINS_PER_IDLE 5

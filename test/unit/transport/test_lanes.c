@@ -202,6 +202,27 @@ TEST(lanes, routes_reconnect_with_the_control_connection)
     pair_destroy(pair);
 }
 
+/* With a short idle timeout, a stall may also close the control connection, and lose a frame. */
+SLOW_TEST(lanes, unused_route_is_closed_until_its_next_frame)
+{
+    struct pair pair = pair_create(&(struct transport_limits){.idle_ms = 500});
+    const struct lane *receiving = &pair.receiver->transport->lanes[1];
+    open_route(pair, 1);
+
+    for (int waited_ms = 0; link_of(pair, 1)->connection != 0; waited_ms++) {
+        CHECK(waited_ms < 60000);
+        (void)usleep(1000);
+    }
+    uint64_t before = receiving->frames_received;
+    for (int waited_ms = 0; receiving->frames_received < before + 2; waited_ms++) {
+        CHECK(waited_ms < 60000);
+        enum pyr_err err = send_on_lane(pair, 1, 100);
+        CHECK(err == PYR_OK || err == PYR_ERR_CLOSED);
+        (void)usleep(1000);
+    }
+    pair_destroy(pair);
+}
+
 /* While memory is short, the queues of all shards to a stuck peer hold no more than one may. */
 TEST(lanes, divide_the_send_queue_limit_when_memory_is_short)
 {
