@@ -264,6 +264,7 @@ struct consensus_progress {
     /* Batches for this follower are being read; a SENT event will report the result. */
     bool is_reading;
     uint64_t last_activity_ns; /* Time of the last request or response. */
+    uint64_t sent_ns;          /* When batches were last sent. */
     uint64_t bytes;            /* Total bytes in flight. */
     /* The follower has the leader's log up to this offset, possibly unsynced; 0 if not reported. */
     int64_t buffered;

@@ -397,6 +397,11 @@ void leader_continue_transfer(struct consensus *consensus, uint64_t now_ns);
 /** Reset the progress of all followers for a new epoch. */
 void progress_reset_all(struct consensus *consensus, uint64_t now_ns);
 
+/** Allow one more message to each follower that has the maximum in flight, if the last one was sent
+ * a sixteenth of its round trip ago. Otherwise a steady stream of appends would use up all messages
+ * at the start of each round trip, and the remaining appends would wait for its end. */
+void progress_pace(struct consensus *consensus, uint64_t now_ns);
+
 /** Send each follower as much as its window allows. */
 void progress_send(struct consensus *consensus);
 

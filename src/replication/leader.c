@@ -111,6 +111,7 @@ void leader_on_appended(struct consensus *consensus, const struct consensus_even
         consensus_record_durable(consensus, event->durable, EPOCH_NONE);
         leader_on_durable(consensus);
     }
+    progress_pace(consensus, event->now_ns);
     progress_send(consensus);
 }
 

@@ -9,9 +9,10 @@
  * small message.
  *
  * Once a probe succeeds, the leader streams batches, with up to REPLICA_IN_FLIGHT_MAX messages and
- * REPLICA_WINDOW_BYTES in flight. Each message holds batches of a single epoch, so that the
- * follower can maintain its epoch cache. Acknowledgements are cumulative, so the next one makes up
- * for a lost one. Lost batches are detected by probing again after a timeout.
+ * REPLICA_WINDOW_BYTES in flight. Further messages are spaced out over the round trip. Each message
+ * holds batches of a single epoch, so that the follower can maintain its epoch cache.
+ * Acknowledgements are cumulative, so the next one makes up for a lost one. Lost batches are
+ * detected by probing again after a timeout.
  *
  * Within an epoch, a follower's matched offset only increases, so delayed and duplicate responses
  * are harmless.
@@ -241,6 +242,28 @@ void progress_send(struct consensus *consensus)
     }
 }
 
+/* Free a slot by tracking the two oldest messages in flight as one. */
+static void merge_oldest_inflight(struct consensus_progress *progress)
+{
+    uint32_t second = (progress->inflight_first + 1) % REPLICA_IN_FLIGHT_MAX;
+
+    progress->inflight[second].bytes += progress->inflight[progress->inflight_first].bytes;
+    progress->inflight_first = second;
+    progress->inflight_count--;
+}
+
+void progress_pace(struct consensus *consensus, uint64_t now_ns)
+{
+    for (int32_t member = 0; member < consensus->peer_count; member++) {
+        struct consensus_progress *progress = &consensus->progress[member];
+        bool is_full = progress->inflight_count == REPLICA_IN_FLIGHT_MAX;
+        if (is_full && progress->has_ack_latency &&
+            now_ns > progress->sent_ns + progress->ack_latency_ns / REPLICA_IN_FLIGHT_MAX) {
+            merge_oldest_inflight(progress);
+        }
+    }
+}
+
 static void record_sent(struct consensus *consensus,
                         int32_t member,
                         const struct consensus_event *event)
@@ -267,6 +290,7 @@ static void record_sent(struct consensus *consensus,
     progress->inflight_count++;
     progress->bytes += event->bytes;
     progress->next = event->offset_end;
+    progress->sent_ns = event->now_ns;
     slow_disk_on_sent(progress, event->offset_end, event->now_ns);
     if (!is_fully_sent(consensus, progress)) {
         send_to_peer(consensus, member);
