@@ -92,6 +92,9 @@ void broker_on_peer_frame(struct broker_shard *broker, const struct broker_frame
     case WIRE_HEARTBEAT_RESPONSE:
         heartbeat_on_response(broker, &message);
         break;
+    case WIRE_RENEWAL:
+        heartbeat_on_renewal(broker, &message);
+        break;
     case WIRE_LEADERS:
         leaders_on_message(broker, &message);
         break;

@@ -269,6 +269,42 @@ void heartbeats_out_build(struct heartbeats_out *out,
     *ret_heartbeat = heartbeat;
 }
 
+uint64_t heartbeats_out_settled_ns(const struct heartbeats_out *out)
+{
+    return out->acked_version == out->version && !out->has_exceptions ? out->confirmed_ns : 0;
+}
+
+bool heartbeats_out_renew(struct heartbeats_out *out,
+                          uint64_t now_ns,
+                          struct wire_renewal *ret_renewal)
+{
+    if (out->acked_sequence != out->sequence || heartbeats_out_settled_ns(out) == 0) {
+        return false;
+    }
+    out->renewal_sequence = ++out->sequence;
+    out->renewal_ns = now_ns;
+    *ret_renewal = (struct wire_renewal){.turn = (uint32_t)out->sequence};
+    return true;
+}
+
+bool heartbeats_out_expand(const struct heartbeats_out *out,
+                           const struct wire_renewal *renewal,
+                           struct wire_heartbeat_response *ret_response)
+{
+    if (renewal->turn != (uint32_t)out->renewal_sequence) {
+        return false;
+    }
+    /* If another version was acknowledged since the renewal, this response is stale (BEA-3). */
+    *ret_response = (struct wire_heartbeat_response){.list_version = out->acked_version,
+                                                     .turn = out->renewal_sequence};
+    return true;
+}
+
+uint64_t heartbeats_out_sequence(const struct heartbeats_out *out)
+{
+    return out->sequence;
+}
+
 /* Free the rows whose removal the peer has acknowledged since version @before of the list. */
 static void free_acked_removals(struct heartbeats_out *out, uint64_t before)
 {
@@ -300,7 +336,9 @@ bool heartbeats_out_on_response(struct heartbeats_out *out,
     out->responses++;
     out->acked_version = response->list_version;
     out->covered = out->acked_version >= out->whole_first ? out->acked_version : out->covered;
-    out->confirmed_ns = response->sent_ns;
+    out->confirmed_ns =
+        response->turn == out->renewal_sequence ? out->renewal_ns : response->sent_ns;
+    out->has_exceptions = response->exception_count > 0;
     free_acked_removals(out, before);
     for (uint32_t index = 0; index < response->exception_count; index++) {
         uint32_t number = find(out, &response->exceptions[index].log);
@@ -464,6 +502,26 @@ enum pyr_err heartbeats_in_apply(struct heartbeats_in *in,
     }
     in->version = heartbeat->list_version; /* BEA-1 */
     return PYR_OK;
+}
+
+bool heartbeats_in_expand(const struct heartbeats_in *in,
+                          const struct wire_renewal *renewal,
+                          struct wire_heartbeat *ret_heartbeat)
+{
+    uint64_t turn = in->sequence + 1;
+
+    if (in->version == 0 || renewal->turn != (uint32_t)turn) {
+        return false;
+    }
+    *ret_heartbeat = (struct wire_heartbeat){.list_version = in->version,
+                                             .list_before = in->version,
+                                             .turn = turn};
+    return true;
+}
+
+uint64_t heartbeats_in_last_ns(const struct heartbeats_in *in)
+{
+    return in->heard_ns;
 }
 
 void heartbeats_in_follow(struct heartbeats_in *in,

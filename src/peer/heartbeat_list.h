@@ -22,6 +22,10 @@
  * confirms the leader's lease on all remaining logs, as of the heartbeat's send time, provided that
  * the acknowledged list already has the log's current epoch.
  *
+ * Once the peer has acknowledged the last heartbeat and the whole list, the sender may repeat that
+ * heartbeat as a "renewal", which holds only the next sequence number. The receiver ignores a
+ * renewal unless the previous heartbeat was the last that it applied, so both mean the same list.
+ *
  * A heartbeat that changes nothing for a log is not passed to that log's replica, so the replica
  * must itself look up when the last heartbeat arrived or was confirmed. A follower calls
  * heartbeats_in_heard when its timer expires and before granting a PREVOTE or VOTE; skipping that
@@ -79,6 +83,9 @@ struct heartbeats_out {
     uint64_t responses;
     uint64_t acked_sequence;
     uint64_t confirmed_ns;           /* Send time of the last acknowledged heartbeat. */
+    bool has_exceptions;             /* The last response listed any. */
+    uint64_t renewal_sequence;       /* The sequence number of the last renewal, */
+    uint64_t renewal_ns;             /* and its send time. */
     struct log_map row_index;        /* Maps a log id to its row index. */
     struct heartbeats_out_row *rows; /* Row 0 is the list's sentinel. */
     uint32_t row_count;              /* Length of `rows`, including free rows and the sentinel. */
@@ -114,6 +121,23 @@ void heartbeats_out_build(struct heartbeats_out *out,
                           struct wire_leadership_end *unleds,
                           uint32_t count_max,
                           struct wire_heartbeat *ret_heartbeat);
+
+/** Return the send time of the last heartbeat that the peer has confirmed, if it has the current
+ * list and no exceptions. Otherwise return 0. */
+uint64_t heartbeats_out_settled_ns(const struct heartbeats_out *out);
+
+/** Build the next heartbeat as a renewal. Return false if a whole heartbeat is needed. */
+bool heartbeats_out_renew(struct heartbeats_out *out,
+                          uint64_t now_ns,
+                          struct wire_renewal *ret_renewal);
+
+/** Turn the response @renewal into a whole one. Return false if it is not for the last renewal. */
+bool heartbeats_out_expand(const struct heartbeats_out *out,
+                           const struct wire_renewal *renewal,
+                           struct wire_heartbeat_response *ret_response);
+
+/** Return the sequence number of the last heartbeat that was built. */
+uint64_t heartbeats_out_sequence(const struct heartbeats_out *out);
 
 /** Process the heartbeat @response. Return false if it is stale. Otherwise the caller must notify
  * the local replica of each log in response->exceptions (the logs for which the peer does not
@@ -181,6 +205,15 @@ MUST_CHECK enum pyr_err heartbeats_in_apply(struct heartbeats_in *in,
                                             uint64_t now_ns,
                                             bool *ret_is_new,
                                             struct pyr_error *reterr);
+
+/** Turn @renewal into the heartbeat that it repeats, without a send time. Return false if it must
+ * be ignored. */
+bool heartbeats_in_expand(const struct heartbeats_in *in,
+                          const struct wire_renewal *renewal,
+                          struct wire_heartbeat *ret_heartbeat);
+
+/** Return when the last heartbeat arrived, or 0. */
+uint64_t heartbeats_in_last_ns(const struct heartbeats_in *in);
 
 /** Record whether the local replica of @log accepts the peer as its leader in @epoch. @promise is
  * that replica's persisted current epoch (Raft's currentTerm). Call this when the peer first claims

@@ -52,3 +52,10 @@ uint64_t quorum_lease_since_ns(const struct quorum_set *set, const uint64_t *con
  * 0 if never. @confirmed_ns holds each voter's time of last contact: when the leader sent the last
  * heartbeat that the voter confirmed. */
 uint64_t quorum_last_contact_ns(const struct quorum_set *set, const uint64_t *confirmed_ns);
+
+/** Return how long a lease lasts. It is an eighth shorter than the election timeout @timeout_ns, to
+ * allow for clock drift. */
+static inline uint64_t quorum_lease_ns(uint64_t timeout_ns)
+{
+    return timeout_ns - timeout_ns / 8;
+}

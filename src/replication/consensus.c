@@ -11,9 +11,6 @@ enum {
     /* The random part of the election timeout doubles with each failed election, at most this many
      * times. That separates the few candidates without delaying recovery much. */
     BACK_OFF_MAX = 2,
-
-    /* A lease is shorter than the election timeout by 1/LEASE_MARGIN, to allow for clock drift. */
-    LEASE_MARGIN = 8,
 };
 
 /* -- State changes -- */
@@ -544,7 +541,7 @@ static uint64_t confirmed_since_ns(const struct consensus *consensus, uint64_t o
 bool consensus_has_lease(const struct consensus *consensus, uint64_t now_ns)
 {
     uint64_t since_ns = confirmed_since_ns(consensus, now_ns);
-    uint64_t length_ns = consensus->timeout_ns - consensus->timeout_ns / LEASE_MARGIN;
+    uint64_t length_ns = quorum_lease_ns(consensus->timeout_ns);
     return since_ns > 0 && !consensus->leadership.has_sent_timeout_now &&
            now_ns < since_ns + length_ns;
 }

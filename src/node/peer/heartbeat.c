@@ -4,6 +4,7 @@
 #include "base/divisor.h"
 #include "node/peer/leaders.h"
 #include "node/peer/node_heartbeat.h"
+#include "quorum/lease.h"
 
 /* A heartbeat is built in a buffer with two halves: one lists the logs that this shard leads, the
  * other those that it no longer leads. */
@@ -13,21 +14,26 @@ enum { ROWS_MAX = BROKER_ROWS_BYTES / 2 / sizeof(struct wire_leadership) };
  * the leader). Each heartbeat or response runs the replicas of at most this many, in rotation. */
 enum { EXCEPTIONS_PER_HEARTBEAT = 512 };
 
-/* Responses are not deferred for this many election timeouts after a late heartbeat. */
-enum { STEADY_TIMEOUTS = 4 };
-
 /* A shard checks at most once in this many election timeouts which heartbeats it can stop. */
 enum { RECOUNT_TIMEOUTS = 4 };
 
-/* An idle node may delay a heartbeat response to send it with its own next heartbeat, but only if
- * the election timeout is at least SPARE_HEARTBEATS heartbeat intervals. Every RTT_SAMPLE_PERIOD-th
- * heartbeat of shard 0 is timed, to measure the round trip. */
-enum { SPARE_HEARTBEATS = 5, RTT_SAMPLE_PERIOD = 16 };
+/* Every RTT_SAMPLE_PERIOD-th heartbeat of shard 0 is timed, to measure the round trip. */
+enum { RTT_SAMPLE_PERIOD = 64 };
 
-/* Return whether all recent heartbeats were on time. */
-static bool is_steady(const struct broker_shard *broker)
+/* Even an idle shard sends this many heartbeats within the silence timeout. */
+enum { HEARTBEATS_PER_SILENCE = 4 };
+
+/* Return the time between the heartbeats of an idle shard, if a response takes @response_ns. It is
+ * a multiple of the heartbeat interval, and lets each response arrive before the lease ends. */
+static uint64_t idle_interval_ns(const struct broker_node *node, uint64_t response_ns)
 {
-    return broker->now_ns > broker->heartbeats.late_ns + STEADY_TIMEOUTS * broker->node->timeout_ns;
+    uint64_t lease_ns = quorum_lease_ns(node->timeout_ns);
+    uint64_t jitter_ns = node->heartbeat_ns / 16;
+    uint64_t silence_ns = node->timeout_ns + node->silence_grace_ns;
+    uint64_t interval_ns = lease_ns - MIN(response_ns + jitter_ns, lease_ns);
+
+    interval_ns = MIN(interval_ns, silence_ns / HEARTBEATS_PER_SILENCE);
+    return MAX(interval_ns / node->heartbeat_ns, 1) * node->heartbeat_ns;
 }
 
 /* -- Per-peer-shard state -- */
@@ -135,7 +141,8 @@ uint64_t heartbeats_heard_ns(void *ctx, const struct replica_id *leader, int32_t
     const struct heartbeat_pair *pair = pair_of(hosted, peer);
     uint64_t now_ns = io_now_mono_ns(broker->io);
     if (!heartbeats_in_heard(&pair->in, &hosted->id, &heard) || heard.epoch != epoch) {
-        if (now_ns < pair->heard_ns + 2 * broker->node->heartbeat_ns) {
+        uint64_t next_ns = pair->heard_ns + idle_interval_ns(broker->node, 0);
+        if (now_ns < next_ns + broker->node->heartbeat_ns) {
             return 0;
         }
         /* The leader may have stalled between its election and its next heartbeat. */
@@ -181,6 +188,14 @@ bool heartbeats_are_watched(void *ctx)
     struct heartbeats_heard heard;
     return !pair->is_late && heartbeats_in_heard(&pair->in, &hosted->id, &heard) &&
            heard.epoch == status.epoch;
+}
+
+bool heartbeats_are_arriving(const struct broker_shard *broker, const struct peer *peer)
+{
+    ASSERT(broker->index == 0);
+
+    return peer->pairs &&
+           broker->now_ns < heartbeats_in_last_ns(&peer->pairs[0].in) + broker->node->timeout_ns;
 }
 
 /* -- List updates -- */
@@ -334,7 +349,6 @@ bool heartbeat_add_peer(struct broker_shard *broker, struct peer *peer)
         heartbeats_in_init(&pair->in, broker->io);
         pair_reset_timeout(broker, pair);
     }
-    broker->heartbeats.late_ns = broker->now_ns;
     wake_replicas(broker, peer);
     for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
         share_with_members(one, false);
@@ -386,30 +400,40 @@ static void heartbeat_send(struct broker_shard *broker,
     struct wire_message message = {.kind = WIRE_HEARTBEAT,
                                    .shard = pair->shard,
                                    .correlation = broker->index};
-    heartbeats_out_build(&pair->out, broker->now_ns, leds, unleds, ROWS_MAX, &message.as.heartbeat);
-    send_to_peer(broker, peer, &message, is_timed(broker->index, message.as.heartbeat.turn));
+    bool is_urgent = is_timed(broker->index, heartbeats_out_sequence(&pair->out) + 1);
+
+    if (!is_urgent && heartbeats_out_renew(&pair->out, broker->now_ns, &message.as.renewal)) {
+        message.kind = WIRE_RENEWAL;
+    } else {
+        heartbeats_out_build(&pair->out, broker->now_ns, leds, unleds, ROWS_MAX,
+                             &message.as.heartbeat);
+    }
+    pair->sent_ns = broker->now_ns;
+    send_to_peer(broker, peer, &message, is_urgent);
 }
 
-/* Respond to the last heartbeat from a shard of @peer, if a response is pending in @pair. The
- * response lists the logs for which this shard does not accept @peer as leader. */
+/* Respond to @heartbeat from a shard of @peer, with the logs for which this shard does not accept
+ * @peer as leader. If there are none, a renewal gets a renewal in response. */
 static void send_response(struct broker_shard *broker,
                           const struct peer *peer,
-                          struct heartbeat_pair *pair)
+                          struct heartbeat_pair *pair,
+                          const struct wire_heartbeat *heartbeat,
+                          bool is_renewal)
 {
     struct wire_heartbeat_rejection *exceptions = (void *)broker->rows;
-    const struct wire_heartbeat heartbeat = {.turn = pair->deferred_sequence,
-                                             .sent_ns = pair->deferred_sent_ns};
-
-    if (pair->deferred_sequence == 0) {
-        return;
-    }
-    pair->deferred_sequence = 0;
     struct wire_message reply = {.kind = WIRE_HEARTBEAT_RESPONSE,
                                  .shard = pair->shard,
                                  .correlation = broker->index};
-    heartbeats_in_build_response(&pair->in, &heartbeat, exceptions, ROWS_MAX,
-                                 &reply.as.heartbeat_response);
-    send_to_peer(broker, peer, &reply, is_timed(pair->shard, heartbeat.turn));
+
+    if (is_renewal && pair->in.exception_count == 0) { /* BEA-2 */
+        reply.kind = WIRE_RENEWAL;
+        reply.as.renewal =
+            (struct wire_renewal){.is_response = true, .turn = (uint32_t)heartbeat->turn};
+    } else {
+        heartbeats_in_build_response(&pair->in, heartbeat, exceptions, ROWS_MAX,
+                                     &reply.as.heartbeat_response);
+    }
+    send_to_peer(broker, peer, &reply, is_timed(pair->shard, heartbeat->turn));
 }
 
 static bool sends_heartbeats(const struct heartbeat_pair *pair)
@@ -417,20 +441,35 @@ static bool sends_heartbeats(const struct heartbeat_pair *pair)
     return pair->is_shared || !heartbeats_out_is_finished(&pair->out);
 }
 
-/* Return whether the response to @heartbeat can wait for the next outgoing heartbeat. */
-static bool can_defer_response(const struct broker_shard *broker,
-                               const struct heartbeat_pair *pair,
-                               const struct wire_heartbeat *heartbeat)
+/* Return whether this shard has nothing to report to the other shard of @pair. */
+static bool is_quiet(const struct broker_shard *broker, const struct heartbeat_pair *pair)
+{
+    return broker->heartbeats.is_idle && heartbeats_out_settled_ns(&pair->out) > 0;
+}
+
+/* Of two idle nodes, the one with the higher id sends its heartbeats with its responses. */
+static bool answers_with_heartbeat(const struct broker_shard *broker, const struct peer *peer)
+{
+    return broker->node->self.node.value > peer->member.node.value;
+}
+
+static bool is_heartbeat_due(const struct broker_shard *broker,
+                             const struct peer *peer,
+                             const struct heartbeat_pair *pair)
 {
     const struct broker_node *node = broker->node;
 
-    bool is_news = heartbeat->is_full || heartbeat->list_before != heartbeat->list_version ||
-                   heartbeat->list_version != pair->in.version || pair->in.exception_count > 0;
-    bool is_idle =
-        is_steady(broker) && shard_progress(broker->shard) == broker->heartbeats.progress;
-    return !is_news && is_idle && sends_heartbeats(pair) &&
-           !is_timed(pair->shard, heartbeat->turn) &&
-           node->timeout_ns >= SPARE_HEARTBEATS * node->heartbeat_ns;
+    if (!is_quiet(broker, pair)) {
+        return true;
+    }
+    uint64_t interval_ns = idle_interval_ns(node, pair->response_ns);
+    uint64_t settled_ns = heartbeats_out_settled_ns(&pair->out);
+    uint64_t heard_ns = heartbeats_in_last_ns(&pair->in);
+    bool is_in_step = answers_with_heartbeat(broker, peer) && pair->sent_ns >= heard_ns &&
+                      broker->now_ns < heard_ns + interval_ns + node->heartbeat_ns / 8;
+    /* All shards use the same moments, so that their heartbeats fit into one message. */
+    uint64_t moment_ns = broker->now_ns - (broker->now_ns - node->start_ns) % interval_ns;
+    return !is_in_step && settled_ns < moment_ns;
 }
 
 /* Check whether the shards of @peer are alive, and send them the heartbeats that are due. */
@@ -451,8 +490,6 @@ static void peer_step(struct broker_shard *broker, struct peer *peer)
         is_monitored |= is_active;
         failure_detector_poll(&pair->detector, broker->now_ns);
         uint64_t due_ns = pair->heard_ns + tolerated_ns;
-        broker->heartbeats.late_ns =
-            is_active && broker->now_ns > due_ns ? broker->now_ns : broker->heartbeats.late_ns;
         if (broker->now_ns > due_ns) {
             due_ns += extra_wait_ns(broker, peer, pair, broker->now_ns);
         }
@@ -460,8 +497,7 @@ static void peer_step(struct broker_shard *broker, struct peer *peer)
         is_silent |= is_active && broker->now_ns > due_ns + broker->node->heartbeat_ns;
         has_changed |= is_late != pair->is_late;
         pair->is_late = is_late;
-        send_response(broker, peer, pair);
-        if (sends_heartbeats(pair)) {
+        if (sends_heartbeats(pair) && is_heartbeat_due(broker, peer, pair)) {
             heartbeat_send(broker, peer, pair);
         }
     }
@@ -485,10 +521,11 @@ void heartbeats_step(struct broker_shard *broker)
     broker->heartbeats.is_urgent = false;
     if (is_due) {
         /* All shards use the same moments, so that their heartbeats fit into one message. */
-        uint64_t late_ns =
-            node->dir->shards > 1 ? (broker->now_ns - node->start_ns) % node->heartbeat_ns : 0;
+        uint64_t late_ns = (broker->now_ns - node->start_ns) % node->heartbeat_ns;
         broker->heartbeats.due_ns = broker->now_ns + node->heartbeat_ns - late_ns;
     }
+    broker->heartbeats.is_idle = broker->heartbeats.progress == shard_progress(broker->shard) &&
+                                 list_is_empty(&broker->hosted_table.blocked);
     broker->heartbeats.progress = shard_progress(broker->shard);
     hosted_unblock(broker);
     if (broker->heartbeats.may_share_less && broker->heartbeats.recount_ns <= broker->now_ns) {
@@ -567,23 +604,22 @@ static uint32_t next_exceptions(uint32_t *cursor, uint32_t count)
     return end;
 }
 
-void heartbeat_on_request(struct broker_shard *broker, const struct wire_message *message)
+/* Handle @heartbeat, which is what @message stands for. */
+static void receive_heartbeat(struct broker_shard *broker,
+                              struct heartbeat_pair *pair,
+                              const struct wire_message *message,
+                              const struct wire_heartbeat *heartbeat)
 {
-    const struct wire_heartbeat heartbeat = message->as.heartbeat;
-    struct heartbeat_pair *pair = sender_pair(broker, message);
     const struct replica_id from = {message->sender.node, message->sender.storage};
     struct pyr_error error;
     bool is_new = false;
 
-    if (!pair) {
-        return;
-    }
     const struct peer *peer = broker_find_peer(broker, from.node);
     /* Applying this heartbeat discards the previous heartbeat's time for each log that the sender
      * no longer leads. Let this node's replicas of those logs read that time first. */
-    wake_unled_replicas(broker, &heartbeat);
+    wake_unled_replicas(broker, heartbeat);
     uint64_t version = pair->in.version;
-    if (heartbeats_in_apply(&pair->in, &heartbeat, message->sender.boot_id, broker->now_ns, &is_new,
+    if (heartbeats_in_apply(&pair->in, heartbeat, message->sender.boot_id, broker->now_ns, &is_new,
                             &error) != PYR_OK) {
         broker_log_failure(broker, "heartbeat_error", "node %d: %s", from.node.value,
                            error.message);
@@ -591,52 +627,52 @@ void heartbeat_on_request(struct broker_shard *broker, const struct wire_message
     if (!is_new) {
         return;
     }
-    wake_unled_replicas(broker, &heartbeat);
-    if (heartbeat.is_full && pair->in.version != version) {
+    wake_unled_replicas(broker, heartbeat);
+    if (heartbeat->is_full && pair->in.version != version) {
         /* A full list does not name the logs that it has dropped. */
         wake_replicas(broker, peer);
     }
     pair_reset_timeout(broker, pair);
-    for (uint32_t row = 0; row < heartbeat.led_count; row++) {
-        notify_follower(broker, &pair->in, &from, &heartbeat.leds[row]);
+    for (uint32_t row = 0; row < heartbeat->led_count; row++) {
+        notify_follower(broker, &pair->in, &from, &heartbeat->leds[row]);
     }
     uint32_t end = next_exceptions(&pair->in_cursor, pair->in.exception_count);
     for (uint32_t row = end; row > pair->in_cursor; row--) {
         const struct wire_leadership led = heartbeats_in_exception(&pair->in, row - 1);
         notify_follower(broker, &pair->in, &from, &led);
     }
-    pair->deferred_sequence = heartbeat.turn;
-    pair->deferred_sent_ns = heartbeat.sent_ns;
-    if (!can_defer_response(broker, pair, &heartbeat)) {
-        send_response(broker, peer, pair);
-    } else if (broker->node->dir->shards == 1 &&
-               broker->heartbeats.due_ns < broker->now_ns + broker->node->heartbeat_ns / 2) {
-        /* Send the only shard's own heartbeat early, since its thread is already awake. */
-        broker->heartbeats.due_ns = broker->now_ns;
+    send_response(broker, peer, pair, heartbeat, message->kind == WIRE_RENEWAL);
+    if (answers_with_heartbeat(broker, peer) && is_quiet(broker, pair) && sends_heartbeats(pair)) {
+        heartbeat_send(broker, peer, pair);
     }
 }
 
-void heartbeat_on_response(struct broker_shard *broker, const struct wire_message *message)
+/* Handle @response, which is what @message stands for. */
+static void receive_response(struct broker_shard *broker,
+                             struct heartbeat_pair *pair,
+                             const struct wire_message *message,
+                             const struct wire_heartbeat_response *response)
 {
-    const struct wire_heartbeat_response response = message->as.heartbeat_response;
-    struct heartbeat_pair *pair = sender_pair(broker, message);
-
-    if (!pair || !heartbeats_out_on_response(&pair->out, &response)) {
+    if (!heartbeats_out_on_response(&pair->out, response)) {
         return;
     }
     struct peer *peer = broker_find_peer(broker, message->sender.node);
     peer->heard_ns = broker->now_ns;
-    hosted_unblock(broker); /* Leases and read barriers depend on the response. */
+    uint64_t settled_ns = heartbeats_out_settled_ns(&pair->out);
+    if (settled_ns > 0 && settled_ns <= broker->now_ns) {
+        pair->response_ns = broker->now_ns - settled_ns;
+    }
+    hosted_unblock(broker); /* Leases and read barriers depend on the response-> */
     if (heartbeats_in_is_empty(&pair->in)) {
         /* The peer's shard may have no reason to send heartbeats, and no follower waits for any. */
         pair_reset_timeout(broker, pair);
     }
-    if (is_timed(broker->index, response.turn)) {
-        peer->round_trip_ns = broker->now_ns - response.sent_ns;
+    if (is_timed(broker->index, response->turn)) {
+        peer->round_trip_ns = broker->now_ns - response->sent_ns;
     }
-    uint32_t end = next_exceptions(&pair->out_cursor, response.exception_count);
+    uint32_t end = next_exceptions(&pair->out_cursor, response->exception_count);
     for (uint32_t row = pair->out_cursor; row < end; row++) {
-        struct hosted_partition *hosted = hosted_find(broker, &response.exceptions[row].log);
+        struct hosted_partition *hosted = hosted_find(broker, &response->exceptions[row].log);
         if (!hosted) {
             continue;
         }
@@ -645,7 +681,42 @@ void heartbeat_on_response(struct broker_shard *broker, const struct wire_messag
         const struct replica_id sender = {message->sender.node, message->sender.storage};
         const struct replica_id member = member_at(hosted, &sender);
         replica_on_heartbeat_rejected(hosted->replica, &member,
-                                      response.exceptions[row].promised_epoch);
+                                      response->exceptions[row].promised_epoch);
         replica_step(hosted->replica);
+    }
+}
+
+void heartbeat_on_request(struct broker_shard *broker, const struct wire_message *message)
+{
+    struct heartbeat_pair *pair = sender_pair(broker, message);
+
+    if (pair) {
+        receive_heartbeat(broker, pair, message, &message->as.heartbeat);
+    }
+}
+
+void heartbeat_on_response(struct broker_shard *broker, const struct wire_message *message)
+{
+    struct heartbeat_pair *pair = sender_pair(broker, message);
+
+    if (pair) {
+        receive_response(broker, pair, message, &message->as.heartbeat_response);
+    }
+}
+
+void heartbeat_on_renewal(struct broker_shard *broker, const struct wire_message *message)
+{
+    const struct wire_renewal *renewal = &message->as.renewal;
+    struct heartbeat_pair *pair = sender_pair(broker, message);
+    struct wire_heartbeat heartbeat;
+    struct wire_heartbeat_response response;
+
+    if (!pair) {
+        return;
+    }
+    if (renewal->is_response && heartbeats_out_expand(&pair->out, renewal, &response)) {
+        receive_response(broker, pair, message, &response);
+    } else if (!renewal->is_response && heartbeats_in_expand(&pair->in, renewal, &heartbeat)) {
+        receive_heartbeat(broker, pair, message, &heartbeat);
     }
 }

@@ -24,10 +24,11 @@
  * expire, because the refusal may come from a firewall while the leader is alive.
  *
  * Two optimizations keep idle nodes cheap. First, replicas poll rarely while all heartbeats are on
- * time; this module wakes them when a heartbeat is late or a leader steps down. Second, if a
- * heartbeat reports no changes, the receiver delays its response and sends it with its own next
- * heartbeat. The delay cannot extend the leader's lease, which counts from the time when the leader
- * sent its heartbeat.
+ * time; this module wakes them when a heartbeat is late or a leader steps down. Second, an idle
+ * shard with nothing to report skips heartbeats for as long as its leases last, and sends the
+ * others as renewals. One of two nodes sends its own with its responses, so that two nodes exchange
+ * three messages per lease. Followers count from the last heartbeat, so this never delays an
+ * election.
  *
  * Threads: the shard's thread only. Memory: one list entry per log in each direction.
  */
@@ -44,16 +45,14 @@ struct heartbeat_pair {
     struct heartbeats_out out;
     struct heartbeats_in in;
     struct failure_detector detector;
-    uint64_t heard_ns; /* When the peer shard's last heartbeat arrived. */
-    bool is_shared;    /* Both shards have a member of the same log, or had one until recently. */
-    bool is_late;      /* Followers of the peer shard are about to time out, or have. */
+    uint64_t heard_ns;    /* When the peer shard's last heartbeat arrived. */
+    uint64_t response_ns; /* How long the last response took, with its waits in the outboxes. */
+    uint64_t sent_ns;     /* When this shard sent its last heartbeat. */
+    bool is_shared; /* Both shards have a member of the same log, or had one until recently. */
+    bool is_late;   /* Followers of the peer shard are about to time out, or have. */
     /* Positions of the rotations through this shard's exceptions and those of the peer. */
     uint32_t in_cursor;
     uint32_t out_cursor;
-    /* Sequence number of the heartbeat whose response is deferred; 0 if none. */
-    uint64_t deferred_sequence;
-    /* Send time of the received heartbeat that this shard has not responded to yet. */
-    uint64_t deferred_sent_ns;
 };
 
 /* The state of a replica when the heartbeats to all peers were last updated. */
@@ -65,11 +64,11 @@ struct hosted_heartbeat {
 /* When a shard sends heartbeats, and to whom. */
 struct shard_heartbeats {
     uint64_t due_ns;
-    bool is_urgent;             /* Send heartbeats now, in addition to those at `due_ns`. */
-    uint64_t progress;          /* shard_progress() at the last heartbeat; shows an idle shard. */
+    bool is_urgent;    /* Send heartbeats now, in addition to those at `due_ns`. */
+    uint64_t progress; /* shard_progress() at the last heartbeat; shows an idle shard. */
+    bool is_idle; /* The shard made no progress in the last interval, and no request is blocked. */
     bool may_share_less;        /* A replica has closed, or its members have changed. */
     uint64_t recount_ns;        /* The earliest time to look for heartbeats that can stop. */
-    uint64_t late_ns;           /* When a peer last sent a late heartbeat or reconnected. */
     int64_t metadata_committed; /* The last commit offset for which the controller sent early. */
 };
 
@@ -94,6 +93,12 @@ void heartbeat_on_request(struct broker_shard *broker, const struct wire_message
 
 /** Handle a heartbeat response. */
 void heartbeat_on_response(struct broker_shard *broker, const struct wire_message *message);
+
+/** Handle a renewal, which is the short form of a heartbeat or of its response. */
+void heartbeat_on_renewal(struct broker_shard *broker, const struct wire_message *message);
+
+/** Return whether this shard has recently responded to a heartbeat from shard 0 of @peer. */
+bool heartbeats_are_arriving(const struct broker_shard *broker, const struct peer *peer);
 
 /** Return when a heartbeat last said that @leader leads the hosted partition @ctx in @epoch.
  * Implements replica_options.heard_ns. */

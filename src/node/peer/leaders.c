@@ -16,6 +16,7 @@
 /* These times are in election timeouts. */
 enum {
     IDLE_TIMEOUTS = 2,    /* A peer gets a message at least this often. */
+    QUIET_TIMEOUTS = 16,  /* Replaces IDLE_TIMEOUTS for a quiet link; see is_empty_message_due. */
     SILENT_TIMEOUTS = 2,  /* Election timeouts from suspecting a peer to declaring it dead. */
     DEPOSED_TIMEOUTS = 6, /* See deposed_ns. */
 };
@@ -63,7 +64,8 @@ struct link {
     /* Sending. */
     uint64_t sent;
     uint8_t disk_state;   /* The state that the peer was last told. */
-    uint64_t idle_ns;     /* When an empty message is due. */
+    uint64_t sent_ns;     /* When the last message was sent. */
+    uint32_t empty_count; /* Empty messages that were sent in a row. */
     bool is_listing;      /* A full list is being sent. */
     struct log_id cursor; /* Resume sending the leader list after this log; 0 at first. */
 };
@@ -249,7 +251,8 @@ static void rows_send(struct broker_shard *broker, uint32_t index, struct wire_l
         /* Ask again if the request is lost. */
         link->request_ns = broker->now_ns + timeouts_ns(broker, 1);
     }
-    link->idle_ns = broker->now_ns + timeouts_ns(broker, IDLE_TIMEOUTS);
+    link->sent_ns = broker->now_ns;
+    link->empty_count = 0;
     broker_send(broker, broker->peers[index].member.node, BROKER_PRIORITY_ACK,
                 &(struct wire_message){.kind = WIRE_LEADERS, .as.leaders = body});
 }
@@ -433,6 +436,20 @@ const uint8_t *leaders_listed_peers(const struct broker_shard *broker)
     return broker->leaders->listed_peers;
 }
 
+/* An empty message shows the peer with @index that this node is up, and that it has missed no
+ * report. The first few do the latter, and the responses to its heartbeats also do the former. */
+static bool is_empty_message_due(const struct broker_shard *broker, uint32_t index)
+{
+    enum { EMPTY_MESSAGES_MIN = 4 };
+
+    const struct link *link = &broker->leaders->links[index];
+    bool is_quiet = link->empty_count >= EMPTY_MESSAGES_MIN &&
+                    heartbeats_are_arriving(broker, &broker->peers[index]);
+    uint64_t interval_ns = timeouts_ns(broker, is_quiet ? QUIET_TIMEOUTS : IDLE_TIMEOUTS);
+
+    return link->sent == 0 || broker->now_ns >= link->sent_ns + interval_ns;
+}
+
 bool leaders_step(struct broker_shard *broker)
 {
     struct leader_table *table = broker->leaders;
@@ -443,14 +460,18 @@ bool leaders_step(struct broker_shard *broker)
         return false;
     }
     for (uint32_t index = 0; index < broker->peer_count; index++) {
-        const struct link *link = &table->links[index];
+        struct link *link = &table->links[index];
         link_update(broker, index);
         bool wants_list = link->request_ns != 0 && link->request_ns <= broker->now_ns;
         if (link->is_listing) {
             send_page(broker, index);
-        } else if ((link->is_alive && wants_list) || link->idle_ns <= broker->now_ns ||
+        } else if ((link->is_alive && wants_list) ||
                    link->disk_state != broker->node->disk->states[broker->node->self.node.value]) {
             rows_send(broker, index, (struct wire_leaders){0});
+        } else if (is_empty_message_due(broker, index)) {
+            uint32_t empty_count = link->empty_count + 1;
+            rows_send(broker, index, (struct wire_leaders){0});
+            link->empty_count = empty_count;
         }
         has_more |= link->is_listing;
     }

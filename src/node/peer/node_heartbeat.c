@@ -8,9 +8,35 @@ enum { WAIT_DIVISOR = 16 };
 
 struct heartbeat_part {
     struct heartbeat_part *next;
+    struct wire_renewal_part renewal; /* Used if `bytes` is 0. */
     size_t bytes;
     uint8_t frame[];
 };
+
+ASSERT_STATIC(STORE_SHARDS_MAX <= UINT8_MAX, "a renewal has one byte for a shard number");
+
+/* Return a part that holds @message, or NULL if it is too large or memory is short. */
+static struct heartbeat_part *make_part(struct io *io, const struct wire_message *message)
+{
+    bool is_renewal = message->kind == WIRE_RENEWAL;
+    size_t bytes = is_renewal ? 0 : wire_head_bytes(message);
+    if (bytes > WIRE_HEARTBEAT_PART_BYTES_MAX) {
+        return NULL;
+    }
+    struct heartbeat_part *part =
+        io_alloc(io, sizeof *part + bytes, _Alignof(struct heartbeat_part));
+    if (part && is_renewal) {
+        part->renewal = (struct wire_renewal_part){.from_shard = (uint8_t)message->correlation,
+                                                   .to_shard = (uint8_t)message->shard,
+                                                   .is_response = message->as.renewal.is_response,
+                                                   .turn = message->as.renewal.turn};
+    } else if (part && wire_encode(message, (struct bytes_mut){part->frame, bytes}, &part->bytes,
+                                   NULL) != PYR_OK) {
+        io_free(io, part);
+        return NULL;
+    }
+    return part;
+}
 
 void node_heartbeat_add(struct broker_shard *broker,
                         const struct peer *peer,
@@ -18,14 +44,8 @@ void node_heartbeat_add(struct broker_shard *broker,
 {
     const struct broker_node *node = broker->node;
     broker_set_sender(broker, peer, message);
-    size_t bytes = wire_head_bytes(message);
-    bool can_wait = bytes <= WIRE_HEARTBEAT_PART_BYTES_MAX;
-    struct heartbeat_part *part =
-        can_wait ? io_alloc_raw(broker->io, sizeof *part + bytes, _Alignof(struct heartbeat_part))
-                 : NULL;
-    if (!part || wire_encode(message, (struct bytes_mut){part->frame, bytes}, &part->bytes, NULL) !=
-                     PYR_OK) {
-        io_free(broker->io, part);
+    struct heartbeat_part *part = make_part(broker->io, message);
+    if (!part) {
         broker_send(broker, peer->member.node, BROKER_PRIORITY_LIVE, message);
         return;
     }
@@ -72,19 +92,22 @@ static void send_parts(struct broker_shard *broker,
                        struct node_id to,
                        const struct heartbeat_part *part)
 {
-    struct wire_heartbeat_part *rows = (struct wire_heartbeat_part *)(void *)broker->rows;
+    struct wire_heartbeat_part *parts = (struct wire_heartbeat_part *)(void *)broker->rows;
+    struct wire_renewal_part *renewals = (void *)(parts + WIRE_HEARTBEAT_PARTS_MAX);
     const struct peer *peer = broker_find_peer(broker, to);
 
     /* Another shard may have seen the peer's handshake first. The parts then count as lost. */
     while (part && peer) {
-        uint32_t count = 0;
-        for (; part && count < WIRE_HEARTBEAT_PARTS_MAX; part = part->next) {
-            rows[count++].frame = (struct bytes){part->frame, part->bytes};
+        struct wire_node_heartbeat body = {.parts = parts, .renewals = renewals};
+        for (int count = 0; part && count < WIRE_HEARTBEAT_PARTS_MAX; count++, part = part->next) {
+            if (part->bytes == 0) {
+                renewals[body.renewal_count++] = part->renewal;
+            } else {
+                parts[body.part_count++].frame = (struct bytes){part->frame, part->bytes};
+            }
         }
-        broker_send(
-            broker, to, BROKER_PRIORITY_LIVE,
-            &(struct wire_message){.kind = WIRE_NODE_HEARTBEAT,
-                                   .as.node_heartbeat = {.parts = rows, .part_count = count}});
+        broker_send(broker, to, BROKER_PRIORITY_LIVE,
+                    &(struct wire_message){.kind = WIRE_NODE_HEARTBEAT, .as.node_heartbeat = body});
     }
 }
 
@@ -114,17 +137,43 @@ void node_heartbeat_close(struct broker_shard *broker)
     }
 }
 
+/* Encode @part of the node heartbeat @outer as a frame of its own. */
+static enum pyr_err encode_renewal(const struct wire_message *outer,
+                                   const struct wire_renewal_part *part,
+                                   struct bytes_mut out,
+                                   size_t *ret_bytes,
+                                   struct pyr_error *reterr)
+{
+    const struct wire_message message = {
+        .kind = WIRE_RENEWAL,
+        .version = outer->version,
+        .sender = outer->sender,
+        .shard = part->to_shard,
+        .correlation = part->from_shard,
+        .as.renewal = {.is_response = part->is_response, .turn = part->turn}};
+
+    return wire_encode(&message, out, ret_bytes, reterr);
+}
+
 enum pyr_err node_heartbeat_split(struct bytes frame,
                                   void (*deliver)(void *ctx, uint32_t shard, struct bytes part),
                                   void *ctx,
                                   struct pyr_error *reterr)
 {
     _Alignas(max_align_t)
-        uint8_t memory[WIRE_HEARTBEAT_PARTS_MAX * sizeof(struct wire_heartbeat_part)];
+        uint8_t memory[WIRE_HEARTBEAT_PARTS_MAX *
+                       (sizeof(struct wire_heartbeat_part) + sizeof(struct wire_renewal_part))];
     struct wire_arena arena = {.data = memory, .bytes = sizeof memory};
     struct wire_message message;
     TRY(wire_decode(frame, &arena, &message, reterr));
     ASSERT(message.kind == WIRE_NODE_HEARTBEAT);
+    for (uint32_t index = 0; index < message.as.node_heartbeat.renewal_count; index++) {
+        const struct wire_renewal_part *part = &message.as.node_heartbeat.renewals[index];
+        uint8_t data[FRAME_HEADER_BYTES + FRAME_SENDER_BYTES + sizeof(struct wire_renewal)];
+        size_t bytes = 0;
+        TRY(encode_renewal(&message, part, (struct bytes_mut){data, sizeof data}, &bytes, reterr));
+        deliver(ctx, part->to_shard, (struct bytes){data, bytes});
+    }
     for (uint32_t index = 0; index < message.as.node_heartbeat.part_count; index++) {
         const struct bytes bytes = message.as.node_heartbeat.parts[index].frame;
         struct frame part;

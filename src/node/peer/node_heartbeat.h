@@ -28,8 +28,8 @@ struct heartbeat_outbox {
     struct heartbeat_part *_Atomic parts[EPOCH_NODES]; /* By the peer's node id; newest first. */
 };
 
-/** Send the heartbeat or response @message with the next node heartbeat to @peer. A large message
- * is sent at once. */
+/** Send the heartbeat, response or renewal @message with the next node heartbeat to @peer. A large
+ * message is sent at once. */
 void node_heartbeat_add(struct broker_shard *broker,
                         const struct peer *peer,
                         struct wire_message *message);

@@ -16,6 +16,7 @@
 #include "features/features.h"
 #include "io/testing.h"
 #include "io/usage.h"
+#include "node/peer/node_heartbeat.h"
 #include "partition/shard/internal.h"
 #include "sim/cluster/internal.h"
 
@@ -42,6 +43,15 @@ static void buffer_release(void *ctx, const struct send_buffer *space)
     free(space->handle);
 }
 
+static void count_heartbeat(void *ctx, uint32_t shard, struct bytes part)
+{
+    struct cluster_sim *cluster = ctx;
+
+    (void)shard;
+    (void)part;
+    cluster->costs.heartbeats++;
+}
+
 static void peer_send(void *ctx,
                       struct node_id to,
                       enum broker_priority priority,
@@ -62,8 +72,8 @@ static void peer_send(void *ctx,
     }
     uint16_t kind = get_le16(space->bytes.data + 6); /* See wire/frame.h. */
     if (kind == WIRE_NODE_HEARTBEAT) {
-        cluster->costs.heartbeats +=
-            get_le32(space->bytes.data + frame_fields_at(FRAME_HAS_SENDER));
+        (void)!node_heartbeat_split((struct bytes){space->bytes.data, space->bytes.count},
+                                    count_heartbeat, cluster, NULL);
     } else if (kind == WIRE_HEARTBEAT || kind == WIRE_HEARTBEAT_RESPONSE) {
         cluster->costs.heartbeats++;
     }

@@ -90,6 +90,35 @@ static void exchange(struct pair *pair, struct msg *msg)
 
 /* -- Single scenarios -- */
 
+/* A renewal confirms a lease only if both sides still have the acknowledged list (BEA-2). */
+TEST(heartbeats, are_renewed_only_after_an_acknowledged_one)
+{
+    struct pair pair;
+    struct msg msg;
+    struct wire_renewal renewal;
+    const struct log_id log = log_of(1);
+    make_pair(&pair);
+    lead(&pair, 1, 1025, 5);
+    CHECK(!heartbeats_out_renew(&pair.out, 4000, &renewal));
+    exchange(&pair, &msg);
+
+    CHECK(heartbeats_out_renew(&pair.out, 5000, &renewal));
+    CHECK(!heartbeats_out_renew(&pair.out, 5001, &(struct wire_renewal){0}));
+    CHECK(heartbeats_in_expand(&pair.in, &renewal, &msg.heartbeat));
+    receive_heartbeat(&pair, &msg);
+    CHECK(!heartbeats_in_expand(&pair.in, &renewal, &msg.heartbeat)); /* BEA-3 */
+    CHECK(heartbeats_out_expand(&pair.out, &renewal, &msg.response));
+    CHECK(heartbeats_out_on_response(&pair.out, &msg.response));
+    CHECK_INT(heartbeats_out_confirmed_ns(&pair.out, &log, 1025), 5000);
+
+    const struct wire_renewal old = renewal;
+    CHECK(heartbeats_out_renew(&pair.out, 6000, &renewal));
+    CHECK(!heartbeats_out_expand(&pair.out, &old, &msg.response));
+    heartbeats_in_deinit(&pair.in);
+    CHECK(!heartbeats_in_expand(&pair.in, &renewal, &msg.heartbeat));
+    free_pair(&pair);
+}
+
 /* Idle logs add nothing to a heartbeat, yet stay confirmed. */
 TEST(heartbeats, are_empty_where_nothing_changes)
 {

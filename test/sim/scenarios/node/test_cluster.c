@@ -116,7 +116,8 @@ TEST(cluster_sim, idle_replicas_rarely_wake)
 }
 
 /* Of the 54 pairs of shards, 30 can share a partition. Each of those exchanges two heartbeats and
- * two responses per interval, which must be enough to keep the leader of every partition. */
+ * two responses in every other interval, which must be enough to keep the leader of every
+ * partition. */
 TEST(cluster_sim, sends_heartbeats_only_between_shards_that_can_share_a_log)
 {
     struct cluster_sim *cluster = cluster_sim_create(
@@ -131,36 +132,47 @@ TEST(cluster_sim, sends_heartbeats_only_between_shards_that_can_share_a_log)
 
     cluster_sim_run(cluster, 10 * S);
 
-    uint64_t per_interval = (cluster_sim_costs(cluster).heartbeats - before) / 100;
+    uint64_t per_interval = (cluster_sim_costs(cluster).heartbeats - before) / 50;
     CHECK(per_interval >= 119 && per_interval < 130);
     CHECK(!cluster_sim_views_differ(cluster));
     cluster_sim_destroy(cluster);
 }
 
-/* To save wakeups, an idle node sends most heartbeat responses with its own next heartbeat. That
- * delay must not count toward the reported round-trip time. */
-TEST(cluster_sim, idle_node_piggybacks_heartbeat_responses)
+static void ignore_posted_response(void *ctx, const struct wire_message *response)
 {
+    (void)ctx;
+    (void)response;
+}
+
+/* With an append every millisecond, the mean number of uncommitted ones is their latency. */
+TEST(cluster_sim, commits_a_stream_of_appends_in_one_round_trip)
+{
+    enum { ROUND_TRIP_MS = 60, APPENDS = 600 };
+
     struct cluster_sim *cluster =
-        cluster_sim_create(&(struct cluster_sim_options){.nodes = 3, .seed = 1, .link_ns = MS});
-    for (int32_t number = 0; number < 3; number++) {
-        cluster_sim_start(cluster, number);
-        cluster_sim_run(cluster, 33 * MS); /* Stagger their heartbeats. */
-    }
-    cluster_sim_run(cluster, 30 * S);
-    const struct broker_shard *broker = cluster_sim_broker(cluster, 0, 0);
-    const struct heartbeat_pair *pair = &broker->peers[0].pairs[0];
-    uint32_t waited = 0;
-    uint64_t turn = 0;
+        cluster_sim_create(&(struct cluster_sim_options){.nodes = 3,
+                                                         .seed = 1,
+                                                         .link_ns = MS / 10,
+                                                         .on_response = ignore_posted_response});
+    struct log_id log;
+    int32_t leader = -1;
+    cluster_sim_start_nodes(cluster, 3);
+    CHECK_INT(ask_create(cluster, 3, TOPIC, 1), PYR_OK);
+    cluster_sim_run(cluster, 10 * S);
+    CHECK(ask_partition(cluster, 0, TOPIC, &log, &leader));
+    cluster_sim_slow(cluster, (leader + 1) % 3, ROUND_TRIP_MS * MS / 2);
+    cluster_sim_slow(cluster, (leader + 2) % 3, ROUND_TRIP_MS * MS / 2);
+    const struct replica *replica =
+        hosted_find(cluster_sim_broker(cluster, leader, 0), &log)->replica;
+    int64_t lag_sum = 0;
 
-    for (uint64_t ns = 0; ns < 100 * broker->node->heartbeat_ns; ns += MS) {
+    for (int count = 0; count < 2 * APPENDS; count++) {
+        ask_post(cluster, leader, &log, "a");
         cluster_sim_run(cluster, MS);
-        waited += pair->deferred_sequence > turn;
-        turn = pair->deferred_sequence > turn ? pair->deferred_sequence : turn;
-        CHECK(broker->peers[0].round_trip_ns <= 4 * MS);
+        const struct replica_status status = replica_status(replica);
+        lag_sum += count < APPENDS ? 0 : status.end - status.committed;
     }
-
-    CHECK(waited > 80 && waited < 100);
+    assert_in_range(lag_sum / APPENDS, ROUND_TRIP_MS, ROUND_TRIP_MS * 11 / 10);
     cluster_sim_destroy(cluster);
 }
 

@@ -5,6 +5,7 @@
  * Covers node/peer/node_heartbeat.c.
  */
 #include "base/time_units.h"
+#include "config/keys.h"
 #include "lib/case.h"
 #include "node/peer/node_heartbeat.h"
 #include "sim/cluster/client.h"
@@ -64,6 +65,70 @@ TEST(node_heartbeat, is_one_message_per_peer_and_interval)
 {
     /* The margin is for the timed heartbeats and the LEADERS messages. */
     CHECK(count_idle_messages(WIRE_VERSION_MIN) <= NODES * (NODES - 1) * HEARTBEATS_PER_S * 5 / 4);
+}
+
+/* Start three nodes with default settings, two shards each, and 100 partitions. */
+static struct cluster_sim *start_idle_cluster(uint64_t seed, uint64_t link_ns)
+{
+    static struct config_loaded defaults;
+    struct config_target target = config_init(&defaults);
+    config_defaults(&target);
+    struct cluster_sim *cluster =
+        cluster_sim_create(&(struct cluster_sim_options){.nodes = NODES,
+                                                         .seed = seed,
+                                                         .link_ns = link_ns,
+                                                         .shards = {2, 2, 2},
+                                                         .silence_grace_ns = 1,
+                                                         .reads_bursts = true,
+                                                         .config = &defaults.config});
+    struct wire_message create = {.kind = WIRE_TOPIC_CREATE,
+                                  .as.topic_create = {.name = ask_text(ASK_TOPIC),
+                                                      .partition_count = 100,
+                                                      .timeout_ms = 5000}};
+    for (int32_t number = 0; number < NODES; number++) {
+        cluster_sim_start(cluster, number);
+        cluster_sim_run(cluster, (seed * 7 + 10) * NS_PER_MS); /* Stagger their heartbeats. */
+    }
+    CHECK_INT(ask_topic_change(cluster, NODES, &create), PYR_OK);
+    cluster_sim_run(cluster, 20 * NS_PER_S);
+    return cluster;
+}
+
+/* Each message is a TCP packet, which another one acknowledges. The keepalives of the control
+ * connections add 0.04 GB. */
+TEST(node_heartbeat, takes_less_than_a_gigabyte_a_day_in_an_idle_cluster)
+{
+    enum { SECONDS = 40, PACKET_HEADER_BYTES = 52 };
+
+    struct cluster_sim *cluster = start_idle_cluster(1, NS_PER_MS / 5);
+    const struct cluster_sim_costs before = cluster_sim_costs(cluster);
+    cluster_sim_run(cluster, SECONDS * NS_PER_S);
+    const struct cluster_sim_costs after = cluster_sim_costs(cluster);
+
+    uint64_t bytes = after.message_bytes - before.message_bytes +
+                     (after.messages - before.messages) * 2 * PACKET_HEADER_BYTES;
+    assert_in_range(bytes * (24 * 3600 / SECONDS), 0, 960000000);
+    CHECK(cluster_sim_broker(cluster, 0, 0)->peers[0].round_trip_ns < NS_PER_MS);
+    cluster_sim_destroy(cluster);
+}
+
+TEST(node_heartbeat, keeps_the_leases_of_an_idle_cluster_at_any_distance)
+{
+    const uint64_t links_ns[] = {NS_PER_MS / 5, 10 * NS_PER_MS};
+
+    for (size_t index = 0; index < COUNT_OF(links_ns); index++) {
+        struct cluster_sim *cluster = start_idle_cluster(2, links_ns[index]);
+        const struct hosted_partition *leader = cluster_sim_broker(cluster, 0, 1)->all;
+        while (!replica_leads(leader->replica, NULL)) {
+            leader = leader->all_next;
+        }
+        for (int ms = 0; ms < 2000; ms++) {
+            cluster_sim_run(cluster, NS_PER_MS);
+            cluster_sim_wake(cluster, 0);
+            CHECK(replica_lease_holds(leader->replica));
+        }
+        cluster_sim_destroy(cluster);
+    }
 }
 
 /* The shard stalls while it is the one that should send the outbox. */
