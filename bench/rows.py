@@ -30,8 +30,9 @@ A target is a list of conditions joined by " and ", each with a name (value, rat
 comparison and a number. Without a name, it applies to the ratio if there is one, otherwise to the value. Latencies are in
 microseconds.
 """
+from cluster.links import LATENCY_LOADS
 from cluster.nodes import READ_RECORDS
-from common.programs import LOAD, SQL, TAIL, TCP
+from common.programs import LINKS, LOAD, SQL, TAIL, TCP
 from tables.sql import QUERIES
 
 
@@ -360,3 +361,7 @@ ROWS += on_disk("D3", "10 records/s of 200 B", ("card", "trickle", False), {PER_
 ROWS += on_disk("D3", "the same with a sync interval", ("card", "trickle", True), {PER_DAY: "value<=0.6"}, dict.fromkeys(UNSYNCED_SIDES, "every 10 s"))
 ROWS += on_disk("D3", "ten idle consumers", ("card", "idle"), {PER_DAY: "value<=0.1"}, UNSYNCED_SIDES)
 ROWS += on_disk("D4", "a fifth of its rate with retention", ("card", "paced"), {"p99": "ratio<=5"})
+ROWS += [entry("D5", "three idle nodes with 100 partitions", LINKS, "value<=1", program_case="idle", figure="traffic")]
+for apart in ("2", "30"):
+    ROWS += [entry("D6", f"three nodes {apart} ms apart, {name}, p50", LINKS, "ratio<=1", program_case=apart, figure=name) for name in LATENCY_LOADS]
+    ROWS += [entry("D6", f"three nodes {apart} ms apart, bulk", LINKS, "ratio>=0.8", program_case=apart, figure="bulk")]

@@ -475,6 +475,29 @@ def under_load(testbed, work):
             f"in the worst second {max(before):.1f} and {max(during):.1f}")
 
 
+def kill_idle(options):
+    """kill -9 of the leader of an idle cluster, which sends fewer heartbeats. Target: as fast as `kill`"""
+    found = []
+    with harness.Cluster(3, options.settings, with_proxy=False) as cluster:
+        cluster.start()
+        clients.create_topic(cluster, TOPIC, 1)
+        for _ in range(options.runs):
+            time.sleep(4 * QUIET_S + random.random() * QUIET_S)
+            row = clients.find_partition(cluster, TOPIC, 0)
+            probers = [Prober(cluster, number, row["log"]) for number in cluster.nodes if number != row["leader"]]
+            killed_at = time.monotonic()
+            cluster.nodes[row["leader"]].kill()
+            for prober in probers:
+                prober.start()
+            first = harness.wait_for("a new leader takes writes", lambda: [one for prober in probers for one in prober.acknowledged[:1]])
+            found.append(min(first)[0] - killed_at)
+            for prober in probers:
+                prober.stopping.set()
+            cluster.launch(row["leader"])
+            cluster.wait_ready()
+    return summarize(found)
+
+
 def cpu_seconds(process):
     """Return the processor time that @process has taken."""
     fields = Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()
@@ -519,5 +542,5 @@ def idle_many(options):
     return idle_cost(options, 3, MANY_PARTITIONS)
 
 
-SCENARIOS = [kill, pause, cut, client_kill, client_pause, client_cut, client_isolate, move, stop, calm,
+SCENARIOS = [kill, kill_idle, pause, cut, client_kill, client_pause, client_cut, client_isolate, move, stop, calm,
              catch_up, catch_up_loaded, catch_up_apart, catch_up_bare, idle, idle_three, idle_many]

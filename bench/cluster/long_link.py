@@ -25,23 +25,24 @@ TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x0001, 0x1000
 CONSUME = ["-C", "-c", str(RECORDS), "-f", "", "-X", "fetch.message.max.bytes=8388608", "-X", "queued.max.messages.kbytes=1000000"]
 
 
-def reflect(device):
+def reflect(device, delay_s):
     """Swapping the addresses leaves the checksums valid."""
     queue = collections.deque()
     while True:
         if select.select([device], [], [], max(queue[0][0] - time.monotonic(), 0) if queue else None)[0]:
             packet = os.read(device, 1 << 16)
-            queue.append((time.monotonic() + DELAY_S, packet[:12] + packet[16:20] + packet[12:16] + packet[20:]))
+            queue.append((time.monotonic() + delay_s, packet[:12] + packet[16:20] + packet[12:16] + packet[20:]))
         while queue and queue[0][0] <= time.monotonic():
             os.write(device, queue.popleft()[1])
 
 
-def create_link():
+def create_link(delay_s):
+    """Make FAR an address of this machine that packets reach after @delay_s."""
     device = os.open("/dev/net/tun", os.O_RDWR)
     fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH", b"far", IFF_TUN | IFF_NO_PI))
     for words in "link set lo up", f"address add {NEAR} peer {FAR} dev far", "link set far mtu 65000 txqueuelen 5000 up":
         subprocess.run(["ip", *words.split()], check=True)
-    multiprocessing.Process(target=reflect, args=[device], daemon=True).start()
+    multiprocessing.Process(target=reflect, args=[device, delay_s], daemon=True).start()
 
 
 def time_kcat(host, *words):
@@ -64,7 +65,7 @@ def run(program, host, records):
 
 
 def main(programs):
-    create_link()
+    create_link(DELAY_S)
     with tempfile.NamedTemporaryFile() as records:
         records.write((b"x" * (RECORD_BYTES - 1) + b"\n") * RECORDS)
         records.flush()

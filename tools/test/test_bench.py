@@ -130,6 +130,9 @@ class TestBench(unittest.TestCase):
         if program == bench.programs.TAIL:
             self.assertIn(figure_name, bench.programs.tail.PERCENTILES)
             return
+        if program == bench.programs.LINKS:
+            self.assertIn(figure_name, ("traffic", "bulk", *bench.programs.links.LATENCY_LOADS))
+            return
         if program == bench.programs.instructions.PROGRAM:
             self.assertTrue(case.isdigit())
             return
