@@ -34,6 +34,7 @@ enum {
     PAGE_BYTES = 4096,
     OPERATION_BYTES = 256 << 10,
     TRANSFER_BYTES_MAX = 1 << 20,
+    STORE_BYTES = 32 << 10,
     PENDING_MAX = 1024,
     PRIORITY_HIGHEST = -20,
 };
@@ -56,6 +57,7 @@ struct disk {
     uint64_t first, end;
     struct pending pending[PENDING_MAX]; /* A ring, from first to end. */
     _Alignas(struct fuse_in_header) uint8_t buffer[PAGE_BYTES + TRANSFER_BYTES_MAX];
+    uint8_t read_data[TRANSFER_BYTES_MAX];
 };
 
 static uint64_t now_ns(void)
@@ -82,8 +84,22 @@ static void complete(struct disk *disk, const struct pending *request)
         return;
     }
     /* A flush has no bytes. */
-    ssize_t bytes = pread(disk->image, disk->buffer, request->bytes, (off_t)request->position);
-    respond(disk, request->unique, bytes < 0 ? errno : 0, disk->buffer, (size_t)MAX(bytes, 0));
+    ssize_t bytes = pread(disk->image, disk->read_data, request->bytes, (off_t)request->position);
+    respond(disk, request->unique, bytes < 0 ? errno : 0, disk->read_data, (size_t)MAX(bytes, 0));
+}
+
+/* Complete the requests that are due, and return the time until the next one is. */
+static uint64_t complete_due(struct disk *disk)
+{
+    for (; disk->first < disk->end; disk->first++) {
+        const struct pending *oldest = &disk->pending[disk->first % PENDING_MAX];
+        uint64_t time_ns = now_ns();
+        if (oldest->due_ns > time_ns) {
+            return oldest->due_ns - time_ns;
+        }
+        complete(disk, oldest);
+    }
+    return NS_PER_S;
 }
 
 static void enqueue(struct disk *disk, struct pending request)
@@ -109,11 +125,17 @@ static void on_write(struct disk *disk, uint64_t unique, const struct fuse_write
 {
     disk->counts->writes++;
     disk->counts->written_bytes += in->size;
-    if (pwrite(disk->image, in + 1, in->size, (off_t)in->offset) != (ssize_t)in->size) {
-        respond(disk, unique, EIO, NULL, 0);
-        return;
-    }
     enqueue(disk, (struct pending){0, unique, in->offset, FUSE_WRITE, in->size});
+    /* Storing a large write in fresh memory can take milliseconds, which must delay no response. */
+    for (uint32_t done = 0; done < in->size; done += STORE_BYTES) {
+        size_t bytes = MIN(in->size - done, STORE_BYTES);
+        const uint8_t *data = (const uint8_t *)(in + 1) + done;
+        if (pwrite(disk->image, data, bytes, (off_t)(in->offset + done)) != (ssize_t)bytes) {
+            perror("modeled_disk: cannot store a write");
+            _exit(1); /* The kernel then fails all requests. */
+        }
+        (void)complete_due(disk);
+    }
 }
 
 static void on_flush(struct disk *disk, uint64_t unique)
@@ -190,16 +212,7 @@ static void on_request(struct disk *disk)
  * whether a new request has arrived. */
 static bool await_request(struct disk *disk)
 {
-    uint64_t wait_ns = NS_PER_S;
-    for (; disk->first < disk->end; disk->first++) {
-        const struct pending *oldest = &disk->pending[disk->first % PENDING_MAX];
-        uint64_t time_ns = now_ns();
-        if (oldest->due_ns > time_ns) {
-            wait_ns = oldest->due_ns - time_ns;
-            break;
-        }
-        complete(disk, oldest);
-    }
+    uint64_t wait_ns = complete_due(disk);
     struct pollfd fuse = {.fd = disk->fuse, .events = POLLIN};
     const struct timespec wait = {(time_t)(wait_ns / NS_PER_S), (long)(wait_ns % NS_PER_S)};
     bool has_space = disk->end - disk->first < PENDING_MAX;
