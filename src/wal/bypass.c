@@ -2,15 +2,56 @@
 /*
  * Writes the blocks that an indirect entry refers to.
  *
- * The blocks are copied to the far end of the flush's buffer, so they share its memory limit and
- * its lifetime. Their write starts at once, but is not durable. When the flush is closed and all
+ * The blocks are copied to a staging buffer, which is borrowed from the buffers for flushes until
+ * they are written. Their write starts at once, but is not durable. When the flush is closed and
  * its block writes have completed, each segment file is synced once, and the flush waits for that
  * (WAL-10). The batches of one flush thus share the sync, which costs far more than a write: it
- * stores the file's new extents and flushes the device's cache.
+ * stores the file's new extents and flushes the device's cache. Meanwhile the staging buffers keep
+ * the device busy with the blocks of the next flush.
  */
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "wal/internal.h"
+
+/* -- Staging buffers -- */
+
+static void release_staging(struct wal *wal, struct wal_flush *staging)
+{
+    ASSERT(staging->state == WAL_FLUSH_STATE_STAGING && staging->bypass_running == 0);
+
+    if (wal->staging == staging) {
+        wal->staging = NULL;
+    }
+    wal->staging_count--;
+    wal_buffer_release(wal, staging);
+}
+
+enum pyr_err wal_bypass_reserve(struct wal *wal, uint64_t bytes, struct pyr_error *reterr)
+{
+    struct wal_flush *staging = wal->staging;
+
+    if (staging && staging->used + bytes <= staging->capacity) {
+        return PYR_OK;
+    }
+    if (wal->staging_count == WAL_STAGING_MAX) {
+        return wal_report_no_buffer(wal, reterr);
+    }
+    TRY(wal_buffer_take(wal, bytes, &staging, reterr));
+    staging->state = WAL_FLUSH_STATE_STAGING;
+    staging->used = 0;
+    wal->staging = staging;
+    wal->staging_count++;
+    return PYR_OK;
+}
+
+void wal_bypass_cancel(struct wal *wal)
+{
+    if (wal->staging && wal->staging->bypass_running == 0) {
+        release_staging(wal, wal->staging);
+    }
+}
+
+/* -- Writing and syncing -- */
 
 static void on_bypass_complete(struct io_transfer *transfer)
 {
@@ -21,6 +62,11 @@ static void on_bypass_complete(struct io_transfer *transfer)
 
     flush->bypass_running--;
     wal->bypass_running--;
+    struct wal_flush *staging = container_of(transfer, struct wal_block_write, transfer)->staging;
+    if (is_write && --staging->bypass_running == 0) {
+        release_staging(wal, staging);
+        wal->released_count++;
+    }
     if (transfer->error != 0) {
         struct pyr_error reason = {0};
         (void)err_set_errno(&reason, transfer->error,
@@ -52,16 +98,22 @@ void wal_bypass_start(struct wal *wal, struct wal_flush *flush, const struct wal
 {
     const struct bytes *parts = blocks->parts;
     size_t count = parts[0].count + parts[1].count;
+    struct wal_flush *staging = wal->staging;
     ASSERT(count % BLOCK_BYTES == 0 && blocks->position % BLOCK_BYTES == 0);
-    ASSERT(flush->used + flush->bypass_bytes + count <= flush->capacity);
+    ASSERT(staging->used + count <= staging->capacity);
     ASSERT(flush->bypass_count < WAL_BYPASS_WRITES_MAX);
 
+    if (flush->bypass_count == 0) {
+        flush->first_write_ns = io_now_mono_ns(wal->io);
+    }
     flush->bypass_bytes += (uint32_t)count;
-    struct io_transfer *transfer = &flush->bypass[flush->bypass_count++];
+    struct wal_block_write *write = &flush->bypass[flush->bypass_count++];
+    struct io_transfer *transfer = &write->transfer;
+    write->staging = staging;
     *transfer = (struct io_transfer){
         .kind = IO_OP_WRITE,
         .file = blocks->file,
-        .data = flush->data + flush->capacity - flush->bypass_bytes,
+        .data = staging->data + staging->used,
         .count = count,
         .position = blocks->position,
     };
@@ -69,6 +121,8 @@ void wal_bypass_start(struct wal *wal, struct wal_flush *flush, const struct wal
         memcpy(transfer->data, parts[0].data, parts[0].count);
     }
     memcpy(transfer->data + parts[0].count, parts[1].data, parts[1].count);
+    staging->used += (uint32_t)count;
+    staging->bypass_running++;
     wal->counters.bytes_bypassed += count;
     bypass_submit(wal, flush, transfer);
 }
@@ -77,7 +131,7 @@ void wal_bypass_start(struct wal *wal, struct wal_flush *flush, const struct wal
 static bool is_first_to_file(const struct wal_flush *flush, uint32_t index)
 {
     uint32_t first = 0;
-    while (flush->bypass[first].file != flush->bypass[index].file) {
+    while (flush->bypass[first].transfer.file != flush->bypass[index].transfer.file) {
         first++;
     }
     return first == index;
@@ -89,7 +143,7 @@ void wal_bypass_sync(struct wal *wal, struct wal_flush *flush)
         return;
     }
     for (uint32_t index = 0; index < flush->bypass_count; index++) {
-        struct io_transfer *transfer = &flush->bypass[index];
+        struct io_transfer *transfer = &flush->bypass[index].transfer;
         if (is_first_to_file(flush, index)) {
             *transfer = (struct io_transfer){.kind = IO_OP_SYNC, .file = transfer->file};
             bypass_submit(wal, flush, transfer);
@@ -100,6 +154,6 @@ void wal_bypass_sync(struct wal *wal, struct wal_flush *flush)
 void wal_bypass_release(struct wal *wal, struct wal_flush *flush)
 {
     while (flush->bypass_count > 0) {
-        io_close(wal->io, flush->bypass[--flush->bypass_count].file);
+        io_close(wal->io, flush->bypass[--flush->bypass_count].transfer.file);
     }
 }

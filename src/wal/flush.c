@@ -36,7 +36,7 @@ static struct wal_flush *pool_take(struct wal *wal, bool is_large)
     return flush;
 }
 
-static enum pyr_err report_no_buffer(struct wal *wal, struct pyr_error *reterr)
+enum pyr_err wal_report_no_buffer(struct wal *wal, struct pyr_error *reterr)
 {
     wal->counters.waits_gather++;
     return err_set(reterr, PYR_ERR_BUSY, "all write buffers of the WAL in '%s' are in use; retry",
@@ -59,7 +59,24 @@ static enum pyr_err enlarge_large_buffer(struct wal *wal, uint64_t bytes, struct
     return PYR_OK;
 }
 
-static void pool_release(struct wal *wal, struct wal_flush *flush)
+enum pyr_err wal_buffer_take(struct wal *wal,
+                             uint64_t bytes,
+                             struct wal_flush **ret_buffer,
+                             struct pyr_error *reterr)
+{
+    bool is_large = bytes > wal->flushes[0].capacity;
+    if (is_large && wal->large && wal->large->capacity < bytes) {
+        TRY(enlarge_large_buffer(wal, bytes, reterr));
+    }
+    struct wal_flush *buffer = pool_take(wal, is_large);
+    if (!buffer) {
+        return wal_report_no_buffer(wal, reterr);
+    }
+    *ret_buffer = buffer;
+    return PYR_OK;
+}
+
+void wal_buffer_release(struct wal *wal, struct wal_flush *flush)
 {
     ASSERT(flush->wal == wal);
 
@@ -197,6 +214,7 @@ static void flush_place(struct wal *wal, struct wal_flush *flush)
     flush->state_count = 0;
     flush->state_bytes = 0;
     flush->bypass_bytes = 0;
+    flush->first_write_ns = 0;
     flush->needs_durable = false;
     flush->is_due = false;
     flush->deadline_ns = wal->proof_due_ns;
@@ -233,7 +251,7 @@ static void flush_pad(struct wal *wal, struct wal_flush *flush)
     const struct wal_entry summary =
         wal_summary_entry(wal->summary, flush->header.sequence, bytes - end);
     uint64_t wanted = align_up(end + wal_entry_bytes(&summary), BLOCK_BYTES);
-    bool may_grow = wanted + flush->bypass_bytes <= flush->capacity &&
+    bool may_grow = wanted <= flush->capacity &&
                     wanted <= space_left(wal, flush->file, flush->header.position, WAL_CLASS_DATA);
     if (wanted == bytes || may_grow) {
         wal_entry_encode(&summary, 0, flush->seed, flush->data, flush->used);
@@ -285,7 +303,7 @@ static enum pyr_err mark_early_roll(struct wal *wal, struct pyr_error *reterr)
     }
     struct wal_flush *flush = pool_take(wal, false);
     if (!flush) {
-        return report_no_buffer(wal, reterr);
+        return wal_report_no_buffer(wal, reterr);
     }
     flush_place(wal, flush);
     flush->header.flags = WAL_FLUSH_EMPTY | WAL_FLUSH_ROLL;
@@ -338,8 +356,8 @@ static enum pyr_err find_space(struct wal *wal,
     return PYR_OK;
 }
 
-/* Return whether an entry of @bytes fits into the WAL write that is collecting entries. The
- * @block_bytes that it refers to take space in the buffer, but not in the WAL file. */
+/* Return whether an entry of @bytes, which refers to blocks of @block_bytes, fits into the WAL
+ * write that is collecting entries. */
 static bool gathering_has_space(const struct wal *wal,
                                 uint64_t bytes,
                                 uint64_t block_bytes,
@@ -355,9 +373,11 @@ static bool gathering_has_space(const struct wal *wal,
     uint64_t left = space_left(wal, flush->file, flush->header.position, class);
     bool is_full = class == WAL_CLASS_STATE && (flush->state_count == WAL_STATE_ENTRIES_MAX ||
                                                 flush->state_bytes + bytes > WAL_STATE_BYTES_MAX);
-    return flush->used + bytes <= left &&
-           flush->used + flush->bypass_bytes + bytes + block_bytes <= flush->capacity && !is_full &&
-           flush->bypass_count < WAL_BYPASS_WRITES_MAX;
+    if (block_bytes > 0 && flush->bypass_count > 0) {
+        is_full = flush->bypass_count == WAL_BYPASS_WRITES_MAX ||
+                  flush->bypass_bytes + block_bytes > wal_cost_group_bytes(wal);
+    }
+    return flush->used + bytes <= MIN(left, flush->capacity) && !is_full;
 }
 
 enum pyr_err wal_flush_begin(struct wal *wal,
@@ -378,18 +398,12 @@ enum pyr_err wal_flush_begin(struct wal *wal,
         wal_buffered_close(wal);
     }
     uint64_t wanted = repeats_bytes(wal) + entry_bytes;
-    bool is_large = wanted > wal->flushes[0].capacity;
-    if (is_large && wal->large && wal->large->capacity < wanted) {
-        TRY(enlarge_large_buffer(wal, wanted, reterr));
-    }
-    struct wal_flush *flush = pool_take(wal, is_large);
-    if (!flush) {
-        return report_no_buffer(wal, reterr);
-    }
+    struct wal_flush *flush = NULL;
+    TRY(wal_buffer_take(wal, wanted, &flush, reterr));
     wanted = align_up(wanted, BLOCK_BYTES);
     enum pyr_err err = find_space(wal, wanted, class, reterr);
     if (err != PYR_OK) {
-        pool_release(wal, flush);
+        wal_buffer_release(wal, flush);
         return err;
     }
     uint64_t left = space_left(wal, wal->active, wal->link.position, class);
@@ -451,8 +465,15 @@ enum pyr_err wal_flush_append(struct wal *wal,
     bool is_doubled = entry->is_doubled && entry->kind == WAL_ENTRY_APPEND &&
                       doubled_bytes <= wal->options.entry_bytes_max;
     uint64_t wanted = is_doubled ? doubled_bytes : bytes;
+    if (block_bytes > 0) {
+        TRY(wal_bypass_reserve(wal, block_bytes, reterr));
+    }
     if (!gathering_has_space(wal, wanted, block_bytes, class)) {
-        TRY(wal_flush_begin(wal, wanted + block_bytes, 0, class, &wal->gathering, reterr));
+        enum pyr_err err = wal_flush_begin(wal, wanted, 0, class, &wal->gathering, reterr);
+        if (err != PYR_OK) {
+            wal_bypass_cancel(wal);
+            return err;
+        }
     }
     struct wal_flush *flush = wal->gathering;
     ASSERT(flush->used + wanted <= flush->capacity);
@@ -537,8 +558,9 @@ static void flush_retire(struct wal *wal, struct wal_flush *flush)
     } else {
         wal->durable_wanted = MAX(end, wal->durable_wanted);
     }
+    wal_cost_record(wal, flush);
     wal_bypass_release(wal, flush);
-    pool_release(wal, flush);
+    wal_buffer_release(wal, flush);
 }
 
 void wal_flush_retire(struct wal *wal)
@@ -597,6 +619,9 @@ static void flush_start(struct wal *wal, struct wal_flush *flush)
     };
     flush->state = WAL_FLUSH_STATE_IN_FLIGHT;
     flush->start_ns = wal->options.flush_ns ? io_now_mono_ns(wal->io) : 0;
+    if (flush->first_write_ns == 0) {
+        flush->first_write_ns = io_now_mono_ns(wal->io);
+    }
     wal->in_flight++;
     io_transfer_start(wal->loop, &flush->transfer);
     if (MUTANT(ack_before_durable)) {

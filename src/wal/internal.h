@@ -28,6 +28,13 @@ enum wal_flush_state {
     WAL_FLUSH_STATE_IN_FLIGHT, /* The buffer is pinned. */
     WAL_FLUSH_STATE_OPEN,      /* Being filled through the page cache; see buffered_append.c. */
     WAL_FLUSH_STATE_WRITTEN, /* The write is complete; earlier WAL writes may still be in flight. */
+    WAL_FLUSH_STATE_STAGING, /* Not a flush: the buffer holds blocks for segments (bypass.c). */
+};
+
+/* A write of the blocks that an indirect entry refers to, and then the sync of their file. */
+struct wal_block_write {
+    struct io_transfer transfer;
+    struct wal_flush *staging; /* The buffer that holds the blocks until they are written. */
 };
 
 /* A WAL flush (one group-commit write) and its buffer. */
@@ -53,13 +60,16 @@ struct wal_flush {
     bool is_due;          /* Submit this WAL write as soon as possible. */
     uint64_t deadline_ns; /* Submit by this time. */
     uint64_t start_ns;    /* Submission time, if latency is measured. */
+    /* When the write of the flush, or before that of its first blocks, started; 0 until then. */
+    uint64_t first_write_ns;
     struct io_transfer transfer;
-    /* The writes, and then the syncs, of the blocks that indirect entries refer to (bypass.c). */
-    struct io_transfer bypass[WAL_BYPASS_WRITES_MAX];
-    int64_t bypass_position; /* Where the batches of the last such entry start. */
+    struct wal_block_write bypass[WAL_BYPASS_WRITES_MAX];
+    int64_t bypass_position; /* Where the batches of the last indirect entry start. */
     uint32_t bypass_count;
-    uint32_t bypass_running; /* Once the flush is closed, 0 means that the blocks are durable. */
-    uint32_t bypass_bytes;   /* The blocks take this much of the end of `data`. */
+    /* The block writes or syncs in flight. Once the flush is closed, 0 means that its blocks are
+     * durable. A staging buffer counts the writes from its memory. */
+    uint32_t bypass_running;
+    uint32_t bypass_bytes; /* The size of the blocks. */
 };
 
 /* A copy of a WAL entry that records a log's truncation, reset or new epoch (Raft's currentTerm).
@@ -99,6 +109,19 @@ struct wal_growth {
     struct io_timer retry_timer; /* Delays the next attempt to extend a WAL file after a failure. */
     uint64_t slot_ns;            /* The reserved slot of the disk scheduler, or 0. */
     struct io_timer slot_timer;
+};
+
+/* The average duration and size of the recent large flushes of one kind (cost.c). */
+struct wal_cost {
+    uint64_t ns;
+    uint64_t bytes;
+};
+
+struct wal_costs {
+    struct wal_cost copied;   /* Flushes that mostly hold batches. */
+    struct wal_cost bypassed; /* Flushes that mostly refer to blocks in segments. */
+    uint64_t end_ns;          /* When the last flush completed. */
+    uint64_t latency_ns;      /* The duration of the fastest durable flush. */
 };
 
 enum wal_checkpoint_state {
@@ -178,7 +201,10 @@ struct wal {
     /* The WAL position just past the last write that is closed to new entries. */
     uint64_t tail_end;
     uint32_t in_flight;
-    uint32_t bypass_running; /* The sum over all flushes. */
+    uint32_t bypass_running;   /* The sum over all flushes. */
+    struct wal_flush *staging; /* The buffer that takes the next blocks, or NULL. */
+    uint32_t staging_count;    /* The buffers that hold blocks. */
+    uint64_t released_count;   /* See wal_released_buffers(). */
     /* True if the most recently closed WAL write has no new entries. It may hold repeated ones. */
     bool is_last_empty;
     bool has_written; /* This run of the process has closed a WAL write. */
@@ -194,6 +220,7 @@ struct wal {
      * repeats them for redundancy. */
     uint32_t repeat_count;
     struct wal_summary *summary;
+    struct wal_costs costs;
 
     /* Positions. */
     uint64_t written_position;
@@ -249,6 +276,18 @@ void wal_timers_init(struct wal *wal);
 
 /* -- flush.c -- */
 
+/** Take a free buffer that holds @bytes. Errors: PYR_ERR_BUSY and PYR_ERR_NO_MEMORY. */
+MUST_CHECK enum pyr_err wal_buffer_take(struct wal *wal,
+                                        uint64_t bytes,
+                                        struct wal_flush **ret_buffer,
+                                        struct pyr_error *reterr);
+
+/** Give back @buffer, which wal_buffer_take() has returned. */
+void wal_buffer_release(struct wal *wal, struct wal_flush *buffer);
+
+/** Return PYR_ERR_BUSY, because no buffer is free. */
+enum pyr_err wal_report_no_buffer(struct wal *wal, struct pyr_error *reterr);
+
 /** Copy @entry into the WAL write that is collecting entries, starting one if needed. Errors are
  * those of wal_append(). */
 MUST_CHECK enum pyr_err wal_flush_append(struct wal *wal,
@@ -287,7 +326,16 @@ void wal_flush_fail(struct wal *wal, const struct wal_file *file, const char *wh
 
 /* -- bypass.c -- */
 
-/** Copy @blocks into the buffer of @flush, which must have space, and start writing them. */
+/** Make sure that a staging buffer has space for @bytes. The caller then calls wal_bypass_start()
+ * or wal_bypass_cancel(). Errors are those of wal_buffer_take(). */
+MUST_CHECK enum pyr_err wal_bypass_reserve(struct wal *wal,
+                                           uint64_t bytes,
+                                           struct pyr_error *reterr);
+
+/** Undo wal_bypass_reserve(), if it was called. */
+void wal_bypass_cancel(struct wal *wal);
+
+/** Copy @blocks into the reserved space, and start writing them for @flush. */
 void wal_bypass_start(struct wal *wal, struct wal_flush *flush, const struct wal_blocks *blocks);
 
 /** Start syncing the files that the blocks of @flush were written to, unless @flush still gathers
@@ -296,6 +344,14 @@ void wal_bypass_sync(struct wal *wal, struct wal_flush *flush);
 
 /** Close the files that the blocks of @flush were written to. */
 void wal_bypass_release(struct wal *wal, struct wal_flush *flush);
+
+/* -- cost.c -- */
+
+/** Record how long @flush has taken, which has just completed. */
+void wal_cost_record(struct wal *wal, const struct wal_flush *flush);
+
+/** Return the size of the blocks that one flush may refer to. */
+uint64_t wal_cost_group_bytes(const struct wal *wal);
 
 /* -- sync.c -- */
 

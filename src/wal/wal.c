@@ -306,7 +306,7 @@ enum pyr_err wal_append(struct wal *wal,
         wal->optional_end = wal->entries_end;
     }
     need_apply(wal->gathering, need);
-    if (wal->gathering->used + wal->gathering->bypass_bytes >= wal->options.flush_bytes_target) {
+    if (wal->gathering->used >= wal->options.flush_bytes_target) {
         wal_flush_close(wal);
         wal_flush_submit(wal);
     }
@@ -345,6 +345,11 @@ uint64_t wal_sync(struct wal *wal)
     wal->durable_wanted = MAX(position, wal->durable_wanted);
     wal_poll(wal);
     return position;
+}
+
+uint64_t wal_released_buffers(const struct wal *wal)
+{
+    return wal->released_count;
 }
 
 uint64_t wal_written_position(const struct wal *wal)
@@ -397,6 +402,11 @@ uint64_t wal_entry_bytes_max(const struct wal *wal)
 bool wal_can_bypass(const struct wal *wal, uint64_t bytes)
 {
     return wal->files.is_direct && bytes + WAL_SEGMENT_REF_BYTES <= wal->options.entry_bytes_max;
+}
+
+size_t wal_bypass_bytes_max(const struct wal *wal)
+{
+    return MIN(wal->options.flush_bytes_target, wal->options.entry_bytes_max / 2);
 }
 
 const char *wal_describe(const struct wal *wal)

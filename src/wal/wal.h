@@ -238,6 +238,8 @@ struct wal_options {
     uint32_t depth;              /* Maximum WAL writes in flight; 0: the default. */
     uint32_t gather_count;       /* Number of WAL write buffers; 0: the default. */
     uint32_t flush_bytes_target; /* Submit a WAL write at this size; 0: the default. */
+    /* WAL writes of this size measure the device's bandwidth (cost.c); 0: none do. */
+    uint64_t large_flush_bytes;
     /* Largest payload; 0: the largest that fits in a WAL file, up to BATCH_BYTES_MAX. */
     uint32_t entry_bytes_max;
     /* After this idle time, write an empty WAL block to record that all earlier writes are durable;
@@ -394,6 +396,10 @@ bool wal_discard_buffers(struct wal *wal);
 /** Start making everything appended so far durable, and return the position to wait for. */
 uint64_t wal_sync(struct wal *wal);
 
+/** Return how often a buffer has become free although no WAL write has completed. An append that
+ * failed with PYR_ERR_BUSY may then succeed. */
+uint64_t wal_released_buffers(const struct wal *wal);
+
 /** Return the WAL position up to which all writes have completed, durably or not. */
 uint64_t wal_written_position(const struct wal *wal);
 
@@ -428,6 +434,17 @@ uint64_t wal_entry_bytes_max(const struct wal *wal);
 
 /** Return whether an indirect entry may refer to @bytes of batches. */
 bool wal_can_bypass(const struct wal *wal, uint64_t bytes);
+
+/** Return the size of the batches whose blocks fit an ordinary write buffer. */
+size_t wal_bypass_bytes_max(const struct wal *wal);
+
+/** Return the position at which the writes in progress end, or 0 if they are small. *@ret_bytes
+ * receives their size. */
+uint64_t wal_large_writes_end(const struct wal *wal, uint64_t *ret_bytes);
+
+/** Return whether the device, as measured so far, takes runs of small batches faster if they bypass
+ * the WAL than if they are written twice. */
+bool wal_is_bypass_cheaper(const struct wal *wal);
 
 /** Return a description of the write mode, for logs. The caller must not free it. */
 const char *wal_describe(const struct wal *wal);

@@ -23,7 +23,21 @@
 #define WAL_GATHER_MAX     64
 
 /* Direct writes to segments that one WAL flush can wait for. */
-#define WAL_BYPASS_WRITES_MAX 16
+#define WAL_BYPASS_WRITES_MAX 32
+
+/* Buffers that hold blocks for such writes. More would only lengthen the device's queue. */
+#define WAL_STAGING_MAX 3
+
+/* The blocks of one flush take the device about this long, within these multiples of the size at
+ * which a flush is submitted. */
+#define WAL_GROUP_MS        100
+#define WAL_GROUP_SHARE_MIN 2
+#define WAL_GROUP_SHARE_MAX 16
+
+/* The cost of large flushes is averaged over about this many. After about WAL_COST_RETRY_FLUSHES
+ * that did not bypass the WAL, the cost of those that did counts a third as much (cost.c). */
+#define WAL_COST_FLUSHES       8
+#define WAL_COST_RETRY_FLUSHES 1024
 
 /* An indirect entry is written together with its blocks only if it holds this much of the first
  * batch. That includes the batch's checksum, so the blocks of a truncated batch cannot pass for

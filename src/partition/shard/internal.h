@@ -169,6 +169,7 @@ struct shard {
     uint64_t pending_since_ns; /* When that queue last became non-empty or made progress. */
     uint64_t position_end;     /* WAL position after the last entry. */
     uint64_t durable_seen;     /* The WAL's durable position at the last step. */
+    uint64_t released_seen;    /* wal_released_buffers() at the last step. */
     uint64_t progress;         /* Signal: see shard_progress(). */
     struct file_cache files;
     uint64_t disk_total_bytes; /* This field and the next two come from shard_set_space(). */

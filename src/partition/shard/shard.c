@@ -126,10 +126,12 @@ void pending_pop_durable(struct shard *shard)
 
     uint64_t durable = wal_durable_position(shard->wal);
     /* Count a newly durable WAL write as shard activity: it frees a buffer for new appends. */
-    if (durable != shard->durable_seen) {
+    uint64_t released = wal_released_buffers(shard->wal);
+    if (durable != shard->durable_seen || released != shard->released_seen) {
         shard->progress++;
     }
     shard->durable_seen = durable;
+    shard->released_seen = released;
     uint32_t count = shard->pending_count;
     struct histogram *append_ns = shard->options.append_ns;
     uint64_t now_ns = append_ns && count > 0 ? io_now_mono_ns(shard->io) : 0;
