@@ -50,8 +50,17 @@
 #define STATE_RETRY_NS              UINT64_C(1000000000)
 #define STATE_RETRY_DOUBLINGS       10
 
-/* A checkpoint is due once this many bytes went through the WAL only for lack of one (PAR-12). */
-#define BYPASS_CHECKPOINT_BYTES (16 * MIB)
+/* A segment with less space left would be full before a checkpoint lets it be bypassed (PAR-12). */
+#define BYPASS_SEGMENT_BYTES_MIN (4 * MIB)
+
+/* Two fractions of the size at which a lone batch bypasses the WAL (log/runs.h). A batch of the
+ * first can open a run. A run above the second bypasses the WAL, because it shares its syncs with
+ * the runs of other logs. */
+#define RUN_OPEN_SHARE   16
+#define RUN_BYPASS_SHARE 4
+
+/* Short runs stay open for at most this long after the disk has become idle. */
+#define RUN_WAIT_NS_MAX UINT64_C(20000000)
 
 /* Write cache chunk sizes. Chunks start at the one block that an inline log may fill, and double up
  * to an efficient write size, half a huge page. */
@@ -118,6 +127,9 @@ ASSERT_STATIC(FLUSH_BACKLOG_SHARE < FLUSH_DEFERRED_SHARE, "deferred data alone i
  * The maximum is Kafka's interval between retention checks. */
 #define CHECKPOINT_LOGS_PER_S      8U
 #define CHECKPOINT_INTERVAL_NS_MAX UINT64_C(300000000000)
+
+/* What a checkpoint costs besides the syncs of its logs, in fsyncs. */
+#define CHECKPOINT_OWN_FSYNCS 8U
 
 /* A checkpoint starts at the latest this long after an append, so that a quiet node does not depend
  * on its WAL for weeks. */

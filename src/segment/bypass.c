@@ -34,6 +34,11 @@ static bool fits(const struct segment_log *log, const struct bypass_run *run)
            (log->age_max_ms == 0 || run->clock_ms - info->start.clock_ms < log->age_max_ms);
 }
 
+void segment_bypass_expect(struct segment_log *log)
+{
+    log->bypass.is_wanted = !log->mirror.is_on;
+}
+
 struct io_file *segment_bypass_open(struct segment_log *log, const struct bypass_run *run)
 {
     struct segment_bypass *bypass = &log->bypass;
@@ -41,7 +46,6 @@ struct io_file *segment_bypass_open(struct segment_log *log, const struct bypass
     if (log->has_failed || has_lost_file || log->mirror.is_on || !fits(log, run)) {
         return NULL;
     }
-    bypass->is_wanted = true;
     const struct segment_info *info = &segment_log_last(log)->info;
     /* A failed write of the blocks fails the WAL, so their disk space must be allocated. */
     bool is_ready = run->position + (int64_t)run->bytes <= info->bytes_allocated &&
@@ -64,6 +68,11 @@ enum pyr_err segment_bypass_reserve(struct segment_log *log)
 size_t segment_bypass_lead(const struct segment_log *log, int64_t position)
 {
     return position == log->bypass.run_end ? (size_t)(position % BLOCK_BYTES) : 0;
+}
+
+bool segment_bypass_ends_after(const struct segment_log *log, size_t bytes)
+{
+    return log->bypass.run_end > 0 && log->bypass.run_end == segment_log_end(log).bytes + bytes;
 }
 
 void segment_bypass_add(struct segment_log *log, int64_t position, size_t bytes)

@@ -36,6 +36,9 @@ static inline size_t segment_bypass_blocks(int64_t position, size_t bytes)
     return bytes > head ? (size_t)align_down(bytes - head, BLOCK_BYTES) : 0;
 }
 
+/** Have the next append allocate space and open the file, so that later runs can be written. */
+void segment_bypass_expect(struct segment_log *log);
+
 /** Return the active segment for a direct write of the blocks of @run. Returns NULL if the run must
  * go through the WAL. The caller owns the file, and calls segment_bypass_add() if it writes. */
 struct io_file *segment_bypass_open(struct segment_log *log, const struct bypass_run *run);
@@ -47,6 +50,9 @@ MUST_CHECK enum pyr_err segment_bypass_reserve(struct segment_log *log);
  * may write that block too; otherwise 0. The caller must then not append the previous run until its
  * write has completed. */
 size_t segment_bypass_lead(const struct segment_log *log, int64_t position);
+
+/** Return whether the newest run ends @bytes after the log end, and could share its last block. */
+bool segment_bypass_ends_after(const struct segment_log *log, size_t bytes);
 
 /** Record that the whole blocks of the @bytes at @position are in the file, or will be before the
  * caller appends them. */

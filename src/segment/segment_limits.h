@@ -49,6 +49,9 @@
 #define SEGMENT_ALLOCATE_BYTES_MIN (256 * KIB)
 #define SEGMENT_ALLOCATE_BYTES_MAX (64 * MIB)
 
+/* A young segment keeps up to this much allocated for batches that bypass the WAL. */
+#define SEGMENT_BYPASS_AHEAD_BYTES (8 * MIB)
+
 /* Segments deleted by one job. The rest wait for the next job. */
 #define SEGMENT_REMOVE_MAX 64
 

@@ -125,7 +125,9 @@ static void allocate_ahead(struct segment_writer *writer, int64_t bytes)
     struct segment_info *info = writer->info;
     int64_t needed = bytes;
     if (writer->allocates_early && !writer->allocate_failed) {
-        needed += MIN(bytes, writer->allocate_bytes_max);
+        /* Several batches can be in flight, even if the segment holds only one so far. */
+        int64_t ahead = MAX(bytes, MIN(4 * bytes, SEGMENT_BYPASS_AHEAD_BYTES));
+        needed += MIN(ahead, writer->allocate_bytes_max);
         needed = MIN(needed, writer->bytes_max);
         needed = MAX(needed, bytes);
     }

@@ -33,9 +33,8 @@ static bool has_recovery_point(struct partition *partition, size_t bytes)
         MUTANT(bypass_without_checkpoint)) {
         return true;
     }
-    if (segment_bypass_space(partition->segments) >= 4 * BYPASS_CHECKPOINT_BYTES &&
-        partition->shard->checkpoint.state == SHARD_CHECKPOINT_IDLE) {
-        partition->shard->checkpoint.bypass_missed_bytes += bytes;
+    if (segment_bypass_space(partition->segments) >= BYPASS_SEGMENT_BYTES_MIN) {
+        checkpoint_on_missed_bypass(partition, bytes);
     }
     return false;
 }
@@ -64,7 +63,11 @@ enum pyr_err bypass_append(struct partition *partition,
                                    .clock_ms = partition->clock.newest_ms};
     size_t head = segment_bypass_head(run.position);
     size_t blocks = segment_bypass_blocks(run.position, run.bytes);
-    if (blocks == 0 || !has_recovery_point(partition, run.bytes)) {
+    if (blocks == 0) {
+        return PYR_ERR_UNSUPPORTED;
+    }
+    segment_bypass_expect(partition->segments);
+    if (!has_recovery_point(partition, run.bytes)) {
         return PYR_ERR_UNSUPPORTED;
     }
     struct io_file *file = segment_bypass_open(partition->segments, &run);

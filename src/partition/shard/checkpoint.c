@@ -41,6 +41,24 @@ void checkpoint_request_paced(struct shard *shard)
     shard->checkpoint.is_wanted = true;
 }
 
+void checkpoint_on_missed_bypass(struct partition *partition, size_t bytes)
+{
+    struct shard *shard = partition->shard;
+    struct shard_checkpoint *checkpoint = &shard->checkpoint;
+    bool is_running = checkpoint->state != SHARD_CHECKPOINT_IDLE;
+
+    if (is_running && partition->checkpoint.target > segment_log_end(partition->segments).segment) {
+        checkpoint->is_urgent = true;
+        return;
+    }
+    /* Wait until the second writes have cost as much as the fsyncs of a checkpoint will. */
+    uint64_t fsync_count = 2 * (uint64_t)shard->cache.active_logs + CHECKPOINT_OWN_FSYNCS;
+    checkpoint->bypass_missed_bytes += bytes;
+    if (checkpoint->bypass_missed_bytes >= fsync_count * FSYNC_COST_BYTES) {
+        shard_checkpoint_request(shard);
+    }
+}
+
 uint32_t checkpoint_backlog(const struct shard *shard, uint64_t now_ns)
 {
     const struct shard_checkpoint *checkpoint = &shard->checkpoint;
@@ -127,8 +145,7 @@ static bool is_due_by_age(struct shard *shard)
 static bool checkpoint_is_due(struct shard *shard)
 {
     if (shard->checkpoint.is_requested || is_due_by_age(shard) ||
-        (shard->checkpoint.is_wanted && paced_request_is_due(shard)) ||
-        shard->checkpoint.bypass_missed_bytes >= BYPASS_CHECKPOINT_BYTES) {
+        (shard->checkpoint.is_wanted && paced_request_is_due(shard))) {
         return true;
     }
     struct wal_usage usage;
@@ -148,7 +165,6 @@ static void checkpoint_start(struct shard *shard)
     shard->checkpoint.deadline_ns = 0;
     shard->checkpoint.is_wanted = false;
     shard->checkpoint.is_requested = false;
-    shard->checkpoint.is_urgent |= shard->checkpoint.bypass_missed_bytes >= BYPASS_CHECKPOINT_BYTES;
     shard->checkpoint.start_ns = io_now_mono_ns(shard->io);
     shard->checkpoint.bypassed_bytes = 0;
     shard->checkpoint.bypass_missed_bytes = 0;

@@ -128,7 +128,30 @@ struct shard_checkpoint {
     bool is_urgent;          /* A caller waits for the running or the requested checkpoint. */
     uint64_t count;          /* Checkpoints completed since the shard was opened. */
     uint64_t bypassed_bytes; /* Signal: bytes that bypassed the WAL since the last one began. */
-    uint64_t bypass_missed_bytes; /* Signal: bytes that could not, for lack of one (PAR-12). */
+    uint64_t bypass_missed_bytes; /* Bytes that could not, for lack of the next one (PAR-12). */
+};
+
+/* See log/runs.h. */
+enum runs_state {
+    RUNS_IDLE,
+    RUNS_WRITING,
+    RUNS_WAITING,
+    RUNS_CLOSING,
+};
+
+struct shard_runs {
+    enum runs_state state;
+    struct list open; /* The logs that have an open run, oldest first. */
+    uint32_t count;
+    uint64_t bytes;
+    bool has_candidate;     /* A batch that could have opened a run has gone to the WAL instead. */
+    bool is_wal_full;       /* The last attempt to close a run has failed on a full disk. */
+    uint64_t write_end;     /* The WAL position at which the large write ends. */
+    uint64_t write_ns;      /* When that write started. */
+    uint64_t written_bytes; /* Its size. */
+    uint64_t deadline_ns;   /* The state WAITING ends at this time, or with this many `bytes`. */
+    uint64_t expected_bytes;
+    struct io_timer timer;
 };
 
 struct shard_inline_logs {
@@ -486,6 +509,9 @@ void shard_checkpoint_step(struct shard *shard);
 /** Request a checkpoint that nothing waits for. If many logs need a sync, it starts later, and its
  * I/O is spread over time. */
 void checkpoint_request_paced(struct shard *shard);
+
+/** Record that @bytes of @partition went through the WAL only for lack of a checkpoint (PAR-12). */
+void checkpoint_on_missed_bypass(struct partition *partition, size_t bytes);
 
 /** Return the backlog of the running checkpoint, for the disk scheduler. */
 uint32_t checkpoint_backlog(const struct shard *shard, uint64_t now_ns);

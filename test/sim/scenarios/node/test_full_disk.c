@@ -205,7 +205,7 @@ TEST(full_disk, one_full_node_stops_leading_and_copying)
     CHECK_INT(produce(&fixture, 160), PYR_OK);
     run(&fixture, 3);
     int32_t full = find_leader(&fixture);
-    for (int round = 0; round < 2; round++) { /* At first, the node frees preallocated space. */
+    for (int round = 0; round < 6; round++) { /* At first, the node frees preallocated space. */
         limit_disks(&fixture, 1U << full, 3 * MIB / 2);
     }
     run(&fixture, 45); /* Long enough for the return to the preferred leader. */
