@@ -468,7 +468,10 @@ TEST(bypass, failed_write_or_sync_is_not_acknowledged)
         CHECK_INT(rig.log->offset_committed, offset);
         shard_case_end(&rig.fixture);
         CHECK_INT(rig.fixture.allocations_live, 0);
-        CHECK_INT(offline_end(disk), offset);
+        /* Until a power cut, reads can still see the blocks whose sync has failed. */
+        struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_NONE, 1);
+        CHECK_INT(offline_end(image), offset);
+        sim_disk_destroy(image);
         sim_disk_destroy(disk);
     }
 }
@@ -517,8 +520,8 @@ TEST(bypass, flush_does_not_write_the_blocks_that_batches_share)
 
     CHECK_INT(flush_now(rig.fixture.shard, rig.log, NULL), PYR_OK);
 
-    /* The first block, the last block and the .digest file. */
-    CHECK_INT(sim_count(rig.fixture.sim, SIM_WRITE) - writes, 3);
+    /* The first block and the .digest file, and then both again for the newest batch. */
+    CHECK_INT(sim_count(rig.fixture.sim, SIM_WRITE) - writes, 4);
     save(&rig);
     shard_case_end(&rig.fixture);
     CHECK_INT(rig_open(&rig, disk, true, 2), PYR_OK);

@@ -7,7 +7,8 @@
  *   shard_kick          submits the WAL write
  *
  * The WAL entry is added before the cache is updated, so a rejected append changes nothing. The
- * entry's checksum covers only the batch header, which contains the checksum of the rest.
+ * entry's checksum covers only the batch header, which contains the checksum of the rest. While the
+ * disk is busy, a batch can get its entry later, together with the next ones (runs.h).
  *
  * Keep this in step with partition/recovery/recovery.c, which must rebuild the same state.
  */
@@ -39,7 +40,8 @@ enum pyr_err partition_reserve(struct partition *partition,
                        shard->disk_full_reason);
     }
 
-    if (clock_is_due(partition)) {
+    /* A clock record would split an open run, so it waits for the next one. */
+    if (clock_is_due(partition) && partition->run.bytes == 0) {
         enum pyr_err err = clock_append_record(partition, reterr);
         if (err != PYR_OK) {
             shard_flush_request(shard);
@@ -94,12 +96,10 @@ struct wal_need append_durability(const struct partition *partition,
     return (struct wal_need){WAL_NEED_WRITTEN_BY, from_ns + options->interval_ns};
 }
 
-enum pyr_err append_to_wal(struct partition *partition,
-                           struct bytes batches,
-                           const struct batch_header *first,
-                           int64_t offset_end,
-                           uint64_t since_ns,
-                           struct pyr_error *reterr)
+struct wal_entry append_entry(const struct partition *partition,
+                              struct bytes batches,
+                              const struct batch_header *first,
+                              int64_t offset_end)
 {
     struct wal_entry entry = {.kind = WAL_ENTRY_APPEND,
                               .offset = first->base_offset,
@@ -113,6 +113,21 @@ enum pyr_err append_to_wal(struct partition *partition,
     entry.is_doubled =
         segment_log_is_only_copy(partition->segments) &&
         (partition_holds_node_state(partition) || aborted_offset_first(batches) >= 0);
+    return entry;
+}
+
+enum pyr_err append_to_wal(struct partition *partition,
+                           struct bytes batches,
+                           const struct batch_header *first,
+                           int64_t offset_end,
+                           uint64_t since_ns,
+                           struct pyr_error *reterr)
+{
+    if (partition->run.bytes > 0) { /* PAR-14 */
+        TRY(open_run_close(partition, reterr));
+        TRY(pending_check(partition->shard, reterr));
+    }
+    struct wal_entry entry = append_entry(partition, batches, first, offset_end);
     enum pyr_err err = PYR_ERR_UNSUPPORTED;
     if (bypass_is_eligible(partition, batches.count)) {
         err = bypass_append(partition, entry, offset_end, reterr);
@@ -159,8 +174,23 @@ enum pyr_err partition_append(struct partition *partition,
     header.base_offset = offset;
     header.epoch = partition->epoch;
     const struct bytes stored = {batch.data, bytes};
-    TRY(append_to_wal(partition, stored, &header, offset_end, since_ns, reterr));
+    if (!open_run_add(partition, &header)) {
+        TRY(append_to_wal(partition, stored, &header, offset_end, since_ns, reterr));
+    }
     partition_commit_appended(partition, stored, &header);
     *ret_offset = offset;
     return PYR_OK;
+}
+
+void shard_kick(struct shard *shard)
+{
+    wal_kick(shard->wal);
+    runs_on_kick(shard);
+}
+
+void shard_sync_start(struct shard *shard)
+{
+    runs_hurry(shard);
+    (void)wal_sync(shard->wal);
+    wal_kick(shard->wal);
 }

@@ -22,7 +22,9 @@ bool bypass_is_eligible(const struct partition *partition, size_t bytes)
 
 int64_t bypass_position(const struct partition *partition)
 {
-    return segment_log_end(partition->segments).bytes + (int64_t)partition->cached.bytes_unwritten;
+    size_t bytes = partition->cached.bytes_unwritten - partition->run.bytes;
+
+    return segment_log_end(partition->segments).bytes + (int64_t)bytes;
 }
 
 /* Return whether a durable checkpoint has its recovery point in the active segment (PAR-12). If
@@ -39,16 +41,21 @@ static bool has_recovery_point(struct partition *partition, size_t bytes)
     return false;
 }
 
-/* Return the last @count bytes of the log, which must be unflushed and in one cache chunk. */
+/* Return the last @count bytes that have a WAL entry. They must be unflushed and in one chunk. */
 static struct bytes cached_tail(const struct partition *partition, size_t count)
 {
     const struct cache_chunk *chunk = partition->cached.last;
     if (count == 0) {
         return (struct bytes){0};
     }
-    chunk = chunk->bytes_used > 0 ? chunk : chunk->prev;
-    ASSERT(chunk->bytes_used - chunk->bytes_written >= count);
-    return (struct bytes){chunk->data + chunk->bytes_used - count, count};
+    size_t later_bytes = partition->run.bytes;
+    while (later_bytes >= chunk->bytes_used) {
+        later_bytes -= chunk->bytes_used;
+        chunk = chunk->prev;
+    }
+    size_t end = chunk->bytes_used - later_bytes;
+    ASSERT(end - chunk->bytes_written >= count);
+    return (struct bytes){chunk->data + end - count, count};
 }
 
 enum pyr_err bypass_append(struct partition *partition,

@@ -41,7 +41,7 @@ MUST_CHECK enum pyr_err bypass_append(struct partition *partition,
 /** Return whether @bytes of batches are worth a call of bypass_append(). */
 bool bypass_is_eligible(const struct partition *partition, size_t bytes);
 
-/** Return the position in the active segment at which the next appended batch will be. */
+/** Return the position in the active segment of the batch in the next WAL entry. */
 int64_t bypass_position(const struct partition *partition);
 
 /* The batches of an indirect WAL entry. */

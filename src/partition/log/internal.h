@@ -7,6 +7,7 @@
 #pragma once
 
 #include "partition/log/partition.h"
+#include "partition/log/runs.h"
 #include "partition/shard/internal.h"
 #include "replication/message.h"
 
@@ -57,6 +58,12 @@ MUST_CHECK enum pyr_err promise_write_initial(struct partition *partition,
 struct wal_need append_durability(const struct partition *partition,
                                   int32_t epoch,
                                   uint64_t since_ns);
+
+/** Return the WAL entry that holds @batches, which start with @first and end at @offset_end. */
+struct wal_entry append_entry(const struct partition *partition,
+                              struct bytes batches,
+                              const struct batch_header *first,
+                              int64_t offset_end);
 
 /** Add one WAL entry for @batches, which arrived at @since_ns (0 means now), start with the header
  * @first and end at @offset_end. Several batches can share an entry only if they bypass the WAL;

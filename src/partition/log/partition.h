@@ -75,6 +75,12 @@ MUST_CHECK enum pyr_err partition_append(struct partition *partition,
                                          int64_t *ret_offset,
                                          struct pyr_error *reterr);
 
+/** Submit the WAL writes that are due. Call after each group of appends. */
+void shard_kick(struct shard *shard);
+
+/** Start syncing everything appended so far, regardless of sync policies. */
+void shard_sync_start(struct shard *shard);
+
 /* -- Replicated logs -- */
 
 /**

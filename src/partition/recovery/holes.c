@@ -25,6 +25,17 @@ bool holes_is_only_copy(const struct partition *partition)
 
 /* -- Batches that are intact in the segments -- */
 
+/* Return whether the intact batch with @header may be in its segment because it bypassed the WAL.
+ * It then got there before its entry was durable. Otherwise only a flush can have written it. */
+static bool may_have_bypassed(const struct partition *partition, const struct batch_header *header)
+{
+    uint64_t bypass_bytes = partition->shard->options.bypass_bytes;
+    bool may_be_in_run = partition->holes.may_precede_run && !batch_is_control(header) &&
+                         holes_is_only_copy(partition) && !MUTANT(run_taken_for_flushed);
+
+    return bypass_bytes > 0 && (header->bytes >= bypass_bytes || may_be_in_run);
+}
+
 /* Append the batch at @position of @file, which has @header, if it is intact. */
 static enum pyr_err adopt_batch(struct partition *partition,
                                 struct io_file *file,
@@ -41,9 +52,7 @@ static enum pyr_err adopt_batch(struct partition *partition,
     enum pyr_err err = err_check_errno(reterr, io_error_is_damage(errnum) ? 0 : errnum,
                                        "log '%s': cannot read a segment", partition->name);
     if (errnum == 0 && batch_read_verified(batch, &verified, NULL) == PYR_OK) {
-        /* A batch that bypasses the WAL is in its segment before its entry is durable. */
-        uint64_t bypass_bytes = partition->shard->options.bypass_bytes;
-        if (bypass_bytes == 0 || header->bytes < bypass_bytes) {
+        if (!may_have_bypassed(partition, &verified)) {
             partition->holes.flushed_end = header->offset_end;
         }
         partition->epoch = MAX(header->epoch, partition->epoch);
@@ -172,6 +181,9 @@ static enum pyr_err adopt_flushed(struct partition *partition,
     }
     partition->holes.matched_end = 0;
     partition->holes.flushed_end = 0;
+    /* A bypass writes the start of its first batch only at the start of a block, or if it directly
+     * follows another bypass. */
+    partition->holes.may_precede_run |= bypass_position(partition) % BLOCK_BYTES == 0;
     dir_path(partition->shard->dir, partition->name, dir);
     TRY(io_dir_list(io, dir, &entries, reterr));
     enum pyr_err err = PYR_OK;

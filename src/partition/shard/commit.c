@@ -201,6 +201,9 @@ void commit_write_entry(struct partition *partition)
     if (list_is_linked(&partition->commit_link)) {
         list_remove(&partition->commit_link);
     }
+    if (partition->run.bytes > 0) {
+        return; /* PAR-14: the run's entry will record the commit offset. */
+    }
     if (partition->replica) {
         partition->hooks->collect_peer_acks(partition->replica);
     }

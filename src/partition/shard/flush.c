@@ -31,6 +31,7 @@
 #include "partition/shard/internal.h"
 #include "partition/state/clock_record.h"
 #include "record/batch.h"
+#include "segment/bypass.h"
 #include "segment/mirror.h"
 #include "segment/remove.h"
 
@@ -213,6 +214,12 @@ static int64_t write_end(const struct partition *partition)
     int64_t end = flush_end(partition);
     if (partition->bypass_pending != 0 && !MUTANT(bypass_flushed_early)) {
         end = MIN(partition->offset_durable, end);
+        end = MIN(partition->offset_durable_before, end);
+    }
+    /* If the newest batches wait for the next flush, another bypass can write their last block. */
+    size_t logged_bytes = partition->cached.bytes_unwritten - partition->run.bytes;
+    if (partition->offset_durable_before > partition->offset_written &&
+        segment_bypass_ends_after(partition->segments, logged_bytes)) {
         end = MIN(partition->offset_durable_before, end);
     }
     return MAX(end, partition->offset_written);

@@ -249,6 +249,7 @@ struct shard {
 
     struct shard_checkpoint checkpoint;       /* Owner: shard/checkpoint.c. */
     struct shard_inline_logs inline_logs;     /* Owner: shard/inline_log.c. */
+    struct shard_runs runs;                   /* Owner: log/runs.c. */
     uint64_t hurry_until_ns;                  /* Owner: shard/jobs.c. */
     struct throttle throttle;                 /* Owner: shard/throttle.c. */
     struct replica_effect *effects;           /* Owner: replica/replica.c. See consensus_start. */

@@ -216,6 +216,13 @@ struct partition_compaction {
     bool owes_purge; /* A restart came between the checkpoint for a purge and its compaction. */
 };
 
+/* The last batches of a log, which are in the cache but not in the WAL; see log/runs.h. */
+struct open_run {
+    struct list_node link; /* In the shard's list, while the run is open. */
+    int64_t offset;        /* Where the run starts. */
+    size_t bytes;          /* 0 if the log has no open run. */
+};
+
 /* What holes in the WAL mean for a log, during recovery; see recovery/holes.h. */
 struct partition_holes {
     uint64_t entry_position; /* The WAL position of the last entry that replay has read. */
@@ -223,9 +230,11 @@ struct partition_holes {
     int64_t wal_end;         /* Where the log ended, according to the last entry that says so. */
     int64_t flushed_end; /* The end of the last adopted batch that cannot have bypassed the WAL. */
     int64_t matched_end; /* The log is known to equal its segment files up to this offset. */
-    bool has_gap;        /* Entries are lost, and no later one has said where the log ended. */
-    bool needs_peers;    /* Entries are lost, and other replicas can make up for them. */
-    bool is_patched;     /* The log's batches differ from those that the WAL describes. */
+    /* The next batches may be in the segment as part of a run whose entry was never durable. */
+    bool may_precede_run;
+    bool has_gap;          /* Entries are lost, and no later one has said where the log ended. */
+    bool needs_peers;      /* Entries are lost, and other replicas can make up for them. */
+    bool is_patched;       /* The log's batches differ from those that the WAL describes. */
     bool may_lack_changes; /* A node's own log may have lost its end, but has no lost batch. */
 };
 
@@ -302,6 +311,8 @@ struct partition {
      * entry is not durable; otherwise 0 (PAR-13). */
     uint64_t bypass_pending;
     struct partition_sync last_sync;
+
+    struct open_run run; /* Owner: log/runs.c. */
 
     /* Owner: shard/inline_log.c. */
     bool is_inline; /* The log has no directory and no segments. */

@@ -38,6 +38,7 @@ enum pyr_err partition_wal_append(struct partition *partition,
 {
     struct shard *shard = partition->shard;
     uint64_t position = 0;
+    ASSERT(partition->run.bytes == 0 || entry->offset == partition->run.offset); /* PAR-14 */
 
     partition_describe_entry(partition, entry);
     entry->number = partition->entry_number + 1; /* PAR-5 */
@@ -86,7 +87,7 @@ void pending_push(struct partition *partition, int64_t offset_end)
     partition->position_end = shard->position_end;
     /* Under sync policy `os` nothing else requests a sync before appends would have to wait. */
     if (shard->pending_count == SHARD_PENDING_MAX / 2) {
-        shard_sync_start(shard);
+        (void)wal_sync(shard->wal);
     }
 }
 
@@ -231,23 +232,12 @@ enum pyr_err shard_health(const struct shard *shard, struct pyr_error *reterr)
     return PYR_OK;
 }
 
-/* -- WAL control and accessors -- */
-
-void shard_kick(struct shard *shard)
-{
-    wal_kick(shard->wal);
-}
-
-void shard_sync_start(struct shard *shard)
-{
-    (void)wal_sync(shard->wal);
-    wal_kick(shard->wal);
-}
+/* -- Accessors -- */
 
 void partition_cut_interval_short(const struct partition *partition)
 {
     if (partition->options.has_long_interval) {
-        shard_sync_start(partition->shard);
+        (void)wal_sync(partition->shard->wal);
     }
 }
 

@@ -116,15 +116,9 @@ bool shard_release_buffers(struct shard *shard);
 /** Return the number of deleted logs whose directories still exist. */
 uint32_t shard_partitions_deleted(const struct shard *shard);
 
-/** Submit the WAL writes that are due. Call after each group of appends. */
-void shard_kick(struct shard *shard);
-
 /** Return whether the WAL could write a new append at once. While this is false, callers may as
  * well keep batching. */
 bool shard_can_flush(const struct shard *shard);
-
-/** Start syncing everything appended so far, regardless of sync policies. */
-void shard_sync_start(struct shard *shard);
 
 /** Start the next sync now if @partition has a long sync interval, because a request waits for its
  * batches to commit. */
