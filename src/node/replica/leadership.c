@@ -240,6 +240,23 @@ static void check_damaged_logs(struct broker_shard *broker)
     }
 }
 
+static bool is_waiting_long(const struct broker_shard *broker, const struct op_queue *queue)
+{
+    return queue->first && broker->now_ns > queue->first->since_ns + broker->node->timeout_ns;
+}
+
+/* Return whether a write has been waiting on this shard for longer than an election may take. */
+static bool is_overloaded(const struct broker_shard *broker)
+{
+    for (const struct hosted_partition *one = broker->all; one; one = one->all_next) {
+        if (is_waiting_long(broker, &one->writes.awaiting_space) ||
+            is_waiting_long(broker, &one->writes.awaiting_commit)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void leadership_step(struct broker_shard *broker)
 {
     struct balance_candidate rows[LEADERSHIP_ROWS_MAX];
@@ -267,6 +284,9 @@ void leadership_step(struct broker_shard *broker)
     for (struct hosted_partition *one = broker->all; one && count < count_max;
          one = one->all_next) {
         count += get_balance_candidate(one, &rows[count]);
+    }
+    if (count > 0 && is_overloaded(broker)) {
+        count = 0; /* The transfer would time out, and cost the partition a second election. */
     }
     size_t chosen_count = balance_choose(balance, rows, count, broker->now_ns, chosen);
     for (size_t index = 0; index < chosen_count; index++) {

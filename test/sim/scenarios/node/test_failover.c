@@ -216,6 +216,31 @@ TEST(failover, overloaded_disks_cause_no_election)
     cluster_sim_destroy(fixture.cluster);
 }
 
+TEST(failover, returns_to_the_preferred_leader_only_after_an_overload)
+{
+    struct fixture fixture;
+    start(&fixture, 9);
+    struct wire_message response;
+    struct wire_message transfer = {.kind = WIRE_LEADER_MOVE,
+                                    .as.leader_move.node = {fixture.leader + 1}};
+    int32_t preferred = fixture.leader;
+    for (char name[] = "c"; preferred == fixture.leader; name[0]++) { /* Find an idle partition. */
+        CHECK(ask_partition(fixture.cluster, 0, name, &transfer.as.leader_move.log, &preferred));
+    }
+    CHECK(cluster_sim_request(fixture.cluster, preferred, &transfer, NS_PER_S, &response));
+    cluster_sim_run(fixture.cluster, 5 * NS_PER_S);
+    fixture.lines[0] = '\0';
+
+    slow_all_disks(&fixture, 1000);
+    keep_appending(&fixture, 40);
+    assert_string_equal(fixture.lines, "");
+
+    slow_all_disks(&fixture, 0);
+    cluster_sim_run(fixture.cluster, 10 * NS_PER_S);
+    CHECK(strstr(fixture.lines, "returns to the preferred leader"));
+    cluster_sim_destroy(fixture.cluster);
+}
+
 TEST(failover, replaces_a_leader_whose_disk_hangs)
 {
     struct fixture fixture;
