@@ -356,6 +356,7 @@ static void files_free(struct wal *wal)
     trim_resume_points(wal, wal->resume.position);
     wal_summary_trim(wal->summary, wal->resume.sequence + 1);
     wal->is_prepare_due = true;
+    wal->growth.is_shrink_due = wal->growth.limit_bytes > 0;
 }
 
 void wal_checkpoint_advance(struct wal *wal)

@@ -663,8 +663,18 @@ static int file_extend(struct wal_prepare *prepare)
     return error;
 }
 
-void wal_prepare_grow(struct wal_prepare *prepare)
+/* Record the shorter length in the headers, and then cut the file. Return 0 or an errno value. */
+static int file_shrink(const struct wal_prepare *prepare)
 {
+    TRY_ERRNO(headers_write(prepare, true));
+    /* A file that stays too long does no harm: the next start adopts its length. */
+    (void)!io_truncate(prepare->io, prepare->file, (int64_t)prepare->header.bytes);
+    return 0;
+}
+
+void wal_prepare_resize(struct wal_prepare *prepare)
+{
+    bool is_growing = prepare->header.bytes > (uint64_t)prepare->zeros_done;
     char path[PATH_BYTES_MAX];
     prepare_path(prepare, ".wal", path);
     if (io_path_is_short(prepare->io, path, prepare->zeros_done)) { /* Growth would hide that. */
@@ -676,9 +686,9 @@ void wal_prepare_grow(struct wal_prepare *prepare)
      * shared one this job could consume an error that a concurrent WAL write must see. */
     int error = file_open(prepare->io, path, IO_OPEN_WRITE, &prepare->is_direct, &prepare->file);
     if (error == 0) {
-        error = file_extend(prepare);
+        error = is_growing ? file_extend(prepare) : file_shrink(prepare);
     }
-    bool is_extended = error == 0;
+    bool is_extended = is_growing && error == 0;
     if (is_extended) {
         error = headers_write(prepare, true);
     }
@@ -687,7 +697,7 @@ void wal_prepare_grow(struct wal_prepare *prepare)
     if (error == 0) {
         return;
     }
-    prepare->err = err_set_errno(&prepare->reason, error, "cannot grow '%s' to %llu bytes", path,
+    prepare->err = err_set_errno(&prepare->reason, error, "cannot resize '%s' to %llu bytes", path,
                                  (unsigned long long)prepare->header.bytes);
     if (is_extended) {
         /* The file was extended, and its header may already record the larger size. Return an error

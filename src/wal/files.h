@@ -28,7 +28,7 @@
  *           copies of its header are on stable storage.
  *   WALX-2  A generation is never used twice, even across crashes.
  *
- * Threads: the WAL's owner. wal_prepare_run() and wal_prepare_grow() run on a pool thread.
+ * Threads: the WAL's owner. wal_prepare_run() and wal_prepare_resize() run on a pool thread.
  */
 #pragma once
 
@@ -215,8 +215,8 @@ void wal_prepare_run(struct wal_prepare *prepare);
  * failed. */
 void wal_prepare_end(struct wal_files *files, struct wal_prepare *prepare);
 
-/** Grow the WAL file that @prepare describes from prepare->zeros_done to prepare->header.bytes
- * bytes, then record the new length in both copies of the file's header. After PYR_ERR_DISK_FULL or
- * PYR_ERR_NO_MEMORY the file is still usable at its old length. Modifies no memory outside
- * @prepare. Blocks; may be called from any thread. */
-void wal_prepare_grow(struct wal_prepare *prepare);
+/** Grow or shrink the WAL file that @prepare describes from prepare->zeros_done to
+ * prepare->header.bytes bytes, and record that in both copies of the file's header. After
+ * PYR_ERR_DISK_FULL or PYR_ERR_NO_MEMORY the file is still usable at its old length. Modifies no
+ * memory outside @prepare. Blocks; may be called from any thread. */
+void wal_prepare_resize(struct wal_prepare *prepare);

@@ -15,7 +15,8 @@
  * The jobs are small and wait for the disk scheduler, until appends have used up half of the zeroed
  * space or an entry might not fit in the rest.
  *
- * On a disk with little free space, files stay short, and the WAL moves to the next one earlier.
+ * On a disk with little free space, files stay short, and the WAL moves to the next one earlier. As
+ * the disk fills, the same job shrinks the files: it first records the new length in the header.
  *
  * A job that fails for lack of space or memory is retried, and one that misses its file starts a
  * check (check.c). Any other error fails the WAL.
@@ -31,11 +32,20 @@
 /* The same, while the disk scheduler paces the jobs. */
 #define STEP_BYTES_PACED (4 * WAL_GROWTH_UNIT_BYTES)
 
-void wal_limit_files(struct wal *wal, uint64_t bytes)
+void wal_set_free_space(struct wal *wal, uint64_t bytes)
 {
+    struct wal_growth *growth = &wal->growth;
     uint64_t initial = wal->options.file_bytes_initial;
-    bytes = bytes > initial ? align_down(bytes, WAL_GROWTH_UNIT_BYTES) : initial;
-    wal->growth.limit_bytes = bytes < wal->identity.file_bytes ? bytes : 0;
+    uint64_t share = align_down(bytes / WAL_SMALL_FILE_SHARE, WAL_GROWTH_UNIT_BYTES);
+    uint64_t limit = MAX(bytes / WAL_FILE_SHARE, MIN(share, WAL_FILE_BYTES_SMALL));
+    uint64_t oversize = 2 * MAX(share, initial);
+
+    limit = limit > initial ? align_down(limit, WAL_GROWTH_UNIT_BYTES) : initial;
+    growth->limit_bytes = limit < wal->identity.file_bytes ? limit : 0;
+    if (oversize != growth->oversize_bytes && oversize < wal->identity.file_bytes) {
+        growth->is_shrink_due = true;
+    }
+    growth->oversize_bytes = oversize;
 }
 
 uint64_t wal_new_file_bytes(const struct wal *wal)
@@ -115,10 +125,17 @@ static uint64_t schedule_step(struct wal *wal, uint64_t missing_bytes, uint32_t 
     return bytes;
 }
 
+static void set_file_bytes(struct wal *wal, struct wal_file *file, uint64_t bytes)
+{
+    wal->files.short_count -= file->bytes < wal->identity.file_bytes ? 1 : 0;
+    wal->files.short_count += bytes < wal->identity.file_bytes ? 1 : 0;
+    file->bytes = bytes;
+}
+
 static void step_run(struct io_job *job)
 {
     struct wal *wal = job->ctx;
-    wal_prepare_grow(&wal->growth.step);
+    wal_prepare_resize(&wal->growth.step);
 }
 
 static void step_done(struct io_job *job)
@@ -130,9 +147,9 @@ static void step_done(struct io_job *job)
     wal->is_preparing = false;
     growth->is_disk_full = err == PYR_ERR_DISK_FULL;
     wal->counters.disk_full += growth->is_disk_full ? 1 : 0;
+    set_file_bytes(wal, growth->file,
+                   err == PYR_OK ? growth->step.header.bytes : growth->old_bytes);
     if (err == PYR_OK) {
-        growth->file->bytes = growth->step.header.bytes;
-        wal->files.short_count -= growth->file->bytes == wal->identity.file_bytes ? 1 : 0;
         wal->counters.growth_steps++;
     } else if (err == PYR_ERR_NOT_FOUND) {
         wal->is_check_due = true;
@@ -144,29 +161,16 @@ static void step_done(struct io_job *job)
     wal_poll(wal);
 }
 
-void wal_growth_start(struct wal *wal)
+/* Start the job that changes the length of @file to @bytes. */
+static void start_step(struct wal *wal, struct wal_file *file, uint64_t bytes)
 {
     struct wal_growth *growth = &wal->growth;
-    if (wal->files.short_count == 0 || wal->is_preparing || wal->state != WAL_STATE_OPEN ||
-        wal->files.is_low_space || growth->retry_timer.is_started) {
-        return;
-    }
-    uint64_t bytes = 0;
-    uint32_t backlog = 0;
-    struct wal_file *file = choose_file(wal, &bytes, &backlog);
-    if (!file) {
-        growth->is_disk_full = false;
-        return;
-    }
-    uint64_t step = schedule_step(wal, bytes - file->bytes, backlog);
-    if (step == 0) {
-        return;
-    }
+
     growth->file = file;
+    growth->old_bytes = file->bytes;
     growth->step = (struct wal_prepare){
         .io = wal->io,
-        .header = {wal->identity, file->slot, file->generation,
-                   MIN(file->bytes + step, wal_growth_bytes_max(wal))},
+        .header = {wal->identity, file->slot, file->generation, bytes},
         .is_direct = wal->files.is_direct,
         .dir = wal->dir,
         .zeros = wal->zeros,
@@ -180,6 +184,63 @@ void wal_growth_start(struct wal *wal)
     wal->prepare_job =
         (struct io_job){.run = step_run, .done = step_done, .ctx = wal, .is_urgent = true};
     io_job_start(wal->loop, &wal->prepare_job);
+}
+
+/* Return the length to which @file may shrink now. */
+static uint64_t shrunk_bytes(const struct wal *wal, const struct wal_file *file)
+{
+    bool is_unused = file->state == WAL_FILE_FREE || file->state == WAL_FILE_READY;
+    bool has_unused_end = file == wal->active && !wal->gathering && !wal->open;
+    uint64_t bytes = wal_growth_bytes_max(wal);
+
+    if (has_unused_end) {
+        uint64_t used = (uint64_t)wal_file_position_of(&wal->identity, wal->link.position);
+        bytes = align_up(used + bytes, WAL_GROWTH_UNIT_BYTES);
+    }
+    return (is_unused || has_unused_end) && !file->is_lost ? bytes : file->bytes;
+}
+
+/* Start shrinking a file that is too long for the free space, and return whether there is one. */
+static bool start_shrinking(struct wal *wal)
+{
+    for (uint32_t index = 0; index < wal->files.count; index++) {
+        struct wal_file *file = &wal->files.rows[index];
+        uint64_t bytes = shrunk_bytes(wal, file);
+        if (file->bytes > wal->growth.oversize_bytes && bytes < file->bytes) {
+            start_step(wal, file, bytes);
+            /* From now on, no flush may use the part that the job cuts off. */
+            set_file_bytes(wal, file, bytes);
+            return true;
+        }
+    }
+    return false;
+}
+
+void wal_growth_start(struct wal *wal)
+{
+    struct wal_growth *growth = &wal->growth;
+    if (wal->is_preparing || wal->state != WAL_STATE_OPEN || growth->retry_timer.is_started) {
+        return;
+    }
+    if (growth->is_shrink_due && start_shrinking(wal)) {
+        return;
+    }
+    growth->is_shrink_due = false;
+    if (wal->files.short_count == 0 || wal->files.is_low_space) {
+        return;
+    }
+    uint64_t bytes = 0;
+    uint32_t backlog = 0;
+    struct wal_file *file = choose_file(wal, &bytes, &backlog);
+    if (!file) {
+        growth->is_disk_full = false;
+        return;
+    }
+    uint64_t step = schedule_step(wal, bytes - file->bytes, backlog);
+    if (step == 0) {
+        return;
+    }
+    start_step(wal, file, MIN(file->bytes + step, wal_growth_bytes_max(wal)));
 }
 
 void wal_growth_retry(struct io_timer *timer)

@@ -101,11 +101,14 @@ struct wal_sync {
  * job as file creation (prealloc.c). */
 struct wal_growth {
     struct wal_prepare step;
-    struct wal_file *file; /* The WAL file that is being extended. */
+    struct wal_file *file; /* The WAL file that is being resized. */
+    uint64_t old_bytes;    /* Its length before that. */
     /* Size of the largest WAL write that had to wait for a file to be extended. */
     uint64_t entry_bytes_max;
-    uint64_t limit_bytes;        /* See wal_limit_files(); 0 if files may reach their full size. */
-    bool is_disk_full;           /* The last attempt to extend a file failed for lack of space. */
+    uint64_t limit_bytes;    /* Files grow to this length; 0 if they may reach their full size. */
+    uint64_t oversize_bytes; /* Longer files shrink to `limit_bytes`. */
+    bool is_shrink_due;      /* There may be such a file. */
+    bool is_disk_full;       /* The last attempt to extend a file failed for lack of space. */
     struct io_timer retry_timer; /* Delays the next attempt to extend a WAL file after a failure. */
     uint64_t slot_ns;            /* The reserved slot of the disk scheduler, or 0. */
     struct io_timer slot_timer;

@@ -382,8 +382,9 @@ void wal_kick(struct wal *wal);
  * for segment files, because writing segments lets the WAL recycle its own files. */
 void wal_set_low_space(struct wal *wal, bool is_low_space);
 
-/** Create and grow WAL files only up to about @bytes, unless an entry needs more. */
-void wal_limit_files(struct wal *wal, uint64_t bytes);
+/** Tell @wal that its part of the disk has @bytes free. Its files then keep to a small share of
+ * that, unless an entry needs more, and shrink as the disk fills. */
+void wal_set_free_space(struct wal *wal, uint64_t bytes);
 
 /** Return whether fewer than `depth` WAL writes are in flight, so that a new one would be submitted
  * at once. While this is false, callers can keep batching. */

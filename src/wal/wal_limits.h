@@ -9,6 +9,13 @@
 /* The first files of a new WAL start at this length and grow with the load (wal/grow.c). */
 #define WAL_FILE_BYTES_INITIAL (1 * MIB)
 
+/* A WAL normally has a dozen files, so each grows only to 1/WAL_FILE_SHARE of the free space. Files
+ * below WAL_FILE_BYTES_SMALL make checkpoints the bottleneck, so they may take a larger share. A
+ * file shrinks once it has twice that share. */
+#define WAL_FILE_SHARE       512
+#define WAL_FILE_BYTES_SMALL (16 * MIB)
+#define WAL_SMALL_FILE_SHARE 96
+
 /* Spare WAL files that appends may not use, so that a full WAL can still be checkpointed. The first
  * spare takes non-append entries, such as truncations. The second is only for the entry that
  * completes a checkpoint, after which older files can be reused. */

@@ -278,15 +278,15 @@ void shard_set_space(struct shard *shard,
                      uint64_t spare_bytes,
                      bool is_low)
 {
-    /* A WAL normally has a dozen files, and a busy log preallocates up to three steps. */
-    enum { WAL_FILE_SHARE = 512, STEP_SHARE = 16, BUSY_LOGS_MAX = 32 };
+    /* A busy log preallocates up to three steps. */
+    enum { STEP_SHARE = 16, BUSY_LOGS_MAX = 32 };
 
     uint64_t logs = (uint64_t)(shard->partition_count + 1) * shard->dir->shards;
     uint64_t step = spare_bytes / (STEP_SHARE * MIN(logs, BUSY_LOGS_MAX));
     shard->files.allocate_bytes_max = step < SEGMENT_ALLOCATE_BYTES_MAX
                                           ? (int64_t)align_down(step, BLOCK_BYTES)
                                           : SEGMENT_ALLOCATE_BYTES_MAX;
-    wal_limit_files(shard->wal, spare_bytes / WAL_FILE_SHARE / shard->dir->shards);
+    wal_set_free_space(shard->wal, spare_bytes / shard->dir->shards);
     shard->disk_total_bytes = total_bytes;
     shard->disk_reserve_bytes = reserve_bytes;
     shard->is_space_low = is_low;

@@ -54,23 +54,55 @@ TEST(growth, does_not_start_for_small_writes_and_restarts)
     wal_case_deinit(&c);
 }
 
+static void fill_files(struct wal_case *c, int file_count)
+{
+    for (int round = 0; round < file_count; round++) {
+        uint64_t position = 0;
+        for (int count = 0; count < 20; count++) {
+            position = wal_case_append(c, "load", FILE_BYTES / 20);
+        }
+        wal_case_wait(c, position);
+        wal_case_checkpoint(c, "all", position);
+    }
+}
+
 TEST(growth, ends_with_full_size_recycled_files_under_load)
 {
     struct wal_case c;
     start_small(&c);
 
-    for (int round = 0; round < 8; round++) {
-        uint64_t position = 0;
-        for (int count = 0; count < 20; count++) {
-            position = wal_case_append(&c, "load", FILE_BYTES / 20);
-        }
-        wal_case_wait(&c, position);
-        wal_case_checkpoint(&c, "all", position);
-    }
+    fill_files(&c, 8);
 
     check_file_lengths(&c, FILE_BYTES);
     CHECK_INT(c.wal->files.short_count, 0);
     CHECK(c.wal->counters.files_recycled >= 4);
+    wal_case_deinit(&c);
+}
+
+TEST(growth, is_undone_as_the_disk_fills)
+{
+    struct wal_case c;
+    start_small(&c);
+    fill_files(&c, 8);
+    wal_case_durable(&c, "before");
+
+    wal_set_free_space(c.wal, MIB);
+    wal_case_durable(&c, "during");
+    while (c.wal->growth.is_shrink_due) {
+        wal_case_poll(&c, 1000000);
+    }
+
+    int64_t total_bytes = 0;
+    for (uint32_t index = 0; index < c.wal->files.count; index++) {
+        int64_t bytes = 0;
+        CHECK_INT(io_bytes(c.io, c.wal->files.rows[index].file, &bytes), 0);
+        total_bytes += bytes;
+    }
+    CHECK(total_bytes < 2 * FILE_BYTES); /* Most of it is the used part of the active file. */
+    wal_case_durable(&c, "after");
+    wal_case_kill(&c);
+    wal_case_start(&c);
+    CHECK_TEXT(wal_case_texts(&c), "before during after");
     wal_case_deinit(&c);
 }
 
