@@ -2,7 +2,7 @@
 """The experiments behind rows D1 to D4: one node on a modeled disk (test/harness/modeled_disk.py). bench/run calls measure().
 
 Each run of each side starts a new server on a new disk, and measures the load there. For the figures of a used node, it then
-measures the load again with a new topic. Before that, the node has taken more than its disk can write for the length of a run.
+measures the load again with a new topic. Before that, the node has taken more than its disk can write for one or two runs.
 """
 import collections
 import contextlib
@@ -87,9 +87,9 @@ class Node:
             figures = self.clients.client(self.servers, topic, "bulk, 1 KB", self.seconds)
             return self._throughput(figures["all records"]["value"] * RECORD_BYTES, figures["total time"]["value"], before, {})
 
-    def overload(self, kind):
+    def overload(self, kind, configs=None):
         rate = round(OVERLOAD * self.disk.model.bytes_per_s / RECORD_BYTES)
-        with self._topic(PARTITIONS) as topic:
+        with self._topic(PARTITIONS, configs) as topic:
             before = self.disk.counts()
             self.clients.ask_java(self.servers.bootstrap, topic, 0, self.seconds, "produce", rate, RECORD_BYTES, kind)
             begin, before_ns = time.monotonic(), kafka.cpu_ns_of(self.clients.java.pid)
@@ -97,6 +97,11 @@ class Node:
             cores = (kafka.cpu_ns_of(self.clients.java.pid) - before_ns) / 1e9 / self.seconds
             payload_bytes = self.clients.ask_java()["bytes"]
             return self._throughput(payload_bytes, time.monotonic() - begin, before, {"client_cores": round(cores, 2)})
+
+    def wear_in(self):
+        """Make the node a used one. With the sync policy `batch`, all records pass through the WAL, which then has all its files."""
+        for _ in range(2):
+            self.overload("random", None if self.servers.is_kafka else {"pyralog.sync": "batch"})
 
     def trickle(self, has_sync_interval):
         configs = {"flush.ms": str(SYNC_INTERVAL_MS)}
@@ -132,7 +137,7 @@ def run_side(clients, side, experiment, ages):
             figures[NEW] = getattr(node, name)(*arguments)
         if USED in ages:
             if NEW not in ages or name not in ("bulk", "overload"):
-                node.overload("random")
+                node.wear_in()
             figures[USED] = getattr(node, name)(*arguments)
         return figures
 
