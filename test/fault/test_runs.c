@@ -239,6 +239,7 @@ static void check_runs_image(struct sim_disk *image, int64_t requests, uint64_t 
     tick(&rig);
 
     CHECK(acknowledged(&rig) >= requests);
+    CHECK_TEXT(rig.fixture.report.damage, "");
     for (size_t index = 0; index < LOGS; index++) {
         CHECK_INT(rig.fixture.logs[index]->holes.lost_count, 0);
         CHECK(shard_case_check_from(&rig.fixture, index, (requests - 10) * RECORDS, false));

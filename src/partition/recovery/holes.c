@@ -418,8 +418,10 @@ enum pyr_err holes_check_wal_end(struct shard *shard,
         bool is_end_known = !holes->has_gap && !holes->needs_peers && !at->is_bypass_missing &&
                             holes->entry_position >= found->unknown_end;
         if (at->is_replicated && holes_is_only_copy(at) && is_end_known) {
+            bool was_patched = holes->is_patched;
             TRY(adopt_all_flushed(at, reterr));
             is_end_lost |= holes->flushed_end > 0;
+            holes->is_patch_harmless = !was_patched && holes->flushed_end == 0;
         }
     }
     if (is_end_lost) {
@@ -494,10 +496,15 @@ enum pyr_err holes_finish(struct shard *shard,
                           struct pyr_error *reterr)
 {
     const struct partition *changed = NULL;
+    bool needs_checkpoint = wal_is_damaged(shard->wal);
     for (struct partition *at = shard->partitions; at; at = at->next) {
         TRY(settle_log(at, found, reterr));
         if (at->holes.is_patched || at->holes.needs_peers) {
-            changed = at;
+            bool is_harmless = at->holes.is_patch_harmless && found->unknown_end != UINT64_MAX;
+            needs_checkpoint = true;
+            if (!is_harmless) {
+                changed = at;
+            }
         }
         if (at->holes.lost_count > 0) {
             report->logs_with_loss++;
@@ -511,11 +518,11 @@ enum pyr_err holes_finish(struct shard *shard,
             report->damage, sizeof report->damage,
             "log '%.100s': the WAL has lost its end, or a batch that bypassed the WAL is damaged",
             changed->name);
-    } else {
+    } else if (!needs_checkpoint) {
         return sync_metadata(shard, reterr);
     }
     TRY_WRAP(checkpoint_renew_wal(shard, reterr), reterr, "%s, and the repair failed",
-             report->damage);
+             report->damage[0] ? report->damage : "a crash has interrupted a write");
     for (struct partition *at = shard->partitions; at; at = at->next) {
         if (at->holes.is_patched) {
             partition_drop_cache(at); /* HOL-2 */

@@ -232,9 +232,11 @@ struct partition_holes {
     int64_t matched_end; /* The log is known to equal its segment files up to this offset. */
     /* The next batches may be in the segment as part of a run whose entry was never durable. */
     bool may_precede_run;
-    bool has_gap;          /* Entries are lost, and no later one has said where the log ended. */
-    bool needs_peers;      /* Entries are lost, and other replicas can make up for them. */
-    bool is_patched;       /* The log's batches differ from those that the WAL describes. */
+    bool has_gap;     /* Entries are lost, and no later one has said where the log ended. */
+    bool needs_peers; /* Entries are lost, and other replicas can make up for them. */
+    bool is_patched;  /* The log's batches differ from those that the WAL describes. */
+    /* The only difference is batches whose bypass a crash has interrupted before their entry. */
+    bool is_patch_harmless;
     bool may_lack_changes; /* A node's own log may have lost its end, but has no lost batch. */
 };
 
