@@ -1,11 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 """Real nodes with default settings on modeled disks that are too slow for their producers."""
+import itertools
 import json
+import re
 import subprocess
 import unittest
 
 import harness
 import modeled_disk
+import rdkafka
 from life_overload import unrequested_leader_changes
 from test_doctor import background, doctor
 
@@ -43,6 +46,41 @@ class SlowDisks(unittest.TestCase):
         self.start(1, modeled_disk.CARD, 4)
         with background(self.load("--size=100B", "--rate=1000", "--async=100", "--duration=5m")):
             harness.wait_for("the limit of operations is reported", lambda: self.limits() == {"disk_operations"})
+
+    def bypassed_bytes(self):
+        with self.cluster.nodes[1].get("/metrics", harness.READY_SECONDS_MAX) as response:
+            return sum(map(int, re.findall(rb"(?m)^\w*wal_bypassed_bytes_total\S* (\d+)", response.read())))
+
+    def produce_and_crash(self, numbers):
+        """Produce batches of 16 KiB until many have bypassed the WAL, and kill the node. Return the acknowledged records' numbers by place."""
+        reports = []
+        with rdkafka.Producer(self.cluster.kafka_bootstrap, {"batch.size": 16384, "max.in.flight": 80}) as producer:
+            def has_bypassed():
+                for _ in range(10):
+                    for number in itertools.islice(numbers, 4000 - producer.pending_count):
+                        producer.produce("load", b"%1000d" % number, partition=number % 16, tag=number)
+                    reports.extend(producer.poll(0.1))
+                return self.bypassed_bytes() > 8 << 20
+            harness.wait_for("small batches bypass the WAL", has_bypassed)
+            self.cluster.kill(1)
+            reports.extend(producer.poll())
+        return {(report.partition, report.offset): report.tag for report in reports if not report.error}
+
+    def test_small_batches(self):
+        """on an overloaded card, small batches bypass the WAL, and a crash neither loses one nor reports a loss"""
+        self.start(1, modeled_disk.CARD, 16)
+        acknowledged, numbers = {}, itertools.count(1)
+        for _ in range(3):
+            acknowledged |= self.produce_and_crash(numbers)
+            self.cluster.start()
+        harness.wait_for("the node is healthy", lambda: self.cluster.type("why").returncode == 0)
+
+        with rdkafka.Consumer(self.cluster.kafka_bootstrap, {"group.id": "check"}) as consumer:
+            ends = [consumer.watermarks("load", partition)[1] for partition in range(16)]
+            consumer.assign({("load", partition): 0 for partition in range(16)})
+            stored = {(record.partition, record.offset): int(record.value) for record in consumer.take(sum(ends))}
+        self.assertEqual(acknowledged.items() - stored.items(), set())
+        self.assertNotRegex(self.cluster.nodes[1].log.read_text(), "damaged|lost")
 
     @harness.margin
     def test_light_load(self):
