@@ -740,7 +740,7 @@ int64_t view_lag(const struct snapshot_partition *partition, const struct view_r
 
 bool view_lists(const struct view *view, const struct wire_topic *topic)
 {
-    return !view->hides_internal || !cluster_topic_is_internal(topic->name);
+    return !view->hides_internal || !cluster_topic_follows_cluster(topic->name);
 }
 
 bool view_may_vote(const struct view *view, struct node_id id)

@@ -450,7 +450,11 @@ static enum pyr_err find_topic(const struct controller_ctx *ctx,
                            : "there is no deleted topic '%s' that can be restored",
                        name);
     }
-    if (cluster_topic_is_internal(bytes_of_text(topic.name))) {
+    /* A new registry would give out the same ids again (REG-1). A plain topic that a client has
+     * created under that name is no registry, and must be deleted to make way for one. */
+    bool is_registry = strcmp(topic.name, REGISTRY_TOPIC) == 0 &&
+                       topic_config_number(&topic, TOPIC_CONFIG_TABLE) != 0;
+    if (is_registry || cluster_topic_is_internal(bytes_of_text(topic.name))) {
         return err_set(reterr, PYR_ERR_INVALID, "topic '%s' is internal and cannot be changed",
                        topic.name);
     }

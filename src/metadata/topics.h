@@ -120,7 +120,8 @@ struct cluster_alter_request {
 /* The name under which Kafka clients see that topic; see protocol/kafka/consumer_offsets.h. */
 #define OFFSETS_KAFKA_TOPIC "__consumer_offsets"
 
-/* The table of the schema registry. Unlike an internal topic, it is listed and backed up. */
+/* The table of the schema registry. Like an internal topic, it is not listed, and cannot be
+ * altered or deleted. But it is backed up, and clients create and write it. */
 #define REGISTRY_TOPIC "__schemas"
 
 /* Partitions of `__offsets`. Groups in the same partition share a coordinator. */
@@ -132,7 +133,8 @@ bool cluster_topic_has_coordinators(struct bytes name);
 /** Return whether @name belongs to one of Pyralog's internal topics, or to one of Kafka's. */
 bool cluster_topic_is_internal(struct bytes name);
 
-/** Return whether the controller adapts the replica count of the topic @name to the cluster. */
+/** Return whether the topic @name is internal or the schema registry. Lists leave such a topic out,
+ * and the controller adapts its replica count to the cluster. */
 static inline bool cluster_topic_follows_cluster(struct bytes name)
 {
     return cluster_topic_is_internal(name) || bytes_equal(name, bytes_of_text(REGISTRY_TOPIC));

@@ -163,6 +163,10 @@ class Registry(WithRegistry):
             self.ok("DELETE", "/subjects/inner" + query)
         self.refused(40403, "GET", f"/schemas/ids/{inner_id}")
         self.assertGreater(self.register("inner", inner), outer_id)
+        self.assertIn("internal", self.run_failing("topic", "delete", "__schemas"))
+        self.assertNotIn("__schemas", self.run_ok("topic", "list"))
+        self.ok("PUT", "/mode/reuse", {"mode": "IMPORT"})
+        self.assertIn("deleted permanently", self.register("reuse", record(), 42205, id=outer_id))  # REG-1
         self.assertNotRegex(self.run_ok("kv", "scan", "--keys-only", "__schemas"), f"outer|/0*({inner_id}|{outer_id})(/|\n)")
 
     def test_modes(self):
@@ -174,6 +178,7 @@ class Registry(WithRegistry):
             self.assertEqual(self.register("old", old, id=5000, version=7, guid=guid), 5000)
         self.assertIn("another schema has this id", self.register("old", record(), 42205, id=5000))
         self.register("old", record(), 42205)
+        self.assertEqual(self.register("old", record(), id=4000, version=1), 4000)
         self.assertEqual(self.ok("GET", f"/schemas/guids/{guid}")["id"], 5000)
         self.assertEqual(self.register("new", record()), 5001)
         self.refused(42205, "PUT", "/mode/new", {"mode": "IMPORT"})
@@ -344,14 +349,6 @@ class Records(WithRegistry):
             self.assertEqual(self.run_ok("consume", "moves", cluster=target), '{"to":{"city":"Rome"}}\n')
             self.assertEqual(self.ok("POST", "/subjects/new/versions", new, cluster=target)["id"], last + 1)
 
-    def test_standby(self):
-        """migrate: the registry of another Pyralog cluster is copied as a topic, and works after the cutover"""
-        number = self.register("standby", record())
-        with harness.Cluster(1, with_proxy=False) as target:
-            target.start()
-            self.run_ok("migrate", f"--from={self.cluster.kafka_bootstrap}", "--topic=__schemas", "--cutover", cluster=target)
-            self.assertEqual(self.ok("GET", "/subjects/standby/versions/1", cluster=target)["id"], number)
-
     @harness.margin
     def test_amplification(self):
         """decoding: records of a few bytes that stand for megabytes of JSON keep a node within its memory"""
@@ -428,6 +425,103 @@ class Failures(WithRegistry):
             self.assertEqual(self.ok("POST", "/subjects/more/versions", {"schema": json.dumps(record())}, cluster=other)["id"], number + 1)
 
 
+class Moves(WithRegistry):
+    """The class's cluster is the source. Its schema 1 is a decimal, which a target's schema 1 may read as another number."""
+
+    PRICE = record(("total", PAYMENT["fields"][2]["type"]), name="Price")
+    ORDER = '{"price":{"total":12.50}}\n'
+
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        self = cls()
+        self.register("price", cls.PRICE)
+        self.register("Order", record(("price", "Price"), name="Order"), references=[{"name": "Price", "subject": "price", "version": 1}])
+        self.register("unrelated", record())
+        self.run_ok("topic", "create", "--partitions=1", "--config=compression.type=lz4", "orders")
+        self.run_ok("produce", "--value-schema=Order", "orders", lines=cls.ORDER * 50)
+        cls.backup = cls.cluster.directory / "backup"
+        self.run_ok("backup", "create", "--topic=orders", cls.backup)
+
+    def setUp(self):
+        self.target = self.enterContext(harness.Cluster(1, with_proxy=False))
+        self.target.start()
+        self.migrate = "migrate", f"--from={self.cluster.kafka_bootstrap}", "--topic=orders"
+
+    def there(self, method, path, body=None):
+        return self.ok(method, path, body, cluster=self.target)
+
+    def register_there(self, subject, schema):
+        return self.there("POST", f"/subjects/{subject}/versions", {"schema": json.dumps(schema)})["id"]
+
+    def refusal(self, *words):
+        done = self.target.type(*words)
+        self.assertNotEqual(done.returncode, 0, done.stdout)
+        return done.stderr
+
+    def check_orders(self, topic="orders"):
+        self.assertEqual(self.run_ok("consume", "-c1", topic, cluster=self.target), self.ORDER)
+
+    def test_restore(self):
+        """restore: a topic brings the schemas that its records need, next to the cluster's own, and their ids are not given out"""
+        self.assertEqual(self.register_there("cost", self.PRICE), 1)
+        self.run_ok("backup", "restore", "--topic=orders", "--as=old", self.backup, cluster=self.target)
+        self.check_orders("old")
+        self.assertEqual(self.there("GET", "/subjects"), ["Order", "cost", "price"])
+        self.assertEqual(self.register_there("new", record()), 4)
+        self.run_ok("backup", "restore", self.backup, cluster=self.target)
+        self.assertEqual(self.there("GET", "/subjects/unrelated/versions/1")["id"], 3)
+
+    def test_conflict(self):
+        """restore, migrate: an id that another schema has or had is refused before any record is copied (IMP-2)"""
+        self.register_there("cents", record(("total", "long")))
+        restore = "backup", "restore", "--topic=orders", self.backup
+        self.assertRegex(self.refusal(*restore), "schema 1 .version 1 of 'cents'. differs.*--without-schemas")
+        self.assertNotIn("orders", self.run_ok("topic", "list", cluster=self.target))
+        self.assertRegex(self.refusal(*self.migrate), "schema 1 .* differs.*--exclude=__schemas")
+        self.assertRegex(self.refusal(*self.migrate, f"--from-registry=http://{self.cluster.nodes[1].http}"), "id 1 .*new cluster")
+        self.assertEqual(self.run_ok("consume", "orders", cluster=self.target), "")
+        for query in "", "?permanent=true":
+            self.there("DELETE", "/subjects/cents" + query)
+        self.assertIn("--reuse-schema-ids", self.refusal(*restore, "--as=old"))
+        self.run_ok(*restore, "--as=old", "--reuse-schema-ids", cluster=self.target)
+        self.check_orders("old")
+
+    def test_backup_without_schemas(self):
+        """restore: the ids in a backup that lacks its schemas are kept free, or refused if the cluster has them (IMP-2)"""
+        self.run_ok("backup", "restore", "--topic=orders", "--without-schemas", self.backup, cluster=self.target)
+        bare = self.target.directory / "bare"
+        self.run_ok("backup", "create", bare, cluster=self.target)
+        self.assertRegex(self.run_failing("backup", "restore", "--topic=orders", "--as=bare", bare), "id 2, which the backup lacks")
+        with harness.Cluster(1, with_proxy=False) as self.target:
+            self.target.start()
+            self.assertIn("seem to have the schema id 2", self.target.type("backup", "restore", bare).stderr)
+            self.assertEqual(self.register_there("new", record()), 3)
+
+    def test_standby(self):
+        """migrate: the registry of a Pyralog source works while it is followed, and a promotion skips the ids that may be lost"""
+        def subjects():
+            return self.there("GET", "/subjects?deleted=true")
+
+        with subprocess.Popen(self.target.command(*self.migrate[:2]), stdout=subprocess.DEVNULL) as follower:
+            try:
+                for subject in "gone", "again":
+                    self.register(subject, record())
+                harness.wait_for("the first copy", lambda: "again" in subjects() and self.target.type("consume", "orders").stdout)
+                self.check_orders()
+                self.refused(42205, "POST", "/subjects/new/versions", {"schema": '"int"'}, cluster=self.target)
+                for subject, query in itertools.product(["again", "gone"], ["", "?permanent=true"]):
+                    self.ok("DELETE", f"/subjects/{subject}{query}")
+                again = self.register("again", record())
+                harness.wait_for("the changes", lambda: self.there("GET", "/schemas?deleted=true") == self.ok("GET", "/schemas?deleted=true"))
+            finally:
+                follower.kill()
+        lost = self.register("lost", record())
+        self.run_ok("migrate", "--promote", cluster=self.target)
+        self.assertEqual(self.there("GET", "/subjects/again/versions/1")["id"], again)
+        self.assertGreater(self.register_there("new", record()), lost)
+
+
 class Owners(WithRegistry):
     IS_SECURE, SETTINGS = True, {"limits.memory": "64MiB"}
 
@@ -478,6 +572,7 @@ class Access(WithRegistry):
                                    ("PUT", "/mode/bob-1", {"mode": "READONLY"})]:
             self.refused(40301, method, path, body, user="bob")
         self.refused(401, "GET", "/subjects", user="nobody")
+        self.check_references()
         self.assertEqual(self.send("PUT", "/api/v1/tables/__schemas/keys/next-id", {"value": "1"}, user="bob")[0], 403)
         self.assertEqual(self.send("GET", "/api/v1/tables/__schemas/keys", user="bob")[0], 403)  # They identify the owners.
 
@@ -494,3 +589,19 @@ class Access(WithRegistry):
         self.assertEqual([one["subject"] for one in json.loads(listed)["versions"]], ["bob-1"])
         for line in "bob.*schema registry: POST /subjects/bob-1/versions", "bob.*/subjects/other/versions: permission denied":
             harness.wait_for(line, lambda line=line: re.search(line, self.cluster.nodes[1].log.read_text()))
+
+    def check_references(self):
+        """A consumer may fetch what its topic's schema refers to, but may not pass that on in a schema of its own."""
+        def reference(name, subject):
+            return {"references": [{"name": name, "subject": subject, "version": 1}]}
+
+        self.register("deep", record(name="Deep"))
+        self.register("middle", record(("deep", "Deep"), name="Middle"), **reference("Deep", "deep"))
+        self.register("top-value", record(("middle", "Middle"), name="Top"), **reference("Middle", "middle"))
+        self.refused(40301, "GET", "/subjects/deep/versions/1", user="bob")
+        self.run_ok("acl", "add", "bob", "--operation=read", "--subject=top-value")
+        self.ok("GET", "/subjects/deep/versions/1", user="bob")
+        self.refused(40301, "GET", "/subjects/deep/versions/latest", user="bob")
+        self.assertIn("'middle'", self.register("bob-3", record(("top", "Top")), 40301, user="bob", **reference("Top", "top-value")))
+        self.run_ok("acl", "add", "bob", "--deny", "--operation=read", "--subject=deep")
+        self.refused(40301, "GET", "/subjects/deep/versions/1", user="bob")

@@ -51,7 +51,7 @@ MAY_INCLUDE = {
     # Schemas. Only host/ runs on a shard; the other parts belong to the layers that use them.
     "schema/codec": ["base", "record", "io"],
     "schema/parse": ["base", "io", "schema/codec"],
-    "schema/client": ["base", "record", "security", "transport", "client", "admin", "schema/codec"],
+    "schema/client": ["base", "record", "security", "transport", "metadata", "client", "admin", "schema/codec"],
     "schema/registry": ["base", "io", "security", "metadata", "node", "client", "protocol", "schema/parse", *_DECODING],
 
     # Libraries. client/table merges scans in the key order of kv, and embed passes calls on served tables to it.
@@ -68,8 +68,8 @@ MAY_INCLUDE = {
     # Tools. An engine reports through admin/engine.h, and no part of src/admin may include src/cli.
     "admin": _LOG + ["transport", "metadata", "client"],
     "admin/attach": _ADMIN + ["tier"],
-    "admin/backup": _ADMIN + ["admin/import"],
-    "admin/import": _ADMIN,
+    "admin/backup": _ADMIN + ["admin/import", "schema/codec"],
+    "admin/import": _ADMIN + _DECODING,
     "admin/inspect": _ADMIN + ["node"],
     "admin/migrate": _ADMIN + ["protocol", "admin/import", *_DECODING],
     "admin/rebalance": _ADMIN,

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "admin/backup/internal.h"
+#include "metadata/topics.h"
 
 enum pyr_err backup_open(struct io *io,
                          const struct backup_options *options,
@@ -48,7 +49,7 @@ enum pyr_err backup_fetch(struct backup *backup,
     return client_run(backup->client, &route, &message, ret_call, reterr);
 }
 
-bool backup_is_selected(const struct backup *backup, const char *name)
+bool backup_is_named(const struct backup *backup, const char *name)
 {
     const struct name_list *names = &backup->options.topics;
     bool is_selected = names->count == 0;
@@ -58,9 +59,17 @@ bool backup_is_selected(const struct backup *backup, const char *name)
     return is_selected;
 }
 
+bool backup_is_selected(const struct backup *backup, const char *name)
+{
+    bool is_registry = strcmp(name, REGISTRY_TOPIC) == 0;
+
+    return backup_is_named(backup, name) || (is_registry && !backup->options.skips_schemas);
+}
+
 bool backup_is_wanted(const struct backup *backup, const cJSON *topic)
 {
-    return topic && backup_is_selected(backup, topic->string) &&
+    return topic && backup_is_named(backup, topic->string) &&
+           strcmp(topic->string, REGISTRY_TOPIC) != 0 &&
            (backup->options.topics.count > 0 || backup->options.includes_deleted ||
             !cJSON_IsTrue(manifest_get(topic, "is_deleted")));
 }

@@ -19,6 +19,7 @@ enum { BACKUP_THREADS_MAX = 64 };
 struct backup_options {
     struct object_store_options store;
     struct name_list topics; /* Empty for all topics. */
+    bool skips_schemas;      /* The schema registry does not go with the topics. */
     int64_t run;             /* The run to verify or restore. 0: the last one. */
 
     /* For backup_create. */
@@ -36,6 +37,7 @@ struct backup_options {
     bool may_resume;
     bool keeps_attached;
     bool includes_deleted;
+    bool may_reuse_schema_ids; /* Of schemas that the cluster has deleted permanently. */
 
     /* For backup_fill. */
     bool accepts_loss; /* Drop the damaged records that the backup lacks. */
@@ -121,9 +123,9 @@ MUST_CHECK enum pyr_err backup_list(struct backup *backup, struct pyr_error *ret
 /** Verify the run that the options select, or else every run. Each damaged file is a notice. */
 MUST_CHECK enum pyr_err backup_verify_runs(struct backup *backup, struct pyr_error *reterr);
 
-/** Verify the backup, and then restore the selected topics into the cluster of @client. */
+/** Verify the backup, and then restore the selected topics into the cluster of @api. */
 MUST_CHECK enum pyr_err backup_restore(struct backup *backup,
-                                       struct client *client,
+                                       struct pyr_client *api,
                                        struct pyr_error *reterr);
 
 /** Replace the damaged records that the cluster of @client knows of in the selected topics with

@@ -23,6 +23,7 @@
 #include "client/admin/groups.h"
 #include "io/system.h"
 #include "metadata/topics.h"
+#include "schema/codec/keys.h"
 
 enum {
     READ_BYTES_MAX = 4 << 20,
@@ -485,8 +486,10 @@ static void *copy_queue(void *ctx)
     return NULL;
 }
 
+/* Copy the schema registry if @is_registry, and else the other selected topics. */
 static enum pyr_err copy_topics(struct creation *creation,
                                 const struct wire_metadata_response *cluster,
+                                bool is_registry,
                                 struct pyr_error *reterr)
 {
     struct backup *backup = creation->backup;
@@ -499,13 +502,14 @@ static enum pyr_err copy_topics(struct creation *creation,
     creation->queued_count = creation->started_count = creation->done_count = 0;
     for (const cJSON *topic = creation->live->child; topic; topic = topic->next) {
         const struct wire_topic *row = &cluster->topics[topic->valueint];
-        if (backup_is_selected(backup, topic->string) && row->partition_count > 0) {
+        if (backup_is_selected(backup, topic->string) && row->partition_count > 0 &&
+            is_registry == (strcmp(topic->string, REGISTRY_TOPIC) == 0)) {
             creation->queue[creation->queued_count++] =
                 (struct topic_copy){.name = topic->string, .row = row};
         }
     }
     (void)pthread_mutex_unlock(&backup->lock);
-    while (count + 1 < backup->options.thread_count &&
+    while (!is_registry && count + 1 < backup->options.thread_count &&
            kernel_thread_start(&threads[count], "pyr-backup", copy_queue, creation) == 0) {
         count++;
     }
@@ -756,6 +760,31 @@ static enum pyr_err manifest_complete(struct backup *backup,
     return backup_remove_unused(backup, reterr);
 }
 
+/* Return whether the user may read the schema registry, and warn if not. */
+static bool may_read_registry(struct creation *creation)
+{
+    struct pyr_kv *kv = NULL;
+    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv_entry entry;
+    struct pyr_error error;
+    enum pyr_err err = pyr_kv_connect(creation->api, REGISTRY_TOPIC, NULL, &kv, &error);
+
+    if (err == PYR_OK) {
+        err = pyr_kv_reader_open(kv, &reader, &error);
+    }
+    if (err == PYR_OK) {
+        const struct pyr_kv_key key = {NEXT_ID_KEY, strlen(NEXT_ID_KEY)};
+        err = pyr_kv_get_many(reader, &key, 1, &entry, &error);
+    }
+    pyr_kv_reader_close(reader);
+    pyr_kv_close(kv);
+    if (err == PYR_ERR_DENIED) {
+        err_wrap(&error, "warning: the schemas are left out");
+        backup_warn(creation->backup, &error, false);
+    }
+    return err != PYR_ERR_DENIED;
+}
+
 /* Add a field with its index in @cluster to @live for each topic that a backup can hold. */
 static enum pyr_err list_topics(struct backup *backup,
                                 const struct wire_metadata_response *cluster,
@@ -796,7 +825,9 @@ static enum pyr_err copy_pass(struct creation *creation,
     TRY(read_group_offsets(creation, reterr));
     TRY(commits_begin(search, reterr));
     creation->txn_deadline_ns = io_now_mono_ns(backup->io) + wait_ns;
-    TRY(copy_topics(creation, cluster, reterr));
+    TRY(copy_topics(creation, cluster, false, reterr));
+    /* The registry comes last, so that it has the schema of every record that was copied. */
+    TRY(copy_topics(creation, cluster, true, reterr));
     /* A pass that has already waited in vain does not wait again. */
     search->deadline_ns = search->offsets_may_be_ahead ? 0 : io_now_mono_ns(backup->io) + wait_ns;
     return commits_end(search, reterr);
@@ -842,6 +873,9 @@ static enum pyr_err copy_cluster(struct creation *creation, struct pyr_error *re
 
     TRY(view_get_metadata(backup->client, CLIENT_CONTROLLER, 0, NULL, &creation->metadata, reterr));
     TRY(list_topics(backup, cluster, creation->live, reterr));
+    if (manifest_get(creation->live, REGISTRY_TOPIC) && !backup_is_named(backup, REGISTRY_TOPIC)) {
+        backup->options.skips_schemas = !may_read_registry(creation);
+    }
     TRY(manifest_open(backup, cluster->cluster, &creation->previous, reterr));
     TRY(backup->options.may_repair ? backup_discard_damaged(backup, reterr) : PYR_OK);
     TRY(copy_group_configs(backup, reterr));

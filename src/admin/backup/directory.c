@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "admin/backup/internal.h"
+#include "admin/backup/schemas.h"
 #include "admin/format.h"
 #include "base/checksum.h"
 
@@ -350,6 +351,10 @@ static uint64_t verify_partition(struct backup *backup, const cJSON *topic, cons
             err = PYR_ERR_CORRUPT;
             err_wrap(&error, "'%s/%s' is damaged", backup->store->url,
                      backup_request(OBJECT_GET, BACKUP_DATA, manifest_number(file, "number")).key);
+        }
+        if (err == PYR_OK && backup->schemas && backup_is_wanted(backup, topic)) {
+            err =
+                backup_schemas_note(backup->schemas, (struct bytes){data.data, data.count}, &error);
         }
         io_free(backup->io, data.data);
         if (err != PYR_OK) {

@@ -433,7 +433,7 @@ enum pyr_err backup_fill(struct backup *backup, struct client *client, struct py
     TRY(backup_load_selected(backup, reterr));
     for (const cJSON *topic = manifest_first(backup->manifest, "topics"); topic;
          topic = topic->next) {
-        if (!backup_is_selected(backup, topic->string)) {
+        if (!backup_is_named(backup, topic->string)) {
             continue;
         }
         struct client_topic *open = NULL;

@@ -48,6 +48,7 @@ struct backup {
     /* For each data file below `file_count`: a newer run has it too, and has been verified. */
     const bool *is_verified;
     uint64_t file_count;
+    struct backup_schemas *schemas; /* Set while a restore verifies the records, or else NULL. */
 
     struct backup_totals totals; /* Processed since the last backup_report. */
     uint64_t progress_done;      /* The work done so far, in any unit. */
@@ -100,11 +101,15 @@ MUST_CHECK enum pyr_err backup_access_load(struct backup *backup,
 
 /* -- Selecting and reporting -- */
 
-/** Return whether the options select the topic @name. */
+/** Return whether --topic names the topic @name, or is not given. */
+bool backup_is_named(const struct backup *backup, const char *name);
+
+/** Like backup_is_named, but the schema registry goes with any topic. */
 bool backup_is_selected(const struct backup *backup, const char *name);
 
 /** Return whether a restore includes the manifest's entry @topic, which may be NULL. A topic that
- * was deleted from the backed-up cluster is restored only on request. */
+ * was deleted from the backed-up cluster is restored only on request, and the schema registry
+ * is not restored as a topic. */
 bool backup_is_wanted(const struct backup *backup, const cJSON *topic);
 
 /** Add @done to the progress, and report it. */

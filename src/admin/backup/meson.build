@@ -10,5 +10,6 @@ backup_dep = declare_dependency(dependencies: backup_deps, link_with: static_lib
   'fill.c',
   'restore.c',
   'runs.c',
+  'schemas.c',
   'settings.c',
   implicit_include_directories: false, dependencies: backup_deps, kwargs: cold_module))

@@ -12,6 +12,7 @@
 
 #include "admin/backup/cut.h"
 #include "admin/backup/internal.h"
+#include "admin/backup/schemas.h"
 #include "admin/format.h"
 #include "admin/import/import.h"
 #include "admin/import/topics.h"
@@ -32,6 +33,7 @@ struct restore {
     struct importer *importer;
     struct backup_cut cut;
     uint32_t node_count;
+    bool is_same_cluster; /* The backup is of the cluster that it is restored into. */
 
     /* The current partition. */
     struct import_partition part;
@@ -423,12 +425,12 @@ static enum pyr_err check_topics(struct backup *backup,
     return PYR_OK;
 }
 
-/* Call check_topics, and count the nodes. */
-static enum pyr_err check_cluster(struct backup *backup,
+/* Call check_topics, and note what @restore must know about the cluster. */
+static enum pyr_err check_cluster(struct restore *restore,
                                   const char *old_name,
-                                  uint32_t *ret_node_count,
                                   struct pyr_error *reterr)
 {
+    struct backup *backup = restore->backup;
     /* Another node may still list a topic that was deleted a moment ago. */
     struct client_call call = {.target = CLIENT_CONTROLLER,
                                .needs_controller = true,
@@ -438,7 +440,8 @@ static enum pyr_err check_cluster(struct backup *backup,
 
     enum pyr_err err = client_call_list(backup->client, &call, &request, reterr);
     if (err == PYR_OK) {
-        *ret_node_count = import_count_nodes(cluster);
+        restore->node_count = import_count_nodes(cluster);
+        restore->is_same_cluster = manifest_has_id(backup->manifest, "cluster", cluster->cluster);
         err = check_topics(backup, cluster, old_name, reterr);
     }
     client_call_release(backup->client, &call);
@@ -505,22 +508,59 @@ static enum pyr_err restore_topics(struct restore *restore, struct pyr_error *re
     return PYR_OK;
 }
 
-enum pyr_err backup_restore(struct backup *backup, struct client *client, struct pyr_error *reterr)
+/* Verify the backup, give a topic its new name, and check the cluster. Then restore the schemas. */
+static enum pyr_err prepare_restore(struct restore *restore, struct pyr_error *reterr)
 {
-    struct restore restore = {.backup = backup};
+    struct backup *backup = restore->backup;
     const char *old_name = backup->options.new_name ? backup->options.topics.names[0] : NULL;
+    cJSON *topics = manifest_get(backup->manifest, "topics");
 
-    backup->client = client;
-    TRY(backup_verify(backup, false, reterr));
-    if (backup->options.new_name) {
-        cJSON *topics = manifest_get(backup->manifest, "topics");
+    TRY(backup_verify_files(backup, false, reterr));
+    if (old_name) {
         manifest_set(topics, backup->options.new_name,
                      cJSON_DetachItemFromObjectCaseSensitive(topics, old_name));
         backup->options.topics.names = &backup->options.new_name;
     }
-    TRY(check_cluster(backup, old_name, &restore.node_count, reterr));
+    TRY(check_cluster(restore, old_name, reterr));
+    if (!backup->schemas) {
+        return PYR_OK;
+    }
+    return backup_schemas_restore(backup->schemas, restore->is_same_cluster, reterr);
+}
+
+static enum pyr_err prepare_with_schemas(struct restore *restore,
+                                         struct pyr_client *api,
+                                         struct pyr_error *reterr)
+{
+    struct backup_schemas schemas;
+    enum pyr_err err = backup_schemas_load(&schemas, restore->backup, api, reterr);
+
+    if (err == PYR_OK) {
+        restore->backup->schemas = &schemas;
+        err = prepare_restore(restore, reterr);
+        restore->backup->schemas = NULL;
+    } else {
+        err_wrap(reterr, "cannot read the backup's schemas (--without-schemas leaves them out)");
+    }
+    backup_schemas_release(&schemas);
+    return err;
+}
+
+enum pyr_err backup_restore(struct backup *backup, struct pyr_client *api, struct pyr_error *reterr)
+{
+    struct restore restore = {.backup = backup};
+    const char *new_name = backup->options.new_name;
+
+    if (new_name &&
+        (backup_is_named(backup, REGISTRY_TOPIC) || strcmp(new_name, REGISTRY_TOPIC) == 0)) {
+        return err_set(reterr, PYR_ERR_INVALID, "--as cannot be used with " REGISTRY_TOPIC);
+    }
+    backup->client = api->client;
+    TRY(backup_load_selected(backup, reterr));
+    TRY(backup->options.skips_schemas ? prepare_restore(&restore, reterr)
+                                      : prepare_with_schemas(&restore, api, reterr));
     backup->progress_done = 0;
-    restore.importer = import_create(client, BATCH_CODEC_NONE);
+    restore.importer = import_create(backup->client, BATCH_CODEC_NONE);
     enum pyr_err err = restore_topics(&restore, reterr);
     import_destroy(restore.importer);
     cut_release(&restore.cut);

@@ -651,7 +651,7 @@ static void report_single_replicas(const struct diagnosis *diagnosis)
         const struct snapshot_partition *partition = &view->partitions[index];
         /* The cluster adds replicas to its internal topics by itself. */
         if (partition->row->replica_count == 1 &&
-            !cluster_topic_is_internal(partition->topic->name)) {
+            !cluster_topic_follows_cluster(partition->topic->name)) {
             group_add(&group, partition);
         }
     }

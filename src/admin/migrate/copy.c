@@ -77,6 +77,7 @@ static enum pyr_err add_item(struct migration *migration,
         return import_skip_to(migration->importer, &part->copy, item->at.offset, reterr);
     }
     if (item->at.offset >= part->copy.end) {
+        migrate_check_schema(migration, part->topic, item->at.record.value);
         TRY(import_record(migration->importer, &part->copy, &item->at, &is_too_large, reterr));
     }
     if (is_too_large) {

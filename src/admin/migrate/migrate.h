@@ -22,6 +22,7 @@ struct migrate_options {
     const char *from_config;      /* The path of a file of librdkafka properties, or NULL. */
     const char *registry_url;     /* The source's schema registry, or NULL. */
     const char *registry_ca_file; /* May be NULL. */
+    bool may_reuse_schema_ids;    /* Of schemas that this cluster has deleted permanently. */
     struct name_list topics;      /* Shell patterns; empty for all topics. */
     struct name_list excluded;
     uint32_t replicas; /* 0: as in the source, but at most the number of nodes. */

@@ -55,6 +55,7 @@ struct copy_topic {
     struct copy_topic *next;
     bool is_tiering_refused;
     bool is_compacted;
+    bool has_schema_ids; /* A value has been seen to start with one. */
     /* Of the last change of settings. A reset may leave a default behind, and is not repeated. */
     uint64_t change_hash;
 
@@ -98,6 +99,9 @@ struct migration {
     struct remote own_registry;
     struct kv_map copied_versions; /* Of schemas. */
     bool has_copied_registry;
+    /* The source's cluster id if its table REGISTRY_TOPIC is to be copied, and otherwise empty. */
+    char registry_cluster[128];
+    int64_t registry_end; /* That table has been copied up to this offset. */
     struct importer *importer;
     struct kv_map warnings;
     bool is_refreshed; /* The last refresh has skipped nothing. */
@@ -178,8 +182,14 @@ MUST_CHECK enum pyr_err migrate_copy(struct migration *migration, struct pyr_err
 
 /* -- registry.c -- */
 
-/** Copy the schemas that are new in the source's registry, if the options name one. */
+/** Copy what is new in the registry that the options name, or else in that of a Pyralog source.
+ * PYR_ERR_FOREIGN: this cluster has other schemas with the same ids. */
 MUST_CHECK enum pyr_err migrate_registry(struct migration *migration, struct pyr_error *reterr);
+
+/** Warn if the @value of a record of @topic seems to have a schema that is not being copied. */
+void migrate_check_schema(struct migration *migration,
+                          struct copy_topic *topic,
+                          struct bytes value);
 
 /** Let this cluster's registry give out ids again, unless only some topics are selected. */
 void migrate_release_registry(struct migration *migration);

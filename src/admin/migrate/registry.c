@@ -1,15 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Copies a schema registry through its REST API, with the same ids and versions.
+ * Copies a schema registry with the same ids and versions: through its REST API if --from-registry
+ * names it, and otherwise from the table of a Pyralog source.
  *
  * This cluster's registry is in the mode IMPORT from the first copy until the cutover, so that it
  * gives out no id that the source may still use.
  */
+#include "admin/import/registry.h"
+
 #include <inttypes.h>
 
 #include "admin/migrate/migration.h"
 #include "metadata/topics.h"
 #include "schema/codec/keys.h"
+
+/* A lost source may have given out ids that its last records have, but that were not copied. A
+ * promotion skips this many. */
+enum { PROMOTION_SKIPPED_IDS = 10000 };
 
 /* One walk over the source's subjects. */
 struct registry_pass {
@@ -105,8 +112,14 @@ static enum pyr_err copy_version(struct registry_pass *pass,
     if (now.id != 0 && now.id == old.id && now.is_deleted == old.is_deleted) {
         return PYR_OK;
     }
-    TRY(send_tree(migration, "POST", remote_path("/subjects/", subject, "/versions").text, schema,
-                  reterr));
+    const char *query = migration->options.may_reuse_schema_ids ? "?force=true" : "";
+    enum pyr_err err =
+        send_tree(migration, "POST", remote_path("/subjects/", subject, "/versions%s", query).text,
+                  schema, reterr);
+    if (err == PYR_ERR_INVALID && strstr(reterr->message, OVERWRITE_REFUSAL)) {
+        return err_recode(reterr, PYR_ERR_FOREIGN);
+    }
+    TRY(err);
     if (is_deleted) {
         TRY(remote_call(&migration->own_registry, "DELETE", path.text, (struct bytes){0}, NULL,
                         reterr));
@@ -200,12 +213,89 @@ static enum pyr_err copy_registry(struct migration *migration, struct pyr_error 
                                   reterr);
 }
 
+/* -- The table of a Pyralog source -- */
+
+static void apply_source_record(void *registry, struct bytes key, struct bytes value)
+{
+    registry_map_apply(registry, key, value);
+}
+
+static enum pyr_err copy_registry_table(struct migration *migration, struct pyr_error *reterr)
+{
+    struct kv_map registry;
+    struct registry_merge merge = {.source = &registry,
+                                   .is_whole = true,
+                                   .may_reuse_ids = migration->options.may_reuse_schema_ids,
+                                   .followed = migration->registry_cluster};
+    int64_t end = 0;
+
+    TRY(source_find_end(&migration->source, REGISTRY_TOPIC, &end, reterr));
+    if (end == migration->registry_end) {
+        return PYR_OK;
+    }
+    registry_map_init(&registry, migration->io);
+    enum pyr_err err =
+        source_read_all(&migration->source, REGISTRY_TOPIC, apply_source_record, &registry, reterr);
+    if (err == PYR_OK) {
+        err = import_merge_registry(migration->api, &merge, reterr);
+    }
+    kv_map_clear(&registry);
+    TRY(err);
+    migration->registry_end = end;
+    return PYR_OK;
+}
+
+/* -- Both ways -- */
+
 enum pyr_err migrate_registry(struct migration *migration, struct pyr_error *reterr)
 {
-    if (migration->options.registry_url) {
-        TRY_WRAP(copy_registry(migration, reterr), reterr, "--from-registry");
+    bool has_url = migration->options.registry_url != NULL;
+
+    if (!has_url && !migration->registry_cluster[0]) {
+        return PYR_OK;
     }
+    enum pyr_err err =
+        has_url ? copy_registry(migration, reterr) : copy_registry_table(migration, reterr);
+    if (err == PYR_ERR_FOREIGN || (err == PYR_ERR_DENIED && !has_url)) {
+        const struct pyr_error cause = *reterr;
+        (void)err_set(
+            reterr, err, "%s; %s, or %s and read the records with --schema-registry or --raw",
+            cause.message,
+            err == PYR_ERR_FOREIGN ? "migrate into a new cluster" : "log in as a superuser",
+            has_url ? "leave out --from-registry" : "add --exclude=" REGISTRY_TOPIC);
+    }
+    TRY_WRAP(err, reterr, "%s", has_url ? "--from-registry" : "cannot copy the schemas");
     return PYR_OK;
+}
+
+void migrate_check_schema(struct migration *migration, struct copy_topic *topic, struct bytes value)
+{
+    bool copies_registry = migration->options.registry_url || migration->registry_cluster[0];
+    struct schema_framing framing;
+
+    if (copies_registry || topic->has_schema_ids ||
+        !schema_framing_parse(value, (struct bytes){0}, &framing)) {
+        return;
+    }
+    topic->has_schema_ids = true;
+    migrate_warn(migration,
+                 "%s: the values seem to have schema ids, but no registry is being copied; add "
+                 "--from-registry, or set schemas.registry_url to keep using the source's",
+                 topic->name);
+}
+
+static enum pyr_err skip_lost_ids(struct migration *migration, struct pyr_error *reterr)
+{
+    struct kv_map registry;
+
+    registry_map_init(&registry, migration->io);
+    enum pyr_err err = import_read_registry(migration->api, &registry, reterr);
+    int64_t next_id = (int64_t)registry_map_next_id(&registry) + PROMOTION_SKIPPED_IDS;
+    kv_map_clear(&registry);
+    TRY(err);
+    struct registry_merge merge = {.source = &registry,
+                                   .next_id_min = (int32_t)MIN(next_id, INT32_MAX)};
+    return import_merge_registry(migration->api, &merge, reterr);
 }
 
 static enum pyr_err end_import(struct migration *migration, struct pyr_error *reterr)
@@ -222,6 +312,9 @@ static enum pyr_err end_import(struct migration *migration, struct pyr_error *re
     TRY(remote_get(&migration->own_registry, "/mode", &mode, reterr));
     if (!json_text_is(json_get(mode, "mode"), "IMPORT")) {
         return PYR_OK;
+    }
+    if (!migration->options.cuts_over) {
+        TRY(skip_lost_ids(migration, reterr));
     }
     if (migration->options.topics.count > 0) {
         migrate_warn(migration,

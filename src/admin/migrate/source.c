@@ -376,3 +376,62 @@ enum pyr_err source_poll(struct source *source,
                                     .record = record}};
     return PYR_OK;
 }
+
+/* -- Reading a small topic at once -- */
+
+enum pyr_err source_find_end(struct source *source,
+                             const char *topic,
+                             int64_t *ret_end,
+                             struct pyr_error *reterr)
+{
+    rd_kafka_topic_partition_list_t *list = source->rd.topic_partition_list_new(1);
+    rd_kafka_topic_partition_t *row = source->rd.topic_partition_list_add(list, topic, 0);
+
+    row->offset = RD_KAFKA_OFFSET_END;
+    rd_kafka_resp_err_t code =
+        source->rd.offsets_for_times(source->admin, list, source->timeout_ms);
+    if (!code && (row->err || row->offset < 0)) {
+        code = row->err ? row->err : RD_KAFKA_RESP_ERR_LEADER_NOT_AVAILABLE;
+    }
+    if (!code) {
+        *ret_end = row->offset;
+    }
+    source->rd.topic_partition_list_destroy(list);
+    return source_check(source, code, topic, reterr);
+}
+
+enum pyr_err source_read_all(struct source *source,
+                             const char *topic,
+                             void (*visit)(void *ctx, struct bytes key, struct bytes value),
+                             void *ctx,
+                             struct pyr_error *reterr)
+{
+    const struct librdkafka *rd = &source->rd;
+    rd_kafka_queue_t *queue = rd->queue_new(source->admin);
+    rd_kafka_topic_t *handle = rd->topic_new(source->admin, topic, NULL);
+    bool is_reading =
+        handle && rd->consume_start_queue(handle, 0, RD_KAFKA_OFFSET_BEGINNING, queue) == 0;
+    rd_kafka_resp_err_t code = is_reading ? RD_KAFKA_RESP_ERR_NO_ERROR : rd->last_error();
+
+    /* take_message explains why the second code is no error. */
+    while (!code || code == RD_KAFKA_RESP_ERR_MSG_SIZE_TOO_LARGE) {
+        rd_kafka_message_t *message = rd->consume_queue(queue, source->timeout_ms);
+        code = message ? message->err : RD_KAFKA_RESP_ERR__TIMED_OUT;
+        if (!code) {
+            visit(ctx, (struct bytes){message->key, message->key_len},
+                  (struct bytes){message->payload, message->len});
+        }
+        if (message) {
+            rd->message_destroy(message);
+        }
+    }
+    if (is_reading) {
+        (void)rd->consume_stop(handle, 0);
+    }
+    if (handle) {
+        rd->topic_destroy(handle);
+    }
+    rd->queue_destroy(queue);
+    return code == RD_KAFKA_RESP_ERR__PARTITION_EOF ? PYR_OK
+                                                    : source_check(source, code, topic, reterr);
+}

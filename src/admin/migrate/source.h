@@ -82,6 +82,22 @@ MUST_CHECK enum pyr_err source_await(struct source *source,
                                      rd_kafka_event_t **ret_event,
                                      struct pyr_error *reterr);
 
+/** Store the end offset of the first partition of @topic in @ret_end. */
+MUST_CHECK enum pyr_err source_find_end(struct source *source,
+                                        const char *topic,
+                                        int64_t *ret_end,
+                                        struct pyr_error *reterr);
+
+/** Call @visit for each record in the first partition of @topic, until its end is reached. This
+ * does not disturb source_poll. */
+MUST_CHECK enum pyr_err source_read_all(struct source *source,
+                                        const char *topic,
+                                        void (*visit)(void *ctx,
+                                                      struct bytes key,
+                                                      struct bytes value),
+                                        void *ctx,
+                                        struct pyr_error *reterr);
+
 /** Wait up to @wait_ms for the next item, which is valid until the next call. After an error, the
  * caller must restart its reads, because librdkafka skips a damaged batch. If only one
  * partition needs that, `topic` and `partition` of @ret_item are set despite the error. */

@@ -35,7 +35,7 @@ struct copy_topic *migrate_topic(struct migration *migration, const char *name)
     struct copy_topic *topic = NULL;
     struct kv_view view;
     if (cluster_topic_name_check(name, NULL) != PYR_OK || matches(&options->excluded, name) ||
-        (options->registry_url && strcmp(name, REGISTRY_TOPIC) == 0) ||
+        strcmp(name, REGISTRY_TOPIC) == 0 ||
         (options->topics.count > 0 && !matches(&options->topics, name))) {
         return NULL;
     }
@@ -384,6 +384,19 @@ static enum pyr_err skip_foreign(struct migration *migration,
     return PYR_OK;
 }
 
+/* Note whether the source has a registry of its own, which goes with any topic. */
+static void choose_registry(struct migration *migration, const struct topic_listing *listing)
+{
+    bool is_listed = false;
+
+    for (int index = 0; index < listing->metadata->topic_cnt; index++) {
+        is_listed |= strcmp(listing->metadata->topics[index].topic, REGISTRY_TOPIC) == 0;
+    }
+    bool is_chosen = is_listed && !matches(&migration->options.excluded, REGISTRY_TOPIC);
+    (void)snprintf(migration->registry_cluster, sizeof migration->registry_cluster, "%s",
+                   is_chosen ? listing->cluster_id : "");
+}
+
 /* Set the `original` of the topics to copy, and close the others. */
 static enum pyr_err choose_topics(struct migration *migration,
                                   const struct topic_listing *listing,
@@ -404,6 +417,7 @@ static enum pyr_err choose_topics(struct migration *migration,
         }
     }
     TRY(skip_foreign(migration, listing->cluster_id, reterr));
+    choose_registry(migration, listing);
     for (struct copy_topic *topic = migration->topics; topic; topic = topic->next) {
         bool is_copy = has_setting(topic, TOPIC_CONFIG_MIGRATION_SOURCE, listing->cluster_id);
         if (!topic->original && is_copy) {

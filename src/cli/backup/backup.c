@@ -215,7 +215,7 @@ static enum pyr_err run_on_store(struct cli_session *session,
     } else if (session->command == &backup_fill_command) {
         err = backup_fill(backup, session->client, reterr);
     } else {
-        err = backup_restore(backup, session->client, reterr);
+        err = backup_restore(backup, session->api, reterr);
     }
     backup_close(backup);
     progress_clear();
@@ -346,6 +346,12 @@ static const struct args_option restore_table[] = {
     {"keep-attached", NULL, NULL,
      "restore only the group offsets of the topics that pyralog cluster attach recovered",
      ARGS_FLAG, FIELD(options.keeps_attached)},
+    {"without-schemas", NULL, NULL,
+     "leave the schema registry as it is; it may then decode the records with the wrong schemas",
+     ARGS_FLAG, FIELD(options.skips_schemas)},
+    {"reuse-schema-ids", NULL, NULL,
+     "let the backup's schemas take the ids of schemas that this cluster has deleted permanently",
+     ARGS_FLAG, FIELD(options.may_reuse_schema_ids)},
     {"as", "NAME", NULL, "restore the topic that --topic selects under this name", ARGS_TEXT,
      FIELD(options.new_name)},
     RUN_ROW("use this run instead of the last one"),

@@ -302,12 +302,6 @@ static enum pyr_err delete_run(struct cli_session *session, struct pyr_error *re
     bool has_transaction = transactions_are_open(session->client, session->args.operands[0]);
     TRY(pyr_topic_delete(session->api, session->args.operands[0], reterr));
     print_state(session, "deleted");
-    if (strcmp(session->args.operands[0], REGISTRY_TOPIC) == 0) {
-        (void)fputs("pyralog: warning: this was the schema registry. New schemas will reuse its "
-                    "ids, so existing records will be misread. To undo this, run 'pyralog topic "
-                    "restore " REGISTRY_TOPIC "'\n",
-                    stderr);
-    }
     if (has_transaction) {
         warn_of_transaction(session->args.operands[0]);
     }

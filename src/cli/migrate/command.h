@@ -11,6 +11,7 @@ struct migrate_arguments {
     const char *from_config;
     const char *from_registry;
     const char *from_registry_ca;
+    bool may_reuse_schema_ids;
     struct args_list topics; /* Shell patterns; empty for all topics. */
     struct args_list excluded;
     int64_t replicas; /* 0: as in the source, but at most the number of nodes. */

@@ -143,6 +143,7 @@ enum pyr_err migrate_run(struct cli_session *session, struct pyr_error *reterr)
         .from_config = arguments->from_config,
         .registry_url = arguments->from_registry,
         .registry_ca_file = arguments->from_registry_ca,
+        .may_reuse_schema_ids = arguments->may_reuse_schema_ids,
         .topics = {arguments->topics.texts, arguments->topics.count},
         .excluded = {arguments->excluded.texts, arguments->excluded.count},
         .replicas = (uint32_t)arguments->replicas,

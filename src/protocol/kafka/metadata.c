@@ -286,7 +286,7 @@ static void topic_fill(struct kafka_call *call,
 
     row->name = kafka_copy(call, view_kafka_name(topic->name));
     memcpy(row->topic_id.value, topic->topic.id.value, TOPIC_ID_BYTES);
-    row->is_internal = cluster_topic_is_internal(topic->name);
+    row->is_internal = cluster_topic_follows_cluster(topic->name);
     if (((const struct lookup *)call->state)->with_operations) {
         row->topic_authorized_operations =
             (int32_t)session_operations(call->session, ACL_TOPIC, topic->name);

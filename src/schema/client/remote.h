@@ -12,6 +12,9 @@
 
 enum { REMOTE_URL_BYTES = 2048 };
 
+/* How a registry's message starts if it refuses an import because the id is taken. */
+#define OVERWRITE_REFUSAL "Overwrite new schema with id"
+
 /* Set the fields up to `compile`, and zero the rest. The caller must call remote_close. */
 struct remote {
     struct region region;           /* Holds the responses, until the caller clears it. */

@@ -144,6 +144,13 @@ void owner_charge_put(struct owner_charge charge, uint8_t *ret_value)
     put_be64(ret_value + 8, charge.bytes);
 }
 
+bool key_is_of(struct bytes key, const char *kind)
+{
+    size_t bytes = strlen(kind);
+
+    return key.count > bytes && memcmp(key.data, kind, bytes) == 0 && key.data[bytes] == '/';
+}
+
 int32_t key_number(struct bytes text)
 {
     uint64_t number = 0;
@@ -196,4 +203,72 @@ void subject_version_put(const struct subject_version *version, uint8_t *ret_val
     memcpy(ret_value + 4, version->id.guid, SCHEMA_GUID_BYTES);
     memcpy(ret_value + 4 + SCHEMA_GUID_BYTES, version->text_hash, SCHEMA_GUID_BYTES);
     ret_value[SUBJECT_VERSION_BYTES - 1] = version->is_deleted;
+}
+
+int32_t key_schema_id(struct bytes key, struct bytes value)
+{
+    struct subject_version version;
+
+    if (key_is_of(key, "schema") || key_is_of(key, "reference")) {
+        return key_number(key);
+    }
+    if (key_is_of(key, "guid")) {
+        return key_number(value);
+    }
+    if (key_is_of(key, "version")) {
+        return subject_version_get(key, value, &version) ? version.id.number : 0;
+    }
+    if (key_is_of(key, "layout") || key_is_of(key, "use")) {
+        size_t id_end = strlen(key_is_of(key, "use") ? "use/" : "layout/") + NUMBER_DIGITS;
+        return key.count >= id_end ? key_number((struct bytes){key.data, id_end}) : 0;
+    }
+    return 0;
+}
+
+/* -- Ranges of ids -- */
+
+enum { ID_RANGE_BYTES = 8 };
+
+bool id_ranges_next(struct bytes *ranges, struct id_range *ret_range)
+{
+    if (ranges->count < ID_RANGE_BYTES) {
+        return false;
+    }
+    *ret_range =
+        (struct id_range){(int32_t)get_be32(ranges->data), (int32_t)get_be32(ranges->data + 4)};
+    *ranges = bytes_after(*ranges, ID_RANGE_BYTES);
+    return true;
+}
+
+bool id_ranges_have(struct bytes ranges, int32_t id)
+{
+    for (struct id_range range; id_ranges_next(&ranges, &range);) {
+        if (id >= range.first && id < range.end) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void id_ranges_put(struct outbuf *out, struct id_range range)
+{
+    uint8_t data[ID_RANGE_BYTES];
+
+    if (range.first < range.end) {
+        put_be32(data, (uint32_t)range.first);
+        put_be32(data + 4, (uint32_t)range.end);
+        outbuf_put(out, (struct bytes){data, sizeof data});
+    }
+}
+
+void id_ranges_put_without(struct outbuf *out, struct bytes ranges, struct id_range removed)
+{
+    if (removed.first >= removed.end) {
+        outbuf_put(out, ranges);
+        return;
+    }
+    for (struct id_range range; id_ranges_next(&ranges, &range);) {
+        id_ranges_put(out, (struct id_range){range.first, MIN(range.end, removed.first)});
+        id_ranges_put(out, (struct id_range){MAX(range.first, removed.end), range.end});
+    }
 }

@@ -3,7 +3,8 @@
  * The keys of the registry's table, which the REST API writes and the nodes also read. Numbers have
  * ten digits, so that keys sort by them, and a subject never contains a tab.
  *
- *     next-id                                      the lowest id that was never used
+ *     next-id                                      the next id to give out; no higher one is used
+ *     unused-ids                                   the ranges of lower ids that were never used
  *     schema/ID                                    the schema, as JSON
  *     layout/ID                                    its layout
  *     layout/ID/compiler                           the version of Pyralog that last compiled it
@@ -19,6 +20,10 @@
 
 #include "base/strbuf.h"
 #include "record/schema_id.h"
+#include "schema/codec/outbuf.h"
+
+#define NEXT_ID_KEY    "next-id"
+#define UNUSED_IDS_KEY "unused-ids"
 
 enum { SUBJECT_BYTES_MAX = 255, REGISTRY_KEY_BYTES_MAX = SUBJECT_BYTES_MAX + 48 };
 
@@ -50,6 +55,12 @@ struct owner_charge {
 };
 
 enum { OWNER_CHARGE_BYTES = 16 };
+
+/* The ids from `first` up to, but not including, `end`. */
+struct id_range {
+    int32_t first;
+    int32_t end;
+};
 
 /** Return "@kind/ID". */
 struct registry_key key_of_id(const char *kind, int64_t id);
@@ -87,6 +98,9 @@ struct owner_charge owner_charge_get(struct bytes value);
 /** Store the OWNER_CHARGE_BYTES of the value for @charge in @ret_value. */
 void owner_charge_put(struct owner_charge charge, uint8_t *ret_value);
 
+/** Return whether the untrusted @key starts with "@kind/". */
+bool key_is_of(struct bytes key, const char *kind);
+
 /** Return the number with which the untrusted @text ends, or 0. */
 int32_t key_number(struct bytes text);
 
@@ -98,3 +112,20 @@ bool subject_version_get(struct bytes key, struct bytes value, struct subject_ve
 
 /** Store the SUBJECT_VERSION_BYTES of the value for @version in @ret_value. */
 void subject_version_put(const struct subject_version *version, uint8_t *ret_value);
+
+/** Return the id of the schema that the entry belongs to, or 0 if it belongs to none. */
+int32_t key_schema_id(struct bytes key, struct bytes value);
+
+/* -- The value of UNUSED_IDS_KEY. Only imports make it grow, and deletions do not. -- */
+
+/** Take the first range from @ranges, and return whether there is one. */
+bool id_ranges_next(struct bytes *ranges, struct id_range *ret_range);
+
+/** Return whether one of the @ranges has @id. */
+bool id_ranges_have(struct bytes ranges, int32_t id);
+
+/** Append @range, which follows all others, to @out, unless it is empty. */
+void id_ranges_put(struct outbuf *out, struct id_range range);
+
+/** Append the @ranges to @out, without the ids in @removed. */
+void id_ranges_put_without(struct outbuf *out, struct bytes ranges, struct id_range removed);

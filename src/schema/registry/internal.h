@@ -113,6 +113,11 @@ bool registry_may(const struct registry_call *call,
                   enum acl_operation operation,
                   struct bytes subject);
 
+/** Return whether an ACL denies the caller @operation on @subject, from any host. */
+bool registry_denies(const struct registry_call *call,
+                     enum acl_operation operation,
+                     struct bytes subject);
+
 /** Fail with PYR_ERR_DENIED unless the caller may perform @operation on @subject, or on the cluster
  * if that is empty. */
 MUST_CHECK enum pyr_err registry_require(const struct registry_call *call,
@@ -222,6 +227,13 @@ MUST_CHECK enum pyr_err version_put_object(struct registry_call *call,
                                            struct outbuf *out,
                                            const struct subject_version *version,
                                            struct pyr_error *reterr);
+
+/* -- referrers.c -- */
+
+/** Set `subject` and find the version that the path names, if the caller may read that. */
+MUST_CHECK enum pyr_err readable_version_of_path(struct registry_call *call,
+                                                 struct subject_version *ret_version,
+                                                 struct pyr_error *reterr);
 
 /* -- owners.c. Each function adds writes to the change. -- */
 

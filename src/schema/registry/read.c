@@ -181,8 +181,7 @@ enum pyr_err registry_get_version(struct registry_call *call, struct pyr_error *
 {
     struct subject_version version;
 
-    TRY(registry_take_subject(call, ACL_READ, reterr));
-    TRY(version_of_path(call, registry_flag(call, "deleted"), &version, reterr));
+    TRY(readable_version_of_path(call, &version, reterr));
     return version_put_object(call, &call->response, &version, reterr);
 }
 
@@ -191,8 +190,7 @@ enum pyr_err registry_get_version_text(struct registry_call *call, struct pyr_er
     struct subject_version version;
     struct json_node *schema = NULL;
 
-    TRY(registry_take_subject(call, ACL_READ, reterr));
-    TRY(version_of_path(call, registry_flag(call, "deleted"), &version, reterr));
+    TRY(readable_version_of_path(call, &version, reterr));
     TRY(schema_read(call, version.id.number, &schema, reterr));
     outbuf_put(&call->response, json_text(json_get(schema, "schema")));
     return PYR_OK;

@@ -10,6 +10,7 @@
 
 #include "protocol/http/schemas.h"
 #include "schema/client/documents.h"
+#include "schema/client/remote.h"
 #include "schema/codec/logical.h"
 #include "schema/parse/check.h"
 #include "schema/registry/internal.h"
@@ -178,6 +179,18 @@ static enum pyr_err load_referenced(void *ctx,
     return schema_read(call, version.id.number, ret_schema, reterr);
 }
 
+/* Like load_referenced. A new schema passes all that it refers to on to its own readers, so the
+ * caller must be allowed to read each of those subjects. */
+static enum pyr_err load_if_readable(void *ctx,
+                                     struct bytes subject,
+                                     int64_t number,
+                                     struct json_node **ret_schema,
+                                     struct pyr_error *reterr)
+{
+    TRY(registry_require(ctx, ACL_READ, subject, reterr));
+    return load_referenced(ctx, subject, number, ret_schema, reterr);
+}
+
 static enum pyr_err put_job(const struct candidate *candidate,
                             const struct subject_version *others,
                             size_t count,
@@ -192,7 +205,7 @@ static enum pyr_err put_job(const struct candidate *candidate,
                   candidate->settings.normalizes ? "true" : "false",
                   strstr(level, "FORWARD") ? "false" : "true",
                   strstr(level, "BACKWARD") ? "false" : "true");
-    TRY(documents_put(job, candidate->given, load_referenced, call, reterr));
+    TRY(documents_put(job, candidate->given, load_if_readable, call, reterr));
     outbuf_put_text(job, "},\"others\":[");
     for (size_t index = strcmp(level, "NONE") == 0 ? 0 : count; index-- > 0;) {
         struct json_node *schema = NULL;
@@ -436,6 +449,35 @@ static void put_guid(struct outbuf *out, const char *name, const uint8_t *guid)
     outbuf_format(out, ",\"%s\":\"%s\"", name, data);
 }
 
+/* Mark @id, which no schema has now, as used. An import may choose any id that was never used. */
+static enum pyr_err claim_id(struct registry_call *call, int32_t id, struct pyr_error *reterr)
+{
+    const struct registry_key key = {UNUSED_IDS_KEY};
+    struct outbuf *ranges = &call->response; /* It is still empty. */
+    struct bytes unused;
+
+    if (id == call->next_id) {
+        call->next_id++;
+        return PYR_OK;
+    }
+    TRY(storage_get(call, key, &unused, reterr));
+    bool was_used = id < call->next_id && !id_ranges_have(unused, id);
+    if (was_used && !registry_flag(call, "force")) { /* REG-1 */
+        return registry_refuse(call, REFUSAL_NOT_PERMITTED, reterr,
+                               OVERWRITE_REFUSAL
+                               " %" PRId32 " is not permitted: a schema that was deleted "
+                               "permanently had this id. If no record has it, add ?force=true, or "
+                               "--reuse-schema-ids for pyralog migrate.",
+                               id);
+    }
+    id_ranges_put_without(ranges, unused, (struct id_range){id, id + 1});
+    id_ranges_put(ranges, (struct id_range){call->next_id, id});
+    storage_put(call, key, outbuf_bytes(ranges));
+    ranges->count = 0;
+    call->next_id = MAX(call->next_id, id + 1);
+    return PYR_OK;
+}
+
 /* Add the writes that store @candidate as the new schema @id, and return its stored form. */
 static enum pyr_err write_schema(const struct candidate *candidate,
                                  const struct schema_id *id,
@@ -448,6 +490,7 @@ static enum pyr_err write_schema(const struct candidate *candidate,
     struct bytes holder;
     char number[16];
 
+    TRY(claim_id(call, id->number, reterr));
     json_tree_put(text, candidate->stored);
     text->count -= text->count > 0; /* More members follow. */
     put_guid(text, "guid", id->guid);
@@ -473,7 +516,6 @@ static enum pyr_err write_schema(const struct candidate *candidate,
     if (candidate->known_id == 0) {
         storage_put(call, key_of_guid(candidate->hash), bytes_of_text(number));
     }
-    call->next_id = MAX(call->next_id, id->number + 1);
     return PYR_OK;
 }
 
@@ -490,8 +532,8 @@ static enum pyr_err write_version(const struct candidate *candidate,
     if (existing && (!logical_parse_uuid(json_text(json_get(existing, "hash")), hash) ||
                      memcmp(hash, candidate->hash, sizeof hash) != 0)) {
         return registry_refuse(call, REFUSAL_NOT_PERMITTED, reterr,
-                               "Overwrite new schema with id %" PRId32
-                               " is not permitted: another schema has this id. GET "
+                               OVERWRITE_REFUSAL
+                               " %" PRId32 " is not permitted: another schema has this id. GET "
                                "/schemas/ids/ID/subjects lists its subjects.",
                                version->id.number);
     }

@@ -7,7 +7,7 @@
  * subjects. Schemas are parsed and compared in a worker (protocol/http/worker.h).
  *
  * Invariants:
- *   REG-1  an id stands for one schema, and is not used again unless an import asks for it
+ *   REG-1  an id stands for one schema, and is not used again unless an import forces that
  */
 #pragma once
 

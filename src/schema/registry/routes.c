@@ -62,6 +62,20 @@ bool registry_may(const struct registry_call *call,
                          (struct acl_action){operation, ACL_SUBJECT, subject}, (struct bytes){0});
 }
 
+bool registry_denies(const struct registry_call *call,
+                     enum acl_operation operation,
+                     struct bytes subject)
+{
+    for (uint32_t index = 0; index < call->acls.count; index++) {
+        const struct wire_access *acl = &call->acls.entries[index];
+        bool has_operation = acl->operation == operation || acl->operation == ACL_ALL;
+        if (acl->permission == ACL_DENY && has_operation && acl_covers(acl, subject)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 enum pyr_err registry_require(const struct registry_call *call,
                               enum acl_operation operation,
                               struct bytes subject,

@@ -12,12 +12,9 @@
 #include <inttypes.h>
 
 #include "base/time_units.h"
-#include "client/admin/topics.h"
-#include "metadata/topics.h"
 #include "node/service/access_ops.h"
+#include "schema/client/table.h"
 #include "schema/registry/internal.h"
-
-#define NEXT_ID_KEY "next-id"
 
 enum { CHANGE_MS = 20000, BACKOFF_MS_MAX = 200 };
 
@@ -40,16 +37,8 @@ enum pyr_err storage_open(struct registry_call *call, struct pyr_error *reterr)
 
 static enum pyr_err create_table(struct registry_call *call, struct pyr_error *reterr)
 {
-    struct client_topic_change change = {.name = REGISTRY_TOPIC,
-                                         .partition_count = 1,
-                                         .may_exist = true};
+    enum pyr_err err = registry_table_create(call->client->client, reterr);
 
-    /* The cluster's defaults for topics must not weaken the registry. */
-    client_topic_set(&change, TOPIC_CONFIG_TABLE, "true");
-    client_topic_set(&change, TOPIC_CONFIG_CLEANUP, "compact");
-    client_topic_set(&change, TOPIC_CONFIG_SYNC, "always");
-    client_topic_set_number(&change, TOPIC_CONFIG_MAX_MESSAGE_BYTES, MIB);
-    enum pyr_err err = client_topic_create(call->client->client, &change, reterr);
     return err == PYR_OK ? storage_open(call, reterr) : blame_table(err, reterr);
 }
 

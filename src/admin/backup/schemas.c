@@ -1,0 +1,312 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "admin/backup/schemas.h"
+
+#include <inttypes.h>
+
+#include "metadata/topics.h"
+#include "record/compress.h"
+
+/* A registry hardly reaches this id, so a field with a higher one is probably other binary data. */
+enum { PLAUSIBLE_ID_MAX = 1 << 24 };
+
+typedef void record_visit_fn(struct backup_schemas *schemas, const struct record_view *record);
+
+/* -- Reading records -- */
+
+static enum pyr_err decompress_batch(struct backup_schemas *schemas,
+                                     const struct batch_iter *iter,
+                                     struct bytes *ret_records,
+                                     struct pyr_error *reterr)
+{
+    enum batch_codec codec = batch_codec(&iter->header);
+    const struct bytes stored = batch_records(iter->data, &iter->header);
+    size_t bytes = 0;
+
+    if (codec == BATCH_CODEC_NONE) {
+        *ret_records = stored;
+        return PYR_OK;
+    }
+    TRY(compress_decoded_bytes_max(codec, stored, &bytes, reterr));
+    size_t workspace_bytes = compress_decode_workspace_bytes(codec);
+    uint8_t *memory =
+        io_alloc_raw(schemas->api->io, workspace_bytes + bytes, COMPRESS_WORKSPACE_ALIGNMENT);
+    ASSERT(memory);
+    io_free(schemas->api->io, schemas->decompressed);
+    schemas->decompressed = memory;
+    TRY(compress_decode(codec, stored, (struct bytes_mut){memory, workspace_bytes},
+                        (struct bytes_mut){memory + workspace_bytes, bytes}, &bytes, reterr));
+    *ret_records = (struct bytes){memory + workspace_bytes, bytes};
+    return PYR_OK;
+}
+
+static enum pyr_err visit_records(struct backup_schemas *schemas,
+                                  struct bytes batches,
+                                  record_visit_fn *visit,
+                                  struct pyr_error *reterr)
+{
+    for (struct batch_iter iter = {.rest = batches}; batch_iter_next(&iter);) {
+        struct record_iter walk;
+        struct bytes records;
+        if (iter.header.record_count == 0) {
+            continue;
+        }
+        TRY(decompress_batch(schemas, &iter, &records, reterr));
+        record_iter_init(&walk, &iter.header, records);
+        for (struct record_view record; record_iter_next(&walk, &record);) {
+            visit(schemas, &record);
+        }
+        TRY(record_iter_end(&walk, reterr));
+    }
+    return PYR_OK;
+}
+
+/* Producers set the timestamps of records, so a record from before the time of --until may have a
+ * schema from after it. Only the later deletions of schemas are left out. */
+static void replay_registry_record(struct backup_schemas *schemas, const struct record_view *record)
+{
+    bool is_late_deletion =
+        record_is_null(record->value) && record->timestamp > schemas->backup->options.until_ms;
+
+    if (!is_late_deletion) {
+        registry_map_apply(&schemas->saved, record->key, record->value);
+    }
+}
+
+static const cJSON *saved_registry(const struct backup *backup)
+{
+    return manifest_get(manifest_get(backup->manifest, "topics"), REGISTRY_TOPIC);
+}
+
+enum pyr_err backup_schemas_load(struct backup_schemas *schemas,
+                                 struct backup *backup,
+                                 struct pyr_client *api,
+                                 struct pyr_error *reterr)
+{
+    const cJSON *partition = manifest_first(saved_registry(backup), "partitions");
+
+    *schemas =
+        (struct backup_schemas){.backup = backup, .api = api, .topics = backup->options.topics};
+    registry_map_init(&schemas->saved, api->io);
+    registry_map_init(&schemas->own, api->io);
+    registry_map_init(&schemas->wanted, api->io);
+    for (const cJSON *file = manifest_first(partition, "files"); file; file = file->next) {
+        struct bytes_mut data = {0};
+        struct backup_totals totals = {0};
+        struct batch_header last;
+        int64_t offset = 0;
+        TRY(backup_file_read(backup, file, &data, reterr));
+        const struct bytes batches = {data.data, data.count};
+        enum pyr_err err = backup_check_batches(&totals, batches, &offset, &last, reterr);
+        if (err == PYR_OK) {
+            err = visit_records(schemas, batches, replay_registry_record, reterr);
+        }
+        io_free(backup->io, data.data);
+        TRY(err);
+    }
+    /* A restore of records without schemas needs no access to the registry. */
+    schemas->own_error.code = import_read_registry(api, &schemas->own, &schemas->own_error);
+    return PYR_OK;
+}
+
+void backup_schemas_release(struct backup_schemas *schemas)
+{
+    kv_map_clear(&schemas->saved);
+    kv_map_clear(&schemas->own);
+    kv_map_clear(&schemas->wanted);
+    io_free(schemas->api->io, schemas->decompressed);
+}
+
+/* -- Choosing schemas -- */
+
+static bool has_schema(const struct kv_map *map, int32_t id)
+{
+    return registry_map_get(map, key_of_id("schema", id)).data != NULL;
+}
+
+static void want_schema(struct backup_schemas *schemas, int32_t id)
+{
+    registry_map_apply(&schemas->wanted, bytes_of_text(key_of_id("schema", id).text),
+                       bytes_of_text(""));
+}
+
+static void note_field(struct backup_schemas *schemas,
+                       const struct record_view *record,
+                       struct bytes field,
+                       const char *header_name)
+{
+    struct record_header header = {0};
+    struct schema_framing framing;
+
+    if (record->header_count > 0) {
+        (void)record_header_find(record, bytes_of_text(header_name), &header);
+    }
+    if (!schema_framing_parse(field, header.value, &framing)) {
+        return;
+    }
+    int32_t id = framing.id.number;
+    if (id == 0) { /* A GUID stands for the same schema in any registry. */
+        id = key_number(registry_map_get(&schemas->saved, key_of_guid(framing.id.guid)));
+    }
+    if (id == 0 || id == schemas->last_id) {
+        return;
+    }
+    schemas->last_id = id;
+    if (has_schema(&schemas->saved, id)) {
+        want_schema(schemas, id);
+    } else if (has_schema(&schemas->own, id)) {
+        schemas->foreign_id = id;
+    } else if (id < PLAUSIBLE_ID_MAX) {
+        schemas->unknown_id = MAX(schemas->unknown_id, id);
+    }
+}
+
+static void note_record(struct backup_schemas *schemas, const struct record_view *record)
+{
+    note_field(schemas, record, record->key, SCHEMA_KEY_HEADER);
+    note_field(schemas, record, record->value, SCHEMA_VALUE_HEADER);
+}
+
+enum pyr_err backup_schemas_note(struct backup_schemas *schemas,
+                                 struct bytes batches,
+                                 struct pyr_error *reterr)
+{
+    return visit_records(schemas, batches, note_record, reterr);
+}
+
+/* Return whether @subject is TOPIC-key or TOPIC-value for a topic that --topic names. */
+static bool is_selected_subject(const struct name_list *topics, struct bytes subject)
+{
+    char name[SUBJECT_BYTES_MAX + 1];
+
+    for (size_t index = 0; index < 2 * topics->count; index++) {
+        (void)snprintf(name, sizeof name, "%s-%s", topics->names[index / 2],
+                       index % 2 == 0 ? "key" : "value");
+        if (bytes_equal(subject, bytes_of_text(name))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Return the id of the version that the entry @key of "reference/" refers to, or 0. */
+static int32_t referenced_id(const struct kv_map *registry, struct bytes key)
+{
+    struct registry_key version = {0};
+    size_t prefix_bytes = strlen("reference/");
+    size_t suffix_bytes = strlen("/0123456789");
+
+    if (key.count <= prefix_bytes + suffix_bytes) {
+        return 0;
+    }
+    (void)snprintf(version.text, sizeof version.text, "version/%.*s",
+                   (int)(key.count - prefix_bytes - suffix_bytes), key.data + prefix_bytes);
+    return key_schema_id(bytes_of_text(version.text), registry_map_get(registry, version));
+}
+
+/* Also want the versions of the topics' subjects, and all that the wanted schemas refer to. */
+static void want_related(struct backup_schemas *schemas)
+{
+    struct subject_version version;
+    uint64_t count = 0;
+
+    REGISTRY_MAP_FOREACH (entry, &schemas->saved) {
+        if (key_is_of(entry.key, "version") &&
+            subject_version_get(entry.key, entry.value, &version) &&
+            is_selected_subject(&schemas->topics, version.subject)) {
+            want_schema(schemas, version.id.number);
+        }
+    }
+    while (count < schemas->wanted.count) {
+        count = schemas->wanted.count;
+        REGISTRY_MAP_FOREACH (entry, &schemas->saved) {
+            if (key_is_of(entry.key, "reference") &&
+                has_schema(&schemas->wanted, key_number(entry.key))) {
+                want_schema(schemas, referenced_id(&schemas->saved, entry.key));
+            }
+        }
+    }
+}
+
+/* Copy the entries of the wanted schemas, and the settings of the topics' subjects, to @part. */
+static void select_entries(struct backup_schemas *schemas, struct kv_map *part)
+{
+    want_related(schemas);
+    REGISTRY_MAP_FOREACH (entry, &schemas->saved) {
+        int32_t id = key_schema_id(entry.key, entry.value);
+        bool is_own_setting =
+            key_is_of(entry.key, "config") &&
+            is_selected_subject(&schemas->topics, bytes_after(entry.key, strlen("config/")));
+        if (is_own_setting || (id != 0 && has_schema(&schemas->wanted, id))) {
+            registry_map_apply(part, entry.key, entry.value);
+        }
+    }
+}
+
+/* -- Restoring -- */
+
+static enum pyr_err merge_schemas(struct backup_schemas *schemas,
+                                  struct registry_merge *merge,
+                                  bool is_same_cluster,
+                                  struct pyr_error *reterr)
+{
+    struct backup *backup = schemas->backup;
+    bool has_unknown = schemas->unknown_id != 0 && !is_same_cluster;
+
+    if (schemas->foreign_id != 0 && !is_same_cluster) {
+        return err_set(reterr, PYR_ERR_FOREIGN,
+                       "records have the schema id %" PRId32
+                       ", which the backup lacks, and this cluster's schema with that id may be "
+                       "another one",
+                       schemas->foreign_id);
+    }
+    if (merge->source->count == 0 && !has_unknown) {
+        return PYR_OK;
+    }
+    if (schemas->own_error.code != PYR_OK) {
+        *reterr = schemas->own_error;
+        return reterr->code;
+    }
+    merge->next_id_min = MAX(registry_map_next_id(&schemas->saved), schemas->unknown_id + 1);
+    TRY(import_merge_registry(schemas->api, merge, reterr));
+    if (merge->written_count > 0) {
+        backup->totals = (struct backup_totals){merge->written_count, merge->written_bytes};
+        backup_report(backup, BACKUP_RESTORED, saved_registry(backup));
+    }
+    if (has_unknown) {
+        (void)err_set(reterr, PYR_ERR_NOT_FOUND,
+                      "warning: records seem to have the schema id %" PRId32
+                      ", which the backup lacks; new schemas will get higher ids",
+                      schemas->unknown_id);
+        backup_warn(backup, reterr, false);
+    }
+    return PYR_OK;
+}
+
+enum pyr_err backup_schemas_restore(struct backup_schemas *schemas,
+                                    bool is_same_cluster,
+                                    struct pyr_error *reterr)
+{
+    const struct backup *backup = schemas->backup;
+    struct kv_map part;
+    struct registry_merge merge = {.source = &schemas->saved,
+                                   .is_whole = backup_is_named(backup, REGISTRY_TOPIC),
+                                   .may_reuse_ids =
+                                       backup->options.may_reuse_schema_ids || is_same_cluster};
+
+    registry_map_init(&part, backup->io);
+    if (!merge.is_whole) {
+        select_entries(schemas, &part);
+        merge.source = &part;
+    }
+    enum pyr_err err = merge_schemas(schemas, &merge, is_same_cluster, reterr);
+    kv_map_clear(&part);
+    if (err == PYR_ERR_FOREIGN || err == PYR_ERR_DENIED) {
+        const struct pyr_error cause = *reterr;
+        return err_set(reterr, err,
+                       "%s; restore %s, or add --without-schemas and read the records with "
+                       "--schema-registry or --raw",
+                       cause.message,
+                       err == PYR_ERR_DENIED ? "as a superuser" : "into a new cluster");
+    }
+    return err;
+}

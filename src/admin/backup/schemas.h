@@ -1,0 +1,50 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Restores the schemas of the restored records, or refuses the restore.
+ *
+ * A backup has the registry's table like any other topic. A restore replays that copy in memory,
+ * notes the schema ids in the records while it verifies them, and merges those schemas into the
+ * cluster's registry before it creates any topic.
+ *
+ * Any key or value that starts with a zero byte may look like it has an id. So an id that neither
+ * registry knows is no error.
+ */
+#pragma once
+
+#include "admin/backup/internal.h"
+#include "admin/import/registry.h"
+
+struct backup_schemas {
+    struct backup *backup;
+    struct pyr_client *api;
+    struct name_list topics;    /* What --topic names, before --as has renamed it. */
+    struct kv_map saved;        /* The backup's registry. */
+    struct kv_map own;          /* The cluster's registry. */
+    struct pyr_error own_error; /* Why that could not be read, or PYR_OK. */
+    struct kv_map wanted;       /* Has the key "schema/ID" of each schema to restore. */
+    int32_t last_id;            /* The id that was noted last. */
+    int32_t foreign_id;         /* An id in the records that only the cluster has, or 0. */
+    int32_t unknown_id;         /* The highest plausible id that neither registry has, or 0. */
+    uint8_t *decompressed;      /* Holds the records of one batch. */
+};
+
+/** Read both registries into @schemas. The caller must call backup_schemas_release, even after an
+ * error. */
+MUST_CHECK enum pyr_err backup_schemas_load(struct backup_schemas *schemas,
+                                            struct backup *backup,
+                                            struct pyr_client *api,
+                                            struct pyr_error *reterr);
+
+/** Note the schema ids in the verified @batches, which will be restored. */
+MUST_CHECK enum pyr_err backup_schemas_note(struct backup_schemas *schemas,
+                                            struct bytes batches,
+                                            struct pyr_error *reterr);
+
+/** Merge the schemas into the cluster's registry: all of them or, with --topic, those of the noted
+ * ids and of the topics' subjects. @is_same_cluster: the backup is of this cluster. */
+MUST_CHECK enum pyr_err backup_schemas_restore(struct backup_schemas *schemas,
+                                               bool is_same_cluster,
+                                               struct pyr_error *reterr);
+
+/** Free what @schemas holds. */
+void backup_schemas_release(struct backup_schemas *schemas);

@@ -1,0 +1,408 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "admin/import/registry.h"
+
+#include <inttypes.h>
+
+#include "base/checksum.h"
+#include "schema/client/table.h"
+#include "schema/codec/json_tree.h"
+
+/* The table accepts 1 MiB in one write. A larger entry than this is written alone. */
+enum { MERGE_WRITE_BYTES = 128 << 10 };
+
+#define GLOBAL_MODE_KEY "mode/"
+
+/* One attempt at a merge. */
+struct merge_attempt {
+    struct pyr_client *api;
+    struct registry_merge *merge;
+    struct kv_map target;
+    char import_mode[128]; /* The global mode of a registry that follows the source. */
+    bool is_following;     /* The target has that mode already. */
+
+    struct pyr_kv *kv;
+    struct outbuf writes; /* An array of struct pyr_kv_write, which point into the maps. */
+    size_t write_bytes;
+    int64_t guard_version; /* Of NEXT_ID_KEY, or -1 if it is missing. */
+    int32_t next_id;
+    struct outbuf unused_ids;
+};
+
+/* -- Maps -- */
+
+void registry_map_init(struct kv_map *map, struct io *io)
+{
+    kv_map_init(map, io, 1, UINT64_MAX);
+}
+
+static void map_store(struct kv_map *map, struct bytes key, struct bytes value, int64_t version)
+{
+    if (key.count > 0 && key.count < REGISTRY_KEY_BYTES_MAX) {
+        enum pyr_err err = kv_map_put(map, key, value, version, NULL);
+        ASSERT(err == PYR_OK);
+    }
+}
+
+void registry_map_apply(struct kv_map *map, struct bytes key, struct bytes value)
+{
+    if (value.data && value.count <= MIB) {
+        map_store(map, key, value, 0);
+    } else if (key.count > 0) {
+        (void)kv_map_delete(map, key);
+    }
+}
+
+static struct bytes map_value(const struct kv_map *map, struct bytes key)
+{
+    struct kv_view view;
+
+    return kv_map_get(map, key, &view) ? view.value : (struct bytes){0};
+}
+
+struct bytes registry_map_get(const struct kv_map *map, struct registry_key key)
+{
+    return map_value(map, bytes_of_text(key.text));
+}
+
+int32_t registry_map_next_id(const struct kv_map *map)
+{
+    return MAX(key_number(map_value(map, bytes_of_text(NEXT_ID_KEY))), 1);
+}
+
+static struct bytes unused_ids_of(const struct kv_map *map)
+{
+    return map_value(map, bytes_of_text(UNUSED_IDS_KEY));
+}
+
+/* Return whether a schema has or had @id in @map. */
+static bool has_used_id(const struct kv_map *map, int32_t id)
+{
+    return id > 0 && id < registry_map_next_id(map) && !id_ranges_have(unused_ids_of(map), id);
+}
+
+/* NEXT_ID_KEY is read first, so that its version shows any change during the scan. */
+static enum pyr_err scan_registry(struct pyr_kv_reader *reader,
+                                  struct kv_map *map,
+                                  struct pyr_error *reterr)
+{
+    const struct bytes guard = bytes_of_text(NEXT_ID_KEY);
+    const struct pyr_kv_range all = {0};
+    struct pyr_kv_entry entry = {0};
+
+    TRY(pyr_kv_get_many(reader, &(struct pyr_kv_key){guard.data, guard.count}, 1, &entry, reterr));
+    if (entry.value) {
+        map_store(map, guard, (struct bytes){entry.value, entry.value_bytes}, entry.version);
+    }
+    TRY(pyr_kv_scan(reader, &all, reterr));
+    while (pyr_kv_next(reader, &entry)) {
+        const struct bytes key = {entry.key, entry.key_bytes};
+        if (!bytes_equal(key, guard)) {
+            registry_map_apply(map, key, (struct bytes){entry.value, entry.value_bytes});
+        }
+    }
+    return pyr_kv_scan_error(reader, reterr);
+}
+
+enum pyr_err import_read_registry(struct pyr_client *api,
+                                  struct kv_map *map,
+                                  struct pyr_error *reterr)
+{
+    struct pyr_kv *kv = NULL;
+    struct pyr_kv_reader *reader = NULL;
+
+    kv_map_clear(map);
+    enum pyr_err err = pyr_kv_connect(api, REGISTRY_TOPIC, NULL, &kv, reterr);
+    if (err == PYR_ERR_NOT_FOUND) {
+        return PYR_OK;
+    }
+    if (err == PYR_OK) {
+        err = pyr_kv_reader_open(kv, &reader, reterr);
+    }
+    if (err == PYR_OK) {
+        err = scan_registry(reader, map, reterr);
+    }
+    pyr_kv_reader_close(reader);
+    pyr_kv_close(kv);
+    TRY_WRAP(err, reterr, "cannot read this cluster's schema registry");
+    return PYR_OK;
+}
+
+/* -- Conflicts -- */
+
+static bool have_same_hash(struct io *io, struct bytes left, struct bytes right)
+{
+    struct region region = {.io = io, .bytes_max = SIZE_MAX};
+    struct json_node *left_schema = NULL;
+    struct json_node *right_schema = NULL;
+    struct pyr_error error;
+
+    if (bytes_equal(left, right)) {
+        return true;
+    }
+    bool is_same = json_tree_parse(left, &region, &left_schema, &error) == PYR_OK &&
+                   json_tree_parse(right, &region, &right_schema, &error) == PYR_OK &&
+                   json_get(left_schema, "hash") &&
+                   bytes_equal(json_text(json_get(left_schema, "hash")),
+                               json_text(json_get(right_schema, "hash")));
+    region_clear(&region);
+    return is_same;
+}
+
+/* Fail because of the target's schema @id, which is described by @problem. */
+static enum pyr_err refuse_schema(const struct merge_attempt *attempt,
+                                  int32_t id,
+                                  const char *problem,
+                                  struct pyr_error *reterr)
+{
+    struct subject_version use = {.subject = bytes_of_text("")};
+    struct kv_view view;
+
+    if (kv_map_seek(&attempt->target, bytes_of_text(key_of_use(id, NULL).text), &view)) {
+        (void)key_parse_use(view.key, view.value, &use);
+    }
+    return err_set(reterr, PYR_ERR_FOREIGN,
+                   "this cluster's schema %" PRId32 " (version %" PRId32 " of '%.*s') %s", id,
+                   use.number, TEXT_ARGS(use.subject), problem);
+}
+
+/* Check the @entry of the source against the target (IMP-2). */
+static enum pyr_err check_source_entry(const struct merge_attempt *attempt,
+                                       const struct kv_view *entry,
+                                       struct pyr_error *reterr)
+{
+    const struct bytes own = map_value(&attempt->target, entry->key);
+    int32_t id = key_schema_id(entry->key, entry->value);
+    bool is_schema = key_is_of(entry->key, "schema");
+    struct subject_version version;
+
+    if (is_schema && own.data && !have_same_hash(attempt->api->io, own, entry->value)) {
+        return refuse_schema(attempt, id, "differs from the source's schema with that id", reterr);
+    }
+    if (is_schema && !own.data && has_used_id(&attempt->target, id) &&
+        !attempt->merge->may_reuse_ids) {
+        return err_set(reterr, PYR_ERR_FOREIGN,
+                       "this cluster has permanently deleted a schema with the source's id %" PRId32
+                       " (if no record here has that id, add --reuse-schema-ids)",
+                       id);
+    }
+    bool is_taken = key_is_of(entry->key, "version") &&
+                    subject_version_get(entry->key, own, &version) && version.id.number != id;
+    if (is_taken && !attempt->is_following) {
+        return err_set(reterr, PYR_ERR_FOREIGN,
+                       "version %" PRId32 " of '%.*s' is schema %" PRId32
+                       " in this cluster, but schema %" PRId32 " in the source",
+                       version.number, TEXT_ARGS(version.subject), version.id.number, id);
+    }
+    return PYR_OK;
+}
+
+/* Return whether the @entry of the target looks like one that the followed source has deleted. */
+static bool is_gone_in_source(const struct merge_attempt *attempt, const struct kv_view *entry)
+{
+    const struct kv_map *source = attempt->merge->source;
+
+    return attempt->merge->followed && !map_value(source, entry->key).data &&
+           has_used_id(source, key_schema_id(entry->key, entry->value));
+}
+
+static enum pyr_err check_conflicts(const struct merge_attempt *attempt, struct pyr_error *reterr)
+{
+    REGISTRY_MAP_FOREACH (entry, attempt->merge->source) {
+        TRY(check_source_entry(attempt, &entry, reterr));
+    }
+    if (attempt->is_following) {
+        return PYR_OK;
+    }
+    /* These versions were not copied from the source, so its deletions must not remove them. */
+    REGISTRY_MAP_FOREACH (entry, &attempt->target) {
+        if (key_is_of(entry.key, "version") && is_gone_in_source(attempt, &entry)) {
+            return refuse_schema(attempt, key_schema_id(entry.key, entry.value),
+                                 "has an id that the source has used for another version", reterr);
+        }
+    }
+    return PYR_OK;
+}
+
+/* -- Writing -- */
+
+static void append_write(struct merge_attempt *attempt, struct pyr_kv_write write)
+{
+    outbuf_put(&attempt->writes, (struct bytes){(const uint8_t *)&write, sizeof write});
+    ASSERT(!attempt->writes.has_failed);
+}
+
+static struct pyr_kv_write write_of(struct bytes key, struct bytes value)
+{
+    return (struct pyr_kv_write){.key = key.data,
+                                 .key_bytes = key.count,
+                                 .value = value.data,
+                                 .value_bytes = value.count};
+}
+
+/* Send the collected writes with the ids. PYR_ERR_CONDITION: another change came first. */
+static enum pyr_err flush_writes(struct merge_attempt *attempt, struct pyr_error *reterr)
+{
+    struct pyr_receipt receipt;
+    char number[16];
+
+    if (!attempt->kv) {
+        if (attempt->guard_version < 0) {
+            TRY(registry_table_create(attempt->api->client, reterr));
+        }
+        TRY(pyr_kv_connect(attempt->api, REGISTRY_TOPIC, NULL, &attempt->kv, reterr));
+    }
+    (void)snprintf(number, sizeof number, "%010" PRId32, attempt->next_id);
+    struct pyr_kv_write guard = write_of(bytes_of_text(NEXT_ID_KEY), bytes_of_text(number));
+    guard.condition = attempt->guard_version < 0 ? PYR_KV_IF_ABSENT : PYR_KV_IF_VERSION;
+    guard.version = MAX(attempt->guard_version, 0);
+    size_t count = attempt->writes.count / sizeof guard;
+    ASSERT(!attempt->unused_ids.has_failed);
+
+    append_write(attempt,
+                 write_of(bytes_of_text(UNUSED_IDS_KEY), outbuf_bytes(&attempt->unused_ids)));
+    append_write(attempt, guard);
+    TRY(pyr_kv_write(attempt->kv, (const void *)attempt->writes.data, count + 2, &receipt, reterr));
+    attempt->guard_version = receipt.offset_end - 1;
+    attempt->merge->written_count += count;
+    attempt->merge->written_bytes += attempt->write_bytes;
+    attempt->writes.count = attempt->write_bytes = 0;
+    return PYR_OK;
+}
+
+static enum pyr_err queue_write(struct merge_attempt *attempt,
+                                struct bytes key,
+                                struct bytes value,
+                                struct pyr_error *reterr)
+{
+    size_t bytes = key.count + value.count;
+
+    if (attempt->write_bytes > 0 && attempt->write_bytes + bytes > MERGE_WRITE_BYTES) {
+        TRY(flush_writes(attempt, reterr));
+    }
+    append_write(attempt, write_of(key, value));
+    attempt->write_bytes += bytes;
+    return PYR_OK;
+}
+
+static bool must_copy_entry(const struct merge_attempt *attempt, const struct kv_view *entry)
+{
+    const struct bytes own = map_value(&attempt->target, entry->key);
+    bool is_copied =
+        key_schema_id(entry->key, entry->value) != 0 || key_is_of(entry->key, "config");
+
+    if (attempt->merge->followed) {
+        return is_copied && (!own.data || !bytes_equal(own, entry->value));
+    }
+    return (is_copied || key_is_of(entry->key, "mode")) && !own.data;
+}
+
+/* In the order of the keys, a schema comes before the versions that make it visible. */
+static enum pyr_err queue_entries(struct merge_attempt *attempt, struct pyr_error *reterr)
+{
+    if (attempt->merge->followed && !attempt->is_following) {
+        TRY(queue_write(attempt, bytes_of_text(GLOBAL_MODE_KEY),
+                        bytes_of_text(attempt->import_mode), reterr));
+    }
+    REGISTRY_MAP_FOREACH (entry, attempt->merge->source) {
+        if (must_copy_entry(attempt, &entry)) {
+            TRY(queue_write(attempt, entry.key, entry.value, reterr));
+        }
+    }
+    REGISTRY_MAP_FOREACH (entry, &attempt->target) {
+        if (is_gone_in_source(attempt, &entry)) {
+            TRY(queue_write(attempt, entry.key, (struct bytes){0}, reterr));
+        }
+    }
+    return PYR_OK;
+}
+
+static void mark_ids_used(struct merge_attempt *attempt, struct id_range ids)
+{
+    struct outbuf rest = {.io = attempt->api->io, .bytes_max = SIZE_MAX};
+
+    id_ranges_put_without(&rest, outbuf_bytes(&attempt->unused_ids), ids);
+    ASSERT(!rest.has_failed);
+    outbuf_free(&attempt->unused_ids);
+    attempt->unused_ids = rest;
+}
+
+static void mark_source_ids_used(struct merge_attempt *attempt)
+{
+    const struct kv_map *source = attempt->merge->source;
+    struct bytes unused = unused_ids_of(source);
+    int32_t first = 1;
+
+    REGISTRY_MAP_FOREACH (entry, source) {
+        int32_t id = key_is_of(entry.key, "schema") ? key_number(entry.key) : 0;
+        if (id > 0 && id < INT32_MAX) {
+            mark_ids_used(attempt, (struct id_range){id, id + 1});
+        }
+    }
+    if (!attempt->merge->is_whole) {
+        return;
+    }
+    for (struct id_range gap; id_ranges_next(&unused, &gap); first = gap.end) {
+        mark_ids_used(attempt, (struct id_range){first, gap.first});
+    }
+    mark_ids_used(attempt, (struct id_range){first, registry_map_next_id(source)});
+}
+
+/* The first write keeps the registry from giving out the source's ids. Only the last one marks them
+ * as used, because a used id without a schema would stop the next attempt. */
+static enum pyr_err run_merge_attempt(struct merge_attempt *attempt, struct pyr_error *reterr)
+{
+    const struct registry_merge *merge = attempt->merge;
+    const struct kv_map *target = &attempt->target;
+    struct kv_view guard;
+
+    TRY(import_read_registry(attempt->api, &attempt->target, reterr));
+    if (merge->followed) {
+        (void)snprintf(attempt->import_mode, sizeof attempt->import_mode,
+                       "{\"mode\":\"IMPORT\",\"source\":\"%016" PRIx64 "\"}",
+                       checksum_hash64(0, bytes_of_text(merge->followed)));
+        attempt->is_following = bytes_equal(map_value(target, bytes_of_text(GLOBAL_MODE_KEY)),
+                                            bytes_of_text(attempt->import_mode));
+    }
+    TRY(check_conflicts(attempt, reterr));
+
+    int32_t old_next_id = registry_map_next_id(target);
+    attempt->guard_version =
+        kv_map_get(target, bytes_of_text(NEXT_ID_KEY), &guard) ? guard.version : -1;
+    attempt->next_id = MAX(registry_map_next_id(merge->source), merge->next_id_min);
+    attempt->next_id = MAX(attempt->next_id, old_next_id);
+    outbuf_put(&attempt->unused_ids, unused_ids_of(target));
+    id_ranges_put(&attempt->unused_ids, (struct id_range){old_next_id, attempt->next_id});
+    TRY(queue_entries(attempt, reterr));
+    mark_source_ids_used(attempt);
+
+    bool has_changes = attempt->writes.count > 0 || attempt->next_id != old_next_id ||
+                       !bytes_equal(outbuf_bytes(&attempt->unused_ids), unused_ids_of(target));
+    if (has_changes) {
+        TRY_WRAP(flush_writes(attempt, reterr), reterr,
+                 "cannot write to this cluster's schema registry");
+    }
+    return PYR_OK;
+}
+
+enum pyr_err import_merge_registry(struct pyr_client *api,
+                                   struct registry_merge *merge,
+                                   struct pyr_error *reterr)
+{
+    const struct outbuf empty = {.io = api->io, .bytes_max = SIZE_MAX};
+    uint64_t deadline_ns = client_deadline_ns(api->client, 0);
+    enum pyr_err err = PYR_OK;
+
+    do {
+        struct merge_attempt attempt = {.api = api,
+                                        .merge = merge,
+                                        .writes = empty,
+                                        .unused_ids = empty};
+        registry_map_init(&attempt.target, api->io);
+        err = run_merge_attempt(&attempt, reterr);
+        pyr_kv_close(attempt.kv);
+        outbuf_free(&attempt.writes);
+        outbuf_free(&attempt.unused_ids);
+        kv_map_clear(&attempt.target);
+    } while (err == PYR_ERR_CONDITION && io_now_mono_ns(api->io) < deadline_ns);
+    return err;
+}

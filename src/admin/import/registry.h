@@ -1,0 +1,61 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Merges the schema registry of another Pyralog cluster into this cluster's, with the same ids.
+ *
+ * Both registries are held in memory, as maps with the keys of schema/codec/keys.h. A merge checks
+ * them before it writes anything. Its writes are conditional on NEXT_ID_KEY, like those of the
+ * registry itself, and a merge that was interrupted can be repeated. Owners are not copied.
+ *
+ * Invariants:
+ *   IMP-2  A merge never gives an id to a schema if another one has it or, unless the user allows
+ *          that, has had it.
+ *
+ * Threads: one. The functions block. Running out of memory ends the process.
+ */
+#pragma once
+
+#include "client/api.h"
+#include "kv/skiplist.h"
+#include "schema/codec/keys.h"
+
+struct registry_merge {
+    const struct kv_map *source;
+    /* `source` is a whole registry, so the ids of its deleted schemas become used here too. */
+    bool is_whole;
+    bool may_reuse_ids;  /* Of the schemas that were deleted permanently here. */
+    int32_t next_id_min; /* This cluster must not give out a lower id. */
+    /* The id of the source's cluster if it is still running, or NULL. The registry then stays in
+     * the mode IMPORT, and later merges also copy the source's changes and deletions. */
+    const char *followed;
+
+    uint64_t written_count; /* The merge adds the entries that it writes, and their size. */
+    uint64_t written_bytes;
+};
+
+/* Iterates over @map in the order of its keys. @entry is a struct kv_view. */
+#define REGISTRY_MAP_FOREACH(entry, map)                    \
+    for (struct kv_view entry = {.key = bytes_of_text("")}; \
+         kv_map_after(map, (entry).key, &(entry));)
+
+/** Initialize @map as an empty registry. The caller must call kv_map_clear. */
+void registry_map_init(struct kv_map *map, struct io *io);
+
+/** Apply a record of the registry's table to @map. A null @value deletes the key. */
+void registry_map_apply(struct kv_map *map, struct bytes key, struct bytes value);
+
+/** Return the value of @key in @map. Its data is NULL if the key is missing. */
+struct bytes registry_map_get(const struct kv_map *map, struct registry_key key);
+
+/** Return the next id that the registry in @map gives out. */
+int32_t registry_map_next_id(const struct kv_map *map);
+
+/** Replace the contents of @map with the registry of the cluster of @api, which may have none. */
+MUST_CHECK enum pyr_err import_read_registry(struct pyr_client *api,
+                                             struct kv_map *map,
+                                             struct pyr_error *reterr);
+
+/** Merge a registry into that of the cluster of @api. PYR_ERR_FOREIGN: an id or a version stands
+ * for different schemas in the two. */
+MUST_CHECK enum pyr_err import_merge_registry(struct pyr_client *api,
+                                              struct registry_merge *merge,
+                                              struct pyr_error *reterr);
