@@ -29,9 +29,7 @@ function list(page) {
     none: ["No tables yet", "A table is a compacted topic that you can read and write by key."],
   });
   page.show({ title: "Tables", actions: button("Create table", create, "primary") }, table.element);
-  // Editing the schema registry's table would damage it.
-  const isListed = (row) => row.table && row.topic !== "__schemas";
-  page.poll(async () => table.update((await page.get("topics")).topics.filter(isListed)));
+  page.poll(async () => table.update((await page.get("topics")).topics.filter((row) => row.table)));
 }
 
 function create() {

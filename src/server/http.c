@@ -373,19 +373,24 @@ static enum pyr_err exchange_start(struct exchange *exchange,
         exchange->table = &options->tables[index];
         exchange->route = route_find(exchange->table->routes, request);
         request->ctx = exchange->table->ctx;
+        if (request->status == MHD_HTTP_METHOD_NOT_ALLOWED && exchange->table->put_error) {
+            break; /* The path is this table's, so the error has its form. */
+        }
     }
     if (!exchange->route && request->status == MHD_HTTP_METHOD_NOT_ALLOWED) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED, "%.16s is not allowed for %s", request->method,
                        request->path);
     }
     if (!exchange->route) {
+        exchange->table = NULL;
         return err_set(reterr, PYR_ERR_NOT_FOUND,
                        "no such page; try /, /status, /metrics or /api/v1/openapi.json");
     }
     const struct route_headers headers = {.host = header_of(connection, "Host"),
                                           .origin = header_of(connection, "Origin"),
                                           .fetch_site = header_of(connection, "Sec-Fetch-Site"),
-                                          .content_type = header_of(connection, "Content-Type")};
+                                          .content_type = header_of(connection, "Content-Type"),
+                                          .user_agent = header_of(connection, "User-Agent")};
     enum http_route_kind kind = exchange->route->kind;
     store_remote_address(request, connection);
     enum pyr_err err = PYR_OK;
@@ -514,7 +519,7 @@ static enum MHD_Result exchange_respond(struct exchange *exchange,
         if (request->status < MHD_HTTP_BAD_REQUEST) {
             request->status = route_status_of(exchange->error.code);
         }
-        if (exchange->route && exchange->table->put_error) {
+        if (exchange->table && exchange->table->put_error) {
             exchange->table->put_error(request, &exchange->error);
         } else {
             http_put_error(request->out, &exchange->error);
@@ -524,6 +529,8 @@ static enum MHD_Result exchange_respond(struct exchange *exchange,
             http_login_audit(exchange->http->options.logins, request, &exchange->error);
         }
     }
+    request->content_type =
+        route_choose_type(request->content_type, header_of(connection, "Accept"));
     /* A browser would answer Basic with a dialog of its own, and then offer no way to log out. */
     const char *challenge = header_of(connection, "Sec-Fetch-Site") ? "Bearer realm=\"pyralog\""
                                                                     : "Basic realm=\"pyralog\"";

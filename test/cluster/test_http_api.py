@@ -376,13 +376,14 @@ class HttpApi(unittest.TestCase):
         own = str(self.cluster.nodes[1].http)
         for header in ("Origin: http://evil.example", "Origin: null", f"Origin: http://{own}.evil.example", "Origin: http://127.0.0.1:1",
                        "Sec-Fetch-Site: cross-site", "Sec-Fetch-Site: same-site", "Host: evil.example", "Host: localhost.evil.example",
-                       "Host: 127.0.0.1.evil.example:80", "Host: local"):
+                       "Host: 127.0.0.1.evil.example:80"):
             self.assertEqual(self.curl("/api/v1/topics", "-H", header, "-H", JSON, body=b'{"topic": "forged"}')[0], 403, header)
             self.assertEqual(self.curl("/status", "-H", header)[0], 403, header)
         for header in (f"Origin: http://{own}", "Sec-Fetch-Site: same-origin", "Sec-Fetch-Site: none", "Host: LOCALHOST:1", "Host: [::1]:2"):
             self.assertEqual(self.curl("/status", "-H", header)[0], 200, header)
         for path in ("/health", "/ready", "/metrics"):
             self.assertEqual(self.curl(path, "-H", "Host: service.example")[0], 200)
+        self.assertEqual([self.curl("/subjects", "-H", "Host: schema-registry:8081", "-A", agent)[0] for agent in ("Java/21", "Mozilla/5.0")], [200, 403])
         self.assertEqual([self.curl("/", "-H", header)[0] for header in ("Sec-Fetch-Site: cross-site", "Host: evil.example")], [200, 403])
         for kind in ("text/plain", "application/x-www-form-urlencoded", "text/plain; application/json", ""):
             self.assertEqual(self.curl("/api/v1/topics", "-H", f"Content-Type:{kind}", body=b'{"topic": "forged"}')[0], 415, kind)

@@ -8,7 +8,9 @@ import contextlib
 import http.client
 import itertools
 import json
+import os
 import re
+import signal
 import struct
 import subprocess
 import unittest
@@ -116,6 +118,10 @@ class Registry(WithRegistry):
         self.refused(42202, "GET", "/subjects/pay/versions/0")
         self.assertIn("no contexts", self.register(":.test:pay", PAYMENT, 42208))
         self.refused(404, "GET", "/associations/resources/-/pay")
+        self.assertEqual(self.ok("GET", "/config/"), {"compatibilityLevel": "BACKWARD"})
+        self.refused(405, "PUT", "/subjects/pay", {})
+        self.refused(40402, "POST", "/compatibility/subjects/none/versions/1", {"schema": '"int"'})
+        self.assertFalse(self.ok("POST", "/compatibility/subjects/pay/versions?verbose=true", {"schema": "{"})["is_compatible"])
 
     def test_levels(self):
         """registry: each compatibility level compares in its direction, with the latest version or with all"""
@@ -196,6 +202,41 @@ class Registry(WithRegistry):
         self.register("bad", "", 42201)
         self.refused(400, "POST", "/subjects/bad/versions", [])
         self.register("good", record())
+
+    def test_options(self):
+        """registry: Protobuf options that need no import in Confluent's registry are kept, and the text can be registered again"""
+        text = """syntax = "proto3"; message Row { int32 small = 1 [(confluent.field_meta) = {params: [{key: "connect.type", value: "int16"}]}];
+                  string card = 2 [debug_redact = true]; }"""
+        number = self.register("row", text, schemaType="PROTOBUF")
+        printed = self.ok("GET", f"/schemas/ids/{number}")["schema"]
+        self.assertRegex(printed, r"(?s)int16.*debug_redact = true")
+        self.assertEqual(self.register("row-again", printed, schemaType="PROTOBUF"), number)
+
+    def test_stopping(self):
+        """registry: a node that stops during a check tells the client to retry, and does not call the schema too large"""
+        def find_worker():
+            for task in Path(f"/proc/{node.process.pid}/task").iterdir():
+                with contextlib.suppress(OSError):
+                    for pid in map(int, (task / "children").read_text().split()):
+                        os.kill(pid, signal.SIGSTOP)
+                        if "http-worker" in Path(f"/proc/{pid}/cmdline").read_text():
+                            return True
+                        os.kill(pid, signal.SIGCONT)
+            return False
+
+        def register():
+            with contextlib.suppress(OSError, http.client.HTTPException):
+                while (status := self.send("POST", f"/subjects/{next(NAMES)}/versions", {"schema": json.dumps(record())}, cluster=other)[0]) == 200:
+                    pass
+                return status
+            return 503
+
+        with harness.Cluster(1, with_proxy=False) as other, ThreadPoolExecutor(1) as pool:
+            other.start()
+            node, result = other.nodes[1], pool.submit(register)
+            harness.wait_for("a worker is paused", find_worker)
+            other.stop()
+            self.assertGreaterEqual(result.result(), 500)
 
     def test_commands(self):
         """schema: the commands register, list, print, check, configure and delete"""
@@ -572,7 +613,6 @@ class Access(WithRegistry):
                                    ("PUT", "/mode/bob-1", {"mode": "READONLY"})]:
             self.refused(40301, method, path, body, user="bob")
         self.refused(401, "GET", "/subjects", user="nobody")
-        self.check_references()
         self.assertEqual(self.send("PUT", "/api/v1/tables/__schemas/keys/next-id", {"value": "1"}, user="bob")[0], 403)
         self.assertEqual(self.send("GET", "/api/v1/tables/__schemas/keys", user="bob")[0], 403)  # They identify the owners.
 
@@ -589,6 +629,7 @@ class Access(WithRegistry):
         self.assertEqual([one["subject"] for one in json.loads(listed)["versions"]], ["bob-1"])
         for line in "bob.*schema registry: POST /subjects/bob-1/versions", "bob.*/subjects/other/versions: permission denied":
             harness.wait_for(line, lambda line=line: re.search(line, self.cluster.nodes[1].log.read_text()))
+        self.check_references()
 
     def check_references(self):
         """A consumer may fetch what its topic's schema refers to, but may not pass that on in a schema of its own."""

@@ -10,7 +10,7 @@ import apache_kafka
 import interop
 
 PYTHON_PACKAGES = ["confluent-kafka[avro,json,protobuf,schemaregistry]==2.16.2", "protobuf==7.37.1", "googleapis-common-protos==1.76.0",
-                   "fastavro==1.15.0"]
+                   "fastavro==1.15.0", "python-schema-registry-client==2.6.1"]
 
 
 def install_python():

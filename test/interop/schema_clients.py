@@ -140,10 +140,27 @@ def python_client(python):
     assert client.delete_version("calls", 1) == 1 and client.delete_subject("calls") == [2] and "calls" not in client.get_subjects()
 
 
+def python_schema_registry_client(python):
+    """python-schema-registry-client: its calls, some of whose paths end with a slash, and its serializer"""
+    module, serializers = map(importlib.import_module, ("schema_registry.client", "schema_registry.serializers"))
+    client = module.SchemaRegistryClient(python.api.url)
+    old, new, wrong = (module.schema.AvroSchema(PAYMENT | {"name": "Other", "fields": PAYMENT["fields"][:count]}) for count in (2, 1, 3))
+    assert client.get_compatibility() == "BACKWARD" and client.update_compatibility("BACKWARD")
+    ids = [client.register("other-value", schema) for schema in (old, new)]
+    assert client.check_version("other-value", old).version == 1 and client.get_schema("other-value").schema_id == ids[1]
+    assert client.get_versions("other-value") == [1, 2] and not client.test_compatibility("other-value", wrong)
+    assert [one.subject for one in client.get_schema_subject_versions(ids[0])] == ["other-value"]
+    data = serializers.AvroMessageSerializer(client).encode_record_with_schema("other-value", new, {"id": 7})
+    python.api.create_topic("other")
+    assert python.api.read("other", python.api.append("other", [data]), 1) == ['{"id":7}']
+    assert serializers.AvroMessageSerializer(module.SchemaRegistryClient(python.api.url)).decode_message(data) == {"id": 7}
+    assert client.delete_version("other-value", 1) == 1 and client.delete_subject("other-value") == [2]
+
+
 def run(target, report):
     api = registry.Registry(target.cluster.nodes[2].http)
     report.functions([run_go], target, api)  # It expects to find only its own subjects.
-    report.functions([python_avro, python_protobuf, python_json, python_client], Python(target, api))
+    report.functions([python_avro, python_protobuf, python_json, python_client, python_schema_registry_client], Python(target, api))
     if report.wants("JavaScript"):  # It changes the global level.
         run_javascript(target, api, report)
 

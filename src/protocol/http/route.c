@@ -118,6 +118,17 @@ static bool host_is_allowed(const char *host, const char *hosts)
     return is_allowed;
 }
 
+/* Return whether a program has called the node by a name without a dot, such as that of a service
+ * in a Compose file. Public DNS has no such names, and only a browser can be a victim of
+ * rebinding. */
+static bool is_service_call(const struct route_headers *headers)
+{
+    bool is_browser = headers->origin || headers->fetch_site ||
+                      (headers->user_agent && strstr(headers->user_agent, "Mozilla/"));
+
+    return !is_browser && !strchr(headers->host, '.');
+}
+
 static bool is_same_origin(const struct route_headers *headers)
 {
     const char *site = headers->fetch_site;
@@ -139,12 +150,19 @@ static bool is_json_type(const char *type)
             strncasecmp(type + bytes - strlen("+json"), "+json", strlen("+json")) == 0);
 }
 
+const char *route_choose_type(const char *type, const char *accept)
+{
+    bool wants_plain_json = accept && strstr(accept, HTTP_JSON) && !strstr(accept, "+json");
+
+    return type && is_json_type(type) && wants_plain_json ? HTTP_JSON : type;
+}
+
 enum pyr_err route_check_access(struct http_request *request,
                                 const struct route_headers *headers,
                                 const char *hosts,
                                 struct pyr_error *reterr)
 {
-    if (headers->host && !host_is_allowed(headers->host, hosts)) {
+    if (headers->host && !host_is_allowed(headers->host, hosts) && !is_service_call(headers)) {
         request->status = 403;
         return err_set(reterr, PYR_ERR_INVALID,
                        "'%.255s' is not a known name of this node; use its IP address, or add the "
@@ -156,8 +174,10 @@ enum pyr_err route_check_access(struct http_request *request,
         request->status = 403;
         return err_set(reterr, PYR_ERR_INVALID, "requests from other web sites are not allowed");
     }
-    /* An old browser sends neither header with a form, but a form cannot have this content type. */
-    bool is_json = headers->content_type && is_json_type(headers->content_type);
+    /* An old browser sends neither header with a form, but a form cannot have these content types.
+     * Confluent's registry takes the second for JSON. */
+    const char *type = headers->content_type ? headers->content_type : "";
+    bool is_json = is_json_type(type) || strcasecmp(type, "application/octet-stream") == 0;
     if (!is_json && strcmp(request->method, "GET") != 0 && strcmp(request->method, "DELETE") != 0) {
         request->status = 415;
         return err_set(reterr, PYR_ERR_INVALID, "a %s request needs the header Content-Type: %s",

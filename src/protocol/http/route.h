@@ -139,7 +139,12 @@ struct route_headers {
     const char *origin;
     const char *fetch_site; /* Sec-Fetch-Site. */
     const char *content_type;
+    const char *user_agent;
 };
+
+/** Return HTTP_JSON if the response's @type is a kind of JSON, and the header @accept asks only for
+ * plain JSON. Otherwise return @type. Both may be NULL. */
+const char *route_choose_type(const char *type, const char *accept);
 
 /** Set the path and query of @request from its target. PYR_ERR_INVALID: it is malformed. */
 MUST_CHECK enum pyr_err route_parse(struct http_request *request, struct pyr_error *reterr);

@@ -41,7 +41,13 @@ static const struct {
                        .uses_cluster = false},
 };
 
-enum worker_end { WORKER_RUNNING, WORKER_EXITED, WORKER_TIMED_OUT, WORKER_DISPLACED };
+enum worker_end {
+    WORKER_RUNNING,
+    WORKER_EXITED,
+    WORKER_TIMED_OUT,
+    WORKER_DISPLACED,
+    WORKER_NODE_STOPS
+};
 
 struct worker {
     struct http_api *api;
@@ -51,6 +57,7 @@ struct worker {
     struct http_ticket ticket;
     bool lacks_slot; /* Why the worker waits; otherwise it lacks memory. */
     bool is_displaced;
+    bool is_squeezed; /* It would have had much more memory without the other requests. */
     uint64_t admitted_ns;
     uint64_t charged_bytes;
     struct relay *relay;
@@ -97,7 +104,11 @@ static bool take_memory(struct worker_pool *pool, struct worker *worker)
     pool->collector = NULL;
     uint64_t available = budget_available(io, account, MEMORY_WORKERS);
     if (budget_admits(io, account, MEMORY_WORKERS, WORKER_BYTES_MIN)) {
+        uint64_t busy_bytes =
+            budget_read(io).uses[MEMORY_REQUESTS] + budget_read(io).uses[MEMORY_WORKERS];
+        uint64_t idle_share = MIN((available + busy_bytes) / 4, WORKER_BYTES_MAX);
         set_charge(worker, MAX(MIN(available / 4, WORKER_BYTES_MAX), WORKER_BYTES_MIN));
+        worker->is_squeezed = idle_share > worker->charged_bytes + (worker->charged_bytes / 4);
         worker->header.memory_bytes = worker->charged_bytes - WORKER_START_BYTES;
         return true;
     }
@@ -334,7 +345,7 @@ static enum worker_end check_worker(struct worker *worker)
     bool is_stopping = api->is_stopping;
     (void)pthread_mutex_unlock(&api->lock);
     if (is_stopping) {
-        return WORKER_TIMED_OUT;
+        return WORKER_NODE_STOPS;
     }
     if (kernel_now_mono_ns(NULL) < worker->admitted_ns + ((uint64_t)GRACE_MS * NS_PER_MS)) {
         return WORKER_RUNNING;
@@ -373,6 +384,12 @@ static enum pyr_err take_outcome(const struct worker *worker, struct pyr_error *
 
     if (outcome->code == PYR_OK) {
         return PYR_OK;
+    }
+    /* A serializer does not retry a schema that is called too large. */
+    if (outcome->code == PYR_ERR_TOO_LARGE && worker->call->kind == WORKER_SCHEMA &&
+        worker->is_squeezed) {
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "other requests hold the memory that the schema check needs; retry");
     }
     return err_set(reterr, outcome->code, "%.*s", (int)sizeof outcome->message - 1,
                    outcome->message);
@@ -413,6 +430,9 @@ static enum pyr_err supervise_worker(struct worker *worker, struct pyr_error *re
     call->is_cut_short = worker->outcome_bytes < sizeof worker->outcome;
     if (!call->is_cut_short && end == WORKER_EXITED && status == 0) {
         return take_outcome(worker, reterr);
+    }
+    if (end == WORKER_NODE_STOPS) {
+        return err_set(reterr, PYR_ERR_CLOSED, "the node is stopping");
     }
     if (end == WORKER_TIMED_OUT) {
         return err_set(reterr, PYR_ERR_TIMEOUT, "the %s exceeded its limit of %d ms", job,

@@ -10,11 +10,13 @@
 #include <google/protobuf/empty.pb.h>
 #include <google/protobuf/field_mask.pb.h>
 #include <google/protobuf/io/zero_copy_stream_impl_lite.h>
+#include <google/protobuf/reflection.h>
 #include <google/protobuf/struct.pb.h>
 #include <google/protobuf/timestamp.pb.h>
 #include <google/protobuf/util/json_util.h>
 #include <google/protobuf/wrappers.pb.h>
 #include <map>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -24,6 +26,27 @@ namespace
 using namespace google::protobuf;
 
 constexpr int nesting_max = 24;
+constexpr const char *descriptor_file = "google/protobuf/descriptor.proto";
+constexpr const char *confluent_options_file = "confluent/meta.proto";
+constexpr const char *editions_error = "Protobuf editions are not supported; use proto2 or proto3";
+
+/* The options that descriptor.proto has gained since libprotobuf 3.21. */
+constexpr const char *newer_options = R"(syntax = "proto2";
+    message FieldOptions {
+        enum OptionRetention { RETENTION_UNKNOWN = 0; RETENTION_RUNTIME = 1; RETENTION_SOURCE = 2; }
+        enum OptionTargetType {
+            TARGET_TYPE_UNKNOWN = 0; TARGET_TYPE_FILE = 1; TARGET_TYPE_EXTENSION_RANGE = 2;
+            TARGET_TYPE_MESSAGE = 3; TARGET_TYPE_FIELD = 4; TARGET_TYPE_ONEOF = 5;
+            TARGET_TYPE_ENUM = 6; TARGET_TYPE_ENUM_ENTRY = 7; TARGET_TYPE_SERVICE = 8;
+            TARGET_TYPE_METHOD = 9;
+        }
+        optional bool debug_redact = 16;
+        optional OptionRetention retention = 17;
+        repeated OptionTargetType targets = 19;
+    }
+    message EnumValueOptions { optional bool debug_redact = 3; }
+    message MessageOptions { optional bool deprecated_legacy_json_field_conflicts = 11; }
+    message EnumOptions { optional bool deprecated_legacy_json_field_conflicts = 6; })";
 
 /* The files that Confluent's clients import without a reference, besides google/protobuf. */
 const std::map<std::string, const char *> &built_in_files()
@@ -39,6 +62,7 @@ const std::map<std::string, const char *> &built_in_files()
 struct error_list : io::ErrorCollector, DescriptorPool::ErrorCollector {
     std::string file;
     std::string first;
+    std::set<std::string> unknown_options; /* The custom options that no import declares. */
 
     void add(const std::string &message)
     {
@@ -57,6 +81,12 @@ struct error_list : io::ErrorCollector, DescriptorPool::ErrorCollector {
                   ErrorLocation,
                   const std::string &message) override
     {
+        const std::string start = "Option \"(";
+        size_t end = message.find(")\" unknown");
+
+        if (message.rfind(start, 0) == 0 && end != std::string::npos) {
+            unknown_options.insert(message.substr(start.size(), end - start.size()));
+        }
         add(element + ": " + message);
     }
 };
@@ -89,8 +119,76 @@ bool parse_text(const std::string &text, FileDescriptorProto *file, error_list &
         return false;
     }
     io::Tokenizer tokens(&input, &errors);
+    if (tokens.Next() && tokens.current().text == "edition") {
+        errors.add(errors.file + editions_error);
+        return false;
+    }
     parser.RecordErrorsTo(&errors);
     return parser.Parse(&tokens, file);
+}
+
+/* Add the newer options to @file, which is descriptor.proto, unless it has them. */
+void add_newer_options(FileDescriptorProto *file, error_list &errors)
+{
+    FileDescriptorProto newer;
+
+    (void)parse_text(newer_options, &newer, errors);
+    for (const auto &added : newer.message_type()) {
+        for (auto &message : *file->mutable_message_type()) {
+            const auto &fields = message.field();
+            bool has_them = std::any_of(fields.begin(), fields.end(), [&](const auto &field) {
+                return field.name() == added.field(0).name();
+            });
+            if (message.name() == added.name() && !has_them) {
+                message.MergeFrom(added);
+            }
+        }
+    }
+}
+
+/* Confluent's converters, which Debezium uses, write its options without importing them. */
+void import_confluent_options(const std::string &text, FileDescriptorProto *file)
+{
+    const auto &imports = file->dependency();
+
+    if (text.find("(confluent.") != std::string::npos &&
+        std::find(imports.begin(), imports.end(), confluent_options_file) == imports.end()) {
+        file->add_dependency(confluent_options_file);
+    }
+}
+
+/* Remove the custom options with the @names from all declarations in @file. */
+void remove_options(FileDescriptorProto *file, const std::set<std::string> &names)
+{
+    std::vector<Message *> parts = {file};
+    auto is_named = [&](const UninterpretedOption &option) {
+        return option.name_size() > 0 && option.name(0).is_extension() &&
+               names.count(option.name(0).name_part()) > 0;
+    };
+
+    for (size_t index = 0; index < parts.size(); index++) {
+        Message *part = parts[index];
+        const Reflection *reflection = part->GetReflection();
+        std::vector<const FieldDescriptor *> fields;
+        reflection->ListFields(*part, &fields);
+        for (const FieldDescriptor *field : fields) {
+            if (field->message_type() == UninterpretedOption::descriptor()) {
+                auto options =
+                    reflection->GetMutableRepeatedFieldRef<UninterpretedOption>(part, field);
+                const auto all = reflection->GetRepeatedFieldRef<UninterpretedOption>(*part, field);
+                std::vector<UninterpretedOption> kept;
+                std::remove_copy_if(all.begin(), all.end(), std::back_inserter(kept), is_named);
+                options.CopyFrom(kept);
+            } else if (field->message_type() && !field->is_repeated()) {
+                parts.push_back(reflection->MutableMessage(part, field));
+            } else if (field->message_type()) {
+                std::generate_n(std::back_inserter(parts), reflection->FieldSize(*part, field),
+                                [&, at = 0]() mutable {
+                                    return reflection->MutableRepeatedMessage(part, field, at++);
+                                });
+            }
+        }
+    }
 }
 
 std::string camel_case(const std::string &name)
@@ -172,13 +270,20 @@ void tidy(FileDescriptorProto *file, bool normalizes)
     }
 }
 
+/* Confluent's registry does not check options. This is what it takes to accept the same files. */
+struct option_fixes {
+    bool supplies_options = false; /* The newer ones and Confluent's need no import. */
+    std::set<std::string> removed;
+};
+
 /* Supplies the files of a request, and then the built-in ones. */
 struct file_source : DescriptorDatabase {
     const protobuf_request &request;
     error_list &errors;
+    const option_fixes &fixes;
 
-    file_source(const protobuf_request &wanted, error_list &collector)
-        : request(wanted), errors(collector)
+    file_source(const protobuf_request &wanted, error_list &collector, const option_fixes &chosen)
+        : request(wanted), errors(collector), fixes(chosen)
     {
     }
 
@@ -189,9 +294,17 @@ struct file_source : DescriptorDatabase {
             errors.add(errors.file +
                        "the text is neither a .proto file nor a descriptor in base64");
         } else if (given.is_descriptor && file->syntax() == "editions") {
-            errors.add(errors.file + "editions are not supported; use proto2 or proto3");
+            errors.add(errors.file + editions_error);
         }
-        return given.is_descriptor ? errors.first.empty() : parse_text(data, file, errors);
+        if (given.is_descriptor) {
+            return errors.first.empty();
+        }
+        bool is_parsed = parse_text(data, file, errors);
+        if (fixes.supplies_options) {
+            import_confluent_options(data, file);
+            remove_options(file, fixes.removed);
+        }
+        return is_parsed;
     }
 
     bool FindFileByName(const std::string &name, FileDescriptorProto *file) override
@@ -212,6 +325,9 @@ struct file_source : DescriptorDatabase {
         file->set_name(name);
         if (linked) {
             linked->CopyTo(file);
+            if (fixes.supplies_options && name == descriptor_file) {
+                add_newer_options(file, errors);
+            }
         } else if (built_in == built_in_files().end()) {
             errors.add("the import '" + name + "' is not among the schema's references");
             return false;
@@ -271,25 +387,52 @@ void put(const protobuf_request &request, protobuf_part part, const std::string 
     request.put(request.ctx, part, data.data(), data.size());
 }
 
-void compile(const protobuf_request &request)
+bool try_compile(const protobuf_request &request, const option_fixes &fixes, error_list &errors)
 {
     const protobuf_file &last = request.files[request.file_count - 1];
-    error_list errors;
-    file_source files(request, errors);
+    file_source files(request, errors, fixes);
     DescriptorPool pool(&files, &errors);
     FileDescriptorProto descriptor;
 
-    SetLogHandler(nullptr);
-    link_well_known_types();
+    if (fixes.supplies_options) { /* The pool takes the options from this file only if it has it. */
+        (void)pool.FindFileByName(descriptor_file);
+    }
     const FileDescriptor *schema = pool.FindFileByName(std::string(last.name, last.name_bytes));
     if (!schema) {
-        put(request, PROTOBUF_PART_ERROR, errors.first);
-        return;
+        return false;
     }
     schema->CopyTo(&descriptor);
     put(request, PROTOBUF_PART_TEXT, schema->DebugString());
     put(request, PROTOBUF_PART_DESCRIPTOR, descriptor.SerializeAsString());
     put(request, PROTOBUF_PART_JSON, describe_in_json(schema));
+    return true;
+}
+
+/* The first attempt has no fixes, because the supplied options could clash with a schema's own. */
+void compile(const protobuf_request &request)
+{
+    option_fixes fixes;
+
+    SetLogHandler(nullptr);
+    link_well_known_types();
+    for (;;) {
+        error_list errors;
+        if (try_compile(request, fixes, errors)) {
+            return;
+        }
+        size_t removed_count = fixes.removed.size();
+        if (!fixes.supplies_options && errors.first.find("Option \"") != std::string::npos) {
+            fixes.supplies_options = true;
+            continue;
+        }
+        if (fixes.supplies_options) {
+            fixes.removed.insert(errors.unknown_options.begin(), errors.unknown_options.end());
+        }
+        if (fixes.removed.size() == removed_count) {
+            put(request, PROTOBUF_PART_ERROR, errors.first);
+            return;
+        }
+    }
 }
 
 } /* namespace */

@@ -135,8 +135,7 @@ enum pyr_err registry_delete_version(struct registry_call *call, struct pyr_erro
             call, version.is_deleted ? REFUSAL_VERSION_DELETED : REFUSAL_VERSION_LIVE, reterr,
             "Subject '%.*s' Version %" PRId32 " %s", TEXT_ARGS(call->subject), version.number,
             version.is_deleted ? "was soft deleted. Set permanent=true to delete permanently"
-                               : "was not deleted first before being permanently deleted. Delete "
-                                 "it without 'permanent' first.");
+                               : "was not deleted first before being permanently deleted");
     }
     deletion.number = version.number;
     outbuf_put_int(&call->response, version.number);
@@ -155,8 +154,7 @@ enum pyr_err registry_delete_subject(struct registry_call *call, struct pyr_erro
         return registry_refuse(
             call, versions.latest ? REFUSAL_SUBJECT_LIVE : REFUSAL_SUBJECT_DELETED, reterr,
             "Subject '%.*s' %s", TEXT_ARGS(call->subject),
-            versions.latest ? "was not deleted first before being permanently deleted. Delete it "
-                              "without 'permanent' first."
+            versions.latest ? "was not deleted first before being permanently deleted"
                             : "was soft deleted. Set permanent=true to delete permanently");
     }
     for (const struct subject_version *one = versions.items; one < versions.items + versions.count;

@@ -196,6 +196,9 @@ MUST_CHECK enum pyr_err versions_require(struct registry_call *call,
                                          struct subject_versions *ret_versions,
                                          struct pyr_error *reterr);
 
+/** Return whether the version @name in a path stands for the latest one. */
+bool version_is_latest(const char *name);
+
 /** Find the version of the request's subject that the path names. */
 MUST_CHECK enum pyr_err version_of_path(struct registry_call *call,
                                         bool with_deleted,
@@ -216,6 +219,9 @@ void references_write(struct registry_call *call,
                       int32_t id,
                       const struct json_node *schema,
                       const char *state);
+
+/** Return the text of @schema that a response has. */
+struct bytes schema_text(const struct json_node *schema);
 
 /** Append the members of @schema that a response has, without braces. */
 void schema_put_members(const struct registry_call *call,

@@ -192,7 +192,7 @@ enum pyr_err registry_get_version_text(struct registry_call *call, struct pyr_er
 
     TRY(readable_version_of_path(call, &version, reterr));
     TRY(schema_read(call, version.id.number, &schema, reterr));
-    outbuf_put(&call->response, json_text(json_get(schema, "schema")));
+    outbuf_put(&call->response, schema_text(schema));
     return PYR_OK;
 }
 
@@ -273,12 +273,13 @@ static enum pyr_err schema_of_path(struct registry_call *call,
     if (logical_parse_uuid(bytes_of_text(name), guid)) {
         TRY(storage_get(call, key_of_guid(guid), &value, reterr));
         id = key_number(value);
-    } else if (parse_number(name, (struct parse_range){1, INT32_MAX}, &id, NULL) != PYR_OK) {
-        id = 0;
+    } else if (parse_number(name, (struct parse_range){INT32_MIN, INT32_MAX}, &id, NULL) !=
+               PYR_OK) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "HTTP 404 Not Found");
     }
     *ret_id = (int32_t)id;
-    if (id == 0) {
-        return registry_refuse(call, REFUSAL_NO_SCHEMA, reterr, "Schema %.64s not found.", name);
+    if (id <= 0) {
+        return registry_refuse(call, REFUSAL_NO_SCHEMA, reterr, "Schema %.64s not found", name);
     }
     TRY(schema_read(call, *ret_id, ret_schema, reterr));
     if (call->is_unrestricted) {
@@ -315,7 +316,7 @@ enum pyr_err registry_get_schema_text(struct registry_call *call, struct pyr_err
     int32_t id = 0;
 
     TRY(schema_of_path(call, &id, &schema, reterr));
-    outbuf_put(&call->response, json_text(json_get(schema, "schema")));
+    outbuf_put(&call->response, schema_text(schema));
     return PYR_OK;
 }
 

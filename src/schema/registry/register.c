@@ -139,6 +139,11 @@ static enum pyr_err read_candidate(struct candidate *candidate, struct pyr_error
                                "Invalid schema: 'schema' must be a string that is not empty, and "
                                "'schemaType' one of AVRO, PROTOBUF and JSON");
     }
+    const struct json_node *references = json_get(call->body, "references");
+    if (references && references->kind != JSON_ARRAY && references->kind != JSON_NULL) {
+        return registry_refuse(call, REFUSAL_BAD_SCHEMA, reterr,
+                               "Invalid schema: 'references' must be an array");
+    }
     if (text.count > SCHEMA_TEXT_BYTES_MAX) {
         return registry_refuse(call, REFUSAL_TOO_LARGE, reterr,
                                "Schema is too large: it has %zu bytes, and the limit is %d",
@@ -233,11 +238,10 @@ static enum pyr_err run_schema_job(struct registry_call *call, struct pyr_error 
     outbuf_clear(&call->result);
     TRY(registry_charge(call, reterr));
     enum pyr_err err = worker_call_run(call->registry->api, call->request, &run, reterr);
-    /* The node's own jobs compile schemas that have been accepted before. Their timeouts only mean
-     * that the machine is busy. */
-    bool is_too_slow = err == PYR_ERR_TIMEOUT && call->request->account != ACCOUNT_NODE &&
-                       http_sleep(call->request, 0);
-    if (err == PYR_ERR_TOO_LARGE || is_too_slow) {
+    if (err == PYR_ERR_TIMEOUT) { /* The machine may only be busy, so the client should retry. */
+        err_wrap(reterr, "the node is busy, or the schema is too complex");
+    }
+    if (err == PYR_ERR_TOO_LARGE) {
         return registry_refuse(call, REFUSAL_TOO_LARGE, reterr, "Schema is too large: %s",
                                reterr->message);
     }
@@ -365,9 +369,7 @@ enum pyr_err registry_look_up(struct registry_call *call, struct pyr_error *rete
     }
     const struct subject_version *version = find_version(&candidate, with_deleted);
     if (!version) {
-        return registry_refuse(call, REFUSAL_NO_SCHEMA, reterr,
-                               "Schema not found: no version of '%.*s' has it.",
-                               TEXT_ARGS(call->subject));
+        return registry_refuse(call, REFUSAL_NO_SCHEMA, reterr, "Schema not found");
     }
     return version_put_object(call, &call->response, version, reterr);
 }
@@ -377,14 +379,27 @@ enum pyr_err registry_test_compatibility(struct registry_call *call, struct pyr_
     const char *name = call->request->args[1];
     struct candidate candidate;
     struct subject_version version;
+    enum pyr_err err = PYR_OK;
 
     TRY(begin_reading(call, &candidate, reterr));
-    if (name && (candidate.versions.latest || strcmp(name, "latest") != 0)) {
-        TRY(version_of_path(call, false, &version, reterr));
-        TRY(check_candidate(&candidate, &version, 1, reterr));
+    if (!name || (!candidate.versions.latest && version_is_latest(name))) {
+        err = check_by_level(&candidate, reterr);
+    } else if (version_of_path(call, false, &version, reterr) == PYR_OK) {
+        err = check_candidate(&candidate, &version, 1, reterr);
+    } else if (call->error_number == REFUSAL_NO_SUBJECT) {
+        return registry_refuse(call, REFUSAL_NO_VERSION, reterr, "Version %s not found.", name);
     } else {
-        TRY(check_by_level(&candidate, reterr));
+        return reterr->code;
     }
+    if (call->error_number == REFUSAL_BAD_SCHEMA && registry_flag(call, "verbose")) {
+        call->request->status = 200; /* As in Confluent's registry, this is a verdict. */
+        outbuf_put_text(&call->response, "{\"is_compatible\":false,\"messages\":[");
+        outbuf_put_string(&call->response, bytes_of_text(reterr->message));
+        outbuf_put_text(&call->response, "]}");
+        call->error_number = 0;
+        return PYR_OK;
+    }
+    TRY(err);
     const struct json_node *messages = json_get(candidate.compiled, "messages");
     outbuf_format(&call->response, "{\"is_compatible\":%s",
                   json_first(messages) ? "false" : "true");

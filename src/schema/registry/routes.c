@@ -342,9 +342,11 @@ void registry_stop(struct registry *registry)
 #undef REGISTRY_ALIAS
 #undef REGISTRY_ROUTE
 
+/* Some clients end each path with a slash. */
 const struct http_route registry_routes[] = {
-#define REGISTRY_ALIAS(method, pattern, name) \
-    {method, pattern, REGISTRY_JSON, serve_##name, HTTP_ROUTE_NORMAL},
+#define REGISTRY_ALIAS(method, pattern, name)                          \
+    {method, pattern, REGISTRY_JSON, serve_##name, HTTP_ROUTE_NORMAL}, \
+        {method, pattern "/", REGISTRY_JSON, serve_##name, HTTP_ROUTE_NORMAL},
 #define REGISTRY_ROUTE(method, pattern, name, runner) REGISTRY_ALIAS(method, pattern, name)
 #include "schema/registry/routes.def"
 #undef REGISTRY_ROUTE

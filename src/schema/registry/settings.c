@@ -202,8 +202,8 @@ enum pyr_err registry_set_config(struct registry_call *call, struct pyr_error *r
     if (has_level ? !level : !has_normalize) {
         return registry_refuse(
             call, REFUSAL_BAD_LEVEL, reterr,
-            "Invalid compatibility level. Set 'compatibility' to NONE, BACKWARD, FORWARD or FULL, "
-            "or to one of the last three with _TRANSITIVE.");
+            "Invalid compatibility level. Valid values are none, backward, forward, full, "
+            "backward_transitive, forward_transitive, and full_transitive");
     }
     TRY(settings_require_writable(call, &settings, reterr));
     put_config(&call->response, "compatibilityLevel", level,

@@ -7,6 +7,7 @@
  * was imported with another one.
  */
 #include <inttypes.h>
+#include <strings.h>
 
 #include "base/parse.h"
 #include "schema/registry/internal.h"
@@ -55,13 +56,18 @@ enum pyr_err versions_require(struct registry_call *call,
                            TEXT_ARGS(call->subject));
 }
 
+bool version_is_latest(const char *name)
+{
+    return strcasecmp(name, "latest") == 0 || strcmp(name, "-1") == 0;
+}
+
 enum pyr_err version_of_path(struct registry_call *call,
                              bool with_deleted,
                              struct subject_version *ret_version,
                              struct pyr_error *reterr)
 {
     const char *name = call->request->args[1];
-    bool is_latest = strcmp(name, "latest") == 0 || strcmp(name, "-1") == 0;
+    bool is_latest = version_is_latest(name);
     struct subject_versions versions;
     int64_t number = 0;
 
@@ -69,9 +75,9 @@ enum pyr_err version_of_path(struct registry_call *call,
     if (!is_latest &&
         parse_number(name, (struct parse_range){1, INT32_MAX}, &number, NULL) != PYR_OK) {
         return registry_refuse(call, REFUSAL_BAD_VERSION, reterr,
-                               "The specified version '%.40s' is not a valid version id. Use a "
-                               "number from 1 to %d, or \"latest\".",
-                               name, INT32_MAX);
+                               "The specified version '%.40s' is not a valid version id. Allowed "
+                               "values are between [1, 2^31-1] and the string \"latest\"",
+                               name);
     }
     TRY(versions_require(call, with_deleted, &versions, reterr));
     for (const struct subject_version *one = versions.items; one < versions.items + versions.count;
@@ -95,7 +101,7 @@ enum pyr_err schema_read(struct registry_call *call,
     TRY(storage_get_json(call, key_of_id("schema", id), ret_schema, reterr));
     return *ret_schema ? PYR_OK
                        : registry_refuse(call, REFUSAL_NO_SCHEMA, reterr,
-                                         "Schema %" PRId32 " not found.", id);
+                                         "Schema %" PRId32 " not found", id);
 }
 
 void version_write(struct registry_call *call, const struct subject_version *version, bool removes)
@@ -137,6 +143,17 @@ static bool wants_descriptor(const struct registry_call *call)
                         !memchr(sent.data, ';', sent.count);
 }
 
+struct bytes schema_text(const struct json_node *schema)
+{
+    struct bytes text = json_text(json_get(schema, "schema"));
+
+    /* libprotobuf prints an empty line at the end, and Confluent's registry does not. */
+    if (text.count >= 2 && memcmp(text.data + text.count - 2, "\n\n", 2) == 0) {
+        text.count--;
+    }
+    return text;
+}
+
 void schema_put_members(const struct registry_call *call,
                         struct outbuf *out,
                         const struct json_node *schema)
@@ -155,7 +172,7 @@ void schema_put_members(const struct registry_call *call,
         }
     }
     outbuf_put_text(out, "\"schema\":");
-    outbuf_put_string(out, json_text(descriptor ? descriptor : json_get(schema, "schema")));
+    outbuf_put_string(out, descriptor ? json_text(descriptor) : schema_text(schema));
 }
 
 enum pyr_err version_put_object(struct registry_call *call,

@@ -37,6 +37,27 @@ TEST(protobuf, encodes_each_type)
     check_samples(SCHEMA_PROTOBUF, samples, COUNT_OF(samples));
 }
 
+/* The first is how Debezium declares a 16-bit column. */
+TEST(protobuf, accepts_options_without_imports)
+{
+    static const struct sample samples[] = {
+        {PROTO3("int32 a = 1 [(confluent.field_meta) = {params: [{key: 'connect.type', value: "
+                "'int16'}]}];"),
+         "{'a':1}", "000801", NULL},
+        {PROTO3("int32 a = 1 [debug_redact = true, retention = RETENTION_SOURCE];"), "{'a':1}",
+         "000801", NULL},
+        {PROTO2("repeated int32 a = 1 [(one) = 1, packed = true, (two).x = 2];"), "{'a':[1]}",
+         "000a0101", NULL},
+    };
+    struct fixture fixture = fixture_open();
+
+    check_samples(SCHEMA_PROTOBUF, samples, COUNT_OF(samples));
+    CHECK_INT(fixture_compile(&fixture, SCHEMA_PROTOBUF, "edition = '2023'; message M {}"),
+              PYR_ERR_INVALID);
+    CHECK(strstr(fixture.error.message, "editions are not supported") != NULL);
+    fixture_close(&fixture);
+}
+
 TEST(compatibility, of_protobuf)
 {
     static const struct verdict verdicts[] = {
