@@ -23,9 +23,10 @@ exclusive_test = interop_test + {'suite': 'interop', 'is_parallel': false}
 foreach name : ['differential', 'franz_go', 'java', 'librdkafka', 'librdkafka_kip848', 'librdkafka_secure', 'librdkafka_timing']
   test(name, python, args: files(name + '.py'), kwargs: exclusive_test)
 endforeach
-foreach name : ['schemas', 'schema_apicurio', 'schema_clients']
+foreach name : ['schema_apicurio', 'schema_clients']
   test(name, python, args: files(name + '.py'), env: in_memory, kwargs: exclusive_test)
 endforeach
+test('schema_codecs', python, args: files('schemas.py'), env: in_memory, kwargs: exclusive_test)
 test('librdkafka_share', python, args: files('librdkafka_share.py'), env: in_memory, kwargs: exclusive_test)
 # TestShareGroupETL has a fixed time limit. With more records, 20 shards on two slow cores can exceed it.
 test('franz_go_5x4', python, args: [files('franz_go.py'), '--nodes=5', '--shards=4'], env: {'KGO_TEST_RECORDS': '30000'},
