@@ -285,8 +285,8 @@ MUST_CHECK enum pyr_err wal_buffer_take(struct wal *wal,
                                         struct wal_flush **ret_buffer,
                                         struct pyr_error *reterr);
 
-/** Give back @buffer, which wal_buffer_take() has returned. */
-void wal_buffer_release(struct wal *wal, struct wal_flush *buffer);
+/** Give back @flush, which wal_buffer_take() has returned. */
+void wal_buffer_release(struct wal *wal, struct wal_flush *flush);
 
 /** Return PYR_ERR_BUSY, because no buffer is free. */
 enum pyr_err wal_report_no_buffer(struct wal *wal, struct pyr_error *reterr);

@@ -89,26 +89,31 @@ static void tick(struct runs_rig *rig)
     sim_record_mark(rig->fixture.disk, (uint64_t)acknowledged(rig));
 }
 
+static void append_when_ready(struct runs_rig *rig, size_t index)
+{
+    struct partition *log = rig->fixture.logs[index];
+
+    for (int turn = 0; log->offset_end == rig->requests * RECORDS; turn++) {
+        struct bytes_mut space;
+        int64_t offset = 0;
+        enum pyr_err err = partition_reserve(log, 16 * KIB, &space, NULL);
+        if (err == PYR_OK) {
+            size_t bytes = shard_case_build(&rig->fixture, index, log->offset_end, RECORDS, space);
+            err = partition_append(log, bytes, 0, &offset, NULL);
+        }
+        if (err != PYR_OK) {
+            CHECK(err == PYR_ERR_BUSY && turn < TICKS_MAX);
+            partition_unreserve(log);
+            tick(rig);
+        }
+    }
+}
+
 /* Append one batch to each log, in one turn of the event loop unless the shard is full. */
 static void send_request(struct runs_rig *rig)
 {
     for (size_t index = 0; index < LOGS; index++) {
-        struct partition *log = rig->fixture.logs[index];
-        for (int turn = 0; log->offset_end == rig->requests * RECORDS; turn++) {
-            struct bytes_mut space;
-            int64_t offset = 0;
-            enum pyr_err err = partition_reserve(log, 16 * KIB, &space, NULL);
-            if (err == PYR_OK) {
-                size_t bytes =
-                    shard_case_build(&rig->fixture, index, log->offset_end, RECORDS, space);
-                err = partition_append(log, bytes, 0, &offset, NULL);
-            }
-            if (err != PYR_OK) {
-                CHECK(err == PYR_ERR_BUSY && turn < TICKS_MAX);
-                partition_unreserve(log);
-                tick(rig);
-            }
-        }
+        append_when_ready(rig, index);
     }
     rig->requests++;
 }

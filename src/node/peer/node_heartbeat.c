@@ -88,26 +88,37 @@ static void free_parts(struct broker_shard *broker, struct heartbeat_part *part)
     }
 }
 
+/* Send one node heartbeat with the parts from @part on. Return the first one that did not fit. */
+static const struct heartbeat_part *send_heartbeat(struct broker_shard *broker,
+                                                   struct node_id to,
+                                                   const struct heartbeat_part *part)
+{
+    struct wire_heartbeat_part *parts = (struct wire_heartbeat_part *)(void *)broker->rows;
+    struct wire_renewal_part *renewals = (void *)(parts + WIRE_HEARTBEAT_PARTS_MAX);
+    struct wire_node_heartbeat body = {.parts = parts, .renewals = renewals};
+
+    for (int count = 0; part && count < WIRE_HEARTBEAT_PARTS_MAX; count++, part = part->next) {
+        if (part->bytes == 0) {
+            renewals[body.renewal_count++] = part->renewal;
+        } else {
+            parts[body.part_count++].frame = (struct bytes){part->frame, part->bytes};
+        }
+    }
+    broker_send(broker, to, BROKER_PRIORITY_LIVE,
+                &(struct wire_message){.kind = WIRE_NODE_HEARTBEAT, .as.node_heartbeat = body});
+    return part;
+}
+
 static void send_parts(struct broker_shard *broker,
                        struct node_id to,
                        const struct heartbeat_part *part)
 {
-    struct wire_heartbeat_part *parts = (struct wire_heartbeat_part *)(void *)broker->rows;
-    struct wire_renewal_part *renewals = (void *)(parts + WIRE_HEARTBEAT_PARTS_MAX);
-    const struct peer *peer = broker_find_peer(broker, to);
-
     /* Another shard may have seen the peer's handshake first. The parts then count as lost. */
-    while (part && peer) {
-        struct wire_node_heartbeat body = {.parts = parts, .renewals = renewals};
-        for (int count = 0; part && count < WIRE_HEARTBEAT_PARTS_MAX; count++, part = part->next) {
-            if (part->bytes == 0) {
-                renewals[body.renewal_count++] = part->renewal;
-            } else {
-                parts[body.part_count++].frame = (struct bytes){part->frame, part->bytes};
-            }
-        }
-        broker_send(broker, to, BROKER_PRIORITY_LIVE,
-                    &(struct wire_message){.kind = WIRE_NODE_HEARTBEAT, .as.node_heartbeat = body});
+    if (!broker_find_peer(broker, to)) {
+        return;
+    }
+    while (part) {
+        part = send_heartbeat(broker, to, part);
     }
 }
 

@@ -147,7 +147,9 @@ static void close_runs(struct shard *shard)
     enum pyr_err err = shard_health(shard, NULL);
 
     while (err == PYR_OK && runs->count > 0) {
-        err = open_run_close(LIST_FRONT(&runs->open, struct partition, run.link), NULL);
+        struct partition *oldest = LIST_FRONT(&runs->open, struct partition, run.link);
+        ASSERT(oldest);
+        err = open_run_close(oldest, NULL);
     }
     runs->is_wal_full = err == PYR_ERR_DISK_FULL;
     runs->has_candidate = true;

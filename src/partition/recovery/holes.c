@@ -499,12 +499,13 @@ enum pyr_err holes_finish(struct shard *shard,
     bool needs_checkpoint = wal_is_damaged(shard->wal);
     for (struct partition *at = shard->partitions; at; at = at->next) {
         TRY(settle_log(at, found, reterr));
-        if (at->holes.is_patched || at->holes.needs_peers) {
-            bool is_harmless = at->holes.is_patch_harmless && found->unknown_end != UINT64_MAX;
+        bool has_holes = at->holes.is_patched || at->holes.needs_peers;
+        bool is_harmless = at->holes.is_patch_harmless && found->unknown_end != UINT64_MAX;
+        if (has_holes) {
             needs_checkpoint = true;
-            if (!is_harmless) {
-                changed = at;
-            }
+        }
+        if (has_holes && !is_harmless) {
+            changed = at;
         }
         if (at->holes.lost_count > 0) {
             report->logs_with_loss++;

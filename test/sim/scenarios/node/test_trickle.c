@@ -122,7 +122,7 @@ TEST(trickle, is_synced_once_per_long_interval_beside_a_consumer)
     produce_slowly(105, 100 * MS);
     const struct wal_counters before = wal_counts();
 
-    for (int half_second = 0; half_second < 62; half_second++) {
+    for (int64_t half_second = 0; half_second < 62; half_second++) {
         CHECK(fetched_end(1) >= 5 * half_second);
         produce_slowly(5, 100 * MS);
     }
