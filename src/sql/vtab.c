@@ -71,8 +71,7 @@ bool sql_is_canceled(void *ctx)
     return !options->on_progress(options->ctx, largest.rows, largest.rows_estimated);
 }
 
-/* Pass @error to SQLite through @message, and return the status for the callback. */
-static int report(struct sql_catalog *catalog, const struct pyr_error *error, char **message)
+int sql_report(struct sql_catalog *catalog, const struct pyr_error *error, char **message)
 {
     catalog->err = error->code;
     sqlite3_free(*message);
@@ -147,7 +146,7 @@ static int cursor_open(sqlite3_vtab *base, sqlite3_vtab_cursor **ret_cursor)
     /* Check once per statement. A subquery opens a cursor for each outer row, but it does so before
      * it closes the previous one. */
     if (vtab->cursor_count == 0 && check_before_reading(vtab, &error) != PYR_OK) {
-        return report(vtab->catalog, &error, &base->zErrMsg);
+        return sql_report(vtab->catalog, &error, &base->zErrMsg);
     }
     struct sql_cursor *cursor = sqlite3_malloc64(bytes);
     if (!cursor) {
@@ -214,7 +213,7 @@ enum pyr_err sql_cursor_read(struct sql_cursor *cursor, bool is_first, struct py
 static int report_read(struct sql_vtab *vtab, struct pyr_error *error)
 {
     err_wrap(error, "cannot read '%s'", vtab->name);
-    return report(vtab->catalog, error, &vtab->base.zErrMsg);
+    return sql_report(vtab->catalog, error, &vtab->base.zErrMsg);
 }
 
 static int cursor_step(struct sql_cursor *cursor, bool is_first)
@@ -318,155 +317,6 @@ static int cursor_is_end(sqlite3_vtab_cursor *base)
 
 /* -- Columns -- */
 
-static int bind_value(sqlite3_stmt *statement, struct bytes value)
-{
-    return sqlite3_bind_text64(statement, 1, (const char *)value.data, value.count, SQLITE_STATIC,
-                               SQLITE_UTF8);
-}
-
-/* Returns SQLITE_ERROR if the value of the current row is neither NULL nor JSON. */
-static int validate_json(struct sql_cursor *cursor)
-{
-    sqlite3_stmt *statement = cursor->vtab->catalog->json_valid;
-
-    if (cursor->is_json || !cursor->value.data) {
-        return SQLITE_OK;
-    }
-    (void)bind_value(statement, cursor->value);
-    cursor->is_json = sqlite3_step(statement) == SQLITE_ROW && sqlite3_column_int(statement, 0);
-    int status = sqlite3_reset(statement);
-    return status == SQLITE_OK && !cursor->is_json ? SQLITE_ERROR : status;
-}
-
-/* Return the JSON text of @column in @value. Its data is NULL if the field is missing. */
-static struct bytes find_field(struct bytes value, const struct sql_column *column)
-{
-    return kv_field_find(value, bytes_of_text(column->name));
-}
-
-sqlite3_value *sql_cursor_value(struct sql_cursor *cursor, int column)
-{
-    const struct sql_vtab *vtab = cursor->vtab;
-    sqlite3_stmt *statement = vtab->catalog->json_field;
-
-    (void)sqlite3_reset(statement);
-    (void)sqlite3_bind_int(statement, 2, vtab->columns[column].is_field);
-    if (vtab->columns[column].is_field) {
-        (void)bind_value(statement, find_field(cursor->value, &vtab->columns[column]));
-    } else if (column == vtab->source->key_column) {
-        (void)bind_value(statement, cursor->key);
-    } else {
-        (void)sqlite3_bind_int64(statement, 1, cursor->integers[column]);
-    }
-    return sqlite3_step(statement) == SQLITE_ROW ? sqlite3_column_value(statement, 0) : NULL;
-}
-
-/* Convert the valid @json if it is a short unsigned number with at most two decimals. With more,
- * SQLite's own conversion could round differently. */
-static bool convert_number(sqlite3_context *context, struct bytes json)
-{
-    int64_t digits = 0;
-    int64_t scale = 0;
-
-    for (size_t index = 0; index < json.count; index++) {
-        uint8_t ch = json.data[index];
-        if (index == 15 || scale == 100 || (ch != '.' && (ch < '0' || ch > '9'))) {
-            return false;
-        }
-        digits = ch == '.' ? digits : 10 * digits + (ch - '0');
-        scale = ch == '.' ? 1 : 10 * scale;
-    }
-    if (scale > 0) {
-        sqlite3_result_double(context, (double)digits / (double)scale);
-    } else {
-        sqlite3_result_int64(context, digits);
-    }
-    return true;
-}
-
-/* Convert a field of a valid value. Short numbers and plain strings need no parser. */
-static int convert_field(struct sql_cursor *cursor, sqlite3_context *context, int column)
-{
-    struct bytes json = find_field(cursor->value, &cursor->vtab->columns[column]);
-
-    if (!json.data || convert_number(context, json)) {
-        return SQLITE_OK;
-    }
-    if (json.count >= 2 && json.data[json.count - 1] == '"' &&
-        !memchr(json.data, '\\', json.count)) {
-        sqlite3_result_text64(context, (const char *)json.data + 1, json.count - 2, sql_copy,
-                              SQLITE_UTF8);
-    } else {
-        sqlite3_value *value = sql_cursor_value(cursor, column);
-        if (!value) {
-            return SQLITE_NOMEM;
-        }
-        sqlite3_result_value(context, value);
-    }
-    return SQLITE_OK;
-}
-
-static int read_field(struct sql_cursor *cursor, sqlite3_context *context, int column)
-{
-    struct sql_vtab *vtab = cursor->vtab;
-    int status = validate_json(cursor);
-
-    if (status != SQLITE_ERROR) {
-        return status == SQLITE_OK ? convert_field(cursor, context, column) : status;
-    }
-    struct pyr_error error;
-    sql_cursor_explain(cursor, column, &error);
-    return report(vtab->catalog, &error, &vtab->base.zErrMsg);
-}
-
-/* Log that a built-in column hides @field, unless a running statement names that field's path. */
-static void log_hidden_field(const struct sql_vtab *vtab, const char *field)
-{
-    sqlite3 *db = vtab->catalog->db;
-    char path[SQL_BUILT_IN_NAME_BYTES + 8];
-
-    sqlite3_snprintf(sizeof path, path, "$.%s", field);
-    for (sqlite3_stmt *statement = sqlite3_next_stmt(db, NULL); statement;
-         statement = sqlite3_next_stmt(db, statement)) {
-        const char *text = sqlite3_stmt_busy(statement) ? sqlite3_sql(statement) : NULL;
-        if (text && strstr(text, path)) {
-            return;
-        }
-    }
-    sqlite3_log(SQLITE_WARNING, "pyralog: %s: " SQL_NOTE_HIDDEN_FIELD, vtab->name, field, path);
-}
-
-static int cursor_column(sqlite3_vtab_cursor *base, sqlite3_context *context, int column)
-{
-    struct sql_cursor *cursor = container_of(base, struct sql_cursor, base);
-    int key_column = cursor->vtab->source->key_column;
-    struct bytes bytes = column == key_column ? cursor->key : cursor->value;
-
-    if (cursor->vtab->columns[column].is_field) {
-        return read_field(cursor, context, column);
-    }
-    const char *hidden_field = cursor->vtab->columns[column].hidden_field;
-    if (hidden_field[0]) {
-        struct sql_catalog *catalog = cursor->vtab->catalog;
-        if (!catalog->options && !catalog->hidden_fields[column][0]) {
-            log_hidden_field(cursor->vtab, hidden_field);
-        }
-        memcpy(catalog->hidden_fields[column], hidden_field, SQL_BUILT_IN_NAME_BYTES);
-    }
-    if (column != key_column && column != key_column + 1) {
-        sqlite3_result_int64(context, cursor->integers[column]);
-    } else if (!bytes.data) {
-        sqlite3_result_null(context);
-    } else if (column == key_column ||
-               (strbuf_is_utf8(bytes) && !memchr(bytes.data, 0, bytes.count))) {
-        sqlite3_result_text64(context, (const char *)bytes.data, bytes.count, sql_copy,
-                              SQLITE_UTF8);
-    } else {
-        sqlite3_result_blob64(context, bytes.data, bytes.count, sql_copy);
-    }
-    return SQLITE_OK;
-}
-
 /* Add a column for the dot-separated JSON @field. An index's spelling @is_provisional: it
  * must not decide which of two fields that differ only in case the column prefers.
  * Returns whether the field now has a column, which it cannot if its name is taken. */
@@ -544,7 +394,7 @@ static enum pyr_err scan_fields(struct sql_cursor *cursor, struct pyr_error *ret
             break;
         }
         if (cursor->value.data && row <= catalog->sample_rows) {
-            vtab->hides_fields |= validate_json(cursor) != SQLITE_OK;
+            vtab->hides_fields |= sql_cursor_validate(cursor) != SQLITE_OK;
             vtab->shows_value |= !cursor->is_json || cursor->value.data[0] != '{';
             kv_field_walk(cursor->value, visit_sampled, vtab);
         }
@@ -740,7 +590,7 @@ static int vtab_connect(sqlite3 *db,
     if (err != PYR_OK || define_columns(vtab, words + 3, count - 3, &error) != PYR_OK) {
         (void)vtab_disconnect(&vtab->base);
         err_wrap(&error, "cannot open '%s'", words[0]);
-        return report(registration->catalog, &error, ret_message);
+        return sql_report(registration->catalog, &error, ret_message);
     }
     *ret_vtab = &vtab->base;
     return SQLITE_OK;
@@ -904,7 +754,7 @@ enum pyr_err sql_catalog_add(struct sql_catalog *catalog,
         .xFilter = cursor_filter,
         .xNext = cursor_next,
         .xEof = cursor_is_end,
-        .xColumn = cursor_column,
+        .xColumn = sql_cursor_column,
     };
     struct registration *registration = name ? sqlite3_malloc64(sizeof *registration) : NULL;
     if (!registration) {

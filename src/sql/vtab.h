@@ -316,6 +316,12 @@ void sql_cursor_explain(struct sql_cursor *cursor, int column, struct pyr_error 
  * runs out. The result is valid until the next call or row. */
 sqlite3_value *sql_cursor_value(struct sql_cursor *cursor, int column);
 
+/** Return SQLITE_ERROR if the value of the current row is neither NULL nor JSON. */
+int sql_cursor_validate(struct sql_cursor *cursor);
+
+/** SQLite's callback xColumn: return @column of the current row through @context. */
+int sql_cursor_column(sqlite3_vtab_cursor *base, sqlite3_context *context, int column);
+
 /** Fill the zeroed @join, and request its values in @info after those of @plan. */
 void sql_join_plan(const struct sql_vtab *vtab,
                    struct sql_plan *plan,
@@ -339,6 +345,9 @@ void sql_join_free(struct sql_cursor *cursor);
 
 /** Make SQLite recompile each statement before it next runs. */
 void sql_catalog_replan(struct sql_catalog *catalog);
+
+/** Pass @error to SQLite through @message, and return the status for the callback. */
+int sql_report(struct sql_catalog *catalog, const struct pyr_error *error, char **message);
 
 /** Return PYR_ERR_NO_MEMORY, with a message in @reterr. */
 enum pyr_err sql_no_memory(struct pyr_error *reterr);

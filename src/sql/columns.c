@@ -1,0 +1,155 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Converts the columns of a cursor's current row to SQL values.
+ */
+#include "base/strbuf.h"
+#include "kv/field.h"
+#include "sql/vtab.h"
+
+static int bind_value(sqlite3_stmt *statement, struct bytes value)
+{
+    return sqlite3_bind_text64(statement, 1, (const char *)value.data, value.count, SQLITE_STATIC,
+                               SQLITE_UTF8);
+}
+
+int sql_cursor_validate(struct sql_cursor *cursor)
+{
+    sqlite3_stmt *statement = cursor->vtab->catalog->json_valid;
+
+    if (cursor->is_json || !cursor->value.data) {
+        return SQLITE_OK;
+    }
+    (void)bind_value(statement, cursor->value);
+    cursor->is_json = sqlite3_step(statement) == SQLITE_ROW && sqlite3_column_int(statement, 0);
+    int status = sqlite3_reset(statement);
+    return status == SQLITE_OK && !cursor->is_json ? SQLITE_ERROR : status;
+}
+
+/* Return the JSON text of @column in @value. Its data is NULL if the field is missing. */
+static struct bytes find_field(struct bytes value, const struct sql_column *column)
+{
+    return kv_field_find(value, bytes_of_text(column->name));
+}
+
+sqlite3_value *sql_cursor_value(struct sql_cursor *cursor, int column)
+{
+    const struct sql_vtab *vtab = cursor->vtab;
+    sqlite3_stmt *statement = vtab->catalog->json_field;
+
+    (void)sqlite3_reset(statement);
+    (void)sqlite3_bind_int(statement, 2, vtab->columns[column].is_field);
+    if (vtab->columns[column].is_field) {
+        (void)bind_value(statement, find_field(cursor->value, &vtab->columns[column]));
+    } else if (column == vtab->source->key_column) {
+        (void)bind_value(statement, cursor->key);
+    } else {
+        (void)sqlite3_bind_int64(statement, 1, cursor->integers[column]);
+    }
+    return sqlite3_step(statement) == SQLITE_ROW ? sqlite3_column_value(statement, 0) : NULL;
+}
+
+/* Convert the valid @json if it is a short unsigned number with at most two decimals. With more,
+ * SQLite's own conversion could round differently. */
+static bool convert_number(sqlite3_context *context, struct bytes json)
+{
+    int64_t digits = 0;
+    int64_t scale = 0;
+
+    for (size_t index = 0; index < json.count; index++) {
+        uint8_t ch = json.data[index];
+        if (index == 15 || scale == 100 || (ch != '.' && (ch < '0' || ch > '9'))) {
+            return false;
+        }
+        digits = ch == '.' ? digits : 10 * digits + (ch - '0');
+        scale = ch == '.' ? 1 : 10 * scale;
+    }
+    if (scale > 0) {
+        sqlite3_result_double(context, (double)digits / (double)scale);
+    } else {
+        sqlite3_result_int64(context, digits);
+    }
+    return true;
+}
+
+/* Convert a field of a valid value. Short numbers and plain strings need no parser. */
+static int convert_field(struct sql_cursor *cursor, sqlite3_context *context, int column)
+{
+    struct bytes json = find_field(cursor->value, &cursor->vtab->columns[column]);
+
+    if (!json.data || convert_number(context, json)) {
+        return SQLITE_OK;
+    }
+    if (json.count >= 2 && json.data[json.count - 1] == '"' &&
+        !memchr(json.data, '\\', json.count)) {
+        sqlite3_result_text64(context, (const char *)json.data + 1, json.count - 2, sql_copy,
+                              SQLITE_UTF8);
+    } else {
+        sqlite3_value *value = sql_cursor_value(cursor, column);
+        if (!value) {
+            return SQLITE_NOMEM;
+        }
+        sqlite3_result_value(context, value);
+    }
+    return SQLITE_OK;
+}
+
+static int read_field(struct sql_cursor *cursor, sqlite3_context *context, int column)
+{
+    struct sql_vtab *vtab = cursor->vtab;
+    int status = sql_cursor_validate(cursor);
+
+    if (status != SQLITE_ERROR) {
+        return status == SQLITE_OK ? convert_field(cursor, context, column) : status;
+    }
+    struct pyr_error error;
+    sql_cursor_explain(cursor, column, &error);
+    return sql_report(vtab->catalog, &error, &vtab->base.zErrMsg);
+}
+
+/* Log that a built-in column hides @field, unless a running statement names that field's path. */
+static void log_hidden_field(const struct sql_vtab *vtab, const char *field)
+{
+    sqlite3 *db = vtab->catalog->db;
+    char path[SQL_BUILT_IN_NAME_BYTES + 8];
+
+    sqlite3_snprintf(sizeof path, path, "$.%s", field);
+    for (sqlite3_stmt *statement = sqlite3_next_stmt(db, NULL); statement;
+         statement = sqlite3_next_stmt(db, statement)) {
+        const char *text = sqlite3_stmt_busy(statement) ? sqlite3_sql(statement) : NULL;
+        if (text && strstr(text, path)) {
+            return;
+        }
+    }
+    sqlite3_log(SQLITE_WARNING, "pyralog: %s: " SQL_NOTE_HIDDEN_FIELD, vtab->name, field, path);
+}
+
+int sql_cursor_column(sqlite3_vtab_cursor *base, sqlite3_context *context, int column)
+{
+    struct sql_cursor *cursor = container_of(base, struct sql_cursor, base);
+    int key_column = cursor->vtab->source->key_column;
+    struct bytes bytes = column == key_column ? cursor->key : cursor->value;
+
+    if (cursor->vtab->columns[column].is_field) {
+        return read_field(cursor, context, column);
+    }
+    const char *hidden_field = cursor->vtab->columns[column].hidden_field;
+    if (hidden_field[0]) {
+        struct sql_catalog *catalog = cursor->vtab->catalog;
+        if (!catalog->options && !catalog->hidden_fields[column][0]) {
+            log_hidden_field(cursor->vtab, hidden_field);
+        }
+        memcpy(catalog->hidden_fields[column], hidden_field, SQL_BUILT_IN_NAME_BYTES);
+    }
+    if (column != key_column && column != key_column + 1) {
+        sqlite3_result_int64(context, cursor->integers[column]);
+    } else if (!bytes.data) {
+        sqlite3_result_null(context);
+    } else if (column == key_column ||
+               (strbuf_is_utf8(bytes) && !memchr(bytes.data, 0, bytes.count))) {
+        sqlite3_result_text64(context, (const char *)bytes.data, bytes.count, sql_copy,
+                              SQLITE_UTF8);
+    } else {
+        sqlite3_result_blob64(context, bytes.data, bytes.count, sql_copy);
+    }
+    return SQLITE_OK;
+}
