@@ -2,9 +2,11 @@
 /*
  * Converts the columns of a cursor's current row to SQL values.
  */
+#include <ctype.h>
+
 #include "base/strbuf.h"
 #include "kv/field.h"
-#include "sql/vtab.h"
+#include "sql/times.h"
 
 static int bind_value(sqlite3_stmt *statement, struct bytes value)
 {
@@ -71,11 +73,47 @@ static bool convert_number(sqlite3_context *context, struct bytes json)
     return true;
 }
 
+/* Fail the statement, which compares the time in @column with one of @other_type. */
+static int refuse_comparison(struct sql_vtab *vtab, int column, enum sql_time_type other_type)
+{
+    const char *name = vtab->columns[column].name;
+    struct pyr_error error;
+
+    if (other_type == SQL_TIME_TEXT) {
+        (void)err_set(&error, PYR_ERR_INVALID,
+                      "cannot compare %.64s, which is a number in '%.64s', with a time in a text; "
+                      "for milliseconds since 1970, compare it with unixepoch('2027-01-02') * 1000 "
+                      "or unixepoch('now', '-1 hour') * 1000",
+                      name, vtab->name);
+    } else {
+        (void)err_set(&error, PYR_ERR_INVALID,
+                      "cannot compare %.64s, which is a time in a text in '%.64s', with a number; "
+                      "compare it with '2027-01-02' or datetime('now', '-1 hour')",
+                      name, vtab->name);
+    }
+    return sql_report(vtab->catalog, &error, &vtab->base.zErrMsg);
+}
+
+/* Return the enum sql_time_type with which the JSON text @json cannot be compared, or 0. */
+static unsigned incomparable_type(struct bytes json)
+{
+    if (json.count > 0 && (json.data[0] == '-' || isdigit(json.data[0]))) {
+        return SQL_TIME_TEXT;
+    }
+    bool is_time = json.count >= 2 && sql_is_time((struct bytes){json.data + 1, json.count - 2});
+    return is_time ? SQL_TIME_NUMBER : 0;
+}
+
 /* Convert a field of a valid value. Short numbers and plain strings need no parser. */
 static int convert_field(struct sql_cursor *cursor, sqlite3_context *context, int column)
 {
     struct bytes json = find_field(cursor->value, &cursor->vtab->columns[column]);
+    unsigned compared_with = cursor->vtab->columns[column].compared_with;
+    unsigned refused = compared_with != 0 ? compared_with & incomparable_type(json) : 0;
 
+    if (refused != 0) {
+        return refuse_comparison(cursor->vtab, column, (enum sql_time_type)refused);
+    }
     if (!json.data || convert_number(context, json)) {
         return SQLITE_OK;
     }
@@ -104,6 +142,57 @@ static int read_field(struct sql_cursor *cursor, sqlite3_context *context, int c
     struct pyr_error error;
     sql_cursor_explain(cursor, column, &error);
     return sql_report(vtab->catalog, &error, &vtab->base.zErrMsg);
+}
+
+static bool is_sql_text(struct bytes bytes)
+{
+    return bytes.count == 0 || (strbuf_is_utf8(bytes) && !memchr(bytes.data, 0, bytes.count));
+}
+
+/* Append the name or the value of a header as a JSON string. Binary data becomes x'00ff'. */
+static void append_header_part(sqlite3_str *json, struct bytes part)
+{
+    bool is_text = is_sql_text(part);
+
+    sqlite3_str_appendall(json, is_text ? "\"" : "\"x'");
+    for (size_t index = 0; index < part.count; index++) {
+        uint8_t byte = part.data[index];
+        if (!is_text) {
+            sqlite3_str_appendf(json, "%02x", byte);
+        } else if (byte < ' ') {
+            sqlite3_str_appendf(json, "\\u%04x", byte);
+        } else {
+            sqlite3_str_appendall(json, byte == '"' || byte == '\\' ? "\\" : "");
+            sqlite3_str_appendchar(json, 1, (char)byte);
+        }
+    }
+    sqlite3_str_appendall(json, is_text ? "\"" : "'\"");
+}
+
+enum pyr_err sql_cursor_format_headers(struct sql_cursor *cursor, struct pyr_error *reterr)
+{
+    if (!cursor->header_text) {
+        cursor->header_text = sqlite3_str_new(NULL);
+    }
+    sqlite3_str *json = cursor->header_text;
+
+    sqlite3_str_reset(json);
+    sqlite3_str_appendall(json, "{");
+    for (size_t index = 0; index < cursor->record->header_count; index++) {
+        const struct pyr_header *header = &cursor->record->headers[index];
+        sqlite3_str_appendall(json, index > 0 ? "," : "");
+        append_header_part(json, (struct bytes){(const uint8_t *)header->key, header->key_bytes});
+        sqlite3_str_appendall(json, header->value ? ":" : ":null");
+        if (header->value) {
+            append_header_part(json, (struct bytes){header->value, header->value_bytes});
+        }
+    }
+    sqlite3_str_appendall(json, "}");
+    if (sqlite3_str_errcode(json) != SQLITE_OK) {
+        return sql_no_memory(reterr);
+    }
+    cursor->headers = bytes_of_text(sqlite3_str_value(json));
+    return PYR_OK;
 }
 
 /* Log that a built-in column hides @field, unless a running statement names that field's path. */
@@ -140,12 +229,17 @@ int sql_cursor_column(sqlite3_vtab_cursor *base, sqlite3_context *context, int c
         }
         memcpy(catalog->hidden_fields[column], hidden_field, SQL_BUILT_IN_NAME_BYTES);
     }
-    if (column != key_column && column != key_column + 1) {
+    if (column == cursor->vtab->source->headers_column) {
+        sqlite3_result_text64(context, (const char *)cursor->headers.data, cursor->headers.count,
+                              sql_copy, SQLITE_UTF8);
+    } else if (column != key_column && column != key_column + 1) {
+        if (cursor->vtab->columns[column].compared_with & SQL_TIME_TEXT) {
+            return refuse_comparison(cursor->vtab, column, SQL_TIME_TEXT);
+        }
         sqlite3_result_int64(context, cursor->integers[column]);
     } else if (!bytes.data) {
         sqlite3_result_null(context);
-    } else if (column == key_column ||
-               (strbuf_is_utf8(bytes) && !memchr(bytes.data, 0, bytes.count))) {
+    } else if (column == key_column || is_sql_text(bytes)) {
         sqlite3_result_text64(context, (const char *)bytes.data, bytes.count, sql_copy,
                               SQLITE_UTF8);
     } else {

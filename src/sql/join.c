@@ -9,7 +9,7 @@
  * If the rows do not fit in the memory limit, the cursor goes on reading from its source.
  */
 #include "base/checksum.h"
-#include "sql/vtab.h"
+#include "sql/times.h"
 
 /* The cost of starting a remote scan, in rows. It may take a request to each partition. */
 enum { START_COST = 8 * SQL_REQUEST_COST };
@@ -20,6 +20,7 @@ struct sql_join_row {
     uint32_t hash;
     struct bytes key;
     struct bytes value;
+    struct bytes headers;
     int64_t integers[3];
     bool is_json;
     uint8_t data[];
@@ -30,12 +31,16 @@ void sql_join_plan(const struct sql_vtab *vtab,
                    sqlite3_index_info *info,
                    struct sql_join_plan *join)
 {
+    int headers_column = vtab->source->headers_column;
+    uint64_t headers_bit = headers_column < 0 ? 0 : UINT64_C(1) << headers_column;
     int arguments = 0;
     bool is_lookup = false;
 
     join->is_sorted = plan->is_sorted;
     join->has_list = plan->has_list;
-    join->skips_decoding = info->colUsed >> vtab->source->key_column == 0;
+    join->compares_times = plan->compares_times;
+    join->skips_decoding = (info->colUsed & ~headers_bit) >> vtab->source->key_column == 0;
+    join->reads_headers = (info->colUsed & headers_bit) != 0;
     for (int slot = 0; slot < SQL_SLOTS; slot++) {
         arguments += plan->terms[slot] != NULL;
         join->literal_slots |= (uint32_t)(slot < SQL_LIMIT && plan->values[slot]) << slot;
@@ -48,6 +53,7 @@ void sql_join_plan(const struct sql_vtab *vtab,
         /* Accepting an IN that the source cannot look up would turn one scan into several. */
         if (!constraint->usable || constraint->op != SQLITE_INDEX_CONSTRAINT_EQ ||
             constraint->iColumn == vtab->source->key_column + 1 ||
+            constraint->iColumn == headers_column ||
             sqlite3_vtab_rhs_value(info, index, &literal) == SQLITE_OK ||
             !sql_can_use_constraint(vtab, info, index) ||
             ((!*argument || plan->has_list) && sqlite3_vtab_in(info, index, -1))) {
@@ -74,7 +80,7 @@ struct sql_join_plan sql_join_plan_of(const char *description)
 }
 
 /* Add @value to @hash. A text such as '12' is hashed as a number, since SQLite may convert it for a
- * comparison. Returns false if memory runs out. */
+ * comparison, and a time by its instant. Returns false if memory runs out. */
 static bool hash_value(sqlite3_value *value, uint32_t *hash)
 {
     int type = value ? sqlite3_value_type(value) : SQLITE_NULL;
@@ -92,7 +98,8 @@ static bool hash_value(sqlite3_value *value, uint32_t *hash)
         double number = sqlite3_value_double(value) + 0.0; /* Turns -0.0 into 0.0. */
         *hash = checksum_crc32c(*hash, (struct bytes){(const uint8_t *)&number, sizeof number});
     } else if (text) {
-        *hash = checksum_crc32c(*hash, bytes_of_text((const char *)text));
+        char buffer[SQL_TIME_KEY_BYTES];
+        *hash = checksum_crc32c(*hash, sql_time_key(bytes_of_text((const char *)text), buffer));
     }
     return value && (text || type != SQLITE_TEXT);
 }
@@ -106,7 +113,8 @@ static struct bytes copy_bytes(uint8_t *to, struct bytes from)
 static bool add_row(struct sql_cursor *cursor, struct sql_join *join)
 {
     struct sql_catalog *catalog = cursor->vtab->catalog;
-    size_t bytes = sizeof(struct sql_join_row) + cursor->key.count + cursor->value.count;
+    size_t bytes = sizeof(struct sql_join_row) + cursor->key.count + cursor->value.count +
+                   cursor->headers.count;
     size_t charged = bytes + 4 * sizeof(void *); /* The bucket and the allocator's overhead. */
     bool fits = catalog->join_bytes + charged <= catalog->join_bytes_max;
     uint32_t hash = 0;
@@ -121,6 +129,7 @@ static bool add_row(struct sql_cursor *cursor, struct sql_join *join)
     *row = (struct sql_join_row){.older = join->newest, .hash = hash};
     row->key = copy_bytes(row->data, cursor->key);
     row->value = copy_bytes(row->data + cursor->key.count, cursor->value);
+    row->headers = copy_bytes(row->data + cursor->key.count + cursor->value.count, cursor->headers);
     memcpy(row->integers, cursor->integers, sizeof row->integers);
     join->newest = row;
     join->row_count++;
@@ -216,6 +225,7 @@ enum pyr_err sql_join_start(struct sql_cursor *cursor,
     }
     cursor->join = join;
     cursor->plan.has_list = join->plan.has_list;
+    cursor->plan.compares_times = join->plan.compares_times;
     if ((join->plan.count > 0 || !join->plan.has_variable_bound) && !join->was_tried &&
         join->cost > 2ULL * START_COST) {
         TRY(build_if_cheaper(cursor, join, reterr));
@@ -251,6 +261,7 @@ void sql_join_next(struct sql_cursor *cursor)
     if (row) {
         cursor->key = row->key;
         cursor->value = row->value;
+        cursor->headers = row->headers;
         cursor->is_json = row->is_json;
         memcpy(cursor->integers, row->integers, sizeof row->integers);
     }

@@ -15,6 +15,7 @@
 #include "sql/prepare.h"
 #include "sql/schemas.h"
 #include "sql/text.h"
+#include "sql/times.h"
 
 enum {
     RESULTS_MAX = 256, /* In the cache. */
@@ -101,6 +102,16 @@ static void result_add_text(struct result *result, const char *text)
     result_add(result, (struct pyr_sql_value){.type = PYR_SQL_TEXT,
                                               .data = text,
                                               .bytes = text ? strlen(text) : 0});
+}
+
+/* Add the name of @column as the user wrote it. */
+static void result_add_name(struct result *result, sqlite3_stmt *query, int column)
+{
+    const char *name = sqlite3_column_name(query, column);
+    char *written = name ? sql_remove_time_collations(name) : NULL;
+
+    result_add_text(result, written ? written : name);
+    sqlite3_free(written);
 }
 
 static void result_add_column(struct result *result, sqlite3_stmt *query, int column)
@@ -235,7 +246,10 @@ static void finish_profile(struct pyr_sql *sql,
     profile->failures = err != PYR_OK;
     profile->max_ns = profile->planning_ns + profile->execution_ns;
     profile->last_ms = kernel_now_wall_ms(NULL);
-    query_remove_literals(text, is_compiled, profile->statement, sizeof profile->statement);
+    char *written = sql_remove_time_collations(text);
+    query_remove_literals(written ? written : text, is_compiled, profile->statement,
+                          sizeof profile->statement);
+    sqlite3_free(written);
     if (profile->max_ns >= sql->slow_ns) {
         query_log_add(&sql->slow_log, profile);
         if (sql->catalog.client) {
@@ -312,7 +326,7 @@ static enum pyr_err read_rows(struct pyr_sql *sql,
     int count = sqlite3_column_count(query);
 
     for (int column = 0; result && column < count; column++) {
-        result_add_text(result, sqlite3_column_name(query, column));
+        result_add_name(result, query, column);
         result->column_count++;
     }
     for (; status == SQLITE_ROW; status = sqlite3_step(query), ++*rows) {
@@ -441,6 +455,7 @@ static enum pyr_err run_statement(struct pyr_sql_statement *statement,
     /* Local views and tables have no versions, so a change to them empties the cache. */
     if (!sqlite3_stmt_readonly(statement->query) || sqlite3_column_count(statement->query) == 0) {
         catalog->generation++;
+        catalog->may_have_views = true;
         sql->has_row_value_view |= statement->has_row_value_in;
     }
     catalog->scan_count = 0;
@@ -551,16 +566,22 @@ static enum pyr_err compile_statement(struct pyr_sql *sql,
     struct sql_catalog *catalog = &sql->catalog;
     sqlite3_stmt *second = NULL;
     const char *tail = NULL;
+    char *collated = sql_add_time_collations(text);
 
+    if (!collated) {
+        return sql_no_memory(reterr);
+    }
     catalog->err = PYR_OK;
     catalog->plan_count = 0;
-    TRY(sql_prepare(catalog, text, ret_query, &tail, reterr));
-    if (sqlite3_prepare_v2(catalog->db, tail, -1, &second, NULL) != SQLITE_OK || second) {
+    enum pyr_err err = sql_prepare(catalog, collated, ret_query, &tail, reterr);
+    if (err == PYR_OK &&
+        (sqlite3_prepare_v2(catalog->db, tail, -1, &second, NULL) != SQLITE_OK || second)) {
         (void)sqlite3_finalize(second);
-        return err_set(reterr, PYR_ERR_INVALID, "expected one statement, but found more: %.60s",
-                       tail);
+        err =
+            err_set(reterr, PYR_ERR_INVALID, "expected one statement, but found more: %.60s", tail);
     }
-    return PYR_OK;
+    sqlite3_free(collated);
+    return err;
 }
 
 enum pyr_err pyr_sql_prepare(struct pyr_sql *sql,

@@ -13,7 +13,7 @@
 
 #include "base/limits.h"
 #include "client/table/served.h"
-#include "sql/vtab.h"
+#include "sql/times.h"
 #include "trace/query_log.h"
 
 enum { KEY, VALUE, VERSION };
@@ -48,15 +48,25 @@ struct table_scan {
     void *after;               /* The position at which the range's limit was reached. */
 };
 
-/* Convert @value to an inclusive lower or an exclusive upper bound for @slot, in @out. Returns an
- * empty key, which is no bound, if @value is too large or does not have the column's type. */
-static struct pyr_kv_key make_bound(sqlite3_value *value,
+/* Return whether @value is a time that @plan compares as one, so that other texts can equal it. */
+static bool is_compared_as_time(const struct sql_plan *plan, sqlite3_value *value)
+{
+    return plan->compares_times && sqlite3_value_type(value) == SQLITE_TEXT &&
+           sql_is_time(sql_text_of(value));
+}
+
+/* Convert the value in @slot of @plan to an inclusive lower or an exclusive upper bound, in @out.
+ * Returns an empty key, which is no bound, if the value is too large or has another type. */
+static struct pyr_kv_key make_bound(const struct sql_plan *plan,
                                     int slot,
                                     bool is_upper,
                                     bool is_numeric,
                                     char *out)
 {
+    sqlite3_value *value = plan->values[slot];
     int type = sqlite3_value_type(value);
+    bool is_text = !is_numeric && type == SQLITE_TEXT && sqlite3_value_text(value);
+    bool may_match_times = slot == SQL_EQ ? is_compared_as_time(plan, value) : plan->compares_times;
     size_t bytes = 0;
 
     if (is_numeric && (type == SQLITE_INTEGER || type == SQLITE_FLOAT)) {
@@ -67,8 +77,9 @@ static struct pyr_kv_key make_bound(sqlite3_value *value,
             bytes = strlen(sqlite3_snprintf(SQL_BOUND_BYTES_MAX, out, "%!.16e",
                                             is_upper ? number + margin : number - margin));
         }
-    } else if (!is_numeric && type == SQLITE_TEXT && sqlite3_value_text(value) &&
-               sqlite3_value_bytes(value) <= SQL_BOUND_BYTES_MAX) {
+    } else if (is_text && may_match_times && sql_time_widen(sql_text_of(value), is_upper, out)) {
+        bytes = strlen(out);
+    } else if (is_text && sqlite3_value_bytes(value) <= SQL_BOUND_BYTES_MAX) {
         bytes = (size_t)sqlite3_value_bytes(value);
         memcpy(out, sqlite3_value_text(value), bytes);
         /* Appending a byte turns > into >=, and <= into <. An upper bound gets 0x01 instead of
@@ -92,10 +103,10 @@ static void make_bounds(const struct sql_vtab *vtab,
                                    .is_keys_only = plan->is_keys_only};
     for (int slot = 0; slot < SQL_COMPARISONS; slot++) {
         if (plan->values[slot] && slot != SQL_LT && slot != SQL_LE) {
-            range->first = make_bound(plan->values[slot], slot, false, is_numeric, bounds->first);
+            range->first = make_bound(plan, slot, false, is_numeric, bounds->first);
         }
         if (plan->values[slot] && slot != SQL_GT && slot != SQL_GE) {
-            range->end = make_bound(plan->values[slot], slot, true, is_numeric, bounds->end);
+            range->end = make_bound(plan, slot, true, is_numeric, bounds->end);
         }
     }
 }
@@ -291,7 +302,8 @@ static enum pyr_err read_list(struct sql_cursor *cursor, struct pyr_error *reter
         if (sqlite3_value_type(value) == SQLITE_NULL) {
             continue;
         }
-        if (!has_own_range(value, index && index->kind == PYR_KV_INDEX_NUMBER, list)) {
+        if (is_compared_as_time(&cursor->plan, value) ||
+            !has_own_range(value, index && index->kind == PYR_KV_INDEX_NUMBER, list)) {
             list_clear(list);
             return PYR_OK;
         }
@@ -337,7 +349,8 @@ static enum pyr_err start_read(struct sql_cursor *cursor, struct pyr_error *rete
         cursor->plan.values[SQL_EQ] = scan->list.values[scan->list.next++];
     }
     sqlite3_value *key = cursor->plan.column == KEY ? cursor->plan.values[SQL_EQ] : NULL;
-    scan->is_lookup = key && sqlite3_value_type(key) == SQLITE_TEXT;
+    scan->is_lookup =
+        key && sqlite3_value_type(key) == SQLITE_TEXT && !is_compared_as_time(&cursor->plan, key);
     if (scan->is_lookup) {
         const void *text = sqlite3_value_text(key);
         const struct pyr_kv_key wanted = {text, (size_t)sqlite3_value_bytes(key)};
@@ -477,6 +490,7 @@ static bool table_version(struct sql_vtab *vtab, uint64_t *ret_sum)
 const struct sql_source sql_table_source = {
     .columns = (const char *const[]){"key", "value", "version", NULL},
     .key_column = KEY,
+    .headers_column = -1,
     .primary_key = "key",
     .state_bytes = sizeof(struct table_scan),
     .plan = table_plan,

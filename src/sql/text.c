@@ -4,6 +4,7 @@
 #include <ctype.h>
 
 #include "base/strbuf.h"
+#include "sql/times.h"
 #include "trace/query_log.h"
 
 enum { TABLE_NAME_BYTES = 256 };
@@ -152,23 +153,28 @@ enum pyr_err sql_check_table_names(sqlite3 *db, const char *text, struct pyr_err
     return PYR_OK;
 }
 
-/* -- Statements of an application that has loaded the extension -- */
+/* -- Running statements -- */
 
 /* Prepare a query that returns the statement ?1, and the definitions of all that it may use,
  * provided that one of these texts contains the table name ?2. */
-static int prepare_texts_query(sqlite3 *db, sqlite3_stmt **ret_query)
+static int prepare_texts_query(const struct sql_catalog *catalog, sqlite3_stmt **ret_query)
 {
     static const char schemas[] =
         "SELECT group_concat(printf('SELECT tbl_name, sql FROM \"%w\".sqlite_schema', name), "
         "' UNION ALL ') FROM pragma_database_list";
+    static const char session_schemas[] = /* A session cannot attach or list databases. */
+        "SELECT 'SELECT tbl_name, sql FROM sqlite_schema "
+        "UNION ALL SELECT tbl_name, sql FROM temp.sqlite_schema'";
     static const char texts[] =
         "WITH RECURSIVE defined(name, sql) AS (%s), used(sql) AS (SELECT ?1 UNION "
         "SELECT defined.sql FROM defined, used WHERE instr(lower(used.sql), lower(name))) "
         "SELECT sql FROM used WHERE sql NOT NULL AND "
         "EXISTS (SELECT 1 FROM used WHERE instr(lower(sql), lower(?2)))";
+    sqlite3 *db = catalog->db;
     sqlite3_stmt *list = NULL;
 
-    int status = sqlite3_prepare_v2(db, schemas, -1, &list, NULL);
+    int status =
+        sqlite3_prepare_v2(db, catalog->options ? session_schemas : schemas, -1, &list, NULL);
     status = status == SQLITE_OK ? sqlite3_step(list) : status;
     if (status == SQLITE_ROW) {
         char *text = sqlite3_mprintf(texts, sqlite3_column_text(list, 0));
@@ -179,33 +185,36 @@ static int prepare_texts_query(sqlite3 *db, sqlite3_stmt **ret_query)
     return status;
 }
 
-static enum pyr_err check_text(sqlite3 *db, const char *text, struct pyr_error *reterr)
+static enum pyr_err check_text(struct sql_vtab *vtab, const char *text, struct pyr_error *reterr)
 {
     if (!text) {
         return sql_no_memory(reterr);
+    }
+    TRY(sql_find_time_comparisons(vtab, text, reterr));
+    if (vtab->catalog->options) { /* A session has checked the rest while it compiled the text. */
+        return PYR_OK;
     }
     if (sql_has_row_value_in(text)) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "SQLite can miss rows of a Pyralog table in (a, b) IN (...); "
                        "write a join or EXISTS instead, or use pyralog sql");
     }
-    return sql_check_table_names(db, text, reterr);
+    return sql_check_table_names(vtab->catalog->db, text, reterr);
 }
 
-static enum pyr_err check_running_statement(const struct sql_vtab *vtab,
-                                            sqlite3_stmt *statement,
-                                            struct pyr_error *reterr)
+static enum pyr_err check_with_views(struct sql_vtab *vtab,
+                                     const char *text,
+                                     struct pyr_error *reterr)
 {
-    sqlite3 *db = vtab->catalog->db;
     sqlite3_stmt *texts = NULL;
     enum pyr_err err = PYR_OK;
 
-    int status = prepare_texts_query(db, &texts);
+    int status = prepare_texts_query(vtab->catalog, &texts);
     if (status == SQLITE_OK) {
-        (void)sqlite3_bind_text(texts, 1, sqlite3_sql(statement), -1, SQLITE_STATIC);
+        (void)sqlite3_bind_text(texts, 1, text, -1, SQLITE_STATIC);
         (void)sqlite3_bind_text(texts, 2, vtab->name, -1, SQLITE_STATIC);
         while (err == PYR_OK && (status = sqlite3_step(texts)) == SQLITE_ROW) {
-            err = check_text(db, (const char *)sqlite3_column_text(texts, 0), reterr);
+            err = check_text(vtab, (const char *)sqlite3_column_text(texts, 0), reterr);
         }
     }
     if (err == PYR_OK && status != SQLITE_DONE) {
@@ -216,10 +225,26 @@ static enum pyr_err check_running_statement(const struct sql_vtab *vtab,
     return err;
 }
 
-enum pyr_err sql_check_running_statements(const struct sql_vtab *vtab, struct pyr_error *reterr)
+static enum pyr_err check_running_statement(struct sql_vtab *vtab,
+                                            sqlite3_stmt *statement,
+                                            struct pyr_error *reterr)
+{
+    char *expanded = sqlite3_expanded_sql(statement); /* A parameter may be a time. */
+    const char *text = expanded ? expanded : sqlite3_sql(statement);
+    enum pyr_err err = vtab->catalog->may_have_views ? check_with_views(vtab, text, reterr)
+                                                     : check_text(vtab, text, reterr);
+
+    sqlite3_free(expanded);
+    return err;
+}
+
+enum pyr_err sql_check_running_statements(struct sql_vtab *vtab, struct pyr_error *reterr)
 {
     sqlite3 *db = vtab->catalog->db;
 
+    for (int index = 0; index < vtab->column_count; index++) {
+        vtab->columns[index].compared_with = 0;
+    }
     for (sqlite3_stmt *statement = sqlite3_next_stmt(db, NULL); statement;
          statement = sqlite3_next_stmt(db, statement)) {
         if (sqlite3_stmt_busy(statement)) {

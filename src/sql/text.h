@@ -25,7 +25,8 @@ MUST_CHECK enum pyr_err sql_check_table_names(sqlite3 *db,
                                               const char *text,
                                               struct pyr_error *reterr);
 
-/** Return an error if a running statement that may read @vtab has one of these constructs, also
- * in a view or a trigger. This is for the extension, which sees a statement only once it runs. */
-MUST_CHECK enum pyr_err sql_check_running_statements(const struct sql_vtab *vtab,
+/** Find the columns of @vtab that the running statements compare with times (times.h), also in a
+ * view or a trigger. The extension sees a statement only once it runs, so there this also returns
+ * an error for the constructs above. */
+MUST_CHECK enum pyr_err sql_check_running_statements(struct sql_vtab *vtab,
                                                      struct pyr_error *reterr);

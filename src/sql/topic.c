@@ -15,7 +15,7 @@
 #include "io/io.h"
 #include "sql/vtab.h"
 
-enum { PARTITION, OFFSET, TIMESTAMP, RECORD_KEY };
+enum { PARTITION, OFFSET, TIMESTAMP, RECORD_KEY, RECORD_VALUE, RECORD_HEADERS };
 
 enum { SHORT_SCAN_ROWS = 1000, SHORT_FETCH_BYTES = 64 << 10 };
 
@@ -312,8 +312,10 @@ static bool topic_version(struct sql_vtab *vtab, uint64_t *ret_sum)
 }
 
 const struct sql_source sql_topic_source = {
-    .columns = (const char *const[]){"partition", "offset", "timestamp", "key", "value", NULL},
+    .columns =
+        (const char *const[]){"partition", "offset", "timestamp", "key", "value", "headers", NULL},
     .key_column = RECORD_KEY,
+    .headers_column = RECORD_HEADERS,
     .primary_key = "\"partition\", \"offset\"",
     .state_bytes = sizeof(struct topic_scan),
     .plan = topic_plan,

@@ -11,6 +11,7 @@
 #include "kv/field.h"
 #include "sql/advisor.h"
 #include "sql/text.h"
+#include "sql/times.h"
 #include "wire/topic_row.h"
 
 enum {
@@ -126,10 +127,7 @@ void sql_catalog_replan(struct sql_catalog *catalog)
 
 static enum pyr_err check_before_reading(struct sql_vtab *vtab, struct pyr_error *reterr)
 {
-    const bool is_extension = !vtab->catalog->options;
-    if (is_extension) {
-        TRY(sql_check_running_statements(vtab, reterr));
-    }
+    TRY(sql_check_running_statements(vtab, reterr));
     enum pyr_err err = sql_vtab_check(vtab, reterr);
     if (err == PYR_ERR_CLOSED && sql_catalog_refresh(vtab->catalog, NULL) == PYR_OK) {
         sql_catalog_replan(vtab->catalog);
@@ -182,6 +180,7 @@ static int cursor_close(sqlite3_vtab_cursor *base)
     cursor->vtab->catalog->cursor_count--;
     outbuf_free(&cursor->decoded[FIELD_KEY]);
     outbuf_free(&cursor->decoded[FIELD_VALUE]);
+    sqlite3_free(sqlite3_str_finish(cursor->header_text));
     sqlite3_free(cursor);
     return SQLITE_OK;
 }
@@ -200,6 +199,9 @@ enum pyr_err sql_cursor_read(struct sql_cursor *cursor, bool is_first, struct py
     }
     if (!cursor->is_end && !cursor->skips_decoding) {
         TRY(sql_cursor_decode(cursor, reterr));
+    }
+    if (!cursor->is_end && cursor->reads_headers) {
+        TRY(sql_cursor_format_headers(cursor, reterr));
     }
     if (cursor->scan) {
         cursor->scan->starts += is_first;
@@ -278,6 +280,7 @@ static int cursor_filter(sqlite3_vtab_cursor *base,
                               .is_keys_only = plan_id >> ID_KEYS_ONLY & 1};
     cursor->limit = 0;
     cursor->skips_decoding = description && sql_join_plan_of(description).skips_decoding;
+    cursor->reads_headers = description && sql_join_plan_of(description).reads_headers;
     for (int slot = 0, used = 0; slot < SQL_SLOTS && used < count; slot++) {
         if (plan_id >> slot & 1) {
             plan->values[slot] = values[used++];
@@ -435,6 +438,18 @@ static enum pyr_err discover_fields(struct sql_vtab *vtab, struct pyr_error *ret
     return err == PYR_ERR_UNSUPPORTED ? PYR_OK : err;
 }
 
+/* The type BLOB means that SQLite never converts the values. */
+static const char *column_type(const struct sql_vtab *vtab, int index)
+{
+    const struct sql_source *source = vtab->source;
+
+    if (vtab->columns[index].is_field || index == source->key_column + 1 ||
+        index == source->headers_column) {
+        return "BLOB";
+    }
+    return index == source->key_column ? "TEXT" : "INTEGER";
+}
+
 static enum pyr_err declare_columns(struct sql_vtab *vtab, struct pyr_error *reterr)
 {
     sqlite3 *db = vtab->catalog->db;
@@ -442,17 +457,14 @@ static enum pyr_err declare_columns(struct sql_vtab *vtab, struct pyr_error *ret
 
     sqlite3_str_appendall(schema, "CREATE TABLE x(");
     for (int index = 0; index < vtab->column_count; index++) {
-        /* The type BLOB means that SQLite never converts the values. */
         const struct sql_column *column = &vtab->columns[index];
         int after_key = index - vtab->source->key_column;
-        const char *type = column->is_field || after_key == 1 ? "BLOB"
-                           : after_key                        ? "INTEGER"
-                                                              : "TEXT";
         bool is_hidden = column->is_field ? vtab->hides_fields || column->is_hidden
                          : after_key == 1 ? !vtab->shows_value
                                           : after_key > 1;
-        sqlite3_str_appendf(schema, "\"%w\" %s%s, ", column->name, type,
-                            is_hidden ? " HIDDEN" : "");
+        sqlite3_str_appendf(schema, "\"%w\" %s%s%s, ", column->name, column_type(vtab, index),
+                            is_hidden ? " HIDDEN" : "",
+                            column->is_field ? " COLLATE " SQL_TIME_COLLATION : "");
     }
     sqlite3_str_appendf(schema, "PRIMARY KEY(%s)) WITHOUT ROWID", vtab->source->primary_key);
     char *text = sqlite3_str_finish(schema);
@@ -607,6 +619,11 @@ static const struct {
     [SQL_EQ] = {SQLITE_INDEX_CONSTRAINT_EQ, "="},
 };
 
+static bool has_collation(sqlite3_index_info *info, int index, const char *name)
+{
+    return sqlite3_stricmp(sqlite3_vtab_collation(info, index), name) == 0;
+}
+
 bool sql_can_use_constraint(const struct sql_vtab *vtab, sqlite3_index_info *info, int index)
 {
     enum { IN_FLAGS_MAX = 32 }; /* SQLite does not tell whether later constraints are an IN. */
@@ -626,7 +643,7 @@ bool sql_can_use_constraint(const struct sql_vtab *vtab, sqlite3_index_info *inf
         sqlite3_vtab_rhs_value(info, index, &literal) != SQLITE_OK) {
         return false;
     }
-    return sqlite3_stricmp(sqlite3_vtab_collation(info, index), "BINARY") == 0;
+    return has_collation(info, index, "BINARY") || has_collation(info, index, SQL_TIME_COLLATION);
 }
 
 /* Put a usable constraint with the operator @code on @column (-1 for any) into @slot. */
@@ -643,6 +660,7 @@ static bool fill_slot(const struct sql_vtab *vtab,
             (column < 0 ||
              (constraint->iColumn == column && sql_can_use_constraint(vtab, info, index)))) {
             plan->terms[slot] = constraint;
+            plan->compares_times |= column >= 0 && has_collation(info, index, SQL_TIME_COLLATION);
             (void)sqlite3_vtab_rhs_value(info, index, &plan->values[slot]);
             return true;
         }
@@ -813,6 +831,17 @@ static bool has_collation_bug(sqlite3 *db)
     return !finds_row;
 }
 
+/* Before 3.42, the Bloom filter of a join hashes a text by its length, and so misses a time that
+ * is written differently. Only the interface for tests can turn it off. */
+static void avoid_bloom_filter_bug(sqlite3 *db)
+{
+    enum { FIXED_VERSION = 3042000, BLOOM_FILTER_BIT = 0x80000 };
+
+    if (sqlite3_libversion_number() < FIXED_VERSION) {
+        (void)sqlite3_test_control(SQLITE_TESTCTRL_OPTIMIZATIONS, db, BLOOM_FILTER_BIT);
+    }
+}
+
 enum pyr_err sql_catalog_init(struct sql_catalog *catalog, sqlite3 *db, struct pyr_error *reterr)
 {
     static const char field[] = "SELECT iif(?2, json_extract(?1, '$'), ?1)";
@@ -830,6 +859,13 @@ enum pyr_err sql_catalog_init(struct sql_catalog *catalog, sqlite3 *db, struct p
         return err_set(reterr, PYR_ERR_UNSUPPORTED, "cannot use the JSON functions of SQLite: %s",
                        sqlite3_errmsg(catalog->json_db));
     }
+    if (sqlite3_create_collation(db, SQL_TIME_COLLATION, SQLITE_UTF8, NULL, sql_time_collate) !=
+        SQLITE_OK) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "cannot define the collation " SQL_TIME_COLLATION ": %s",
+                       sqlite3_errmsg(db));
+    }
+    avoid_bloom_filter_bug(db);
     catalog->has_collation_bug = has_collation_bug(catalog->json_db);
     return PYR_OK;
 }

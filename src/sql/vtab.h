@@ -29,7 +29,7 @@ static const sqlite3_destructor_type sql_copy = SQLITE_TRANSIENT;
 
 enum {
     SQL_COLUMNS_MAX = 512,
-    SQL_BUILT_INS_MAX = 5,
+    SQL_BUILT_INS_MAX = 6,
     SQL_BUILT_IN_NAME_BYTES = 16,
     SQL_JOIN_COLUMNS_MAX = 4,
     SQL_SCANS_MAX = 64,         /* EXPLAIN measures this many scans of a statement. */
@@ -63,7 +63,8 @@ struct sql_plan {
     int column; /* The first constrained column. For a table, this selects the index. */
     bool is_backward;
     bool is_keys_only;
-    bool has_list; /* The value in the slot SQL_EQ is the whole list of an IN. */
+    bool has_list;       /* The value in the slot SQL_EQ is the whole list of an IN. */
+    bool compares_times; /* A constraint has the collation of times.h. */
     /* The value in each slot, or NULL. During planning, only those of literals are known. */
     sqlite3_value *values[SQL_SLOTS];
     /* The remaining fields are set only during planning. */
@@ -84,7 +85,9 @@ struct sql_join_plan {
     bool has_variable_bound;
     bool is_sorted;
     bool has_list;       /* As in struct sql_plan. */
+    bool compares_times; /* As in struct sql_plan. */
     bool skips_decoding; /* As in struct sql_cursor. */
+    bool reads_headers;  /* As in struct sql_cursor. */
 };
 
 /* The repeated scans of one plan (join.c). A cursor has one for each branch of an OR. */
@@ -155,6 +158,7 @@ struct sql_catalog {
      * collation. With this bug, IN is safe only as long as no statement names a collation. */
     bool has_collation_bug;
     bool lacks_collations; /* Always false in the extension, which plans without the text. */
+    bool may_have_views;   /* Always true in the extension. */
     uint64_t generation;   /* Incremented when a virtual table is closed or replaced. */
     int cursor_count;      /* Of all virtual tables. */
     /* The remaining fields describe the current statement. The extension uses only `scans` and
@@ -174,11 +178,15 @@ struct sql_catalog {
     struct sql_advisor *advisor; /* NULL between statements. */
 };
 
+/* How a statement writes a time: as '2027-01-02' or datetime(), or as unixepoch(). */
+enum sql_time_type { SQL_TIME_TEXT = 1, SQL_TIME_NUMBER = 2 };
+
 struct sql_column {
     char *name;
-    bool is_field;                    /* False for a built-in column. */
-    bool is_hidden;                   /* `SELECT *` leaves the field out. */
-    bool is_provisional;              /* Only an index has named the field so far. */
+    bool is_field;          /* False for a built-in column. */
+    bool is_hidden;         /* `SELECT *` leaves the field out. */
+    bool is_provisional;    /* Only an index has named the field so far. */
+    unsigned compared_with; /* The bits of enum sql_time_type, in the current statement. */
     const struct pyr_kv_index *index; /* The secondary index on the field, or NULL. */
     char hidden_field
         [SQL_BUILT_IN_NAME_BYTES]; /* A field with this built-in column's name, or "". */
@@ -214,11 +222,14 @@ struct sql_cursor {
     bool skips_remote;     /* Leave out the records that are only in the object store. */
     bool has_skipped;
     bool skips_decoding; /* The plan needs neither keys nor values. */
+    bool reads_headers;
     /* The current row. `integers` is indexed by column. */
     bool is_end;
     bool is_json; /* The value has been validated. */
     struct bytes key;
     struct bytes value;
+    struct bytes headers; /* A JSON object, in `header_text`. Set only if `reads_headers`. */
+    sqlite3_str *header_text;
     int64_t integers[3];
     const struct pyr_record *record; /* For its headers; NULL in a table. */
     struct outbuf decoded[FIELD_KIND_COUNT];
@@ -228,9 +239,10 @@ struct sql_cursor {
 
 /* The operations of one kind of virtual table. */
 struct sql_source {
-    /* The built-in columns, NULL-terminated. All but the key and the value are integers. */
+    /* The built-in columns, NULL-terminated. All but key, value and headers are integers. */
     const char *const *columns;
-    int key_column; /* The value is the next column. */
+    int key_column;     /* The value is the next column. */
+    int headers_column; /* -1 if there is none. */
     const char *primary_key;
     size_t state_bytes;
     /* Choose the cheapest plan for the constraints in @info. */
@@ -249,6 +261,14 @@ struct sql_source {
 
 extern const struct sql_source sql_table_source;
 extern const struct sql_source sql_topic_source;
+
+/** Return the bytes of @value, which is a text. They are empty if memory runs out. */
+static inline struct bytes sql_text_of(sqlite3_value *value)
+{
+    const uint8_t *text = sqlite3_value_text(value);
+
+    return (struct bytes){text, text ? (size_t)sqlite3_value_bytes(value) : 0};
+}
 
 /** Prepare the zeroed @catalog for use with @db. The caller must call sql_catalog_deinit after
  * closing @db, even after an error. */
@@ -274,7 +294,7 @@ MUST_CHECK enum pyr_err sql_catalog_refresh(struct sql_catalog *catalog, struct 
 MUST_CHECK enum pyr_err sql_vtab_check(struct sql_vtab *vtab, struct pyr_error *reterr);
 
 /** Return whether a plan may use the constraint @index of @info: it is certain to compare texts
- * byte by byte, and SQLite's own comparison stays right if it is used. */
+ * byte by byte or as times, and SQLite's own comparison stays right if it is used. */
 bool sql_can_use_constraint(const struct sql_vtab *vtab, sqlite3_index_info *info, int index);
 
 /** Put the usable comparisons on @column into the slots of @plan. Returns whether there are any. */
@@ -309,11 +329,15 @@ MUST_CHECK enum pyr_err sql_cursor_read(struct sql_cursor *cursor,
  * the registry does not respond or denies access, or memory runs out. */
 MUST_CHECK enum pyr_err sql_cursor_decode(struct sql_cursor *cursor, struct pyr_error *reterr);
 
+/** Set the `headers` of @cursor from its current record. */
+MUST_CHECK enum pyr_err sql_cursor_format_headers(struct sql_cursor *cursor,
+                                                  struct pyr_error *reterr);
+
 /** Set @reterr to why @column, a field, cannot be read from the current row, which is not JSON. */
 void sql_cursor_explain(struct sql_cursor *cursor, int column, struct pyr_error *reterr);
 
-/** Return @column, which is not `value`, of the current row, or NULL if it is malformed or memory
- * runs out. The result is valid until the next call or row. */
+/** Return @column, which is not `value` or `headers`, of the current row, or NULL if it is
+ * malformed or memory runs out. The result is valid until the next call or row. */
 sqlite3_value *sql_cursor_value(struct sql_cursor *cursor, int column);
 
 /** Return SQLITE_ERROR if the value of the current row is neither NULL nor JSON. */

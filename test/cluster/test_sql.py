@@ -14,6 +14,7 @@ import select
 import signal
 import subprocess
 import unittest
+import urllib.request
 
 import harness
 import rdkafka
@@ -282,6 +283,24 @@ class Sql(unittest.TestCase):
         self.assertEqual(json.loads(self.ok("sql", "--json", *parameters, lines=query)),
                          {"n": -7, "t": "12", "r": 0.1, "q;": 'a;"é\n', "z": None, "b": "x'00ff'"})
         self.assertEqual(json.loads(self.ok("sql", "--json", "SELECT 1 a, 2 a, 3 [a:1], 4 a")), {"a": 1, "a:2": 2, "a:1": 3, "a:3": 4})
+
+    def test_headers_and_record_times(self):
+        """sql: headers are a JSON object, also in a hash join, and a record's timestamp is not compared with a text"""
+        self.ok("topic", "create", "traced")
+        self.addCleanup(self.ok, "topic", "delete", "traced")
+        headers = [{"key": "trace-id", "value": 'é"\\\n'}, {"key": "a.b", "value": "AP8=", "value_encoding": "base64"}, {"key": "none"}]
+        body = json.dumps({"records": [{"value": "{}", "headers": headers}, {"value": "{}"}]}).encode()
+        urllib.request.urlopen(urllib.request.Request(f"http://{self.cluster.nodes[1].http}/api/v1/topics/traced/records", body,
+                                                      {"Content-Type": "application/json"}), timeout=120).close()
+        query = """SELECT headers ->> 'trace-id' t, headers ->> '$."a.b"' b, json_type(headers, '$.none') n FROM traced"""
+        self.assertEqual([json.loads(line) for line in self.ok("sql", "--json", query).splitlines()],
+                         [{"t": 'é"\\\n', "b": "x'00ff'", "n": "null"}, {"t": None, "b": None, "n": None}])
+        self.assertEqual(self.run_script("SELECT sum(t.headers = '{}') n FROM events e CROSS JOIN traced t ON t.offset = e.offset % 2"), "n\n40\n")
+        query = "SELECT count(*) FROM traced WHERE timestamp > '2020-01-01';"
+        self.assertIn("cannot compare timestamp", self.cluster.type("sql", query).stderr)
+        self.need_extension()
+        script = f".load {self.extension}\nSELECT pyralog_connect('{self.address}');\n{query}"
+        self.assertIn("cannot compare timestamp", subprocess.run(["sqlite3"], input=script, capture_output=True, text=True, check=False).stderr)
 
     def test_index_spelled_differently(self):
         """sql: an index in another case, or on a name with a dot, does not change results"""

@@ -142,6 +142,16 @@ static int64_t scan_minutes(struct scanner *scanner, const char *marks)
     return (3600 * hours) + (60 * scan_part(scanner, ":", 2, 59));
 }
 
+static uint32_t scan_nanoseconds(struct scanner *scanner)
+{
+    uint32_t nanoseconds = 0;
+
+    for (uint32_t unit = 100000000; unit > 0 && is_at_digit(scanner); unit /= 10) {
+        nanoseconds += unit * (uint32_t)scan_part(scanner, NULL, 1, 9);
+    }
+    return nanoseconds;
+}
+
 bool logical_parse_time(struct bytes text, enum layout_logical logical, struct instant *ret_instant)
 {
     struct scanner scanner = {.rest = text};
@@ -152,9 +162,7 @@ bool logical_parse_time(struct bytes text, enum layout_logical logical, struct i
         instant.seconds += scan_part(&scanner, ":", 2, 59);
     }
     if (logical != LOGICAL_DATE && scan_mark(&scanner, ".")) {
-        for (uint32_t unit = 100000000; unit > 0 && is_at_digit(&scanner); unit /= 10) {
-            instant.nanoseconds += unit * (uint32_t)scan_part(&scanner, NULL, 1, 9);
-        }
+        instant.nanoseconds = scan_nanoseconds(&scanner);
     }
     if (logical == LOGICAL_TIMESTAMP && scan_mark(&scanner, "+")) {
         instant.seconds -= scan_minutes(&scanner, NULL);
@@ -163,6 +171,53 @@ bool logical_parse_time(struct bytes text, enum layout_logical logical, struct i
     }
     *ret_instant = instant;
     return !scanner.has_failed && scanner.rest.count == 0;
+}
+
+/* Scan Z, +HH, +HHMM, +HH:MM or nothing, and return the seconds that the time is ahead of UTC. */
+static int64_t scan_zone(struct scanner *scanner)
+{
+    (void)scan_mark(scanner, " ");
+    bool is_behind = scan_mark(scanner, "-");
+    if (!is_behind && !scan_mark(scanner, "+")) {
+        (void)scan_mark(scanner, "Zz");
+        return 0;
+    }
+    int64_t seconds = 3600 * scan_part(scanner, NULL, 2, 23);
+    if (scan_mark(scanner, ":") || is_at_digit(scanner)) {
+        seconds += 60 * scan_part(scanner, NULL, 2, 59);
+    }
+    return is_behind ? -seconds : seconds;
+}
+
+bool logical_parse_iso_time(struct bytes text, struct instant *ret_instant)
+{
+    struct scanner scanner = {.rest = text};
+
+    /* SQL calls this for every text that it compares, so most must fail quickly. */
+    if (text.count < strlen("YYYY-MM-DD") || text.data[strlen("YYYY")] != '-') {
+        return false;
+    }
+    struct instant instant = {.seconds = scan_date(&scanner)};
+    if (scanner.rest.count > 0) {
+        instant.seconds += scan_minutes(&scanner, "Tt ");
+        if (scan_mark(&scanner, ":")) {
+            instant.seconds += scan_part(&scanner, NULL, 2, 59);
+            instant.nanoseconds = scan_mark(&scanner, ".") ? scan_nanoseconds(&scanner) : 0;
+        }
+        instant.seconds -= scan_zone(&scanner);
+    }
+    *ret_instant = instant;
+    return !scanner.has_failed && scanner.rest.count == 0 && instant.seconds >= FIRST_SECOND &&
+           instant.seconds <= LAST_SECOND;
+}
+
+void logical_format_date(struct strbuf *text, int64_t seconds)
+{
+    if (seconds >= FIRST_SECOND && seconds <= LAST_SECOND) {
+        int64_t second = (seconds - FIRST_SECOND) % DAY_SECONDS;
+        const struct date date = date_of((seconds - second) / DAY_SECONDS);
+        strbuf_format(text, "%04d-%02d-%02d", (int)date.year, (int)date.month, (int)date.day);
+    }
 }
 
 /* -- Decimals -- */

@@ -42,6 +42,13 @@ bool logical_parse_time(struct bytes text,
                         enum layout_logical logical,
                         struct instant *ret_instant);
 
+/** Parse a date, or a date with a time, as ISO 8601 and SQLite write them. The seconds and the
+ * offset from UTC may be missing; without an offset, the time is in UTC. */
+bool logical_parse_iso_time(struct bytes text, struct instant *ret_instant);
+
+/** Append the date of @seconds, or nothing if it is outside the years 0 to 9999. */
+void logical_format_date(struct strbuf *text, int64_t seconds);
+
 /** Append @unscaled / 10^@scale as a JSON number. Return false if @unscaled has too many bytes. */
 bool logical_put_decimal(struct outbuf *out, struct bytes unscaled, int32_t scale);
 

@@ -2,7 +2,8 @@
 /*
  * Tests SQL on an embedded table: plans, parameters, the result cache and errors.
  *
- * Covers sql/vtab.c, sql/join.c, sql/prepare.c, sql/text.c and sql/table.c.
+ * Covers sql/vtab.c, sql/columns.c, sql/join.c, sql/prepare.c, sql/text.c, sql/table.c,
+ * sql/times.c and sql/time_comparisons.c.
  * test/cluster/test_sql.py compares random queries with plain SQLite, and covers sql/topic.c,
  * sql/extension.c and cli/data/sql.c.
  */
@@ -500,5 +501,124 @@ TEST(sql, reports_errors_and_stays_usable)
     cancels = true;
     CHECK_TEXT(run(&fixture, "SELECT max(version), min(version) FROM users"),
                "PYR_ERR_CLOSED: interrupted");
+    fixture_close(&fixture);
+}
+
+/* The table `users` has five events, whose order by time is that of their keys. With @is_indexed,
+ * `at` has an index, and many older rows make it worth using. */
+static void open_events(struct fixture *fixture, bool is_indexed)
+{
+    static const struct pyr_kv_index index = {.name = "by_time",
+                                              .kind = PYR_KV_INDEX_TEXT,
+                                              .field = "at"};
+    static const char *const times[] = {"2027-01-02T00:30:00+01:00", "2027-01-02T00:00:01Z",
+                                        "2027-01-02T00:00:01.500Z", "2027-01-01T23:30:00-0100",
+                                        "2027-01-02 12:00:00"};
+    struct pyr_kv_options options;
+
+    pyr_kv_options_init(&options);
+    options.sync = PYR_SYNC_OS;
+    options.is_ordered = true;
+    options.indexes = &index;
+    options.index_count = is_indexed;
+    CHECK_INT(pyr_store_open(case_dir(), NULL, &fixture->store, NULL), PYR_OK);
+    CHECK_INT(pyr_kv_open(fixture->store, "events", &options, &fixture->kv, NULL), PYR_OK);
+    for (int number = 0; number < (is_indexed ? 200 : 5); number++) {
+        char key[16];
+        (void)snprintf(key, sizeof key, "%d", number);
+        (void)snprintf(fixture->text, sizeof fixture->text, "{\"at\":\"%s\",\"ms\":%d}",
+                       number < 5 ? times[number] : "2020-01-01T00:00:00Z", number);
+        put(fixture, key, fixture->text);
+    }
+    CHECK_INT(pyr_sql_open(NULL, NULL, &fixture->sql, NULL), PYR_OK);
+    CHECK_INT(pyr_sql_add_table(fixture->sql, "users", fixture->kv, NULL), PYR_OK);
+}
+
+TEST(sql, compares_times_as_times)
+{
+    static const char *const cases[][2] = {
+        {"SELECT ms FROM users ORDER BY at DESC", "4|3|2|1|0|"},
+        {"SELECT max(at) FROM users WHERE ms IN (1, 2)", "2027-01-02T00:00:01.500Z|"},
+        {"SELECT ms FROM users WHERE at > datetime('2027-01-02 12:30', '-1 hour')", "4|"},
+        {"SELECT ms FROM users WHERE at BETWEEN '2027-01-02' AND '2027-01-02 00:00:01'", "1|"},
+        {"SELECT ms FROM users WHERE value ->> 'at' NOT BETWEEN '2027-01-02' AND date('now', '+900 "
+         "years')",
+         "0|"},
+        {"SELECT ms FROM users WHERE '2027-01-02T00:00:01Z' = datetime(at)", "1|2|"},
+        {"SELECT ms FROM (SELECT ms, max(at) last FROM users GROUP BY ms) WHERE last > '2027-01-02 "
+         "11:00'",
+         "4|"},
+        {"SELECT ms FROM users WHERE at COLLATE BINARY < '2027-01-02'", "3|"},
+        {"SELECT ms FROM users WHERE ms || '027-01-02' = '2027-01-02'", "2|"},
+        {"SELECT count(*) FROM users a, users b, users c, users d, users e WHERE e.at = "
+         "datetime(a.at)",
+         "500|"},
+        {"WITH t AS MATERIALIZED (SELECT at FROM users) SELECT count(*) FROM t a, t b WHERE b.at = "
+         "datetime(a.at)",
+         "4|"},
+        {"CREATE TEMP TABLE noon AS SELECT '2027-01-02 12:00' day", ""},
+        {"CREATE TEMP TABLE copy(at COLLATE pyralog_time)", ""},
+        {"INSERT INTO copy SELECT at FROM users", ""},
+        {"SELECT count(*) FROM noon CROSS JOIN copy ON at = day", "1|"},
+        {"CREATE TEMP TABLE days(day, other)", ""},
+        {"UPDATE days SET day = '2027-01-02', other = date('now')", ""},
+        {"SELECT sum(at>'2027-01-02') FROM users", "4|"},
+    };
+    struct fixture fixture;
+    open_events(&fixture, false);
+
+    for (size_t index = 0; index < COUNT_OF(cases); index++) {
+        CHECK_TEXT(run(&fixture, cases[index][0]), cases[index][1]);
+    }
+    CHECK_TEXT(fixture.result.columns[0].data, "sum(at>'2027-01-02')");
+    fixture_close(&fixture);
+}
+
+TEST(sql, an_index_finds_times_in_any_zone)
+{
+    static const char *const cases[][2] = {
+        {"at >= '2027-01-02'", "1|2|3|4|"},
+        {"at > '2027' AND at < '2027-01-02'", "0|"},
+        {"at = '2027-01-02 00:30'", "3|"},
+        {"at > '2027-01-02T00:1'", "3|4|"},
+        {"at IN ('2027-01-02 00:30', '2027-01-01 23:30', 'never')", "0|3|"},
+    };
+    struct fixture fixture;
+    char query[128];
+    open_events(&fixture, true);
+
+    for (size_t index = 0; index < COUNT_OF(cases); index++) {
+        (void)snprintf(query, sizeof query, "SELECT ms FROM users WHERE %s ORDER BY ms",
+                       cases[index][0]);
+        CHECK_TEXT(run(&fixture, query), cases[index][1]);
+    }
+    check_plan(&fixture, "ms FROM users WHERE at >= '2027-01-02'", "index scan for at >= ?", 5);
+    fixture_close(&fixture);
+}
+
+TEST(sql, refuses_to_compare_a_time_with_a_number)
+{
+    static const char *const queries[] = {
+        "SELECT key FROM users WHERE ms > '2027-01-01'",
+        "SELECT key FROM users u WHERE key = '9' OR datetime('now') <= u.[ms]",
+        "SELECT key FROM users WHERE version BETWEEN 0 AND CURRENT_TIMESTAMP",
+        "SELECT max(ms) AS last FROM users GROUP BY key HAVING last > date('now')",
+        "SELECT key FROM users WHERE at > unixepoch('now') * 1000",
+        "SELECT key FROM recent",
+    };
+    const struct pyr_sql_value day = {.type = PYR_SQL_TEXT, .data = "2027-01-01", .bytes = 10};
+    struct fixture fixture;
+    open_events(&fixture, false);
+
+    CHECK(strstr(run_with(&fixture, "SELECT key FROM users WHERE ms > ?", &day),
+                 "cannot compare ms"));
+    CHECK_TEXT(run(&fixture, "CREATE VIEW recent AS SELECT key FROM users WHERE ms > date('now')"),
+               "");
+    for (size_t index = 0; index < COUNT_OF(queries); index++) {
+        CHECK(strstr(run(&fixture, queries[index]), "cannot compare"));
+    }
+    CHECK_TEXT(
+        run(&fixture, "SELECT ms FROM users WHERE date(ms, 'unixepoch') < '2027-01-01' LIMIT 1"),
+        "0|");
     fixture_close(&fixture);
 }
