@@ -54,6 +54,7 @@ static const struct group_setting_row rows[GROUP_CONFIG_COUNT] = {
     {"share.renew.acknowledge.enable", AT(may_renew), true, BOOLEAN},
     {GROUP_CONFIG_DEAD_LETTER_COPY, AT(copies_dead_letters), false, BOOLEAN},
     {GROUP_CONFIG_DEAD_LETTER_TOPIC, AT(dead_letter_topic), .type = TOPIC_CONFIG_TYPE_STRING},
+    {"pyralog.redelivery.backoff.ms", AT(backoff_ms), 0, NUMBER(0, SHARE_BACKOFF_MS_MAX)},
 };
 
 /* The fields of struct group_config that only the cluster's settings decide. */
@@ -356,8 +357,7 @@ static enum pyr_err add_record(const struct metadata_image *meta,
     uint8_t data[CLUSTER_GROUP_CONFIG_BYTES_MAX];
     const struct bytes_mut space = {data, sizeof data};
     size_t count = 0;
-    ASSERT_STATIC((GROUP_CONFIG_COUNT + 1) * (VALUE_BYTES_MAX + 2) + TOPIC_NAME_BYTES_MAX <=
-                      sizeof data,
+    ASSERT_STATIC(GROUP_CONFIG_COUNT * (VALUE_BYTES_MAX + 2) + TOPIC_NAME_BYTES_MAX <= sizeof data,
                   "all settings fit into one record");
 
     for (uint32_t key = 0; key < GROUP_CONFIG_COUNT; key++) {

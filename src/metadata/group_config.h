@@ -20,10 +20,11 @@ enum {
     GROUP_HEARTBEAT_MS_MIN = 50,
     GROUP_DELAY_MS_DEFAULT = 200,
     SHARE_LOCK_MS_MIN = 1000,
+    SHARE_BACKOFF_MS_MAX = 900000, /* Also the longest delay that doubling reaches. */
 };
 
 /* The number of settings. A setting's key is its position in the table in group_config.c. */
-enum { GROUP_CONFIG_COUNT = 12 };
+enum { GROUP_CONFIG_COUNT = 13 };
 
 #define GROUP_CONFIG_DEAD_LETTER_TOPIC "errors.deadletterqueue.topic.name"
 #define GROUP_CONFIG_DEAD_LETTER_COPY  "errors.deadletterqueue.copy.record.enable"
@@ -55,6 +56,7 @@ struct group_config {
     int64_t lock_ms;
     int64_t delivery_limit;
     int64_t locks_max;
+    int64_t backoff_ms;
     int64_t reset_ms; /* The age of the first record to deliver, or one of SHARE_RESET_*. */
     int64_t reads_committed;
     int64_t may_renew;

@@ -23,7 +23,7 @@ static bool is_archiving(struct share_run run)
 
 static bool is_available(struct share_run run)
 {
-    return run.state == RUN_AVAILABLE || /* SHR-1 */
+    return (run.state == RUN_AVAILABLE && run.deadline_ns == 0) || /* SHR-1 */
            (run.state == RUN_ACQUIRED && MUTANT(share_acquired_twice));
 }
 
@@ -73,8 +73,8 @@ static void change_put(struct share_change *change, struct share_run run)
     }
     next->finished_count += run.state == RUN_FINISHED ? count : 0;
     next->archiving_count += is_archiving(run) ? count : 0;
-    if (run.state == RUN_ACQUIRED) {
-        next->acquired_count += count;
+    next->acquired_count += run.state == RUN_ACQUIRED ? count : 0;
+    if (run.deadline_ns > 0) {
         next->expiry_ns = MIN(next->expiry_ns, run.deadline_ns);
     }
     if (last && last->state == run.state && last->delivery_count == run.delivery_count &&
@@ -88,7 +88,7 @@ static void change_put(struct share_change *change, struct share_run run)
     }
 }
 
-/* Move the offsets of @run to @state, which is not RUN_ACQUIRED. */
+/* Move the offsets of @run to @state, which is finished or archiving. */
 static void change_move(struct share_change *change,
                         struct share_run run,
                         enum share_run_state state)
@@ -96,14 +96,31 @@ static void change_move(struct share_change *change,
     const struct share_rules *rules = &change->next.rules;
 
     run = (struct share_run){.end = run.end, .state = state, .delivery_count = run.delivery_count};
-    if (state == RUN_AVAILABLE && run.delivery_count >= rules->delivery_limit) {
-        run.state = RUN_EXHAUSTED;
-    }
     if (state == RUN_FINISHED || (is_archiving(run) && !rules->has_dead_letters)) {
         run = (struct share_run){.end = run.end, .state = RUN_FINISHED};
     }
     change->next.sequence = change->old->sequence + 1;
     change_put(change, run);
+}
+
+/* End the failed delivery of the acquired @run. */
+static void change_release(struct share_change *change, struct share_run run, uint64_t now_ns)
+{
+    const struct share_rules *rules = &change->next.rules;
+    uint64_t delay_ns = rules->backoff_ns;
+
+    if (run.delivery_count >= rules->delivery_limit) {
+        change_move(change, run, RUN_EXHAUSTED);
+        return;
+    }
+    for (int count = 1; count < run.delivery_count; count++) {
+        delay_ns = MIN(2 * delay_ns, rules->backoff_ns_max);
+    }
+    change->next.sequence = change->old->sequence + 1;
+    change_put(change, (struct share_run){.end = run.end,
+                                          .deadline_ns = delay_ns > 0 ? now_ns + delay_ns : 0,
+                                          .state = RUN_AVAILABLE,
+                                          .delivery_count = run.delivery_count});
 }
 
 /* Leave the offsets up to @end as they are. */
@@ -356,13 +373,14 @@ void share_partition_release(struct share_partition *share, struct share_caller 
     struct share_events *events = &change.next.events;
 
     for (size_t index = 0; index < share->run_count; index++) {
-        const struct share_run run = share->runs[index];
+        struct share_run run = share->runs[index];
         bool is_expired = run.deadline_ns <= caller.now_ns;
         if (run.state == RUN_ACQUIRED && (is_expired || run.owner == caller.owner)) {
             *(is_expired ? &events->expired : &events->released) +=
                 (uint64_t)(run.end - change.next.end);
-            change_move(&change, run, RUN_AVAILABLE);
+            change_release(&change, run, caller.now_ns);
         } else {
+            run.deadline_ns = is_expired ? 0 : run.deadline_ns; /* A delay may be over. */
             change_put(&change, run);
         }
     }
@@ -416,7 +434,7 @@ static void acknowledge_run(struct share_change *change,
         change_put(change, run);
     } else if (type == SHARE_RELEASE) {
         events->released += count;
-        change_move(change, run, RUN_AVAILABLE);
+        change_release(change, run, now_ns);
     } else if (type == SHARE_REJECT) {
         events->rejected += count;
         change_move(change, run, RUN_REJECTED);

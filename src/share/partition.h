@@ -9,6 +9,9 @@
  *         ^                 |    |                                                    ^
  *         +-release, expiry-+    +--reject, or the last delivery fails--> archiving --+
  *
+ * With a backoff, a record that becomes available again is delayed: it has a deadline, before which
+ * no fetch acquires it. Like a lock, the delay is not stored.
+ *
  * A record is archiving until its dead letter is written. Without a dead-letter topic, it is
  * finished at once. Each change builds a new array of runs in one pass, and then replaces the old
  * one, so a change that fails has no effect.
@@ -45,8 +48,8 @@ enum share_run_state { RUN_AVAILABLE, RUN_ACQUIRED, RUN_FINISHED, RUN_REJECTED, 
 /* The offsets from the end of the previous run up to `end`, which is excluded. */
 struct share_run {
     int64_t end;
-    uint64_t owner; /* This and the lock's deadline are 0 unless the run is acquired. */
-    uint64_t deadline_ns;
+    uint64_t owner;       /* 0 unless the run is acquired. */
+    uint64_t deadline_ns; /* When its lock or its delay ends; 0 if it has neither. */
     enum share_run_state state;
     uint8_t delivery_count;
 };
@@ -54,6 +57,8 @@ struct share_run {
 /* The group's configuration, which may change between calls. */
 struct share_rules {
     uint64_t lock_ns;
+    uint64_t backoff_ns; /* The delay after the first delivery. It doubles with each further one. */
+    uint64_t backoff_ns_max;
     int64_t delivery_limit;
     int64_t locks_max;
     bool has_dead_letters;
@@ -82,8 +87,8 @@ struct share_partition {
     size_t run_capacity;
 
     /* These summarize the runs. */
-    int64_t available;  /* The lowest available offset, which may be `end`. */
-    uint64_t expiry_ns; /* The earliest deadline of a lock, or UINT64_MAX. */
+    int64_t available;  /* The lowest available offset that is not delayed, or `end`. */
+    uint64_t expiry_ns; /* The earliest deadline of a lock or a delay, or UINT64_MAX. */
     int64_t acquired_count;
     int64_t archiving_count;
     int64_t finished_count;
@@ -149,8 +154,8 @@ bool share_partition_is_full(const struct share_partition *share);
 /** Finish the available records below @log_start. If memory runs out, nothing changes. */
 void share_partition_trim(struct share_partition *share, int64_t log_start);
 
-/** Release the locks that have expired, and all those of @caller.owner, which may be 0 here. If
- * memory runs out, nothing changes. */
+/** Release the locks that have expired, and all those of @caller.owner, which may be 0 here. End
+ * the delays that are over. If memory runs out, nothing changes. */
 void share_partition_release(struct share_partition *share, struct share_caller caller);
 
 /** Check the form of @acks. Fails with PYR_ERR_INVALID. */

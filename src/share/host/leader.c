@@ -83,10 +83,13 @@ static void read_config(struct hosted_share *share)
     }
     share->config = service_group_config(broker, bytes_of_text(share->group));
     share->config_version = view->config_version;
-    share->state.rules = (struct share_rules){.lock_ns = (uint64_t)config->lock_ms * NS_PER_MS,
-                                              .delivery_limit = config->delivery_limit,
-                                              .locks_max = config->locks_max,
-                                              .has_dead_letters = config->dead_letter_topic[0]};
+    share->state.rules =
+        (struct share_rules){.lock_ns = (uint64_t)config->lock_ms * NS_PER_MS,
+                             .backoff_ns = (uint64_t)config->backoff_ms * NS_PER_MS,
+                             .backoff_ns_max = SHARE_BACKOFF_MS_MAX * NS_PER_MS,
+                             .delivery_limit = config->delivery_limit,
+                             .locks_max = config->locks_max,
+                             .has_dead_letters = config->dead_letter_topic[0]};
 }
 
 /* Forget the state, and fail the acknowledgements that wait for it with @status. */
@@ -576,7 +579,9 @@ static void check_blocked(struct hosted_share *share)
     struct broker_shard *broker = share->hosted->broker;
     struct pyr_error warning;
 
-    if (!share->is_loaded || !share_partition_is_full(state) ||
+    /* During a backoff, the group waits because its settings say so. */
+    bool is_delayed = state->run_count > 0 && state->runs[0].state == RUN_AVAILABLE;
+    if (!share->is_loaded || !share_partition_is_full(state) || is_delayed ||
         state->end >= partition_record_bounds(share->hosted->partition).committed.value) {
         share->blocked_ns = 0;
     } else if (share->blocked_ns == 0 || share->blocked_start != state->start) {
@@ -629,7 +634,7 @@ static void sleep_or_drop(struct hosted_share *share)
         is_unsaved || state->archiving_count > 0 || share->task.request_count > 0 || share->reading;
     uint64_t idle_ns = share->used_ns + (share->is_loaded ? IDLE_NS : UNLOADED_IDLE_NS);
 
-    if (state->acquired_count > 0) {
+    if (share->is_loaded && state->expiry_ns != UINT64_MAX) {
         share_host_wake_at(share, MAX(state->expiry_ns, now_ns));
     } else if (idle_ns > now_ns) {
         share_host_wake_at(share, idle_ns);

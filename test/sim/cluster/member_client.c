@@ -333,10 +333,13 @@ static void send_configs(struct member_client *client)
         {bytes_of_text("share.auto.offset.reset"), 0, bytes_of_text(start)},
         {bytes_of_text("share.isolation.level"), 0, bytes_of_text("read_committed")},
         {bytes_of_text("errors.deadletterqueue.topic.name"), 0, topic_name(SIM_DLQ)},
-        {bytes_of_text("errors.deadletterqueue.copy.record.enable"), 0, bytes_of_text("true")}};
+        {bytes_of_text("errors.deadletterqueue.copy.record.enable"), 0, bytes_of_text("true")},
+        {bytes_of_text("pyralog.redelivery.backoff.ms"), 0,
+         text_of(client, client->request.backoff_ms)}};
+    uint32_t share_count = (uint32_t)COUNT_OF(configs) - (client->request.backoff_ms > 0 ? 1U : 2U);
     struct kafka_incremental_alter_configs_resource groups[] = {
         {RESOURCE_GROUP, bytes_of_text(SIM_CONSUMER_GROUP), {configs}, 1},
-        {RESOURCE_GROUP, bytes_of_text(SIM_SHARE_GROUP), {configs + 1}, COUNT_OF(configs) - 1}};
+        {RESOURCE_GROUP, bytes_of_text(SIM_SHARE_GROUP), {configs + 1}, share_count}};
     SEND(client, IncrementalAlterConfigs, incremental_alter_configs, 1, .resources = groups,
          .resources_count = COUNT_OF(groups));
 }

@@ -65,9 +65,10 @@ struct sim_member_request {
     struct sim_plan plan; /* For SyncGroup. */
     const char *type;     /* For JoinGroup: the protocol type; NULL: consumer. */
     bool has_user_data;   /* For SyncGroup: the assignments have some. */
-    const char *reset;  /* For IncrementalAlterConfigs: share.auto.offset.reset; NULL: earliest. */
-    uint32_t partition; /* To commit, look up or reset. A share session opens on its leader. */
-    int64_t offset;     /* To commit, reset to, or fetch dead letters from. */
+    const char *reset;   /* For IncrementalAlterConfigs: share.auto.offset.reset; NULL: earliest. */
+    uint32_t backoff_ms; /* For IncrementalAlterConfigs: the delay of the first redelivery. */
+    uint32_t partition;  /* To commit, look up or reset. A share session opens on its leader. */
+    int64_t offset;      /* To commit, reset to, or fetch dead letters from. */
     int32_t wait_ms;
     int32_t records_max;
     bool is_exact;

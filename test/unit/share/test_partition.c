@@ -295,3 +295,36 @@ TEST(share_partition, matches_a_model)
     }
     fixture_destroy(fixture);
 }
+
+TEST(share_partition, doubles_the_delay_of_each_redelivery)
+{
+    static const uint64_t delays_ns[] = {10, 20, 30, 30};
+    struct fixture *fixture = fixture_create();
+    fixture->share.rules.backoff_ns = 10;
+    fixture->share.rules.backoff_ns_max = 30;
+    fixture->share.rules.locks_max = 1;
+    fixture->is_exact = true;
+
+    for (size_t index = 0; index < COUNT_OF(delays_ns); index++) {
+        CHECK(fetch(fixture, ALICE, 1)[0]);
+        CHECK_INT(fixture->ranges[0].delivery_count, index + 1);
+        if (index % 2 == 0) {
+            CHECK_INT(ack(fixture, ALICE, 0, 0, SHARE_RELEASE), PYR_OK);
+        } else {
+            advance(fixture, LOCK_NS);
+        }
+        advance(fixture, delays_ns[index] - 1);
+        CHECK_TEXT(fetch(fixture, BOB, 1), "");
+        CHECK_INT(ack(fixture, ALICE, 0, 0, SHARE_ACCEPT), PYR_ERR_CONDITION);
+        advance(fixture, 1);
+    }
+    CHECK_TEXT(fetch(fixture, BOB, 1), "0-0:5 ");
+    CHECK_INT(ack(fixture, BOB, 0, 0, SHARE_RELEASE), PYR_OK);
+    CHECK_INT(fixture->share.start, 1); /* The last failure is not delayed. */
+
+    CHECK_TEXT(fetch(fixture, BOB, 1), "1-1:1 ");
+    CHECK_INT(ack(fixture, BOB, 1, 1, SHARE_RELEASE), PYR_OK);
+    reload(fixture, INT64_MAX);
+    CHECK_TEXT(fetch(fixture, BOB, 1), "1-1:2 ");
+    fixture_destroy(fixture);
+}

@@ -290,6 +290,35 @@ TEST(queues, start_at_the_end_if_all_stored_records_are_too_old)
     fixture_stop();
 }
 
+TEST(queues, delay_a_redelivery_but_not_the_other_records)
+{
+    start_queue();
+    CHECK_INT(ASK(IncrementalAlterConfigs, .backoff_ms = 1900)->error, KAFKA_NONE);
+    fixture_run_ms(1000);
+    CHECK_TEXT(fetch(FIRST), "a1b1c1");
+    CHECK_INT(acknowledge(FIRST, 0, SHARE_RELEASE), KAFKA_NONE);
+    CHECK_INT(acknowledge(FIRST, 1, SHARE_ACCEPT), KAFKA_NONE);
+    CHECK_INT(acknowledge(FIRST, 2, SHARE_ACCEPT), KAFKA_NONE);
+    (void)produce(NULL, "d");
+    CHECK_TEXT(fetch(FIRST), "d1");
+    CHECK_INT(acknowledge(FIRST, 3, SHARE_ACCEPT), KAFKA_NONE);
+    fixture_run_ms(1900);
+    CHECK_TEXT(fetch(FIRST), "a2");
+
+    /* The delay ends while a fetch waits, and no other event wakes the partition. */
+    const struct sim_member_request waiting = {.api = KAFKA_API_ShareFetch,
+                                               .member = 1 + SECOND,
+                                               .epoch = fixture.epochs[SECOND]++,
+                                               .topics = 1 << QUEUE,
+                                               .wait_ms = 3000,
+                                               .records_max = 10};
+    CHECK_INT(acknowledge(FIRST, 0, SHARE_RELEASE), KAFKA_NONE);
+    fixture_run_ms(2000);
+    CHECK_TEXT(fetch(FIRST), "");
+    CHECK_INT(fixture_send(SECOND, &waiting)->delivery_count, 1);
+    fixture_stop();
+}
+
 /* Checks SHR-4. No consumer comes back after the restart. */
 TEST(queues, keep_dead_letters_until_they_can_be_written)
 {
