@@ -9,6 +9,7 @@
 #include "client/consumer/internal.h"
 #include "io/io.h"
 #include "protocol/http/body.h"
+#include "protocol/http/record_filter.h"
 #include "protocol/http/schemas.h"
 
 enum {
@@ -335,50 +336,59 @@ static enum pyr_err consumer_start(struct http_request *request,
 
 /* The progress of a fetch. */
 struct page {
-    const char *key; /* Only records with this key are listed; NULL for all. */
-    int64_t left;    /* How many more records may be listed. */
+    const struct http_request *request;
+    int64_t left; /* How many more records may be listed. */
     size_t bytes;
-    struct decoder *decoder;
+    uint64_t deadline_ns;
 };
 
 /* Write the records of @batch that belong on @page. If it gets full, cut @batch short. */
-static void page_add(struct page *page, struct pyr_batch *batch, struct json *json)
+static enum pyr_err page_add(struct page *page,
+                             struct pyr_batch *batch,
+                             struct json *json,
+                             struct pyr_error *reterr)
 {
+    const struct http_request *request = page->request;
+
     for (size_t index = 0; index < batch->record_count; index++) {
         const struct pyr_record *record = &batch->records[index];
-        struct bytes key = {record->key, record->key_bytes};
+        bool matches = false;
         if (page->left == 0) {
             batch->offset_next = record->offset;
             batch->is_end = false;
-            return;
+            return PYR_OK;
         }
-        if (!page->key || (key.data && bytes_equal(key, bytes_of_text(page->key)))) {
-            page->bytes += records_put_record(json, page->decoder, batch, record);
+        TRY(record_filter_apply(request, record, &matches, reterr));
+        if (matches) {
+            page->bytes += records_put_record(json, http_decoder(request), batch, record);
             page->left = page->bytes < PAGE_BYTES ? page->left - 1 : 0;
+        } else if (io_now_mono_ns(request->client->io) >= page->deadline_ns) {
+            page->left = 0; /* Decoding a whole batch for a filter can take long. */
         }
     }
+    return PYR_OK;
 }
 
 enum pyr_err records_fetch(struct http_request *request, struct pyr_error *reterr)
 {
-    struct page page = {.key = http_query(request, "key"), .left = 100};
+    struct page page = {.request = request, .left = 100};
     struct pyr_batch batch = {.topic = NULL};
     struct client *client = request->client->client;
     TRY(http_query_int(request, "limit", 1, RECORDS_MAX, &page.left, reterr));
     TRY(consumer_start(request, request->args[1], false, reterr));
-    page.decoder = http_decoder(request);
     enum pyr_err err = PYR_OK;
-    uint64_t search_ns = client_deadline_ns(client, SEARCH_MS);
+    page.deadline_ns = client_deadline_ns(client, SEARCH_MS);
     uint64_t timeout_ns = client_deadline_ns(client, 0);
     struct json json = json_start(request->out);
     json_begin_array(&json, "records");
     while (err == PYR_OK && !batch.is_end && page.left > 0 && http_sleep(request, 0) &&
-           io_now_mono_ns(client_io(client)) < (batch.topic ? search_ns : timeout_ns)) {
+           io_now_mono_ns(client_io(client)) < (batch.topic ? page.deadline_ns : timeout_ns)) {
         err = pyr_consumer_poll(request->state, POLL_MS, &batch, reterr);
         if (err == PYR_OK) {
-            page_add(&page, &batch, &json);
+            err = page_add(&page, &batch, &json, reterr);
+        } else if (err == PYR_ERR_TIMEOUT) {
+            err = PYR_OK;
         }
-        err = err == PYR_ERR_TIMEOUT ? PYR_OK : err;
     }
     json_end(&json);
     json_put_int(&json, "offset_next", batch.offset_next);
@@ -409,11 +419,11 @@ static bool tail_next(struct http_request *request)
     struct pyr_batch batch = {.record_count = 0};
     struct pyr_error error;
     enum pyr_err err = pyr_consumer_poll(request->state, TAIL_POLL_MS, &batch, &error);
-    if (err == PYR_ERR_TIMEOUT) {
-        (void)fputs(":\n\n", request->out); /* A comment, which keeps the connection active. */
-    } else if (err != PYR_OK) {
+    size_t sent_count = 0;
+    if (err != PYR_OK && err != PYR_ERR_TIMEOUT) {
         return records_end_stream(request->out, &error);
-    } else if (batch.gap != PYR_GAP_NONE) {
+    }
+    if (batch.gap != PYR_GAP_NONE) {
         (void)fputs("event: gap\ndata: ", request->out);
         struct json json = json_start(request->out);
         json_put_uint(&json, "partition", batch.partition);
@@ -423,10 +433,21 @@ static bool tail_next(struct http_request *request)
         (void)fputs("\n", request->out);
     }
     for (size_t index = 0; index < batch.record_count && !ferror(request->out); index++) {
+        bool matches = false;
+        if (record_filter_apply(request, &batch.records[index], &matches, &error) != PYR_OK) {
+            return records_end_stream(request->out, &error);
+        }
+        if (!matches) {
+            continue;
+        }
+        sent_count++;
         (void)fputs("data: ", request->out);
         (void)records_put_record(&(struct json){.file = request->out}, http_decoder(request),
                                  &batch, &batch.records[index]);
         (void)fputs("\n\n", request->out);
+    }
+    if (sent_count == 0) {
+        (void)fputs(":\n\n", request->out); /* A comment, which keeps the connection active. */
     }
     return true;
 }
