@@ -46,7 +46,7 @@ ACL = {"user": "victim", "operation": "read", "resource": "topic", "name": "orde
 # Valid bodies, by the last segment of the path, so that only the permission can be what is missing.
 BODIES = {"topics": {"topic": "new"}, "records": {"value": "v"}, "offsets": {"topic": "orders", "to": "end"}, "{key...}": {"value": "v"},
           "multi-get": {"keys": ["k"]}, "batch": {"changes": [{"key": "k", "value": "v"}]}, "increment": {"key": "n"},
-          "{operation}": {"node": 2}, "sql": {"statement": "SELECT 1"},
+          "{operation}": {"node": 2}, "redrive": {"topic": "orders"}, "sql": {"statement": "SELECT 1"},
           "password": {"password": "stolen-password"}, "tokens": {"name": "stolen"}, "quotas": {"requests": 1}, "acls": ACL, "delete": ACL}
 
 Response = collections.namedtuple("Response", "status headers value")
@@ -209,6 +209,26 @@ class HttpAuth(Secured):
             self.assertEqual(run(login, "WITH n(i) AS (SELECT 1 UNION ALL SELECT i FROM n) SELECT max(i) FROM n", timeout_ms=150), 504)
         harness.wait_for("both reports", lambda: users(ADMIN) >= {"analyst", "admin"})
         self.assertEqual(users(analyst), {"analyst"})
+
+    def test_redrive(self):
+        """http: dead letters are sent back with the caller's permissions, and a refused attempt skips none"""
+        def redrive():
+            response = self.send("POST", API + "/groups/workers/redrive", login, {"topic": "jobs"})
+            return response.status, response.value.get("sent")
+
+        for topic in "jobs", "failed":
+            self.admin("POST", "/topics", {"topic": topic})
+        self.admin("POST", "/admin/group_config_alter",
+                   {"group": "workers", "configs[0].name": "errors.deadletterqueue.topic.name", "configs[0].value": "failed"})
+        source = {"group": "workers", "topic": "jobs", "partition": "0", "offset": "0"}
+        self.admin("POST", "/topics/failed/records",
+                   {"value": "job", "headers": [{"key": f"__dlq.errors.{name}", "value": value} for name, value in source.items()]})
+        login = self.create_user("operator", ("describe-configs", "group", "workers"), ("read", "group", "workers.redrive.jobs"),
+                                 ("read", "topic", "jobs"), ("read", "topic", "failed"))
+        self.assertEqual(redrive(), (403, None))
+        self.admin("POST", "/acls", {"user": "operator", "operation": "write", "resource": "topic", "name": "jobs"})
+        harness.wait_for("the record is sent", lambda: redrive() == (200, 1))
+        self.assertEqual(redrive(), (200, 0))
 
     def test_acls(self):
         """http: an ACL allows exactly its operation, until it is deleted"""

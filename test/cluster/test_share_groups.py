@@ -154,6 +154,37 @@ class Queues(unittest.TestCase):
         self.assertIn("was deleted", records[0][2]["message"])
         self.assertIn("too large", records[3][2]["message"])
 
+    def test_redrive(self):
+        """queues: dead letters go back once, with their headers, or as copies if the record is gone"""
+        def redrive():
+            return json.loads(self.cluster.type("group", "redrive", "--json", self.name, self.name).stdout)
+
+        def produce(topic, value, *headers):
+            self.cluster.type("produce", *(f"--header={header}" for header in headers), topic, lines=value).check_returncode()
+
+        self.create(self.failed, 2, OPTS_IN)
+        for number in range(4):
+            produce(self.name, f"job {number}", "trace=7")
+        self.join(COPIES)
+        self.take(4)
+        self.acknowledge(0, REJECT, ACCEPT, REJECT)
+        self.wait_for_position(3, 1)
+        for group, topic, offset in ("other", self.name, 2), (self.name, "other", 2), (self.name, self.name, 99):
+            source = {"group": group, "topic": topic, "partition": 0, "offset": offset}
+            produce(self.failed, "forged", *(f"__dlq.errors.{name}={value}" for name, value in source.items()))
+        self.cluster.type("topic", "trim", "--before=1", f"{self.name}-0").check_returncode()
+        self.assertEqual(redrive(), {"sent": 3, "missing": 0, "has_more": False})
+        self.assertEqual(redrive()["sent"], 0)
+        sent = rdkafka.kcat(self.cluster.nodes[1].kafka_address, "-C", "-e", "-o", "4", "-f", "%s:%h\\n", "-t", self.name, "-X", "fetch.wait.max.ms=20")
+        self.assertEqual(sent.splitlines(), ["job 0:", "job 2:trace=7", "forged:"])
+
+        self.configure({"errors.deadletterqueue.copy.record.enable": "false"})
+        self.assertEqual(self.take(3), [(4, 1), (5, 1), (6, 1)])
+        self.acknowledge(3, REJECT, ACCEPT, REJECT, ACCEPT)
+        self.wait_for_position(7, 0)
+        self.cluster.type("topic", "trim", "--before=4", f"{self.name}-0").check_returncode()
+        self.assertEqual(redrive(), {"sent": 1, "missing": 1, "has_more": False})
+
     def test_refused(self):
         """queues: a topic that has not opted in gets no dead letters, and an operator can give up on them"""
         def has_failed():

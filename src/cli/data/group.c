@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `pyralog group list`, `describe`, `config`, `reset` and `delete`, built on client/admin/groups.h.
+ * `pyralog group list`, `describe`, `config`, `reset`, `redrive` and `delete`.
  */
 #include <inttypes.h>
 #include <stdlib.h>
 
 #include "admin/describe.h"
+#include "admin/redrive.h"
 #include "base/json.h"
 #include "base/time_units.h"
 #include "cli/commands.h"
@@ -211,6 +212,28 @@ static enum pyr_err reset_run(struct cli_session *session, struct pyr_error *ret
     return with_hint(session, err, reterr);
 }
 
+static enum pyr_err run_group_redrive(struct cli_session *session, struct pyr_error *reterr)
+{
+    const struct redrive_options options = {.group = session->args.operands[0],
+                                            .topic = session->args.operands[1],
+                                            .deadline_ns = UINT64_MAX};
+    struct redrive_result result;
+
+    TRY(cli_connect(session, reterr));
+    TRY(redrive_run(session->api, &options, &result, reterr));
+    if (session->is_json) {
+        redrive_put_json(stdout, &result);
+        return PYR_OK;
+    }
+    (void)printf("sent %s back to topic '%s'\n", plural(result.sent, "record").text, options.topic);
+    if (result.missing > 0) {
+        (void)fprintf(
+            stderr, "pyralog: warning: skipped %s without a copy, whose record has been deleted\n",
+            plural(result.missing, "dead letter").text);
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err run_group_delete(struct cli_session *session, struct pyr_error *reterr)
 {
     const char *name = session->args.operands[0];
@@ -291,6 +314,21 @@ const struct args_command group_reset_command = {
     .examples =
         LINES("pyralog group reset billing orders", "pyralog group reset --to=1h billing orders-0"),
     .run = reset_run,
+};
+
+const struct args_command group_redrive_command = {
+    .words = "pyralog group redrive",
+    .summary = "send a share group's dead letters back to their topic",
+    .usage = LINES("pyralog group redrive GROUP TOPIC"),
+    .about =
+        LINES("Appends the records of TOPIC that are in the group's dead-letter topic to TOPIC",
+              "again. Every group that reads TOPIC sees them. The group GROUP.redrive.TOPIC",
+              "stores the position, so the next run sends only newer dead letters, unless that",
+              "group has expired. See docs/guides/queues.md."),
+    COMMON_OPTIONS(group_table),
+    .operand = "GROUP TOPIC",
+    .examples = LINES("pyralog group redrive workers jobs"),
+    .run = run_group_redrive,
 };
 
 const struct args_command group_delete_command = {

@@ -8,6 +8,7 @@
 #include "admin/describe.h"
 #include "admin/health/diagnosis.h"
 #include "admin/http_auth.h"
+#include "admin/redrive.h"
 #include "admin/transactions.h"
 #include "base/assert.h"
 #include "base/json.h"
@@ -23,6 +24,7 @@
 enum {
     TIMEOUT_MS = 15000, /* For a call to the cluster. */
     LAG_MS = 1000,      /* The list of groups has their lag only as far as this time allows. */
+    REDRIVE_MS = 10000, /* One request sends dead letters back for about this long. */
     TRANSACTIONS_LISTED_MAX = 10000,
 };
 
@@ -458,6 +460,21 @@ static enum pyr_err reset_group(struct http_request *request, struct pyr_error *
     return get_group(request, reterr);
 }
 
+static enum pyr_err redrive_group(struct http_request *request, struct pyr_error *reterr)
+{
+    const struct redrive_options options = {
+        .group = request->args[0],
+        .topic = body_take_text(request->state, "topic", reterr),
+        .deadline_ns = client_deadline_ns(request->client->client, REDRIVE_MS),
+        .budget = request->budget};
+    struct redrive_result result;
+
+    TRY(body_finish(request->state, reterr));
+    TRY(redrive_run(request->client, &options, &result, reterr));
+    redrive_put_json(request->out, &result);
+    return PYR_OK;
+}
+
 static enum pyr_err delete_group(struct http_request *request, struct pyr_error *reterr)
 {
     json_print_one(request->out, "deleted", request->args[0]);
@@ -561,6 +578,7 @@ const struct http_route http_api_routes[] = {
     {"GET", "/api/v1/groups/{group}", HTTP_JSON, get_group, HTTP_ROUTE_NORMAL},
     {"DELETE", "/api/v1/groups/{group}", HTTP_JSON, delete_group, HTTP_ROUTE_NORMAL},
     {"POST", "/api/v1/groups/{group}/offsets", HTTP_JSON, reset_group, HTTP_ROUTE_NORMAL},
+    {"POST", "/api/v1/groups/{group}/redrive", HTTP_JSON, redrive_group, HTTP_ROUTE_LONG},
     {"GET", "/api/v1/transactions", HTTP_JSON, get_transactions, HTTP_ROUTE_NORMAL},
     {"GET", "/api/v1/transactions/{id}", HTTP_JSON, get_transaction, HTTP_ROUTE_NORMAL},
     {"POST", "/api/v1/transactions/{id}/abort", HTTP_JSON, abort_transaction, HTTP_ROUTE_NORMAL},

@@ -1,0 +1,43 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Sends a share group's dead letters back to their topic, with the rights of the client's user.
+ *
+ * The record is read again from its topic, so that it keeps its headers. If it is gone, the copy in
+ * the dead letter is sent instead. The caller names the topic, because anyone who may write to the
+ * dead-letter topic can forge a dead letter.
+ *
+ * The position in the dead-letter topic is the committed offset of the consumer group
+ * GROUP.redrive.TOPIC. It is committed after the records are, so a failure can repeat a record but
+ * never skips one.
+ */
+#pragma once
+
+#include <stdio.h>
+
+#include "pyralog.h"
+
+#include "base/err.h"
+
+struct reader_budget;
+
+struct redrive_options {
+    const char *group;
+    const char *topic;
+    uint64_t deadline_ns;               /* When to stop early, or UINT64_MAX. */
+    const struct reader_budget *budget; /* For the fetched batches; may be NULL. */
+};
+
+struct redrive_result {
+    uint64_t sent;
+    uint64_t missing; /* Dead letters without a copy, whose record has been deleted. */
+    bool has_more;    /* The deadline has passed. */
+};
+
+/** Send back the dead letters that exist now and have not been sent back yet. Blocks. */
+MUST_CHECK enum pyr_err redrive_run(struct pyr_client *client,
+                                    const struct redrive_options *options,
+                                    struct redrive_result *ret_result,
+                                    struct pyr_error *reterr);
+
+/** Write @result to @out as JSON. */
+void redrive_put_json(FILE *out, const struct redrive_result *result);
