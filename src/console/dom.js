@@ -51,6 +51,7 @@ const ICONS = {
   search: "M11 4a7 7 0 100 14 7 7 0 000-14M21 21l-5-5",
   theme: "M20 14A8.5 8.5 0 1110 4a7 7 0 0010 10z",
   keyboard: "M3 6h18v12H3zM7 10h.01M12 10h.01M17 10h.01M8 14h8",
+  menu: "M4 6h16M4 12h16M4 18h16",
   close: "M6 6l12 12M18 6L6 18",
 };
 

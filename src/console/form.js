@@ -53,12 +53,12 @@ export function ask({ title, action, kind = "primary", submit }, ...fields) {
 }
 
 /** Ask the user to type `name`, then call `remove`. */
-export function confirmDeletion(noun, name, consequence, remove) {
+export function confirmDeletion(noun, name, consequence, remove, verb = "Delete") {
   const submit = ({ typed }) => {
-    if (typed !== name) throw new Error(`The name does not match. Type ${name} to delete it.`);
+    if (typed !== name) throw new Error(`The name does not match. Type ${name} to confirm.`);
     return remove();
   };
-  ask({ title: `Delete ${noun} ${name}`, action: `Delete ${noun}`, kind: "danger", submit },
+  ask({ title: `${verb} ${noun} ${name}`, action: `${verb} ${noun}`, kind: "danger", submit },
     h("p", consequence, " This cannot be undone."),
     field(`Type the ${noun}'s name to confirm`, input("typed", { required: true })));
 }

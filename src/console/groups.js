@@ -10,6 +10,7 @@ import { column, numeric, Table } from "./table.js";
 
 const toneOf = (state) => ({ stable: "good", empty: "plain" })[state] ?? "warn";
 const TYPES = { classic: "Classic", consumer: "Consumer", share: "Share (queue)" };
+const DEAD_LETTER_TOPIC = "errors.deadletterqueue.topic.name";
 const known = (number) => (number >= 0 ? number : null);
 
 export const groups = (page, name) => (name ? showGroup(page, name) : list(page));
@@ -82,7 +83,8 @@ function showGroup(page, name) {
     column("Value", (row) => row.value),
   ], { title: "Settings", none: ["All settings have their defaults"] });
   const change = button("Change a setting", () => changeSetting(page, name));
-  change.hidden = settings.element.hidden = true;
+  const redrive = button("Send dead letters back", () => sendBack(page, name, firstTopic));
+  redrive.hidden = change.hidden = settings.element.hidden = true;
   const members = new Table([
     column("Member", (row) => row.member, (id) => h("code", id)),
     column("Client", (row) => row.client),
@@ -99,7 +101,7 @@ function showGroup(page, name) {
   const actions = [
     button("Delete", () =>
       confirmDeletion("group", name, "Its committed offsets will be deleted.", remove), "danger"),
-    change,
+    change, redrive,
     button("Reset offsets", () => resetOffsets(page, name, firstTopic), "primary"),
   ];
   page.show({ title: name, parent: ["Consumer groups", "groups"], actions }, stats, offsets.element,
@@ -122,6 +124,7 @@ function showGroup(page, name) {
       await send("POST", "admin/group_config_list", { group: name }).catch(() => null);
     change.hidden = settings.element.hidden = !list;
     if (list) settings.update(list.rows);
+    redrive.hidden = !list || !list.rows.some((row) => row.name === DEAD_LETTER_TOPIC && row.value);
   });
 }
 
@@ -135,6 +138,23 @@ function changeSetting(page, group) {
   ask({ title: `Change a setting of ${group}`, action: "Save", submit },
     field("Setting", input("setting", { required: true }), "Such as share.delivery.count.limit."),
     field("Value", input("value"), "Leave this empty for the default."));
+}
+
+function sendBack(page, group, firstTopic) {
+  async function submit({ topic }) {
+    const result = await send("POST", path("groups", group, "redrive"), { topic });
+    const skipped = result.missing === 0 ? ""
+      : ` Skipped ${plural(result.missing, "dead letter")} whose record has been deleted.`;
+    const summary = `Sent ${plural(result.sent, "record")} back to ${topic}.${skipped}`;
+    page.refresh();
+    if (result.has_more) throw new Error(`${summary} More are left; send again to continue.`);
+    toast(summary);
+  }
+  ask({ title: `Send the dead letters of ${group} back`, action: "Send back", submit },
+    h("p.muted", "The failed records are appended to their topic again, so every group that " +
+      "reads it sees them. Those that were already sent back are left out, unless the group " +
+      `${group}.redrive.TOPIC, which stores that position, has expired.`),
+    field("The records' own topic", input("topic", { value: firstTopic, required: true })));
 }
 
 function resetOffsets(page, name, firstTopic) {

@@ -44,6 +44,7 @@ function route() {
   visit.abort();
   visit = new AbortController();
   document.querySelectorAll("dialog").forEach((element) => element.close());
+  find("#menu").ariaExpanded = false;
   const [segments, query] = location.hash.slice(2).split("?");
   const [name, ...rest] = segments.split("/");
   const section = SECTIONS.find((other) => other.name === (name || "overview"));
@@ -127,6 +128,8 @@ document.addEventListener("keydown", (event) => {
 });
 
 fill(find("#search"), icon("search"), "Go to", h("kbd", "Ctrl K")).onclick = search;
+fill(find("#menu"), icon("menu"), "Menu").onclick = ({ currentTarget: menu }) =>
+  (menu.ariaExpanded = menu.ariaExpanded !== "true");
 fill(find("#shortcuts"), icon("keyboard"), "Shortcuts").onclick = showShortcuts;
 prefersDark.onchange = () => setTheme(localStorage.getItem("theme"));
 prefersDark.onchange();

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // The record browser, and the form that produces a record.
-import { events, get, query as runSql, send } from "./api.js";
+import { events, get, send } from "./api.js";
 import { badge, button, card, fill, h, patch, path, toast } from "./dom.js";
 import { ask, field, input, select, showChosen, valuesOf } from "./form.js";
 import { plural, time } from "./format.js";
@@ -10,19 +10,22 @@ import { column, numeric, Table } from "./table.js";
 const BATCH_RECORDS = 50;
 const KEPT_RECORDS_MAX = 1000;
 const PARTITIONS_MAX = 64; // Searched at once.
-const SCAN_RECORDS = 200_000; // Searched by one statement, which has a time limit.
 const HELD_MS = 2000; // The live tail mentions a transaction that has been open this long.
 const MODES =
   [["newest", "Newest records"], ["oldest", "Oldest records"], ["offset", "From an offset"],
-  ["time", "From a time"], ["key", "With a key"], ["text", "With a text in the value"]];
+  ["time", "From a time"], ["key", "With a key"], ["text", "With a text in the value"],
+  ["header", "With a header"]];
 
 export const partitionInput = (placeholder, value = "") =>
   input("partition", { type: "number", min: 0, placeholder, value });
 
+/** Return the parameters with which the node selects records, out of the form's values. */
+const filterOf = ({ key, text, header }) => ({ key, text, header });
+
 /** Yield the records of one partition, oldest first. `from` has the offset or the time. */
-async function* readForward(read, from, key) {
+async function* readForward(read, from, filter) {
   for (let isEnd = false; !isEnd;) {
-    const found = await read({ ...from, key, limit: BATCH_RECORDS });
+    const found = await read({ ...from, ...filter, limit: BATCH_RECORDS });
     yield* found.records;
     from = { offset: found.offset_next };
     isEnd = found.is_end;
@@ -41,25 +44,6 @@ async function* readBackward(read, { start, committed }) {
     yield* found.reverse();
     span = found.length > 0 ? BATCH_RECORDS : 2 * span; // Skip the gaps that compaction leaves.
     end = first;
-  }
-}
-
-/** Yield the records of `partitions` whose value contains `text`, partition by partition. */
-async function* readMatches(topic, partitions, text, signal) {
-  const statement = `SELECT offset FROM [${topic.topic}${topic.table ? ":changes" : ""}]
-    WHERE partition = ? AND offset >= ? AND offset < ?
-    AND instr(CAST(value AS BLOB), CAST(? AS BLOB)) LIMIT ${BATCH_RECORDS}`;
-  for (const { partition, start, committed } of partitions) {
-    const route = path("topics", topic.topic, "partitions", partition, "records");
-    for (let first = start; first < committed;) {
-      const end = first + SCAN_RECORDS;
-      const { rows } = await runSql(statement, [partition, first, end, text], signal);
-      for (const [offset] of rows) { // SQL does not return a record's headers.
-        const found = await get(route, { offset, limit: 1 }, signal);
-        yield* found.records.filter((record) => record.offset === offset);
-      }
-      first = rows.length < BATCH_RECORDS ? end : rows.at(-1)[0] + 1;
-    }
   }
 }
 
@@ -96,14 +80,14 @@ async function search(name, values, signal) {
       get(path("topics", name, "partitions", row.partition, "records"), query, signal);
     const from = values.time
       ? { time: +new Date(values.time) } : { offset: Math.max(row.start, values.offset ?? 0) };
-    return values.mode === "newest" ? readBackward(read, row) : readForward(read, from, values.key);
+    return values.mode === "newest"
+      ? readBackward(read, row) : readForward(read, from, filterOf(values));
   });
   const offline = chosen.filter((row) => row.committed == null).length;
-  const omitted = values.text ? 0 : filled.length - readers.length;
+  const omitted = filled.length - readers.length;
   const caveat = (offline > 0 ? ` · skipped ${plural(offline, "offline partition")}` : "") +
     (omitted > 0 ? ` · did not search ${plural(omitted, "more partition")}; choose one` : "") +
     transactionNote(chosen, 0);
-  if (values.text) return { results: readMatches(topic, filled, values.text, signal), caveat };
   return { results: merge(readers, values.mode === "newest" ? -1 : 1), caveat };
 }
 
@@ -126,9 +110,10 @@ export function records(page, content, name) {
     field("Local time", input("time", { type: "datetime-local", step: 1, required: true })),
     field("Key", input("key", { required: true })),
     field("Text (case-sensitive)", input("text", { required: true })),
+    field("Header", input("header", { required: true, placeholder: "name, or name=value" })),
     field("Partition", partitionInput("All", page.query.get("partition") ?? "")),
     h("button", "Search"), live);
-  showChosen(form, "mode", ["offset", "time", "key", "text"]);
+  showChosen(form, "mode", ["offset", "time", "key", "text", "header"]);
   content.append(card(null, form), table.element);
 
   let current = new AbortController();
@@ -172,7 +157,9 @@ export function records(page, content, name) {
   function tail() {
     const signal = stop("Connecting…");
     const rows = [];
-    const { partition } = valuesOf(form);
+    const { partition, ...values } = valuesOf(form);
+    const filter = filterOf(values);
+    const title = Object.values(filter).some(Boolean) ? "Live, matches only" : "Live";
     const note = h("span");
     async function updateNote() { // A failure is left to the tail itself to report.
       const topic = await get(path("topics", name), {}, signal).catch(() => null);
@@ -183,8 +170,9 @@ export function records(page, content, name) {
     signal.onabort = () => timers.forEach(clearInterval);
     fill(live, "Stop tail").ariaPressed = "true";
     attempt(signal, async () => {
-      for await (const list of events(path("topics", name, "tail"), { partition }, signal)) {
-        if (!note.isConnected) fill(status, badge("Live", "good"), note);
+      const route = path("topics", name, "tail");
+      for await (const list of events(route, { partition, ...filter }, signal)) {
+        if (!note.isConnected) fill(status, badge(title, "good"), note);
         for (const data of list) {
           if (data.error) throw new Error(data.error.message);
           if ("value" in data) rows.push(data); // The other events report deleted records.
@@ -196,7 +184,8 @@ export function records(page, content, name) {
   }
 
   form.onsubmit = (event) => [event.preventDefault(), find()];
-  content.addEventListener("produced", () => live.ariaPressed === "true" || find());
+  form.onchange = () => live.ariaPressed === "true" && tail();
+  content.addEventListener("changed", () => live.ariaPressed === "true" || find());
   find();
   return () => {};
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The list of topics, and each topic's partitions, replicas and settings.
 import { badge, button, card, facts, h, link, patch, path, stat, tabs, toast } from "./dom.js";
-import { send } from "./api.js";
+import { get, send } from "./api.js";
 import { confirmDeletion, input } from "./form.js";
 import { bytes, integer, max, milliseconds, sum, total } from "./format.js";
 import { consumers } from "./groups.js";
@@ -64,15 +64,21 @@ function showTopic(page, name, view) {
     toast(`Deleted topic ${name}.`);
     go("topics");
   };
-  const produced = () => {
-    content.dispatchEvent(new Event("produced"));
+  const changed = () => {
+    content.dispatchEvent(new Event("changed"));
     page.refresh();
+  };
+  const clear = async () => {
+    await clearTopic(name).finally(changed);
+    toast(`Cleared topic ${name}.`);
   };
   const actions = [
     button("Delete",
       () => confirmDeletion("topic", name, "All its records will be deleted.", remove), "danger"),
+    button("Clear", () => confirmDeletion("topic", name,
+      "All its records will be deleted. Its settings and groups stay.", clear, "Clear"), "danger"),
     button("Edit settings", () => editSettings(topic, () => page.refresh())),
-    button("Produce record", () => produce(name, produced), "primary"),
+    button("Produce record", () => produce(name, changed), "primary"),
   ];
   actions.forEach((action) => (action.disabled = true));
   page.show({ title: name, parent: ["Topics", "topics"], actions },
@@ -90,6 +96,16 @@ function showTopic(page, name, view) {
       ...remoteStats(topic.partitions.map((partition) => partition.remote)));
     update(topic);
   });
+}
+
+/** Delete the records that each partition of topic `name` has now. */
+async function clearTopic(name) {
+  const { partitions: rows } = await get(path("topics", name));
+  const offline = rows.find((row) => row.committed == null);
+  if (offline) throw new Error(`Partition ${offline.partition} is offline. Nothing was deleted.`);
+  for (const { partition, committed } of rows.filter((row) => row.committed > row.start)) {
+    await send("POST", "admin/delete_records", { log: `${name}-${partition}`, offset: committed });
+  }
 }
 
 /** Sum up a tiered topic. The row of a partition without a leader is undefined. */

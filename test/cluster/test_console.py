@@ -190,7 +190,7 @@ class Console(unittest.TestCase):
         search(mode="key", key="order-201")
         expect([201])
         search(mode="text", text=": 23")
-        expect([*range(230, 240, 2), 23, *range(231, 240, 2)])
+        expect([23, *range(230, 240)])
         search(mode="offset", offset="117", partition="1")
         expect([235, 237, 239])
 
@@ -368,6 +368,87 @@ class Console(unittest.TestCase):
         self.wait_column(5, ['{"id":9007199254740993,"note":"<img src=x>"}'])
         browser.click("tbody tr", "9007199254740993")
         browser.wait_text("dialog h2 small", "decoded with schema 2")
+
+    def test_search_and_clear(self):
+        """a key is found as it is shown, a search also filters the live tail, and a topic is cleared"""
+        def produce(number, source):
+            api(self.node, "topics/visits/records", {"partition": number % 2, "key_schema": "latest", "records": [
+                {"key": json.dumps({"id": number, "site": "a b"}), "value": f"visit {number}", "headers": [{"key": "source", "value": source}]}]})
+
+        def search(numbers, **values):
+            browser.fill("main form", **values)
+            browser.click("button", "Search")
+            self.wait_column(5, [f"visit {number}" for number in numbers])
+
+        api(self.node, "topics", {"topic": "visits", "partition_count": 2})
+        self.addCleanup(self.cluster.type, "topic", "delete", "visits")
+        schema = json.dumps({"type": "record", "name": "Visit", "fields": [{"name": "id", "type": "long"}, {"name": "site", "type": "string"}]})
+        self.cluster.type("schema", "register", "--type=avro", "visits-key", "-", lines=schema).check_returncode()
+        produce(0, "web")
+        produce(1, "app=2")
+        api(self.node, "topics/visits/records", {"records": [{"key": "/wE=", "key_encoding": "base64", "value": "visit 2"}]})
+        browser = self.open("topics/visits")
+        self.wait_column(4, ["binaryff 01", '{"id":1,"site":"a b"}', '{"id":0,"site":"a b"}'])
+        search([1], mode="key", key=self.column(4)[1])
+        search([0], key='{ "id": 0, "site": "a b" }')
+        search([], key='{"id":0,"site":"ab"}')
+        search([2], key="ff 01")
+        search([0, 1], mode="header", header="source")
+        search([1], header="source=app=2")
+        browser.click("button", "Live tail")
+        browser.wait_text(".badge", "matches only")
+        produce(3, "web")
+        produce(5, "app=2")
+        self.wait_column(5, ["visit 5"])
+        self.capture("tail-filtered")
+        search([0, 3], header="source=web")
+        browser.click("button", "Clear")
+        self.capture("topic-clear")
+        self.submit(typed="visits")
+        browser.wait_text(".empty", "No records")
+        self.assertEqual(api(self.node, "topics/visits")["records"], 0)
+        self.open("topics")
+
+    def test_send_dead_letters_back(self):
+        """a share group with a dead-letter topic sends its failed records back"""
+        for topic in "jobs", "jobs-failed":
+            api(self.node, "topics", {"topic": topic, "partition_count": 1})
+            self.addCleanup(self.cluster.type, "topic", "delete", topic)
+        for words in "reset --share senders jobs", "config --set=errors.deadletterqueue.topic.name=jobs-failed senders":
+            self.cluster.type("group", *words.split()).check_returncode()
+        for group in "senders", "senders.redrive.jobs":
+            self.addCleanup(self.cluster.type, "group", "delete", group)
+        source = {"group": "senders", "topic": "jobs", "partition": "0", "offset": "0"}
+        api(self.node, "topics/jobs/records", {"value": "job"})
+        api(self.node, "topics/jobs-failed/records", {"headers": [{"key": f"__dlq.errors.{name}", "value": value} for name, value in source.items()]})
+        browser = self.open("groups/senders")
+        browser.wait_text("td", "jobs-failed")
+        browser.click("button", "Send dead letters back")
+        self.capture("redrive")
+        self.submit()
+        browser.wait_text(".toast", "Sent 1 record back to jobs.")
+        self.open("topics/jobs")
+        self.wait_column(5, ["job", "job"])
+        self.open("groups")
+
+    def test_phone(self):
+        """at a phone's width the menu is one line until it is opened, and no page scrolls sideways"""
+        def menu_height():
+            return self.browser.evaluate("document.querySelector('aside').offsetHeight")
+
+        self.browser.resize(375, 667)
+        self.addCleanup(self.browser.resize, 1440, 900)
+        for page, selector in ("overview", ".legend b"), ("nodes/1", ".legend b"), ("sql", ".catalog summary"), ("topics/orders", "td"):
+            browser = self.open(page)
+            browser.wait_text(selector)
+            self.capture(f"phone-{page.split('/')[0]}")
+            self.assertLess(menu_height(), 60)
+            self.assertTrue(browser.evaluate("document.documentElement.scrollWidth <= innerWidth"), page)
+        browser.click("button", "Menu")
+        self.capture("phone-menu")
+        browser.click("aside a", "Nodes")
+        browser.wait_text("td", "Node 3")
+        self.assertLess(menu_height(), 60)
 
     def test_transactions(self):
         """a transaction with a hostile id shows its partitions, and is aborted"""
