@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 admin_deps = [client_dep, config_dep, metadata_dep, quorum_dep, stats_dep, dep_cjson]
 admin_lib = static_library('admin',
+  'acl_rule.c',
   'describe.c',
   'format.c',
   'health/consumers.c',

@@ -5,83 +5,61 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "admin/acl_rule.h"
 #include "admin/format.h"
 #include "admin/users.h"
 #include "base/assert.h"
 #include "cli/commands.h"
 
-#define BIT(operation) (1U << (operation))
-
-/* The order of enum acl_resource. */
-enum { TOPICS, GROUPS, CLUSTER, TXN_IDS, SUBJECTS = ACL_SUBJECT - ACL_TOPIC, TYPE_COUNT };
-
 struct acl_options {
     const struct args_found *users;
-    struct args_list names[TYPE_COUNT]; /* For each type of resource. */
+    struct args_list names[ACL_RESOURCE_END]; /* For each type of resource. */
     struct args_list operation_names;
-    uint32_t operations[TYPE_COUNT]; /* For each type of resource, a set of BIT()s. */
-    const char *host;
+    struct acl_rule rule;
     bool is_cluster;
-    bool is_prefix;
-    bool is_deny;
-    bool is_producer;
-    bool is_consumer;
-};
-
-/* The ACLs that a command adds, removes or lists. */
-struct selection {
-    struct wire_access *acls;
-    uint32_t count; /* At most WIRE_ACCESS_ENTRIES_MAX. */
 };
 
 static enum pyr_err parse_operations(const struct args_list *list,
-                                     uint32_t *ret_set,
+                                     struct acl_rule *rule,
                                      struct pyr_error *reterr)
 {
     for (size_t index = 0; index < list->count; index++) {
         for (const char *at = list->texts[index]; *at; at += *at == ',') {
             char name[32];
-            size_t choice = 0;
             (void)snprintf(name, sizeof name, "%.*s", (int)strcspn(at, ","), at);
             at += strcspn(at, ",");
-            TRY(parse_choice(name, acl_operation_names + ACL_ALL, ACL_OPERATION_END - ACL_ALL,
-                             &choice, reterr));
-            *ret_set |= BIT(ACL_ALL + choice);
+            TRY(acl_rule_add_operation(rule, name, reterr));
         }
     }
     return PYR_OK;
 }
 
-/* Fill in options->operations for `acl add` or `acl remove`. */
-static enum pyr_err choose_operations(struct acl_options *options,
-                                      bool is_add,
-                                      struct pyr_error *reterr)
+/* Complete options->rule for `acl add` or `acl remove`. */
+static enum pyr_err complete_rule(struct acl_options *options,
+                                  bool is_add,
+                                  struct pyr_error *reterr)
 {
-    uint32_t *sets = options->operations;
-    uint32_t named = 0;
-    if (parse_operations(&options->operation_names, &named, reterr) != PYR_OK) {
+    struct acl_rule *rule = &options->rule;
+    if (parse_operations(&options->operation_names, rule, reterr) != PYR_OK) {
         err_wrap(reterr, "--operation");
         return PYR_ERR_INVALID;
     }
-    bool has_role = options->is_producer || options->is_consumer;
-    sets[TOPICS] = sets[GROUPS] = sets[CLUSTER] = sets[TXN_IDS] = sets[SUBJECTS] =
-        named || has_role || is_add ? named : UINT32_MAX;
-    sets[TOPICS] |= options->is_producer ? BIT(ACL_WRITE) | BIT(ACL_DESCRIBE) | BIT(ACL_CREATE) : 0;
-    sets[TOPICS] |= options->is_consumer ? BIT(ACL_READ) | BIT(ACL_DESCRIBE) : 0;
-    sets[TXN_IDS] |= options->is_producer ? BIT(ACL_WRITE) | BIT(ACL_DESCRIBE) : 0;
-    sets[GROUPS] |= options->is_consumer ? BIT(ACL_READ) : 0;
-    sets[SUBJECTS] |= options->is_producer ? BIT(ACL_WRITE) : 0;
-    sets[SUBJECTS] |= has_role ? BIT(ACL_READ) : 0;
+    bool has_role = rule->is_producer || rule->is_consumer;
+    if (!is_add && !has_role && rule->operations == 0) {
+        rule->operations = UINT32_MAX;
+    }
     size_t resources = 0;
-    for (size_t type = 0; type < TYPE_COUNT; type++) {
-        resources += options->names[type].count;
-        if (options->names[type].count > 0 && sets[type] == 0) {
+    for (enum acl_resource type = ACL_TOPIC; type < ACL_RESOURCE_END; type++) {
+        const struct args_list *names = &options->names[type];
+        rule->names[type] = (struct name_list){names->texts, names->count};
+        resources += names->count;
+        if (names->count > 0 && acl_rule_operations(rule, type) == 0) {
             return err_set(reterr, PYR_ERR_INVALID,
                            "no operation given for the %s; use --operation",
-                           acl_resource_names[ACL_TOPIC + type]);
+                           acl_resource_names[type]);
         }
     }
-    if (resources == 0 || (has_role && options->names[TOPICS].count == 0)) {
+    if (resources == 0 || (has_role && options->names[ACL_TOPIC].count == 0)) {
         return err_set(reterr, PYR_ERR_INVALID, "%s",
                        has_role ? "--producer and --consumer need --topic or --table"
                                 : "no resource given; use --topic, --table, --group, "
@@ -90,81 +68,25 @@ static enum pyr_err choose_operations(struct acl_options *options,
     return PYR_OK;
 }
 
-static bool is_stored(struct access_table table, const struct wire_access *acl)
-{
-    table = access_of_user(table, acl->user);
-    bool is_found = false;
-    for (uint32_t index = 0; index < table.count && !is_found; index++) {
-        const struct wire_access *at = &table.entries[index];
-        is_found = at->kind == ACCESS_ACL && at->type == acl->type && at->pattern == acl->pattern &&
-                   at->operation == acl->operation && at->permission == acl->permission &&
-                   bytes_equal(at->name, acl->name) && bytes_equal(at->host, acl->host);
-    }
-    return is_found;
-}
-
-/* Select @acl with each of the @operations. A deletion is selected only if @table has the ACL.
- * Return false if @selection is full. */
-static bool select_operations(struct wire_access acl,
-                              uint32_t operations,
-                              struct access_table table,
-                              struct selection *selection)
-{
-    for (acl.operation = ACL_ALL; acl.operation < ACL_OPERATION_END; acl.operation++) {
-        if (!(operations & BIT(acl.operation)) || (acl.is_deletion && !is_stored(table, &acl))) {
-            continue;
-        }
-        if (selection->count == WIRE_ACCESS_ENTRIES_MAX) {
-            return false;
-        }
-        selection->acls[selection->count++] = acl;
-    }
-    return true;
-}
-
-/* Call select_operations for each resource in @options. */
-static bool select_changes(const struct acl_options *options,
-                           struct access_table table,
-                           struct wire_access acl,
-                           struct selection *selection)
-{
-    bool has_space = true;
-    for (size_t type = 0; type < TYPE_COUNT; type++) {
-        acl.type = (uint8_t)(ACL_TOPIC + type);
-        acl.pattern = options->is_prefix && type != CLUSTER ? ACL_PREFIXED : ACL_LITERAL;
-        for (size_t index = 0; index < options->names[type].count && has_space; index++) {
-            acl.name = bytes_of_text(options->names[type].texts[index]);
-            has_space = select_operations(acl, options->operations[type], table, selection);
-        }
-    }
-    return has_space;
-}
-
 static enum pyr_err change_acls(struct client *client,
                                 const struct acl_options *options,
                                 struct access_table table,
                                 bool is_add,
-                                struct selection *selection,
+                                struct acl_list *selection,
                                 struct pyr_error *reterr)
 {
     for (size_t index = 0; index < options->users->operand_count; index++) {
-        const struct wire_access acl = {.is_deletion = !is_add,
-                                        .user = bytes_of_text(options->users->operands[index]),
-                                        .kind = ACCESS_ACL,
-                                        .permission = options->is_deny ? ACL_DENY : ACL_ALLOW,
-                                        .host = bytes_of_text(options->host)};
-        if (!select_changes(options, table, acl, selection)) {
-            return err_set(reterr, PYR_ERR_INVALID, "a cluster can have at most %d ACLs",
-                           WIRE_ACCESS_ENTRIES_MAX);
-        }
+        TRY(acl_rule_expand(&options->rule, options->users->operands[index], is_add ? NULL : &table,
+                            selection, reterr));
     }
     if (selection->count == 0) {
         return err_set(
             reterr, PYR_ERR_NOT_FOUND,
             "no ACL matches; --prefix, --deny and --host must match too (see pyralog acl list)");
     }
-    for (uint32_t index = 0; is_add && index < selection->count; index++) {
-        TRY(access_check_native(&selection->acls[index], reterr));
+    for (uint32_t index = 0; index < selection->count; index++) {
+        selection->acls[index].is_deletion = !is_add;
+        TRY(is_add ? access_check_native(&selection->acls[index], reterr) : PYR_OK);
     }
     return client_access_alter(client, selection->acls, selection->count, reterr);
 }
@@ -179,16 +101,16 @@ static bool is_listed(const struct acl_options *options, const struct wire_acces
     for (size_t index = 0; index < options->users->operand_count; index++) {
         has_user |= bytes_equal(acl->user, bytes_of_text(options->users->operands[index]));
     }
-    for (size_t type = 0; type < TYPE_COUNT; type++) {
+    for (enum acl_resource type = ACL_TOPIC; type < ACL_RESOURCE_END; type++) {
         for (size_t index = 0; index < options->names[type].count; index++, resources++) {
-            has_resource |= acl->type == ACL_TOPIC + type &&
+            has_resource |= acl->type == type &&
                             acl_covers(acl, bytes_of_text(options->names[type].texts[index]));
         }
     }
     return acl->kind == ACCESS_ACL && has_user && (has_resource || resources == 0);
 }
 
-static void print_changes(struct selection selection, const char *verb)
+static void print_changes(struct acl_list selection, const char *verb)
 {
     for (uint32_t index = 0; index < selection.count; index++) {
         char data[4 * WIRE_USER_BYTES_MAX];
@@ -206,15 +128,15 @@ static enum pyr_err acl_run(struct cli_session *session, struct pyr_error *reter
     bool is_list = session->command == &acl_list_command;
     options->users = &session->args;
     if (options->is_cluster) {
-        options->names[CLUSTER] = (struct args_list){{ACCESS_CLUSTER_NAME}, 1};
+        options->names[ACL_CLUSTER] = (struct args_list){{ACCESS_CLUSTER_NAME}, 1};
     }
     if (!is_list) {
-        TRY(choose_operations(options, is_add, reterr));
+        TRY(complete_rule(options, is_add, reterr));
     }
     TRY(cli_connect(session, reterr));
     TRY(users_read(session->client, &session->call, &table, reterr));
 
-    struct selection selection = {.acls = calloc(WIRE_ACCESS_ENTRIES_MAX, sizeof *selection.acls)};
+    struct acl_list selection = {.acls = calloc(WIRE_ACCESS_ENTRIES_MAX, sizeof *selection.acls)};
     ASSERT(selection.acls);
     enum pyr_err err = PYR_OK;
     for (uint32_t index = 0; is_list && index < table.count; index++) {
@@ -253,22 +175,23 @@ static const struct args_option acl_table[] = {
     {"producer", NULL, NULL,
      "write, describe and create the topics, use the transactional ids, and read and write the "
      "subjects",
-     ARGS_FLAG, FIELD(is_producer)},
+     ARGS_FLAG, FIELD(rule.is_producer)},
     {"consumer", NULL, NULL, "read and describe the topics, and read the groups and the subjects",
-     ARGS_FLAG, FIELD(is_consumer)},
+     ARGS_FLAG, FIELD(rule.is_consumer)},
     {"deny", NULL, NULL, "the ACLs deny the operations, instead of allowing them", ARGS_FLAG,
-     FIELD(is_deny)},
+     FIELD(rule.is_deny)},
     {"host", "IP", ACCESS_ANY, "the client address to which the ACLs apply", ARGS_TEXT,
-     FIELD(host)},
-    {"prefix", NULL, NULL, "the names of the resources are prefixes", ARGS_FLAG, FIELD(is_prefix)},
+     FIELD(rule.host)},
+    {"prefix", NULL, NULL, "the names of the resources are prefixes", ARGS_FLAG,
+     FIELD(rule.is_prefix)},
     {"topic", "NAME", NULL, "a topic or a table, or * for all; may be repeated", ARGS_LIST,
-     FIELD(names[TOPICS]), .aliases = {"table"}},
+     FIELD(names[ACL_TOPIC]), .aliases = {"table"}},
     {"group", "NAME", NULL, "a consumer group, or * for all; may be repeated", ARGS_LIST,
-     FIELD(names[GROUPS])},
+     FIELD(names[ACL_GROUP])},
     {"transactional-id", "ID", NULL, "a transactional id, or * for all; may be repeated", ARGS_LIST,
-     FIELD(names[TXN_IDS])},
+     FIELD(names[ACL_TRANSACTIONAL_ID])},
     {"subject", "NAME", NULL, "a subject of the schema registry, or * for all; may be repeated",
-     ARGS_LIST, FIELD(names[SUBJECTS])},
+     ARGS_LIST, FIELD(names[ACL_SUBJECT])},
     {"cluster", NULL, NULL, "the cluster itself", ARGS_FLAG, FIELD(is_cluster)},
     CONNECT_ROWS("print JSON"),
 };

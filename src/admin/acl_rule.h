@@ -1,0 +1,46 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The ACLs that a short rule stands for, such as "alice may produce to orders". The options of
+ * `pyralog acl add` are such a rule.
+ *
+ * Threads: pure functions.
+ */
+#pragma once
+
+#include "admin/engine.h"
+#include "security/access.h"
+
+struct acl_rule {
+    struct name_list names[ACL_RESOURCE_END]; /* For each type of resource. */
+    uint32_t operations;                      /* One bit for each enum acl_operation. */
+    const char *host;
+    bool is_prefix;
+    bool is_deny;
+    bool is_producer;
+    bool is_consumer;
+};
+
+/* The caller provides memory for WIRE_ACCESS_ENTRIES_MAX ACLs. */
+struct acl_list {
+    struct wire_access *acls;
+    uint32_t count;
+};
+
+/** Add the operation @name to @rule. PYR_ERR_INVALID: there is no such operation. */
+MUST_CHECK enum pyr_err acl_rule_add_operation(struct acl_rule *rule,
+                                               const char *name,
+                                               struct pyr_error *reterr);
+
+/** Return the operations that @rule covers on the resources of @type, as in its `operations`. */
+uint32_t acl_rule_operations(const struct acl_rule *rule, enum acl_resource type);
+
+/** Append the ACLs that @rule gives @user to @list. They point into both. If @stored is not NULL,
+ * append only those that it has. PYR_ERR_INVALID: @list is full. */
+MUST_CHECK enum pyr_err acl_rule_expand(const struct acl_rule *rule,
+                                        const char *user,
+                                        const struct access_table *stored,
+                                        struct acl_list *list,
+                                        struct pyr_error *reterr);
+
+/** Return whether @table has @acl. */
+bool acl_is_stored(struct access_table table, const struct wire_access *acl);
