@@ -363,6 +363,9 @@ struct topic_defaults cluster_config_topic_defaults(const struct cluster_config 
             defaults.numbers[topic_key(key)] = config->numbers[key];
         }
     }
+    if (defaults.numbers[TOPIC_CONFIG_MIN_IN_SYNC] == 0) { /* The node's way to leave it unset. */
+        defaults.is_set[TOPIC_CONFIG_MIN_IN_SYNC] = false;
+    }
     return defaults;
 }
 
@@ -444,9 +447,6 @@ static enum pyr_err apply_cluster_change(const struct metadata_image *meta,
     if (parse_into(config, key, setting, reterr) != PYR_OK) {
         err_wrap(reterr, "invalid %s", topic_config_text(change->name).text);
         return PYR_ERR_INVALID;
-    }
-    if (topic_key(key) == TOPIC_CONFIG_MAX_MESSAGE_BYTES) {
-        TRY(topic_config_check_batch_limit(config->numbers[key], reterr));
     }
     return controller_result_add(result, &record, reterr);
 }

@@ -187,6 +187,12 @@ int32_t topic_config_in_sync_min(const struct cluster_topic *topic, int32_t coun
     return least < count ? (int32_t)least : count;
 }
 
+uint32_t topic_batch_bytes_max(const struct cluster_topic *topic)
+{
+    int64_t wanted = topic_config_number(topic, TOPIC_CONFIG_MAX_MESSAGE_BYTES);
+    return (uint32_t)MIN(wanted, BATCH_BYTES_MAX);
+}
+
 bool topic_is_migrating(const struct cluster_topic *topic)
 {
     const char *source = topic_config_override(topic, TOPIC_CONFIG_MIGRATION_SOURCE);
@@ -520,16 +526,6 @@ static enum pyr_err derive_tiering(struct editor *editor, struct pyr_error *rete
                            : put_override(topic, TOPIC_CONFIG_TIER_PHASE, next.text, reterr);
 }
 
-enum pyr_err topic_config_check_batch_limit(int64_t bytes, struct pyr_error *reterr)
-{
-    if (bytes > BATCH_BYTES_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "max.message.bytes cannot be %lld: a batch has at most %d bytes (16 MiB)",
-                       (long long)bytes, (int)BATCH_BYTES_MAX);
-    }
-    return PYR_OK;
-}
-
 /* Check the rules that the range of a single setting cannot express. */
 static enum pyr_err check_settings(const struct cluster_topic *topic,
                                    const struct cluster_topic *before,
@@ -552,8 +548,6 @@ static enum pyr_err check_settings(const struct cluster_topic *topic,
                        "the partitioner of a table cannot change, because its keys would no "
                        "longer be found; export it and import it into a new table");
     }
-    TRY(topic_config_check_batch_limit(topic_config_number(topic, TOPIC_CONFIG_MAX_MESSAGE_BYTES),
-                                       reterr));
     if (!compress_is_built_in(codec)) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "compression codec %d (%s) is not built into this node; use lz4 or gzip",

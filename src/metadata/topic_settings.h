@@ -63,6 +63,9 @@ int32_t topic_config_quorum_min(const struct cluster_topic *topic);
 /** Like topic_config_quorum_min, for a partition with @count replicas. */
 int32_t topic_config_in_sync_min(const struct cluster_topic *topic, int32_t count);
 
+/** Return max.message.bytes of @topic, capped at the size that any batch can have. */
+uint32_t topic_batch_bytes_max(const struct cluster_topic *topic);
+
 /** Return whether @topic is a copy that only `pyralog migrate` may write. */
 bool topic_is_migrating(const struct cluster_topic *topic);
 
@@ -102,6 +105,3 @@ struct topic_edit {
 MUST_CHECK enum pyr_err topic_settings_change(struct cluster_topic *topic,
                                               const struct topic_edit *edit,
                                               struct pyr_error *reterr);
-
-/** Refuse @bytes as a new value of max.message.bytes if no batch can be that large. */
-MUST_CHECK enum pyr_err topic_config_check_batch_limit(int64_t bytes, struct pyr_error *reterr);

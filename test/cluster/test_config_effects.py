@@ -729,6 +729,31 @@ for each in ("min_compaction_lag_ms", "max_compaction_lag_ms", "delete_retention
 reaches_topic("min_cleanable_dirty_ratio", 0.77)
 
 
+def reaches_topic_config(name, setting, value):
+    """Register a probe for a default whose effect test_kafka_admin.py tests."""
+    @key(f"topics.defaults.{name}", value)
+    def probe(cluster):
+        begin(cluster)
+        return lambda: f"{setting}={value} " in cluster.type("topic", "describe", "--settings", "t").stdout
+
+
+reaches_topic_config("max_message_bytes", "max.message.bytes", 77777)
+reaches_topic_config("message_timestamp_type", "message.timestamp.type", "LogAppendTime")
+reaches_topic_config("min_insync_replicas", "min.insync.replicas", 2)
+
+
+def deployment_file(node):
+    path = node.directory / "deployment.json"
+    path.write_text('{"deployment": {"topics": [{"name": "declared"}]}}')
+    return str(path)
+
+
+@key("node.deployment_file", deployment_file)
+def declares_a_topic(cluster):
+    cluster.start()
+    return lambda: "declared" in cluster.type("topic", "list").stdout
+
+
 @key("topics.defaults.compression_type", "gzip", beside=SEGMENTS)
 def compresses(cluster):
     node = begin(cluster)

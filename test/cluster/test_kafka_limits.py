@@ -66,11 +66,12 @@ class Limits(unittest.TestCase):
         self.assertEqual(self.errors(0), [0])
 
     def test_setting(self):
-        """a max.message.bytes that no batch can reach is refused"""
-        for words in (("topic", "create", "other", "--config=max.message.bytes={}"), ("config", "set", "message.max.bytes={}"),
-                      ("topic", "alter", self.name, "--config=max.message.bytes={}")):
-            self.assertIn("at most 16777216", self.cluster.type(*(word.format(16 * MIB + 1) for word in words)).stderr)
-            self.assertEqual(self.cluster.type(*(word.format(16 * MIB) for word in words)).returncode, 0)
+        """a max.message.bytes that no batch can reach is accepted, and shown with the limit that applies"""
+        for words in (("topic", "create", "other", f"--config=max.message.bytes={50 * MIB}"), ("config", "set", f"message.max.bytes={50 * MIB}"),
+                      ("topic", "alter", self.name, f"--config=max.message.bytes={50 * MIB}")):
+            self.assertEqual(self.cluster.type(*words).returncode, 0)
+        self.assertIn(f"max.message.bytes={50 * MIB} (acts as {16 * MIB})", self.cluster.type("topic", "describe", self.name).stdout)
+        self.assertEqual([self.errors(size) for size in (0, 16 * MIB, 17 * MIB)], [[0], [CORRUPT], [TOO_LARGE]])
 
     def test_end_offset(self):
         """with one replica, the end offset includes every record that acks=1 has acknowledged"""

@@ -231,16 +231,11 @@ static enum pyr_err create_plain(const struct restore *restore,
 /* Convert the settings from @item on into @changes, and return their number. */
 static uint32_t changes_of(const cJSON *item, struct wire_config_change changes[CONFIGS_MAX])
 {
-    const struct topic_config_info *limit = topic_config_info(TOPIC_CONFIG_MAX_MESSAGE_BYTES);
     uint32_t count = 0;
 
     for (; item && count < CONFIGS_MAX; item = item->next) {
         if (item->string && cJSON_IsString(item)) {
-            /* Earlier versions accepted a limit that no batch can reach. */
-            bool is_too_high = strcmp(item->string, limit->name) == 0 &&
-                               strtoll(item->valuestring, NULL, 10) > BATCH_BYTES_MAX;
-            changes[count++] =
-                topic_config_pair(item->string, is_too_high ? limit->standard : item->valuestring);
+            changes[count++] = topic_config_pair(item->string, item->valuestring);
         }
     }
     return count;

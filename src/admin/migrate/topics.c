@@ -192,16 +192,16 @@ static void read_setting(struct migration *migration,
     if (!value || !is_copied(key, origin)) {
         return;
     }
-    if (topic_config_parse(key, value, &number, NULL) != PYR_OK ||
-        (key == TOPIC_CONFIG_MAX_MESSAGE_BYTES && number > (int64_t)BATCH_BYTES_MAX)) {
-        migrate_warn(migration, "%s: %s=%s is out of range here, so the default applies%s", topic,
-                     name, value,
-                     key == TOPIC_CONFIG_MAX_MESSAGE_BYTES
-                         ? "; a record above 16 MiB cannot be copied"
-                         : "");
-    } else {
-        settings->values[key] = value;
+    if (topic_config_parse(key, value, &number, NULL) != PYR_OK) {
+        migrate_warn(migration, "%s: %s=%s is out of range here, so the default applies", topic,
+                     name, value);
+        return;
     }
+    if (key == TOPIC_CONFIG_MAX_MESSAGE_BYTES && number > (int64_t)BATCH_BYTES_MAX) {
+        migrate_warn(migration, "%s: %s=%s, but a record above 16 MiB cannot be copied", topic,
+                     name, value);
+    }
+    settings->values[key] = value;
 }
 
 /* Add the settings in which the copy differs from @resource to @change, and return their hash. */

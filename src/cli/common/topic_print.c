@@ -92,6 +92,9 @@ static void put_setting(const char *prefix, const struct wire_topic *topic, enum
     struct strbuf value = strbuf_of(buffer, sizeof buffer);
 
     strbuf_put_printable(&value, bytes_of_text(setting.value.text));
+    if (key == TOPIC_CONFIG_MAX_MESSAGE_BYTES && topic_number_of(topic, key) > BATCH_BYTES_MAX) {
+        strbuf_format(&value, " (acts as %d)", (int)BATCH_BYTES_MAX);
+    }
     (void)printf("%s%s=%s%s%s\n", prefix, topic_config_info(key)->name, buffer,
                  setting.is_set ? "" : " (default)", setting.has_effect ? "" : " (no effect)");
 }

@@ -255,7 +255,7 @@ static void fill_start_msg(const struct metadata_manager *manager,
         .retention_ms = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_RETENTION_MS),
         .retention_bytes = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_RETENTION_BYTES)};
     msg->limits = (struct produce_limits){
-        .batch_bytes_max = (uint32_t)topic_config_number(topic, TOPIC_CONFIG_MAX_MESSAGE_BYTES),
+        .batch_bytes_max = topic_batch_bytes_max(topic),
         .decompressed_bytes_max =
             (uint32_t)topic_config_number(topic, TOPIC_CONFIG_DECOMPRESSED_BYTES),
         .in_sync_min = topic_config_in_sync_min(topic, partition->replica_count),

@@ -314,7 +314,7 @@ static enum task_result choose_target(struct task *task)
         return fail_write(write, PYR_ERR_INVALID, fault);
     }
     write->target = target->partitions[write->partition % target->topic.partition_count].log;
-    write->bytes_max = (size_t)topic_config_number(&target->topic, TOPIC_CONFIG_MAX_MESSAGE_BYTES);
+    write->bytes_max = topic_batch_bytes_max(&target->topic);
     write->account = share->state.account;
     write->now_ms = io_now_wall_ms(task->broker->io);
     memcpy(write->group, share->group, sizeof write->group);

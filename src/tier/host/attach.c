@@ -110,9 +110,7 @@ static bool is_saved(const struct cluster_topic *topic, enum topic_config key, c
         return true; /* The defaults of the new cluster must not delete records. */
     }
     if (info->is_internal || info->group >= TOPIC_CONFIG_GROUP_TABLE ||
-        key == TOPIC_CONFIG_MIGRATION_SOURCE ||
-        (key == TOPIC_CONFIG_MAX_MESSAGE_BYTES &&
-         topic_config_number(topic, key) > BATCH_BYTES_MAX)) {
+        key == TOPIC_CONFIG_MIGRATION_SOURCE) {
         return false;
     }
     return topic_config_override(topic, key) || topic_config_has_configured_default(topic, key) ||
