@@ -404,8 +404,8 @@ enum pyr_err links_check_addresses(const struct client *client, struct pyr_error
         return PYR_OK; /* client->last_error has the reason. */
     }
     return err_set(reterr, PYR_ERR_IO,
-                   "'%s' closed the connection during the handshake; check that this is a node's "
-                   "client port (default %d), not its peer or HTTP port",
+                   "'%s' closed the connection during the handshake; use the node's port for "
+                   "native clients (default %d), not its Kafka port (9092), HTTP port or peer port",
                    wrong->address, PORT_CLIENTS);
 }
 

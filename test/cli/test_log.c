@@ -576,6 +576,7 @@ TEST(help, matches_golden_files)
         "pyralog cluster upgrade",
         "pyralog cluster rebalance",
         "pyralog cluster remove",
+        "pyralog cluster ready",
         "pyralog cluster check",
         "pyralog cluster transfer",
         "pyralog cluster elect",
