@@ -16,6 +16,6 @@ WORKDIR /var/lib/pyralog
 VOLUME /var/lib/pyralog
 # Kafka clients, native clients and HTTP.
 EXPOSE 9092 9192 9194
-HEALTHCHECK --interval=5s --timeout=5s --start-period=5m CMD ["pyralog", "topic", "list", "--timeout=3s"]
+HEALTHCHECK --interval=5s --timeout=5s --start-period=5m CMD ["pyralog", "cluster", "ready", "--timeout=3s"]
 ENTRYPOINT ["pyralog"]
 CMD ["serve", "--config=/etc/pyralog/node.json", "--kafka-variables"]

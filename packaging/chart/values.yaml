@@ -32,6 +32,13 @@ settings:
   # Without a CPU limit, the default would follow the cores of the host.
   storage: {shards: 1}
 
+# Topics, tables, users, ACLs and schemas that exist before a pod is ready; see docs/guides/deployment.md. For example:
+#   topics: [{name: orders, partition_count: 3}]
+#   users: [{name: shop, password_file: shop.password}]
+deployment: {}
+# A secret with the files that the deployment names, such as shop.password.
+deploymentSecret: ""
+
 # Lets Kafka clients outside Kubernetes connect. A client must be able to choose its node, so each node gets a service.
 outside:
   enabled: false

@@ -10,6 +10,7 @@
 #include "base/assert.h"
 #include "cli/commands.h"
 #include "cli/common/config_args.h"
+#include "cli/deployer.h"
 #include "config/docgen.h"
 #include "io/io.h"
 #include "objstore/objstore.h"
@@ -47,6 +48,13 @@ static enum pyr_err run_config_check(struct cli_session *session, struct pyr_err
     if (err != PYR_OK) {
         settings_free(settings);
         err_wrap(reterr, "storage.remote");
+        return err;
+    }
+    struct deployment *deployment = NULL;
+    err = deployer_load(session->command, settings, false, &deployment, reterr);
+    deployment_free(deployment);
+    if (err != PYR_OK) {
+        settings_free(settings);
         return err;
     }
     (void)printf("configuration is valid: node %d of a cluster of %zu, data in '%s';\n",

@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-cli_deps = [cli_common_dep, attach_dep, backup_dep, inspect_dep, migrate_dep, rebalance_dep, setup_dep, schema_parse_dep]
+cli_deps = [cli_common_dep, attach_dep, backup_dep, deploy_dep, inspect_dep, migrate_dep, rebalance_dep, setup_dep, schema_parse_dep]
 cli_lib = static_library('cli',
   'commands.c',
   'complete.c',
   'config.c',
+  'deployer.c',
   'dev.c',
   'http_worker.c',
   'serve.c',
@@ -15,6 +16,7 @@ cli_lib = static_library('cli',
   'cluster/check.c',
   'cluster/force_elect.c',
   'cluster/init.c',
+  'cluster/ready.c',
   'cluster/reassignments.c',
   'cluster/add.c',
   'cluster/admin.c',

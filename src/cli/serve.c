@@ -3,8 +3,9 @@
  * `pyralog serve`: runs one node and handles process-wide concerns.
  *
  * Startup blocks signals, loads the configuration, raises resource limits, opens the log file,
- * starts the node and notifies systemd. SIGHUP reopens the log file, and reloads the log level and
- * the TLS files. SIGTERM or SIGINT starts a clean shutdown; a second signal exits immediately.
+ * starts the node, applies its deployment and notifies systemd. SIGHUP reopens the log file, and
+ * reloads the log level and the TLS files. SIGTERM or SIGINT starts a clean shutdown; a second
+ * signal exits immediately.
  *
  * If the node fails, the process exits without a clean shutdown, because further writes could make
  * bad state look valid. The next start recovers from disk.
@@ -16,6 +17,7 @@
 #include "cli/commands.h"
 #include "cli/common/config_args.h"
 #include "cli/common/interrupt.h"
+#include "cli/deployer.h"
 #include "config/validate.h"
 #include "server/sd_notify.h"
 #include "server/server.h"
@@ -43,6 +45,7 @@ struct serving {
     struct settings *settings;
     struct io *io; /* Used by the logger. */
     struct logger *logger;
+    struct deployer deployer;
     _Atomic bool has_failed;
     bool is_start_canceled;
 };
@@ -165,8 +168,9 @@ static bool run(struct serving *serving, struct server *server)
 static bool stop(struct serving *serving, struct server *server)
 {
     struct force_exit second;
-    notify_service_manager(serving, "STOPPING=1");
     force_exit_arm(&second, &serving->signals, "pyralog: serve: stopped immediately\n");
+    deployer_stop(&serving->deployer);
+    notify_service_manager(serving, "STOPPING=1");
     bool is_stopped = server_stop(server);
     force_exit_disarm(&second);
     return is_stopped;
@@ -199,12 +203,39 @@ static bool pause_startup(void *ctx)
     return !serving->is_start_canceled;
 }
 
+static void notify_ready(void *ctx)
+{
+    notify_service_manager(ctx, "READY=1");
+}
+
+/* Notify the service manager, but first try to apply the deployment if there is one. */
+static enum pyr_err become_ready(struct serving *serving,
+                                 struct server *server,
+                                 struct pyr_error *reterr)
+{
+    struct deployer *deployer = &serving->deployer;
+
+    if (!deployer->deployment) {
+        notify_ready(serving);
+        return PYR_OK;
+    }
+    deployer->config = &serving->settings->loaded.config.node;
+    deployer->logger = serving->logger;
+    deployer->on_first_attempt = notify_ready;
+    deployer->ctx = serving;
+    return deployer_start(deployer, server, reterr);
+}
+
 /* Start the node, run and stop it. */
 static enum pyr_err serve(struct serving *serving, struct pyr_error *reterr)
 {
     struct server *server = NULL;
     struct host host = host_detect("");
     host.files_max = host_raise_files();
+    TRY(deployer_load(serving->session->command, serving->settings,
+                      serving->options->has_kafka_variables, &serving->deployer.deployment,
+                      reterr));
+    serving->deployer.is_deploying = serving->deployer.deployment != NULL;
     TRY(signals_open(&serving->signals, reterr));
     TRY(log_open(serving, reterr));
     warn_if_insecure(serving);
@@ -212,6 +243,7 @@ static enum pyr_err serve(struct serving *serving, struct pyr_error *reterr)
     const struct server_options options = {.config = &serving->settings->loaded.config,
                                            .logger = serving->logger,
                                            .host = host,
+                                           .is_deploying = &serving->deployer.is_deploying,
                                            .ctx = serving,
                                            .failed = node_failed,
                                            .pause = pause_startup};
@@ -226,9 +258,10 @@ static enum pyr_err serve(struct serving *serving, struct pyr_error *reterr)
     }
     TRY(err);
     warn_of_file_system(serving);
-    notify_service_manager(serving, "READY=1");
-    if (run(serving, server) && stop(serving, server)) {
-        return PYR_OK;
+    err = become_ready(serving, server, reterr);
+    bool is_intact = err != PYR_OK || run(serving, server);
+    if (is_intact && stop(serving, server)) {
+        return err;
     }
     logger_close(serving->logger); /* Flush the last log lines, which explain the failure. */
     _exit(1);
@@ -242,6 +275,7 @@ static enum pyr_err serve_run(struct cli_session *session, struct pyr_error *ret
                               .signals = {.signals = -1, .wake = -1}};
     TRY(config_args_load(session->command, config_args_of(options), &serving.settings, reterr));
     enum pyr_err err = serve(&serving, reterr);
+    deployer_stop(&serving.deployer);
     logger_close(serving.logger);
     io_destroy(serving.io);
     signals_close(&serving.signals);

@@ -32,10 +32,10 @@
 #define SCRUB_BYTES_PER_S_MAX     ((uint64_t)(1024 * GIB))
 #define SCRUB_INTERVAL_MS_DEFAULT UINT64_C(604800000)
 
-/* Limits on a configuration file: size, JSON values, nesting depth and digits per number. All are
- * far above real needs. */
+/* Limits on a configuration file: size, JSON values, nesting depth and digits per number. They
+ * leave space for a deployment of several hundred topics. */
 #define CONFIG_FILE_BYTES_MAX   ((size_t)(64 * KIB))
-#define CONFIG_VALUES_MAX       1024
+#define CONFIG_VALUES_MAX       4096
 #define CONFIG_DEPTH_MAX        8
 #define CONFIG_NUMBER_BYTES_MAX 32
 

@@ -5,6 +5,7 @@
 #include "base/json.h"
 #include "config/listeners.h"
 #include "config/override.h"
+#include "config/read.h"
 #include "config/value.h"
 
 static const char *const scope_names[] = {"node", "shard", "topic"};
@@ -214,6 +215,10 @@ void config_put_schema(const struct config_table *table, struct strbuf *text)
             put_aliases(table, key->path, &json);
         }
     }
+    json_end_to(&json, 2);
+    begin_type(&json, CONFIG_DEPLOYMENT, "object");
+    json_put_text(&json, "description",
+                  "Topics, tables, users, ACLs and schemas; see docs/guides/deployment.md.");
     json_finish(&json);
 }
 

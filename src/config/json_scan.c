@@ -312,7 +312,7 @@ static bool scan_value(struct scanner *scanner)
         return fail_expected(scanner, "a value");
     }
     if (out->token_count == CONFIG_VALUES_MAX) {
-        return syntax_error(scanner, scanner->at, "the file has too many values (maximum 1024)");
+        return syntax_error(scanner, scanner->at, "the file has too many values (maximum 4096)");
     }
     struct config_token *token = &out->tokens[out->token_count];
     *token = (struct config_token){.key = scanner->key_position,
@@ -442,7 +442,7 @@ bool config_scan(struct bytes input,
                  struct strbuf *ret_problem)
 {
     ASSERT_STATIC(CONFIG_FILE_BYTES_MAX == 65536, "update the number in the error message");
-    ASSERT_STATIC(CONFIG_VALUES_MAX == 1024, "update the number in the error message");
+    ASSERT_STATIC(CONFIG_VALUES_MAX == 4096, "update the number in the error message");
     ASSERT_STATIC(CONFIG_DEPTH_MAX == 8, "update the number in the error message");
     ASSERT_STATIC(CONFIG_NUMBER_BYTES_MAX == 32, "update the number in the error message");
     ASSERT(ret_problem->count == 0);

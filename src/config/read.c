@@ -225,7 +225,7 @@ static void parse_member(struct reader *reader, const struct level *level, const
             return;
         }
         report_invalid_value(reader, token, NULL);
-    } else {
+    } else if (strcmp(reader->path.data, CONFIG_DEPLOYMENT) != 0) {
         report_unknown_key(reader, token);
     }
     reader->token = token->end;

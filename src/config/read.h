@@ -16,6 +16,9 @@
 #include "config/json_scan.h"
 #include "config/keys.h"
 
+/* The section that declares topics, users and so on. It has no keys; src/admin/deploy reads it. */
+#define CONFIG_DEPLOYMENT "deployment"
+
 /** Parse @input, the contents of @file_name, into @target, and add any errors to @problems. */
 MUST_CHECK enum pyr_err config_read(struct config_target *target,
                                     const char *file_name,

@@ -349,8 +349,9 @@ static bool apply_setting(struct translation *translation, const char *name, con
 
 static bool is_listed(const char *name)
 {
-    bool is_found = false;
+    bool is_found = strcmp(name, "KAFKA_CREATE_TOPICS") == 0; /* See admin/deploy/deployment.h. */
 
+    is_found |= strcmp(name, "KAFKA_CREATE_TOPICS_SEPARATOR") == 0;
     for (size_t index = 0; index < COUNT_OF(network_names); index++) {
         is_found |= strcmp(name, network_names[index]) == 0;
     }

@@ -12,14 +12,8 @@
 #include "metadata/cluster_config.h"
 #include "server/kafka_variables.h"
 
-/* Scratch memory for reading the file. */
-struct reading {
-    struct config_scan scan;
-    uint8_t bytes[CONFIG_FILE_BYTES_MAX + 1]; /* One extra byte detects an oversized file. */
-};
-
 static enum pyr_err file_parse(struct settings *settings,
-                               struct reading *reading,
+                               struct config_scan *scan,
                                struct pyr_error *reterr)
 {
     FILE *file = fopen(settings->file_name, "re");
@@ -27,13 +21,13 @@ static enum pyr_err file_parse(struct settings *settings,
         return err_set_errno(reterr, errno, "open the configuration '%s'", settings->file_name);
     }
     errno = 0;
-    size_t count = fread(reading->bytes, 1, sizeof reading->bytes, file);
+    settings->file_bytes = fread(settings->file_text, 1, sizeof settings->file_text, file);
     int error = ferror(file) ? errno : 0;
     (void)fclose(file); /* Read-only, so errors do not matter. */
     TRY(err_check_errno(reterr, error, "read the configuration '%s'", settings->file_name));
     return config_read(&settings->target, settings->file_name,
-                       (struct bytes){reading->bytes, count}, &reading->scan, &settings->problems,
-                       reterr);
+                       (struct bytes){settings->file_text, settings->file_bytes}, scan,
+                       &settings->problems, reterr);
 }
 
 static enum pyr_err file_load(const struct settings_sources *sources,
@@ -49,12 +43,12 @@ static enum pyr_err file_load(const struct settings_sources *sources,
         return err_set(reterr, PYR_ERR_NOT_FOUND, "invalid configuration file path '%s'",
                        sources->file);
     }
-    struct reading *reading = calloc(1, sizeof *reading);
-    if (!reading) {
+    struct config_scan *scan = calloc(1, sizeof *scan);
+    if (!scan) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory loading the configuration");
     }
-    enum pyr_err err = file_parse(settings, reading, reterr);
-    free(reading);
+    enum pyr_err err = file_parse(settings, scan, reterr);
+    free(scan);
     return err;
 }
 

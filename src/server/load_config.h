@@ -24,6 +24,8 @@ struct settings {
     struct config_target target;
     struct config_problems problems;
     char file_name[PATH_BYTES_MAX];
+    uint8_t file_text[CONFIG_FILE_BYTES_MAX + 1]; /* One extra byte detects an oversized file. */
+    size_t file_bytes;
     char ignored_variables[2048]; /* The KAFKA_* variables that have no effect. */
 };
 

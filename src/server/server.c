@@ -164,6 +164,15 @@ static void peers_fill(struct server *server, struct stats_node *info)
     }
 }
 
+static const char *unready_reason(const struct server *server)
+{
+    if (atomic_load(&server->is_stopping)) {
+        return "the node is stopping";
+    }
+    bool is_deploying = server->options.is_deploying && *server->options.is_deploying;
+    return is_deploying ? "the node has not applied its deployment yet; its log says why" : "";
+}
+
 static void get_info(void *ctx, struct stats_node *ret_info)
 {
     struct server *server = ctx;
@@ -176,7 +185,7 @@ static void get_info(void *ctx, struct stats_node *ret_info)
     ret_info->client_address = server->node.client_address;
     ret_info->uptime_ns = io_now_mono_ns(server->io) - server->start_ns;
     ret_info->time_ms = io_now_wall_ms(server->io);
-    ret_info->unready_reason = atomic_load(&server->is_stopping) ? "the node is stopping" : "";
+    ret_info->unready_reason = unready_reason(server);
     ret_info->profiling_hz = pyr_profile_hz(server->profiler.continuous);
     ret_info->clients = clients.connections;
     ret_info->throttled_ns = server->access.control.throttled_ns;
@@ -373,6 +382,7 @@ static void node_fill(struct server *server)
         .http_address = server->http_advertised,
         .peer_address = config->peer_address,
         .rack = config->rack,
+        .is_deploying = server->options.is_deploying,
         .config = cluster_config_of_node(server->options.config),
         .configuration = config,
         .seeds = server->seeds,
@@ -963,6 +973,14 @@ void server_reload(struct server *server)
 void server_poll_certificates(struct server *server)
 {
     certificates_reload(&server->certificates, server->options.logger, false);
+}
+
+enum pyr_err server_open_client(const struct server *server,
+                                const struct client_login *login,
+                                struct pyr_client **ret_client,
+                                struct pyr_error *reterr)
+{
+    return http_api_open_client(&server->api, login, ret_client, reterr);
 }
 
 const char *server_client_address(const struct server *server)

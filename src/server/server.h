@@ -16,6 +16,8 @@
 #include "server/logger.h"
 #include "server/resources.h"
 
+struct client_login;
+struct pyr_client;
 struct server;
 
 struct server_options {
@@ -23,7 +25,9 @@ struct server_options {
     struct logger *logger;       /* Must outlive the server. */
     struct host host;            /* Resources that the node may use. */
     bool shares_process;         /* Other nodes run in this process and use the same `host`. */
-    void *ctx;                   /* Passed to the callbacks. */
+    /* While this is true, the node is not ready, and creates no topic on first use. May be NULL. */
+    const _Atomic bool *is_deploying;
+    void *ctx; /* Passed to the callbacks. */
     /** Called from any thread after a fatal error has been logged. */
     void (*failed)(void *ctx);
     /** Called while the start waits for the clock to be set. Sleeps for a moment, and returns false
@@ -46,6 +50,13 @@ void server_reload(struct server *server);
 
 /** Load the TLS files again if they have changed. Call this every few seconds. */
 void server_poll_certificates(struct server *server);
+
+/** Open a client of @server that logs in with @login. The caller must close it before server_stop.
+ * Thread-safe. */
+MUST_CHECK enum pyr_err server_open_client(const struct server *server,
+                                           const struct client_login *login,
+                                           struct pyr_client **ret_client,
+                                           struct pyr_error *reterr);
 
 /** Return the bound client address, valid as long as @server. */
 const char *server_client_address(const struct server *server);

@@ -16,6 +16,7 @@ modules = {
   'config_effects': [],
   'connect': [],
   'data_loss': [],
+  'deployment': [],
   'diagnostics': ['Diagnostics.test_top'],
   'disk_budget': [],
   'disk_errors': [],

@@ -43,14 +43,15 @@ class Chart(EngineCase):
     # -- The kubelet --
 
     def project(self, pod, volume):
-        """Write the secrets of the projected @volume, with the owner and mode that the kubelet gives them, and return their directory."""
+        """Write the files of the projected @volume, with the owner and mode that the kubelet gives them, and return their directory."""
         directory = self.directory / pod["metadata"]["uid"] / volume["name"]
         for source in volume["projected"]["sources"]:
-            data = self.get("secret", source["secret"]["name"])["data"]
-            for item in source["secret"]["items"]:
+            ((kind, reference),) = source.items()
+            data = self.get(kind.lower(), reference["name"])["data"]
+            for item in reference.get("items", [{"key": key, "path": key} for key in data]):
                 path = directory / item["path"]
                 path.parent.mkdir(parents=True, exist_ok=True)
-                path.write_bytes(base64.b64decode(data[item["key"]]))
+                path.write_bytes(base64.b64decode(data[item["key"]]) if kind == "secret" else data[item["key"]].encode())
                 os.chown(path, 0, pod["spec"]["securityContext"]["fsGroup"])
                 path.chmod(volume["projected"]["defaultMode"])
         return directory
@@ -162,6 +163,21 @@ class Chart(EngineCase):
         for setting in ("replicaCount=1", "storage.size=20GB", "image.pullSecrets={login}", "outside.enabled=true,outside.host=one.example"):
             with self.assertRaisesRegex(AssertionError, r"specifications of the schema|must contain %n"):
                 self.tool("helm", "template", "log", self.chart, "--set=image.repository=localhost/pyralog", f"--set={setting}")
+
+    def test_deployment(self):
+        """chart: declared topics and users exist when the pod is ready, and an upgrade adds to them"""
+        self.tool("kubectl", "create", "secret", "generic", "passwords", "--from-literal=shop.password=a long password")
+        settings = ["replicas=1", "security.enabled=false", "deploymentSecret=passwords", "deployment.topics[0].name=orders",
+                    r"deployment.topics[0].configs.retention\.ms=86400000", "deployment.users[0].name=shop",
+                    "deployment.users[0].password_file=shop.password"]
+        node = "log-1.log.shop.svc"
+        self.helm(*settings)
+        wait_for("a ready node", self.sync_pods, 120)
+        self.assertEqual(json.loads(self.pyralog(node, "topic", "describe", "orders", "--json"))["retention_ms"], 86400000)
+        self.assertIn("shop", self.pyralog(node, "user", "list"))
+        self.helm(*settings, "deployment.tables[0].name=customers")
+        wait_for("the end of the update", self.sync_pods, 120)
+        self.pyralog(node, "kv", "put", "customers", "alice", "1")
 
     def test_growth(self):
         """chart: one node without logins starts with no further step, and a second one can be added"""

@@ -69,6 +69,7 @@ MAY_INCLUDE = {
     "admin": _LOG + ["transport", "metadata", "client"],
     "admin/attach": _ADMIN + ["tier"],
     "admin/backup": _ADMIN + ["admin/import", "schema/codec"],
+    "admin/deploy": _ADMIN + ["schema/parse", *_DECODING],
     "admin/import": _ADMIN + _DECODING,
     "admin/inspect": _ADMIN + ["node"],
     "admin/migrate": _ADMIN + ["protocol", "admin/import", *_DECODING],

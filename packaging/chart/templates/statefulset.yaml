@@ -20,6 +20,10 @@ spec:
   template:
     metadata:
       labels: {{- include "pyralog.labels" . | nindent 8 }}
+      {{- if .Values.deployment }}
+      # A node reads its deployment when it starts, so a change must replace the pods.
+      annotations: {checksum/deployment: {{ toJson .Values.deployment | sha256sum | quote }}}
+      {{- end }}
     spec:
       automountServiceAccountToken: false
       # The variables of a service named pyralog-log, for example, would be read as configuration keys.
@@ -66,6 +70,9 @@ spec:
             {{- $listener := dict "name" "outside" "address" "0.0.0.0:9094" "advertised_address" (printf "%s:%d" $outside (int .Values.outside.port)) }}
             - {{ printf "--set=network.kafka_listeners=%s" (toJson (list $listener)) | quote }}
             {{- end }}
+            {{- if .Values.deployment }}
+            - --set=node.deployment_file=/etc/pyralog-deployment/deployment.json
+            {{- end }}
             {{- include "pyralog.settings" (dict "prefix" "" "section" .Values.settings) | trim | nindent 12 }}
           env:
             - name: NODE
@@ -99,14 +106,27 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/pyralog}
+            {{- if .Values.deployment }}
+            - {name: deployment, mountPath: /etc/pyralog-deployment, readOnly: true}
+            {{- end }}
             {{- if $secure }}
             # All pods have the same volumes, but a node sees only its own files.
             - {name: secrets, mountPath: /etc/pyralog, subPathExpr: node$(NODE), readOnly: true}
             # Kubernetes never updates a subpath, so the certificates, which are public, have their own volume.
             - {name: certificates, mountPath: /etc/pyralog-certificates, readOnly: true}
             {{- end }}
-      {{- if $secure }}
       volumes:
+      {{- if .Values.deployment }}
+        - name: deployment
+          projected:
+            defaultMode: 0440
+            sources:
+              - configMap: {name: {{ .Release.Name }}-deployment}
+              {{- with .Values.deploymentSecret }}
+              - secret: {name: {{ . }}}
+              {{- end }}
+      {{- end }}
+      {{- if $secure }}
         - name: certificates
           projected:
             sources:

@@ -7,10 +7,9 @@
 
 #include "server/resources.h"
 
-/* Print all of @problems but the last, and return that one. */
-static enum pyr_err report_problems(const struct args_command *command,
-                                    const struct config_problems *problems,
-                                    struct pyr_error *reterr)
+enum pyr_err config_args_report(const struct args_command *command,
+                                const struct config_problems *problems,
+                                struct pyr_error *reterr)
 {
     size_t kept = config_problems_stored(problems);
     for (size_t index = 0; index < kept; index++) {
@@ -40,7 +39,7 @@ enum pyr_err config_args_load(const struct args_command *command,
         return PYR_OK;
     }
     if (settings) {
-        err = report_problems(command, &settings->problems, reterr);
+        err = config_args_report(command, &settings->problems, reterr);
     }
     settings_free(settings);
     return err;

@@ -25,5 +25,10 @@ MUST_CHECK enum pyr_err config_args_load(const struct args_command *command,
                                          struct settings **ret_settings,
                                          struct pyr_error *reterr);
 
+/** Print all of @problems but the last, and return that one. There must be at least one. */
+MUST_CHECK enum pyr_err config_args_report(const struct args_command *command,
+                                           const struct config_problems *problems,
+                                           struct pyr_error *reterr);
+
 /** Print what an acknowledgement guarantees under @config. Warnings about @config go to stderr. */
 void config_args_describe(const struct config *config);

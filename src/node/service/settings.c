@@ -18,7 +18,11 @@ struct cluster_topic service_default_topic(struct broker_shard *broker)
 int64_t service_setting(struct broker_shard *broker, enum cluster_config_key key)
 {
     int64_t own = broker->node->config.numbers[key];
+    const _Atomic bool *is_deploying = broker->node->is_deploying;
 
+    if (key == CLUSTER_CONFIG_AUTO_CREATE && is_deploying && *is_deploying) {
+        return 0;
+    }
     if (key >= CLUSTER_CONFIG_TOPIC) {
         const struct cluster_topic topic = service_default_topic(broker);
         own = topic_config_number(&topic, (enum topic_config)(key - CLUSTER_CONFIG_TOPIC));

@@ -136,6 +136,8 @@ struct broker_node {
     uint64_t (*anonymous_bytes)(void);   /* Measures the process's memory; may be NULL. */
 
     struct schema_compiler *_Atomic schema_compiler; /* NULL until the HTTP server starts. */
+    /* The declared topics may not exist yet, so Kafka clients must not create them by accident. */
+    const _Atomic bool *is_deploying; /* May be NULL. */
 
     /* Advertised to peers. */
     const char *cluster_name;

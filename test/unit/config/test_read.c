@@ -226,7 +226,7 @@ TEST(config_read, enforces_its_limits)
     text[end - 2] = ',';
     text[end] = ']';
     config_case_read_bytes(&one, (struct bytes){(const uint8_t *)text, end + 1});
-    config_case_check(&one, "c.json:1:2048: the file has too many values (maximum 1024)");
+    config_case_check(&one, "c.json:1:8192: the file has too many values (maximum 4096)");
 }
 
 /* CFG-3. */

@@ -162,6 +162,28 @@ TEST(kafka_variables, keep_the_units_and_the_precedence_of_kafka)
     settings_free(hours);
 }
 
+TEST(kafka_variables, set_the_defaults_of_topics)
+{
+    static const char *const environment[] = {
+        "KAFKA_MESSAGE_MAX_BYTES=50000000", "KAFKA_MIN_INSYNC_REPLICAS=3",
+        "KAFKA_LOG_MESSAGE_TIMESTAMP_TYPE=LogAppendTime", NULL};
+    struct settings *settings = load_kafka(environment, PYR_OK);
+    struct settings *plain = load_kafka(environment + 3, PYR_OK);
+
+    struct topic_defaults defaults = settings_topic_defaults(&settings->loaded.config);
+    struct cluster_topic topic = topic_from_defaults(&defaults, 3);
+    CHECK_INT(topic_config_number(&topic, TOPIC_CONFIG_MAX_MESSAGE_BYTES), 50000000);
+    CHECK_INT(topic_batch_bytes_max(&topic), BATCH_BYTES_MAX);
+    CHECK_INT(topic_config_quorum_min(&topic), 3);
+    CHECK_TEXT(topic_config_value(&topic, TOPIC_CONFIG_TIMESTAMP_TYPE).text, "LogAppendTime");
+    CHECK_TEXT(settings->ignored_variables, "");
+
+    defaults = settings_topic_defaults(&plain->loaded.config);
+    CHECK_INT(topic_from_defaults(&defaults, 3).overrides.bytes, 0);
+    settings_free(settings);
+    settings_free(plain);
+}
+
 TEST(kafka_variables, accept_zookeeper_only_for_a_single_node)
 {
     static const char *const environment[] = {"KAFKA_BROKER_ID=2", "KAFKA_ZOOKEEPER_CONNECT=z:2181",

@@ -1,0 +1,101 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A deployment: the topics, tables, users, ACLs and schemas that a node's configuration declares.
+ *
+ * Applying it only adds what the cluster lacks. It never changes or deletes what exists, because
+ * every node applies its own copy at every start, and that copy may be older than an operator's
+ * last change. A difference is reported instead.
+ *
+ * Mistakes are looked for in two steps, both before the first change: deployment_load finds those
+ * that need no cluster, and deployment_apply starts with the others.
+ *
+ * Threads: one at a time. All functions block.
+ */
+#pragma once
+
+#include "admin/acl_rule.h"
+#include "client/admin/topics.h"
+#include "config/errors.h"
+#include "config/keys.h"
+#include "metadata/topic_settings.h"
+#include "schema/codec/json_tree.h"
+
+/* In each of these, `place` is where the item was declared, for messages. */
+
+struct declared_topic {
+    struct declared_topic *next;
+    const char *place;
+    const char *name;
+    uint32_t partition_count;                /* 0 selects the default. */
+    uint32_t replication_factor;             /* Likewise. */
+    const char *configs[TOPIC_CONFIG_COUNT]; /* NULL if a setting is not declared. */
+};
+
+struct declared_user {
+    struct declared_user *next;
+    const char *place;
+    const char *name;
+    char *password;
+};
+
+struct declared_schema {
+    struct declared_schema *next;
+    const char *place;
+    const char *subject;
+    struct json_node *request; /* As the REST API takes it, but without versions of references. */
+    int64_t version;           /* The version that the registry has for it; 0 if there is none. */
+};
+
+struct deployment {
+    struct region region; /* Holds everything below. */
+    struct declared_topic *topics;
+    struct declared_user *users;
+    struct acl_list acls;
+    struct declared_schema *schemas; /* Each refers only to earlier ones. */
+};
+
+struct deployment_sources {
+    const struct config *config; /* Validated. */
+    struct topic_defaults defaults;
+    const char *config_name;  /* The configuration file, or "". */
+    struct bytes config_text; /* Its contents. */
+    /* KAFKA_CREATE_TOPICS, or NULL: items of the form NAME:PARTITIONS:REPLICAS[:POLICY]. */
+    const char *create_topics;
+    const char *separator; /* The characters that end such an item. NULL: a comma. */
+};
+
+/** Read and check the deployment, including the files that it names, and add its mistakes to
+ * @problems. *@ret_deployment is NULL if nothing is declared. Free it with deployment_free. */
+MUST_CHECK enum pyr_err deployment_load(const struct deployment_sources *sources,
+                                        struct config_problems *problems,
+                                        struct deployment **ret_deployment,
+                                        struct pyr_error *reterr);
+
+/** Erase the passwords in @deployment, and free it. NULL does nothing. */
+void deployment_free(struct deployment *deployment);
+
+/** Fill @ret_change, which then points into @topic, with the request that creates @topic. */
+void declared_topic_change(const struct declared_topic *topic,
+                           struct client_topic_change *ret_change);
+
+/** Return the schema of @subject in @deployment, or NULL. */
+struct declared_schema *deployment_find_schema(const struct deployment *deployment,
+                                               struct bytes subject);
+
+struct deployment_target {
+    struct pyr_client *client; /* It must be allowed to do everything. */
+    const char *registry_url;  /* NULL: the one that the cluster advertises. */
+    /** Open a client that logs in with @login. NULL if the cluster has no logins. */
+    enum pyr_err (*open_client)(void *ctx,
+                                const struct client_login *login,
+                                struct pyr_client **ret_client,
+                                struct pyr_error *reterr);
+    void *ctx;
+};
+
+/** Create what @target lacks of @deployment. Each new item is a result for @reporter, as a text,
+ * and each difference is a warning. After an error, the call can be repeated. */
+MUST_CHECK enum pyr_err deployment_apply(struct deployment *deployment,
+                                         const struct deployment_target *target,
+                                         const struct reporter *reporter,
+                                         struct pyr_error *reterr);
