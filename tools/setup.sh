@@ -47,7 +47,7 @@ packages_ci=(ccache clang clang-format clang-tidy llvm libclang-rt-dev cppcheck 
 packages_clients=(ca-certificates make patch dpkg-dev python3-venv faketime)
 packages_peers=(librocksdb-dev liblmdb-dev etcd-server redis-server mmdebstrap)
 packages_interop=(rapidjson-dev default-jdk-headless maven zstd protobuf-compiler)
-packages_interop+=("${packages_package[@]}" lintian debootstrap systemd python3-yaml mypy runc qemu-user-static)
+packages_interop+=("${packages_package[@]}" lintian debootstrap systemd python3-yaml mypy runc podman qemu-user-static)
 # Go and Node.js often come from their makers instead, and NodeSource's package conflicts with Debian's.
 command -v go >/dev/null || packages_interop+=(golang-go)
 command -v npm >/dev/null || packages_clients+=(npm)

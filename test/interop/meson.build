@@ -7,7 +7,7 @@ foreach name : ['confluent_python', 'kafkajs']
   test(name, python, args: files(name + '.py'), env: in_memory, suite: ['clients', 'interop'], kwargs: interop_test)
 endforeach
 
-foreach name : ['iceberg', 'librdkafka_noautocreate', 'otlp']
+foreach name : ['iceberg', 'librdkafka_noautocreate', 'otlp', 'sentry']
   test(name, python, args: files(name + '.py'), suite: 'interop', kwargs: interop_test)
 endforeach
 test('message_layouts', python, args: [files('message_layouts.py'), kafka_pages], suite: 'interop', kwargs: interop_test)
@@ -42,6 +42,6 @@ test('s3_chaos', python, args: [files('../chaos/chaos.py'), '--store=s3', '--top
 
 # The packages. The chroot tests need root, and download a minimal Debian 12.
 test('pip', python, args: [python_runner, 'pip'], suite: 'interop', kwargs: interop_test)
-foreach name : ['packages', 'archive', 'containers', 'chart', 'wheel']
+foreach name : ['packages', 'archive', 'containers', 'kafka_image', 'chart', 'wheel']
   test(name, python, args: [python_runner, name], kwargs: exclusive_test)
 endforeach
