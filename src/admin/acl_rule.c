@@ -17,7 +17,8 @@ enum pyr_err acl_rule_add_operation(struct acl_rule *rule,
     return PYR_OK;
 }
 
-uint32_t acl_rule_operations(const struct acl_rule *rule, enum acl_resource type)
+/* Return the operations that @rule covers because it is for a producer or a consumer. */
+static uint32_t role_operations(const struct acl_rule *rule, enum acl_resource type)
 {
     static const uint32_t of_producer[ACL_RESOURCE_END] = {
         [ACL_TOPIC] = BIT(ACL_WRITE) | BIT(ACL_DESCRIBE) | BIT(ACL_CREATE),
@@ -28,21 +29,34 @@ uint32_t acl_rule_operations(const struct acl_rule *rule, enum acl_resource type
                                                            [ACL_GROUP] = BIT(ACL_READ),
                                                            [ACL_SUBJECT] = BIT(ACL_READ)};
 
-    return rule->operations | (rule->is_producer ? of_producer[type] : 0) |
+    return (rule->is_producer ? of_producer[type] : 0) |
            (rule->is_consumer ? of_consumer[type] : 0);
+}
+
+uint32_t acl_rule_operations(const struct acl_rule *rule, enum acl_resource type)
+{
+    return rule->operations | role_operations(rule, type);
+}
+
+static bool has_acl(const struct wire_access *entries,
+                    uint32_t count,
+                    const struct wire_access *acl)
+{
+    for (const struct wire_access *at = entries; at < entries + count; at++) {
+        if (at->kind == ACCESS_ACL && at->type == acl->type && at->pattern == acl->pattern &&
+            at->operation == acl->operation && at->permission == acl->permission &&
+            bytes_equal(at->name, acl->name) && bytes_equal(at->user, acl->user) &&
+            bytes_equal(at->host, acl->host)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 bool acl_is_stored(struct access_table table, const struct wire_access *acl)
 {
     table = access_of_user(table, acl->user);
-    bool is_found = false;
-    for (uint32_t index = 0; index < table.count && !is_found; index++) {
-        const struct wire_access *at = &table.entries[index];
-        is_found = at->kind == ACCESS_ACL && at->type == acl->type && at->pattern == acl->pattern &&
-                   at->operation == acl->operation && at->permission == acl->permission &&
-                   bytes_equal(at->name, acl->name) && bytes_equal(at->host, acl->host);
-    }
-    return is_found;
+    return table.count > 0 && has_acl(table.entries, table.count, acl);
 }
 
 /* Append @acl with each of the @operations. */
@@ -56,11 +70,41 @@ static enum pyr_err expand_operations(struct wire_access acl,
         if (!(operations & BIT(acl.operation)) || (stored && !acl_is_stored(*stored, &acl))) {
             continue;
         }
+        if (has_acl(list->acls, list->count, &acl)) {
+            continue;
+        }
         if (list->count == WIRE_ACCESS_ENTRIES_MAX) {
             return err_set(reterr, PYR_ERR_INVALID, "a cluster can have at most %d ACLs",
                            WIRE_ACCESS_ENTRIES_MAX);
         }
         list->acls[list->count++] = acl;
+    }
+    return PYR_OK;
+}
+
+/* Append the @operations on the subjects of the topic that @acl names. */
+static enum pyr_err expand_subjects(struct wire_access acl,
+                                    uint32_t operations,
+                                    const struct access_table *stored,
+                                    struct acl_list *list,
+                                    struct pyr_error *reterr)
+{
+    static const char *const suffixes[] = {"-key", "-value"};
+    const struct bytes topic = acl.name;
+
+    acl.type = ACL_SUBJECT;
+    if (acl.pattern == ACL_PREFIXED || bytes_equal(topic, bytes_of_text(ACCESS_ANY))) {
+        return expand_operations(acl, operations, stored, list, reterr);
+    }
+    for (size_t index = 0; index < COUNT_OF(suffixes); index++) {
+        size_t bytes = topic.count + strlen(suffixes[index]) + 1;
+        char *subject = region_alloc(list->region, bytes, 1);
+        if (!subject) {
+            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the ACLs");
+        }
+        (void)snprintf(subject, bytes, "%.*s%s", TEXT_ARGS(topic), suffixes[index]);
+        acl.name = bytes_of_text(subject);
+        TRY(expand_operations(acl, operations, stored, list, reterr));
     }
     return PYR_OK;
 }
@@ -83,6 +127,11 @@ enum pyr_err acl_rule_expand(const struct acl_rule *rule,
             acl.name = bytes_of_text(rule->names[type].names[index]);
             TRY(expand_operations(acl, acl_rule_operations(rule, type), stored, list, reterr));
         }
+    }
+    acl.pattern = rule->is_prefix ? ACL_PREFIXED : ACL_LITERAL;
+    for (size_t index = 0; index < rule->names[ACL_TOPIC].count; index++) {
+        acl.name = bytes_of_text(rule->names[ACL_TOPIC].names[index]);
+        TRY(expand_subjects(acl, role_operations(rule, ACL_SUBJECT), stored, list, reterr));
     }
     return PYR_OK;
 }

@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The ACLs that a short rule stands for, such as "alice may produce to orders". The options of
- * `pyralog acl add` are such a rule.
+ * `pyralog acl add` are such a rule. A producer or consumer of a topic also gets the subjects under
+ * which serializers register its schemas: TOPIC-key and TOPIC-value.
  *
  * Threads: pure functions.
  */
 #pragma once
 
 #include "admin/engine.h"
+#include "io/region.h"
 #include "security/access.h"
 
 struct acl_rule {
@@ -24,6 +26,7 @@ struct acl_rule {
 struct acl_list {
     struct wire_access *acls;
     uint32_t count;
+    struct region *region; /* Holds the names of the topics' subjects. */
 };
 
 /** Add the operation @name to @rule. PYR_ERR_INVALID: there is no such operation. */

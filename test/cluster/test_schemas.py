@@ -630,6 +630,20 @@ class Access(WithRegistry):
         for line in "bob.*schema registry: POST /subjects/bob-1/versions", "bob.*/subjects/other/versions: permission denied":
             harness.wait_for(line, lambda line=line: re.search(line, self.cluster.nodes[1].log.read_text()))
         self.check_references()
+        self.check_roles()
+
+    def check_roles(self):
+        """A topic's producers and consumers need no ACL of their own for its subjects."""
+        self.register("paid-value", record(), 40301, user="bob")
+        self.run_ok("acl", "add", "bob", "--producer", "--topic=paid")
+        self.register("paid-key", record(), user="bob")
+        self.register("paid-value", record(), user="bob")
+        self.register("paid-other", record(), 40301, user="bob")
+        self.run_ok("acl", "remove", "bob", "--topic=paid")
+        self.refused(40301, "GET", "/subjects/paid-value/versions/1", user="bob")
+        self.run_ok("acl", "add", "bob", "--consumer", "--prefix", "--topic=pai")
+        self.ok("GET", "/subjects/paid-value/versions/1", user="bob")
+        self.register("paid-value", record(name="Other"), 40301, user="bob")
 
     def check_references(self):
         """A consumer may fetch what its topic's schema refers to, but may not pass that on in a schema of its own."""

@@ -175,7 +175,8 @@ class Users(unittest.TestCase):
     def test_acls(self):
         """acl: list shows what applies, and remove takes only exact matches"""
         self.assertEqual(self.ok("acl add cy --consumer --topic=c1 --group=g"), "added: allow cy to read topic 'c1'\n"
-                         "added: allow cy to describe topic 'c1'\nadded: allow cy to read group 'g'\n")
+                         "added: allow cy to describe topic 'c1'\nadded: allow cy to read group 'g'\n"
+                         "added: allow cy to read subject 'c1-key'\nadded: allow cy to read subject 'c1-value'\n")
         self.ok("acl add cy di --deny --prefix --host=10.0.0.1 --topic=c --operation=write,delete --operation=alter")
         rows = json.loads(self.ok("acl list di --topic=c2 --json"))["acls"]
         self.assertCountEqual(rows, [{"user": "di", "permission": "deny", "operation": operation, "resource": "topic", "name": "c",

@@ -142,6 +142,7 @@ enum pyr_err declare_acl(struct deployment_reader *reader,
     TRY(read_rule(reader, item, rule, reterr));
     if (!acls->acls) {
         acls->acls = reader_alloc(reader, WIRE_ACCESS_ENTRIES_MAX * sizeof *acls->acls);
+        acls->region = &reader->deployment->region;
     }
     return reader_locate(reader, item, add_rule(acls, rule, user, reterr), reterr);
 }

@@ -2,7 +2,6 @@
 /*
  * `pyralog acl add`, `remove` and `list`.
  */
-#include <stdlib.h>
 #include <string.h>
 
 #include "admin/acl_rule.h"
@@ -47,6 +46,7 @@ static enum pyr_err complete_rule(struct acl_options *options,
     bool has_role = rule->is_producer || rule->is_consumer;
     if (!is_add && !has_role && rule->operations == 0) {
         rule->operations = UINT32_MAX;
+        rule->is_producer = true; /* The subjects of the topics go too. */
     }
     size_t resources = 0;
     for (enum acl_resource type = ACL_TOPIC; type < ACL_RESOURCE_END; type++) {
@@ -136,7 +136,10 @@ static enum pyr_err acl_run(struct cli_session *session, struct pyr_error *reter
     TRY(cli_connect(session, reterr));
     TRY(users_read(session->client, &session->call, &table, reterr));
 
-    struct acl_list selection = {.acls = calloc(WIRE_ACCESS_ENTRIES_MAX, sizeof *selection.acls)};
+    struct region region = {.io = session->io, .bytes_max = SIZE_MAX};
+    struct acl_list selection = {
+        .acls = region_alloc(&region, WIRE_ACCESS_ENTRIES_MAX, sizeof *selection.acls),
+        .region = &region};
     ASSERT(selection.acls);
     enum pyr_err err = PYR_OK;
     for (uint32_t index = 0; is_list && index < table.count; index++) {
@@ -153,7 +156,7 @@ static enum pyr_err acl_run(struct cli_session *session, struct pyr_error *reter
     } else if (err == PYR_OK) {
         print_changes(selection, is_add ? "added" : "removed");
     }
-    free(selection.acls);
+    region_clear(&region);
     return err;
 }
 
@@ -174,9 +177,9 @@ static const struct args_option acl_table[] = {
      ARGS_LIST, FIELD(operation_names)},
     {"producer", NULL, NULL,
      "write, describe and create the topics, use the transactional ids, and read and write the "
-     "subjects",
+     "subjects, including TOPIC-key and TOPIC-value",
      ARGS_FLAG, FIELD(rule.is_producer)},
-    {"consumer", NULL, NULL, "read and describe the topics, and read the groups and the subjects",
+    {"consumer", NULL, NULL, "read and describe the topics, and read the groups and the subjects, including TOPIC-key and TOPIC-value",
      ARGS_FLAG, FIELD(rule.is_consumer)},
     {"deny", NULL, NULL, "the ACLs deny the operations, instead of allowing them", ARGS_FLAG,
      FIELD(rule.is_deny)},
