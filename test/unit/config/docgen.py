@@ -135,7 +135,8 @@ def cases(program, table, schema_text):
     yield "schema_is_current", SCHEMA.read_text() == schema_text or f"{SCHEMA} is stale{again}"
     keys = re.findall(r"^\| `([a-z_.]+)`", table, re.M)
     former = re.findall(r"The name `([a-z_.]+)` works too", table)
-    yield "schema_names_each_key", (len(keys) > 0 and sorted(paths(schema)) == sorted(keys + former)) or str(paths(schema))
+    differing = set(paths(schema)) ^ {*keys, *former, "deployment"}  # A deployment is a section, and has a page of its own.
+    yield "schema_names_each_key", (len(keys) > 0 and not differing) or str(sorted(differing))
     shipped = [path for path in sorted(SCHEMA.parent.glob("*.json")) if path != SCHEMA]
     yield "files_are_shipped", len(shipped) > 0 or "none"
     for path in shipped:
