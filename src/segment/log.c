@@ -630,6 +630,13 @@ enum pyr_err segment_log_view_time(struct segment_log *log,
                    timestamp_ms);
 }
 
+bool segment_log_is_claimed(const struct segment_log *log, int64_t offset)
+{
+    size_t index = segment_log_index_of(log, offset);
+
+    return index < log->count && log->rows[index]->is_claimed;
+}
+
 bool segment_log_view_unopened(struct segment_log *log,
                                int64_t offset,
                                int64_t offset_end,

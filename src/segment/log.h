@@ -511,6 +511,9 @@ MUST_CHECK enum pyr_err segment_log_view_time(struct segment_log *log,
                                               struct segment_view *ret_view,
                                               struct pyr_error *reterr);
 
+/** Return whether a background job, such as compaction, has claimed the segment of @offset. */
+bool segment_log_is_claimed(const struct segment_log *log, int64_t offset);
+
 /** Take a read reference (view) to the first segment that overlaps [@offset, @offset_end) and that
  * no background job has claimed. Returns false if there is none. The reader will open the segment's
  * files by name, so renaming them is blocked until the view is released (SEG-3). */

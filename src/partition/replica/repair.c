@@ -707,7 +707,9 @@ static void repair_start(struct replica *replica)
 {
     struct partition *partition = replica->partition;
     struct io *io = partition->shard->io;
-    if (mirror_delays_repair(replica)) {
+    /* The scan would skip a segment that is being compacted, and conclude that it is intact. */
+    bool is_compacting = segment_log_is_claimed(partition->segments, replica->damage);
+    if (is_compacting || mirror_delays_repair(replica)) {
         replica->repair_ns = replica_now_ns(replica) + replica->consensus.timeout_ns;
         return;
     }
