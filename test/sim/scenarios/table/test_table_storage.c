@@ -288,6 +288,7 @@ TEST(table_host, uses_a_snapshot_only_once_its_end_is_committed)
     run_ms(&world, 2000);
     CHECK_INT(table_of(hosted_on(&world, number))->state, TABLE_LOADING);
     cluster_sim_start(world.cluster, (number + 1) % NODES);
+    run_ms(&world, 4000); /* Both nodes wait this long for the third before they vote. */
     settle(&world, number);
     CHECK_INT(world.snapshots_ignored, 0);
     expect_big(&world, number, BIG_KEYS);
