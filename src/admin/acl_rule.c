@@ -102,7 +102,8 @@ static enum pyr_err expand_subjects(struct wire_access acl,
         if (!subject) {
             return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the ACLs");
         }
-        (void)snprintf(subject, bytes, "%.*s%s", (int)topic.count, (const char *)topic.data, suffixes[index]);
+        (void)snprintf(subject, bytes, "%.*s%s", (int)topic.count, (const char *)topic.data,
+                       suffixes[index]);
         acl.name = bytes_of_text(subject);
         TRY(expand_operations(acl, operations, stored, list, reterr));
     }

@@ -254,14 +254,14 @@ static enum pyr_err send_dead_letter(struct redrive *redrive,
 /* -- One partition of the dead-letter topic -- */
 
 static enum pyr_err commit_position(struct redrive *redrive,
-                                    uint32_t partition,
-                                    int64_t offset,
+                                    uint32_t number,
+                                    int64_t position,
                                     struct pyr_error *reterr)
 {
     const struct client_group_offsets offsets = {.topic = redrive->dlq,
-                                                 .first = partition,
+                                                 .first = number,
                                                  .count = 1,
-                                                 .offsets = &offset};
+                                                 .offsets = &position};
 
     TRY_WRAP(client_group_reset(redrive->client->client, redrive->position_group, &offsets, reterr),
              reterr, "cannot store the position in group '%s'", redrive->position_group);

@@ -50,7 +50,7 @@ static void try_authorization(const char *header)
 /* Do what the HTTP server does with a request before the login. */
 static void try_http(struct bytes input)
 {
-    enum { TARGET, AUTHORIZATION, HOST, ORIGIN, FETCH_SITE, CONTENT_TYPE, LINE_COUNT };
+    enum { TARGET, AUTHORIZATION, HOST, ORIGIN, FETCH_SITE, CONTENT_TYPE, USER_AGENT, LINE_COUNT };
     static const struct http_route routes[] = {{.method = "GET", .pattern = "/a/{x}/b/{y}/{z...}"},
                                                {.method = "POST", .pattern = "/a/{x}"},
                                                {.method = "POST", .pattern = "/"},
@@ -64,7 +64,7 @@ static void try_http(struct bytes input)
         lines[index] = strdup(strsep(&rest, "\n")); /* Lets the sanitizer see each line's end. */
     }
     const struct route_headers headers = {lines[HOST], lines[ORIGIN], lines[FETCH_SITE],
-                                          lines[CONTENT_TYPE]};
+                                          lines[CONTENT_TYPE], lines[USER_AGENT]};
     struct pyr_error error;
     memset(&request, 0, sizeof request);
     request.method = input.count % 2 ? "GET" : "POST";

@@ -203,6 +203,17 @@ static int32_t referenced_id(const struct kv_map *registry, struct bytes key)
     return key_schema_id(bytes_of_text(version.text), registry_map_get(registry, version));
 }
 
+/* Also want the schemas to which the wanted ones refer directly. */
+static void want_references(struct backup_schemas *schemas)
+{
+    REGISTRY_MAP_FOREACH (entry, &schemas->saved) {
+        if (key_is_of(entry.key, "reference") &&
+            has_schema(&schemas->wanted, key_number(entry.key))) {
+            want_schema(schemas, referenced_id(&schemas->saved, entry.key));
+        }
+    }
+}
+
 /* Also want the versions of the topics' subjects, and all that the wanted schemas refer to. */
 static void want_related(struct backup_schemas *schemas)
 {
@@ -218,12 +229,7 @@ static void want_related(struct backup_schemas *schemas)
     }
     while (count < schemas->wanted.count) {
         count = schemas->wanted.count;
-        REGISTRY_MAP_FOREACH (entry, &schemas->saved) {
-            if (key_is_of(entry.key, "reference") &&
-                has_schema(&schemas->wanted, key_number(entry.key))) {
-                want_schema(schemas, referenced_id(&schemas->saved, entry.key));
-            }
-        }
+        want_references(schemas);
     }
 }
 

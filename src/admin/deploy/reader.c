@@ -36,6 +36,7 @@ const char *reader_place(struct deployment_reader *reader, const struct json_nod
     char buffer[CONFIG_PROBLEM_BYTES_MAX];
     struct strbuf place = strbuf_of(buffer, sizeof buffer);
     size_t index = 0;
+    ASSERT(node);
 
     /* The scanner has one token for each node, in the same order. */
     for (const struct json_node *at = reader->root; at != node; at = json_walk(reader->root, at)) {

@@ -179,7 +179,9 @@ static const struct args_option acl_table[] = {
      "write, describe and create the topics, use the transactional ids, and read and write the "
      "subjects, including TOPIC-key and TOPIC-value",
      ARGS_FLAG, FIELD(rule.is_producer)},
-    {"consumer", NULL, NULL, "read and describe the topics, and read the groups and the subjects, including TOPIC-key and TOPIC-value",
+    {"consumer", NULL, NULL,
+     "read and describe the topics, and read the groups and the subjects, including TOPIC-key and "
+     "TOPIC-value",
      ARGS_FLAG, FIELD(rule.is_consumer)},
     {"deny", NULL, NULL, "the ACLs deny the operations, instead of allowing them", ARGS_FLAG,
      FIELD(rule.is_deny)},

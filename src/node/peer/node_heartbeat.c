@@ -180,7 +180,7 @@ enum pyr_err node_heartbeat_split(struct bytes frame,
     ASSERT(message.kind == WIRE_NODE_HEARTBEAT);
     for (uint32_t index = 0; index < message.as.node_heartbeat.renewal_count; index++) {
         const struct wire_renewal_part *part = &message.as.node_heartbeat.renewals[index];
-        uint8_t data[FRAME_HEADER_BYTES + FRAME_SENDER_BYTES + sizeof(struct wire_renewal)];
+        uint8_t data[FRAME_HEADER_BYTES + FRAME_SENDER_BYTES + sizeof(struct wire_renewal)] = {0};
         size_t bytes = 0;
         TRY(encode_renewal(&message, part, (struct bytes_mut){data, sizeof data}, &bytes, reterr));
         deliver(ctx, part->to_shard, (struct bytes){data, bytes});

@@ -127,6 +127,20 @@ bool parse_text(const std::string &text, FileDescriptorProto *file, error_list &
     return parser.Parse(&tokens, file);
 }
 
+bool has_field(const google::protobuf::DescriptorProto &message, const std::string &name)
+{
+    return std::any_of(message.field().begin(), message.field().end(),
+                       [&](const auto &field) { return field.name() == name; });
+}
+
+void merge_options(google::protobuf::DescriptorProto *message,
+                   const google::protobuf::DescriptorProto &added)
+{
+    if (message->name() == added.name() && !has_field(*message, added.field(0).name())) {
+        message->MergeFrom(added);
+    }
+}
+
 /* Add the newer options to @file, which is descriptor.proto, unless it has them. */
 void add_newer_options(FileDescriptorProto *file, error_list &errors)
 {
@@ -135,13 +149,7 @@ void add_newer_options(FileDescriptorProto *file, error_list &errors)
     (void)parse_text(newer_options, &newer, errors);
     for (const auto &added : newer.message_type()) {
         for (auto &message : *file->mutable_message_type()) {
-            const auto &fields = message.field();
-            bool has_them = std::any_of(fields.begin(), fields.end(), [&](const auto &field) {
-                return field.name() == added.field(0).name();
-            });
-            if (message.name() == added.name() && !has_them) {
-                message.MergeFrom(added);
-            }
+            merge_options(&message, added);
         }
     }
 }
@@ -157,37 +165,53 @@ void import_confluent_options(const std::string &text, FileDescriptorProto *file
     }
 }
 
-/* Remove the custom options with the @names from all declarations in @file. */
-void remove_options(FileDescriptorProto *file, const std::set<std::string> &names)
+/* Remove the custom options with the @names from @field of @part, which is a list of options. */
+void filter_options(Message *part, const FieldDescriptor *field, const std::set<std::string> &names)
 {
-    std::vector<Message *> parts = {file};
+    const Reflection *reflection = part->GetReflection();
     auto is_named = [&](const UninterpretedOption &option) {
         return option.name_size() > 0 && option.name(0).is_extension() &&
                names.count(option.name(0).name_part()) > 0;
     };
+    const auto all = reflection->GetRepeatedFieldRef<UninterpretedOption>(*part, field);
+    std::vector<UninterpretedOption> kept;
+
+    std::remove_copy_if(all.begin(), all.end(), std::back_inserter(kept), is_named);
+    reflection->GetMutableRepeatedFieldRef<UninterpretedOption>(part, field).CopyFrom(kept);
+}
+
+/* Remove the custom options with the @names from @part, and append its own parts to @pending. */
+void visit_part(Message *part, const std::set<std::string> &names, std::vector<Message *> *pending)
+{
+    const Reflection *reflection = part->GetReflection();
+    std::vector<const FieldDescriptor *> fields;
+
+    reflection->ListFields(*part, &fields);
+    for (const FieldDescriptor *field : fields) {
+        if (!field->message_type()) {
+            continue;
+        }
+        if (field->message_type() == UninterpretedOption::descriptor()) {
+            filter_options(part, field, names);
+            continue;
+        }
+        if (!field->is_repeated()) {
+            pending->push_back(reflection->MutableMessage(part, field));
+            continue;
+        }
+        for (int index = 0; index < reflection->FieldSize(*part, field); index++) {
+            pending->push_back(reflection->MutableRepeatedMessage(part, field, index));
+        }
+    }
+}
+
+/* Remove the custom options with the @names from all declarations in @file. */
+void remove_options(FileDescriptorProto *file, const std::set<std::string> &names)
+{
+    std::vector<Message *> parts = {file};
 
     for (size_t index = 0; index < parts.size(); index++) {
-        Message *part = parts[index];
-        const Reflection *reflection = part->GetReflection();
-        std::vector<const FieldDescriptor *> fields;
-        reflection->ListFields(*part, &fields);
-        for (const FieldDescriptor *field : fields) {
-            if (field->message_type() == UninterpretedOption::descriptor()) {
-                auto options =
-                    reflection->GetMutableRepeatedFieldRef<UninterpretedOption>(part, field);
-                const auto all = reflection->GetRepeatedFieldRef<UninterpretedOption>(*part, field);
-                std::vector<UninterpretedOption> kept;
-                std::remove_copy_if(all.begin(), all.end(), std::back_inserter(kept), is_named);
-                options.CopyFrom(kept);
-            } else if (field->message_type() && !field->is_repeated()) {
-                parts.push_back(reflection->MutableMessage(part, field));
-            } else if (field->message_type()) {
-                std::generate_n(std::back_inserter(parts), reflection->FieldSize(*part, field),
-                                [&, at = 0]() mutable {
-                                    return reflection->MutableRepeatedMessage(part, field, at++);
-                                });
-            }
-        }
+        visit_part(parts[index], names, &parts);
     }
 }
 
