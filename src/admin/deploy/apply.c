@@ -328,19 +328,23 @@ enum pyr_err deployment_apply(struct deployment *deployment,
                               struct pyr_error *reterr)
 {
     enum { REGISTRY_TIMEOUT_MS = 60000 };
-    struct applier applier = {
-        .deployment = deployment,
-        .target = target,
-        .reporter = reporter,
-        .client = target->client->client,
-        .registry = {.region = {.io = deployment->region.io, .bytes_max = SCHEMA_JOB_BYTES_MAX},
-                     .timeout_ms = REGISTRY_TIMEOUT_MS,
-                     .is_canceled = reporter->is_interrupted,
-                     .ctx = reporter->ctx}};
+    struct applier *applier = calloc(1, sizeof *applier);
+    ASSERT(applier);
 
-    enum pyr_err err = check_and_create(&applier, reterr);
-    remote_close(&applier.registry);
-    client_call_release(applier.client, &applier.access_call);
-    client_call_release(applier.client, &applier.cluster_call);
+    applier->deployment = deployment;
+    applier->target = target;
+    applier->reporter = reporter;
+    applier->client = target->client->client;
+    applier->registry.region =
+        (struct region){.io = deployment->region.io, .bytes_max = SCHEMA_JOB_BYTES_MAX};
+    applier->registry.timeout_ms = REGISTRY_TIMEOUT_MS;
+    applier->registry.is_canceled = reporter->is_interrupted;
+    applier->registry.ctx = reporter->ctx;
+
+    enum pyr_err err = check_and_create(applier, reterr);
+    remote_close(&applier->registry);
+    client_call_release(applier->client, &applier->access_call);
+    client_call_release(applier->client, &applier->cluster_call);
+    free(applier);
     return err;
 }
