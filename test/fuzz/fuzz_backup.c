@@ -4,6 +4,9 @@
  *
  * The input is a manifest without its checksum, a NUL, and the data files in the order in which the
  * manifest names them. The target corrects all checksums.
+ *
+ * The first restore finds an empty schema registry. The second, of one topic, merges its schemas
+ * with those that the first has written.
  */
 #include <inttypes.h>
 
@@ -13,6 +16,7 @@
 #include "cli/commands.h"
 #include "fuzz/fake/cluster.h"
 #include "fuzz/fake/command.h"
+#include "fuzz/fake/table.h"
 #include "fuzz/fuzz.h"
 #include "fuzz/helpers.h"
 
@@ -104,7 +108,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
         store_backup(manifest, rest);
         (void)fake_command_run(&backup_list_command, "store");
         int status = fake_command_run(&backup_verify_command, "store");
+        fake_table_reset();
         (void)fake_command_run(&backup_restore_command, count % 2 ? "store" : "--json store");
+        (void)fake_command_run(&backup_restore_command, "--topic orders store");
         try_update(&backup);
         /* Removing the unused files must not damage an intact backup. */
         ASSERT(status != 0 || fake_command_run(&backup_verify_command, "store") == 0);

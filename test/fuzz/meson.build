@@ -5,7 +5,7 @@ subdir('fake')
 script_dep = declare_dependency(dependencies: cluster_sim_dep, link_with: static_library('fuzz_script',
   'script.c', 'script_cluster.c', 'snapshot.c', '../unit/protocol/generate.c', dependencies: cluster_sim_dep))
 fuzz_targets = {
-  'backup': fake_command_dep,
+  'backup': [fake_command_dep, fake_table_dep],
   'batch': record_dep,
   'config': config_dep,
   'handlers': script_dep,

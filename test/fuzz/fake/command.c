@@ -23,6 +23,7 @@ REPLACE(object_store_call);
 REPLACE(object_store_close);
 REPLACE(cli_connect);
 REPLACE(cli_open_view);
+REPLACE(pyr_client_close);
 
 /* -- The store -- */
 
@@ -126,15 +127,19 @@ void fake_object_store_close(struct object_store *base)
 
 /* -- Commands -- */
 
-/* The session's `api` stays NULL, so that the command does not close the client. */
 enum pyr_err fake_cli_connect(struct cli_session *session, struct pyr_error *reterr)
 {
-    const struct pyr_client *client = fake_cluster_reset();
-
     (void)reterr;
-    session->client = client->client;
-    session->io = client->io;
+    session->api = fake_cluster_reset();
+    session->client = session->api->client;
+    session->io = session->api->io;
     return PYR_OK;
+}
+
+/* All commands share the client of the fake cluster, so it stays open. */
+void fake_pyr_client_close(struct pyr_client *client)
+{
+    (void)client;
 }
 
 enum pyr_err fake_cli_open_view(struct cli_session *session,
