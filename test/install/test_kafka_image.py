@@ -13,7 +13,8 @@ from chroot import NATIVE_ARCH, Network, Server, interop, released, run, wait_fo
 from shared import ROOT, Case
 
 PROGRAMS = ROOT / "test/install/testcontainers"
-PYTHON_PACKAGES = ["testcontainers==4.15.0", "confluent-kafka==2.16.2"]
+# Testcontainers' Kafka module imports `packaging`, but does not declare that dependency.
+PYTHON_PACKAGES = ["testcontainers==4.15.0", "confluent-kafka==2.16.2", "packaging==26.4"]
 MAVEN_COPY = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies"
 # Without default_ulimits, Podman asks for more than a nested container may give.
 ENGINE_SETTINGS = """[containers]
