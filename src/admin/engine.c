@@ -1,8 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "admin/engine.h"
 
+#include <fnmatch.h>
+
 #include "base/assert.h"
 #include "io/system.h"
+
+bool name_list_matches(const struct name_list *patterns, const char *name)
+{
+    for (size_t index = 0; index < patterns->count; index++) {
+        if (fnmatch(patterns->names[index], name, 0) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
 
 void reporter_notify(const struct reporter *reporter,
                      enum notice_kind kind,

@@ -35,6 +35,9 @@ struct name_list {
     size_t count;
 };
 
+/** Return whether @name matches one of the shell @patterns. */
+bool name_list_matches(const struct name_list *patterns, const char *name);
+
 /** Report the problem @notice, whose code must not be PYR_OK. */
 void reporter_notify(const struct reporter *reporter,
                      enum notice_kind kind,

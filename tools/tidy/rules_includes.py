@@ -72,7 +72,8 @@ MAY_INCLUDE = {
     "admin/deploy": _ADMIN + ["schema/parse", *_DECODING],
     "admin/import": _ADMIN + _DECODING,
     "admin/inspect": _ADMIN + ["node"],
-    "admin/migrate": _ADMIN + ["protocol", "admin/import", *_DECODING],
+    "admin/kafka": ["base"],
+    "admin/migrate": _ADMIN + ["protocol", "admin/import", "admin/kafka", *_DECODING],
     "admin/rebalance": _ADMIN,
     "admin/setup": _ADMIN + ["server"],
     "load": _ADMIN + ["server", "cli"],  # It shares cli/common: argument parsing and formatting.

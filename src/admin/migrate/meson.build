@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-migrate_deps = [engine_dep, import_dep, schema_remote_dep, dep_rdkafka_on_demand]
+migrate_deps = [engine_dep, import_dep, schema_remote_dep, librdkafka_dep]
 migrate_dep = []
 if dep_rdkafka.found()
   migrate_dep = declare_dependency(dependencies: migrate_deps, link_with: static_library('migrate',

@@ -1,9 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "admin/migrate/source.h"
 
-#include <ctype.h>
-#include <dlfcn.h>
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -33,87 +30,12 @@ static const char *const required[][2] = {
     {"log_level", "6"},
 };
 
-#ifdef PYR_STATIC
-static enum pyr_err load_library(struct librdkafka *rd, struct pyr_error *reterr)
-{
-    (void)reterr;
-#define FUNCTION(name) rd->name = rd_kafka_##name;
-#include "admin/migrate/librdkafka.def"
-#undef FUNCTION
-    return PYR_OK;
-}
-#else
-static enum pyr_err load_library(struct librdkafka *rd, struct pyr_error *reterr)
-{
-    static const struct {
-        const char *name;
-        size_t field;
-    } functions[] = {
-
-#define FUNCTION(name) {"rd_kafka_" #name, offsetof(struct librdkafka, name)},
-#include "admin/migrate/librdkafka.def"
-#undef FUNCTION
-    };
-    void *library = dlopen("librdkafka.so.1", RTLD_NOW);
-    for (size_t index = 0; index < COUNT_OF(functions); index++) {
-        void *function = library ? dlsym(library, functions[index].name) : NULL;
-        if (!function) {
-            return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                           "cannot load librdkafka.so.1; install librdkafka 2.0.2 or later (on "
-                           "Debian, librdkafka1)");
-        }
-        memcpy((char *)rd + functions[index].field, &function, sizeof function);
-    }
-    return PYR_OK;
-}
-#endif
-
-static char *trim_spaces(char *text)
-{
-    for (size_t count = strlen(text); count > 0 && isspace((uint8_t)text[count - 1]); count--) {
-        text[count - 1] = '\0';
-    }
-    return text + strspn(text, " \t");
-}
-
 static enum pyr_err set_property(const struct source *source,
                                  const char *name,
                                  const char *value,
                                  struct pyr_error *reterr)
 {
-    char problem[256];
-    if (source->rd.conf_set(source->conf, name, value, problem, sizeof problem) !=
-        RD_KAFKA_CONF_OK) {
-        return err_set(reterr, PYR_ERR_INVALID, "%s", problem);
-    }
-    return PYR_OK;
-}
-
-static enum pyr_err read_properties(const struct source *source,
-                                    const char *path,
-                                    struct pyr_error *reterr)
-{
-    enum pyr_err err = PYR_OK;
-    char *line = NULL;
-    size_t capacity = 0;
-    FILE *file = fopen(path, "re");
-    if (!file) {
-        return err_set_errno(reterr, errno, "--from-config: cannot open '%s'", path);
-    }
-    for (int number = 1; err == PYR_OK && getline(&line, &capacity, file) >= 0; number++) {
-        char *value = line;
-        const char *name = trim_spaces(strsep(&value, "="));
-        if (name[0] && name[0] != '#') {
-            err = value ? set_property(source, name, trim_spaces(value), reterr)
-                        : err_set(reterr, PYR_ERR_INVALID, "expected NAME=VALUE");
-        }
-        if (err != PYR_OK) {
-            err_wrap(reterr, "%s:%d", path, number);
-        }
-    }
-    free(line);
-    (void)fclose(file);
-    return err;
+    return librdkafka_set(&source->rd, source->conf, name, value, reterr);
 }
 
 static enum pyr_err open_client(struct source *source,
@@ -144,7 +66,8 @@ static enum pyr_err open_clients(struct source *source,
         (void)set_property(source, defaults[index][0], defaults[index][1], NULL);
     }
     if (path) {
-        TRY(read_properties(source, path, reterr));
+        TRY_WRAP(librdkafka_read_properties(&source->rd, source->conf, path, reterr), reterr,
+                 "--from-config");
     }
     for (size_t index = 0; index < COUNT_OF(required); index++) {
         TRY(set_property(source, required[index][0], required[index][1], reterr));
@@ -167,7 +90,7 @@ enum pyr_err source_open(struct source *source,
                          struct pyr_error *reterr)
 {
     const struct rd_kafka_metadata *metadata = NULL;
-    TRY(load_library(&source->rd, reterr));
+    TRY(librdkafka_load(&source->rd, reterr));
     source->conf = source->rd.conf_new();
     TRY(open_clients(source, addresses, path, reterr));
     enum pyr_err err = source_check(

@@ -2,21 +2,12 @@
 /*
  * The connection to the source cluster of a migration.
  *
- * librdkafka is loaded on first use, so that nodes and other commands neither need it nor pay
- * for it at startup. Only functions of version 2.0.2 are used, and none that changes a cluster. The
- * clients never join a group.
+ * It uses no function of librdkafka that changes a cluster, and its clients never join a group.
  */
 #pragma once
 
-#include <librdkafka/rdkafka.h>
-
 #include "admin/import/import.h"
-
-struct librdkafka {
-#define FUNCTION(name) __typeof__(rd_kafka_##name) *(name);
-#include "admin/migrate/librdkafka.def"
-#undef FUNCTION
-};
+#include "admin/kafka/librdkafka.h"
 
 struct source {
     struct librdkafka rd;

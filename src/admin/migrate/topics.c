@@ -3,8 +3,6 @@
 
 #include "metadata/topics.h"
 
-#include <fnmatch.h>
-
 #include "admin/format.h"
 #include "admin/import/topics.h"
 #include "admin/migrate/migration.h"
@@ -20,23 +18,14 @@ struct topic_listing {
     uint32_t node_count; /* Of this cluster. */
 };
 
-static bool matches(const struct name_list *patterns, const char *name)
-{
-    bool is_match = false;
-    for (size_t index = 0; index < patterns->count; index++) {
-        is_match |= fnmatch(patterns->names[index], name, 0) == 0;
-    }
-    return is_match;
-}
-
 struct copy_topic *migrate_topic(struct migration *migration, const char *name)
 {
     const struct migrate_options *options = &migration->options;
     struct copy_topic *topic = NULL;
     struct kv_view view;
-    if (cluster_topic_name_check(name, NULL) != PYR_OK || matches(&options->excluded, name) ||
-        strcmp(name, REGISTRY_TOPIC) == 0 ||
-        (options->topics.count > 0 && !matches(&options->topics, name))) {
+    if (cluster_topic_name_check(name, NULL) != PYR_OK ||
+        name_list_matches(&options->excluded, name) || strcmp(name, REGISTRY_TOPIC) == 0 ||
+        (options->topics.count > 0 && !name_list_matches(&options->topics, name))) {
         return NULL;
     }
     if (kv_map_get(&migration->by_name, bytes_of_text(name), &view)) {
@@ -392,7 +381,7 @@ static void choose_registry(struct migration *migration, const struct topic_list
     for (int index = 0; index < listing->metadata->topic_cnt; index++) {
         is_listed |= strcmp(listing->metadata->topics[index].topic, REGISTRY_TOPIC) == 0;
     }
-    bool is_chosen = is_listed && !matches(&migration->options.excluded, REGISTRY_TOPIC);
+    bool is_chosen = is_listed && !name_list_matches(&migration->options.excluded, REGISTRY_TOPIC);
     (void)snprintf(migration->registry_cluster, sizeof migration->registry_cluster, "%s",
                    is_chosen ? listing->cluster_id : "");
 }
