@@ -390,6 +390,7 @@ static enum pyr_err batch_open(struct client_reader *reader, struct pyr_error *r
         err_wrap(reterr, "offset %" PRId64, reader->offset);
         return err;
     }
+    reader->batch.epoch = header.epoch;
     reader->batch.producer_id = batch_is_transactional(&header) ? header.producer_id : -1;
     reader->batch.is_marker =
         reader->returns_markers && batch_kind(&header) == BATCH_MARKER &&

@@ -35,6 +35,22 @@ static struct wire_message message_of(const struct client_group *group,
                                                 .generation = who.generation}};
 }
 
+enum pyr_err client_group_fetch_rows(struct client_group *group,
+                                     const struct wire_group_offset *rows,
+                                     uint32_t count,
+                                     struct client_call *ret_call,
+                                     struct pyr_error *reterr)
+{
+    struct wire_message message = message_of(group, WIRE_OFFSETS_FETCH, rows, count);
+
+    TRY(group_call_coordinator(group, ret_call, &message, CLIENT_STEP_MS_MORE, reterr));
+    if (ret_call->response.as.offsets_response.offset_count != count) {
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "the offset response does not match the requested partitions");
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err fetch_offsets_page(struct client_group *group,
                                        struct client_assignment *assignments,
                                        uint32_t count,
@@ -48,13 +64,8 @@ static enum pyr_err fetch_offsets_page(struct client_group *group,
     for (uint32_t index = 0; index < count; index++) {
         row_init(group, &assignments[index], &rows[index]);
     }
-    struct wire_message message = message_of(group, WIRE_OFFSETS_FETCH, rows, count);
-    enum pyr_err err = group_call_coordinator(group, &call, &message, CLIENT_STEP_MS_MORE, reterr);
+    enum pyr_err err = client_group_fetch_rows(group, rows, count, &call, reterr);
     const struct wire_offsets_response *response = &call.response.as.offsets_response;
-    if (err == PYR_OK && response->offset_count != count) {
-        err = err_set(reterr, PYR_ERR_CORRUPT,
-                      "the offset response does not match the requested partitions");
-    }
     for (uint32_t index = 0; index < count && err == PYR_OK; index++) {
         assignments[index].offset = response->offsets[index].offset;
         assignments[index].epoch = response->offsets[index].epoch;
@@ -179,22 +190,33 @@ enum pyr_err client_group_commit_start(struct client_group *group,
     return err;
 }
 
+enum pyr_err client_group_commit_rows(struct client_group *group,
+                                      const struct wire_group_offset *rows,
+                                      uint32_t count,
+                                      uint32_t timeout_ms,
+                                      struct pyr_error *reterr)
+{
+    struct client_commit commit = {0};
+
+    (void)commit_acquire(group, &commit, true); /* Cannot fail when waiting. */
+    struct wire_message message = message_of(group, WIRE_OFFSETS_COMMIT, rows, count);
+    enum pyr_err err = group_call_coordinator(group, &commit.call, &message, timeout_ms, reterr);
+    commit.call.error.code = err;
+    commit_end(&commit);
+    return err;
+}
+
 enum pyr_err client_group_commit(struct client_group *group,
                                  const struct client_commit_offset *rows,
                                  uint32_t count,
                                  uint32_t timeout_ms,
                                  struct pyr_error *reterr)
 {
-    struct client_commit commit = {0};
     struct wire_group_offset *wire_rows = make_wire_offsets(group, rows, count);
     if (!wire_rows) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for an offset commit");
     }
-    (void)commit_acquire(group, &commit, true); /* Cannot fail when waiting. */
-    struct wire_message message = message_of(group, WIRE_OFFSETS_COMMIT, wire_rows, count);
-    enum pyr_err err = group_call_coordinator(group, &commit.call, &message, timeout_ms, reterr);
-    commit.call.error.code = err;
-    commit_end(&commit);
+    enum pyr_err err = client_group_commit_rows(group, wire_rows, count, timeout_ms, reterr);
     io_free(group->io, wire_rows);
     return err;
 }

@@ -215,7 +215,8 @@ static enum pyr_err check_group_options(const struct client_group_options *optio
         return err_set(reterr, PYR_ERR_INVALID, "instance ID must be at most %d bytes long",
                        GROUP_NAME_BYTES_MAX);
     }
-    if (options->topic_count == 0 || options->topic_count > CLIENT_GROUP_TOPICS_MAX) {
+    bool lacks_topics = options->topic_count == 0 && !options->only_commits;
+    if (lacks_topics || options->topic_count > CLIENT_GROUP_TOPICS_MAX) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "a group member must subscribe to 1 to %d topics, not %" PRIu32,
                        CLIENT_GROUP_TOPICS_MAX, options->topic_count);
@@ -300,7 +301,8 @@ void client_group_close(struct client_group *group)
         (void)pthread_cond_wait(&group->idle, &group->lock);
     }
     (void)pthread_mutex_unlock(&group->lock);
-    if (group->phase != GROUP_PHASE_UNJOINED && !is_lost && !group->options.instance) {
+    bool keeps_partitions = group->options.instance && !group->options.only_commits;
+    if (group->phase != GROUP_PHASE_UNJOINED && !is_lost && !keeps_partitions) {
         /* If this request is lost, the session expires instead. */
         struct client_call call;
         struct wire_message message = {.kind = WIRE_GROUP_LEAVE,

@@ -53,6 +53,9 @@ struct client_group_options {
     /* Static membership ID: a member that restarts within session_ms keeps its partitions. If NULL,
      * the member is dynamic and leaves the group on close. */
     const char *instance;
+    /* The member subscribes to no topics, and only commits. It leaves on close even if it is static,
+     * because it has no partitions to keep. */
+    bool only_commits;
     enum pyr_assignor assignor; /* Preferred strategy. */
     uint32_t session_ms;        /* Session timeout. */
     uint32_t rebalance_ms;      /* Maximum time between steps. */
@@ -130,6 +133,21 @@ MUST_CHECK enum pyr_err client_group_commit(struct client_group *group,
                                             uint32_t count,
                                             uint32_t timeout_ms,
                                             struct pyr_error *reterr);
+
+/** Like client_group_commit, for any partitions, and with the metadata in @rows. */
+MUST_CHECK enum pyr_err client_group_commit_rows(struct client_group *group,
+                                                 const struct wire_group_offset *rows,
+                                                 uint32_t count,
+                                                 uint32_t timeout_ms,
+                                                 struct pyr_error *reterr);
+
+/** Fetch the committed offsets of the @count partitions in @rows. The response in @ret_call lists
+ * them in the same order. The caller must release it, even after an error. */
+MUST_CHECK enum pyr_err client_group_fetch_rows(struct client_group *group,
+                                                const struct wire_group_offset *rows,
+                                                uint32_t count,
+                                                struct client_call *ret_call,
+                                                struct pyr_error *reterr);
 
 /** Start an asynchronous commit of the @count offsets in @rows. PYR_ERR_BUSY: another commit is in
  * flight; include these offsets in a later commit. */
