@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-cli_deps = [cli_common_dep, attach_dep, backup_dep, deploy_dep, inspect_dep, migrate_dep, rebalance_dep, setup_dep, schema_parse_dep]
+cli_deps = [cli_common_dep, attach_dep, backup_dep, deploy_dep, forward_dep, inspect_dep, migrate_dep, rebalance_dep, setup_dep, schema_parse_dep]
 cli_lib = static_library('cli',
   'commands.c',
   'complete.c',
@@ -48,6 +48,8 @@ cli_lib = static_library('cli',
   'data/topic_accept_loss.c',
   'data/topic_trim.c',
   'data/txn.c',
+  'forward/command.c',
+  dep_rdkafka.found() ? 'forward/run.c' : [],
   'log/compare.c',
   'log/dump.c',
   'log/dump_batch.c',

@@ -70,6 +70,7 @@ MAY_INCLUDE = {
     "admin/attach": _ADMIN + ["tier"],
     "admin/backup": _ADMIN + ["admin/import", "schema/codec"],
     "admin/deploy": _ADMIN + ["schema/parse", *_DECODING],
+    "admin/forward": _ADMIN + ["protocol", "admin/kafka", *_DECODING],
     "admin/import": _ADMIN + _DECODING,
     "admin/inspect": _ADMIN + ["node"],
     "admin/kafka": ["base"],

@@ -6,7 +6,7 @@ from pathlib import Path
 C_DIRECTORIES = ("include", "src", "test", "bench", "examples")
 
 # The engines behind the commands. Each is a library of its own, which a node does not link.
-ENGINES = [f"admin/{name}" for name in "attach backup deploy import inspect kafka migrate rebalance setup".split()]
+ENGINES = [f"admin/{name}" for name in "attach backup deploy forward import inspect kafka migrate rebalance setup".split()]
 SCHEMA_PARTS = [f"schema/{name}" for name in "codec parse client registry".split()]  # The feature itself is schema/host.
 
 

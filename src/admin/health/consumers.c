@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Finds what holds consumers back: open transactions, offsets past the end of a partition, and
- * retention that overtakes a group.
+ * retention that overtakes a group. Also finds the forwarders that do not deliver.
  *
  * A partition's leader knows only the producer id of its oldest open transaction, so the
  * coordinators supply the transactional id and the client.
@@ -12,6 +12,7 @@
 #include "admin/health/diagnosis.h"
 #include "admin/transactions.h"
 #include "client/api.h"
+#include "client/consumer/group_member.h"
 #include "wire/txn.h"
 
 enum {
@@ -23,6 +24,8 @@ enum {
     OVERDUE_MS = 30000,
     /* A group gets a warning once an unread record has used up this much of its retention. */
     RETENTION_WARNING_PERCENT = 75,
+    FORWARDER_BEHIND_MS = 300000,
+    FORWARDER_LOSS_MS = 7 * 24 * 3600 * 1000, /* A loss is reported for this long. */
 };
 
 /* Return the leader of the selected partition @index if it has a long transaction, or else NULL. */
@@ -198,11 +201,79 @@ void diagnose_groups(struct pyr_client *client, const struct diagnosis *diagnosi
          index++) {
         const char *name = groups->groups[index].name;
         struct pyr_group *group = NULL;
-        if (pyr_group_read(client, name, &group, &error) == PYR_OK) {
+        /* A forwarder's group at the center only stores receipts, and reads nothing. */
+        bool is_consumer =
+            strncmp(name, FORWARDER_RECEIPTS_PREFIX, strlen(FORWARDER_RECEIPTS_PREFIX)) != 0;
+        if (is_consumer && pyr_group_read(client, name, &group, &error) == PYR_OK) {
             check_group(diagnosis, name, group);
             check_retention(diagnosis, name, group);
             pyr_group_free(group);
         }
     }
     pyr_groups_free(groups);
+}
+
+/* -- Forwarders -- */
+
+static void check_forwarder(const struct diagnosis *diagnosis,
+                            const struct forwarder_status *status,
+                            int64_t now_ms)
+{
+    const struct node_id no_node = {0};
+    const struct forward_note *notes = &status->notes;
+    const struct printable name = format_printable(bytes_of_text(status->name));
+    struct phrase backlog = {""};
+
+    phrase_add(&backlog, "%s", plural((uint64_t)status->lag, "record").text);
+    if (status->lag_ms > 0) {
+        phrase_add(&backlog, ", of which the oldest is %s old",
+                   format_span((uint64_t)status->lag_ms).text);
+    }
+    if (!status->is_running) {
+        REPORT(diagnosis, RULE_FORWARDER_DOWN, no_node, name.text, backlog.text);
+    } else if (notes->outage[0]) {
+        REPORT(diagnosis, RULE_FORWARDER_WAITING, no_node, name.text, backlog.text,
+               PRINTABLE(notes->outage));
+    } else if (status->stopped_count > 0) {
+        REPORT(diagnosis, RULE_FORWARDER_STOPPED, no_node, name.text,
+               plural(status->stopped_count, "partition").text, PRINTABLE(notes->problem));
+    } else if (status->lag_ms >= FORWARDER_BEHIND_MS) {
+        REPORT(diagnosis, RULE_FORWARDER_BEHIND, no_node, name.text, backlog.text);
+    }
+    if (notes->loss[0] && now_ms < notes->loss_ms + FORWARDER_LOSS_MS) {
+        REPORT(diagnosis, RULE_FORWARDER_LOSS, no_node, name.text, format_time(notes->loss_ms).text,
+               PRINTABLE(notes->loss));
+    }
+}
+
+/* Return whether the cluster has groups, and each of their coordinators has a leader. */
+static bool can_read_groups(const struct view *view)
+{
+    bool has_groups = false;
+
+    for (uint32_t index = 0; index < view->partition_count; index++) {
+        const struct snapshot_partition *partition = &view->partitions[index];
+        if (!bytes_equal(partition->topic->name, bytes_of_text(GROUPS_TOPIC))) {
+            continue;
+        }
+        if (!view_find_leader(partition) || partition_lacks_quorum(view, partition)) {
+            return false;
+        }
+        has_groups = true;
+    }
+    return has_groups;
+}
+
+void diagnose_forwarders(struct pyr_client *client, struct diagnosis *diagnosis)
+{
+    struct pyr_error error;
+
+    if (!can_read_groups(diagnosis->now)) {
+        return; /* The requests might hang. */
+    }
+    /* After an error, the list has the forwarders that could be read. */
+    (void)!forwarders_read(client, &diagnosis->forwarders, &error);
+    for (size_t index = 0; index < diagnosis->forwarders.count; index++) {
+        check_forwarder(diagnosis, &diagnosis->forwarders.rows[index], io_now_wall_ms(client->io));
+    }
 }

@@ -68,6 +68,7 @@ void diagnosis_close(struct client *client, struct diagnosis *diagnosis)
     view_close(client, diagnosis->now);
     readings_destroy(diagnosis->readings);
     free(diagnosis->findings);
+    free(diagnosis->forwarders.rows);
 }
 
 /* -- Findings -- */

@@ -19,6 +19,7 @@
 
 #include "pyralog.h"
 
+#include "admin/forwarders.h"
 #include "admin/health/findings.h"
 #include "admin/health/readings.h"
 #include "admin/snapshot.h"
@@ -29,8 +30,9 @@ struct diagnosis {
     struct view *now;
     uint32_t first; /* The range of partitions to examine. */
     uint32_t count;
-    struct readings *readings; /* NULL unless the diagnosis is deep. */
-    struct findings *findings; /* Set by diagnose. */
+    struct readings *readings;        /* NULL unless the diagnosis is deep. */
+    struct findings *findings;        /* Set by diagnose. */
+    struct forwarder_list forwarders; /* Set by diagnose_forwarders. */
 };
 
 /* The pause between two polls that is long enough to measure rates. */
@@ -70,6 +72,9 @@ MUST_CHECK enum pyr_err diagnose(struct client *client,
  * partition, or near its retention limit. This takes up to three seconds, and requests for each
  * group. */
 void diagnose_groups(struct pyr_client *client, const struct diagnosis *diagnosis);
+
+/** After diagnose, also read the state of the forwarders, and report those that do not deliver. */
+void diagnose_forwarders(struct pyr_client *client, struct diagnosis *diagnosis);
 
 /** Write the verdict and the findings of @diagnosis as fields of a JSON object. */
 void diagnosis_put_findings(struct json *json, const struct diagnosis *diagnosis);

@@ -82,6 +82,10 @@ static void print_status(const struct diagnosis *diagnosis, const struct finding
     }
     view_list_nodes(stdout, NULL, view);
     topics_print(diagnosis);
+    if (diagnosis->forwarders.count > 0) {
+        (void)putchar('\n');
+        forwarders_put(stdout, NULL, &diagnosis->forwarders);
+    }
     verdict_print(findings);
     view_print_reassignments(stdout, view, 0, view->partition_count);
     view_print_quarantine(view, 0, view->partition_count + 1);
@@ -98,6 +102,7 @@ static void status_json(struct json *json, const struct diagnosis *diagnosis)
         json_put_null(json, "is_healthy");
     }
     view_put_partitions(json, view);
+    forwarders_put(NULL, json, &diagnosis->forwarders);
 }
 
 static enum pyr_err status_run(struct cli_session *session, struct pyr_error *reterr)
@@ -112,6 +117,7 @@ static enum pyr_err status_run(struct cli_session *session, struct pyr_error *re
     } else {
         TRY(err);
         TRY(diagnose(session->client, diagnosis, NULL, reterr));
+        diagnose_forwarders(session->api, diagnosis);
         session->status = diagnosis->findings->problem_count > 0 ? STATUS_PROBLEMS : 0;
     }
     diagnosis->now->hides_internal = !session->args.common.lists_internal;

@@ -223,6 +223,7 @@ static enum pyr_err run_diagnosis(struct cli_session *session, struct pyr_error 
     TRY(diagnose(session->client, diagnosis, name, reterr));
     if (!name) {
         diagnose_groups(session->api, diagnosis);
+        diagnose_forwarders(session->api, diagnosis);
     }
     return PYR_OK;
 }

@@ -158,6 +158,7 @@ static enum pyr_err put_diagnosis(struct http_request *request,
     }
     if (err == PYR_OK && !topic) {
         diagnose_groups(request->client, &diagnosis);
+        diagnose_forwarders(request->client, &diagnosis);
     }
     if (err == PYR_OK) {
         diagnosis_put_json(request->out, &diagnosis);

@@ -1,0 +1,122 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The connection to the center: one idempotent or transactional producer of librdkafka at a time.
+ *
+ * A producer is not repaired after a failure. The caller closes it, and opens a new one.
+ *
+ * Threads: one. librdkafka's own threads only add to `sent_bytes`.
+ */
+#pragma once
+
+#include <stdatomic.h>
+
+#include "admin/forward/forward.h"
+#include "admin/kafka/librdkafka.h"
+#include "record/iterator.h"
+
+enum { CENTER_ID_BYTES = 128 };
+
+/* Called for each record that center_send has accepted. @code is 0 if the center has stored the
+ * record, and @offset is then its offset there. */
+typedef void center_delivery_fn(void *ctx, void *tag, rd_kafka_resp_err_t code, int64_t offset);
+
+struct center {
+    struct librdkafka rd;
+    const struct forward_options *options;
+    center_delivery_fn *on_delivery;
+    void *ctx;
+    rd_kafka_conf_t *conf;    /* The properties that all clients share. */
+    char id[CENTER_ID_BYTES]; /* The transactional id, and the group that stores receipts. */
+    uint32_t batch_bytes;     /* Replaces the property batch.size, unless it is 0. */
+    _Atomic uint64_t sent_bytes;
+
+    /* These are NULL or empty while no producer is open. */
+    rd_kafka_t *producer;
+    rd_kafka_queue_t *events;
+    char last_failure[200]; /* Why a connection has failed, according to librdkafka's log. */
+};
+
+/* A record for center_send, which appends the `extra_headers` to the record's own. */
+struct center_record {
+    struct record_view view;
+    struct record_header extra_headers[2];
+    /* If not null, these replace the values of the headers that name the key's and value's schema. */
+    struct bytes schema_headers[2];
+};
+
+/** Load librdkafka, and read the properties. Only `options`, `on_delivery` and `ctx` of @center are
+ * set. The caller must call center_deinit, even after an error. */
+MUST_CHECK enum pyr_err center_init(struct center *center, struct pyr_error *reterr);
+
+/** Free @center, whose producer must be closed. */
+void center_deinit(struct center *center);
+
+/** Open the producer, without waiting for a connection. PYR_ERR_INVALID: a property is wrong. */
+MUST_CHECK enum pyr_err center_open(struct center *center, struct pyr_error *reterr);
+
+/** Fail all records that are not acknowledged yet. Their deliveries follow in center_poll. */
+void center_purge(struct center *center);
+
+/** Close the producer, if it is open. Its topic handles must have been destroyed. */
+void center_close(struct center *center);
+
+/** Wait up to @timeout_ms until a broker responds, and copy the center's id to @ret_cluster_id. */
+MUST_CHECK enum pyr_err center_reach(struct center *center,
+                                     int timeout_ms,
+                                     struct strbuf *ret_cluster_id,
+                                     struct pyr_error *reterr);
+
+/** Report the deliveries so far, after waiting up to @wait_ms for the first. */
+void center_poll(struct center *center, int wait_ms);
+
+/** Return whether @code means that the center refuses certain records or a topic, and would accept
+ * others. */
+bool center_is_refusal(rd_kafka_resp_err_t code);
+
+/** Fail with "cannot @action" unless @code is 0: with PYR_ERR_DENIED if it is a refusal, and
+ * otherwise with PYR_ERR_IO. */
+MUST_CHECK enum pyr_err center_check(struct center *center,
+                                     rd_kafka_resp_err_t code,
+                                     const char *action,
+                                     struct pyr_error *reterr);
+
+/** Like center_check, for an @error object, which may be NULL and is destroyed. */
+MUST_CHECK enum pyr_err center_check_error(struct center *center,
+                                           rd_kafka_error_t *error,
+                                           const char *action,
+                                           struct pyr_error *reterr);
+
+/* A topic at the center. */
+struct center_topic {
+    char name[2 * (TOPIC_NAME_BYTES_MAX + 1)];
+    rd_kafka_topic_t *handle; /* NULL until center_open_topic has succeeded with this producer. */
+    uint32_t partition_count; /* Before that, the count with which to create the topic. */
+    bool is_compacted;        /* Whether to create the topic as a compacted one. */
+};
+
+/** Look up @topic, and create it if it does not exist. The errors are those of center_check. */
+MUST_CHECK enum pyr_err center_open_topic(struct center *center,
+                                          struct center_topic *topic,
+                                          struct pyr_error *reterr);
+
+/** Destroy the handle of @topic, if it has one. */
+void center_close_topic(struct center *center, struct center_topic *topic);
+
+/** Queue a copy of @record for @partition of @topic. The errors are those of center_check. */
+MUST_CHECK enum pyr_err center_send(struct center *center,
+                                    const struct center_topic *topic,
+                                    int32_t partition,
+                                    const struct center_record *record,
+                                    void *tag,
+                                    struct pyr_error *reterr);
+
+/** Use smaller batches from the next producer on, because the center has refused one. */
+void center_halve_batches(struct center *center);
+
+/** Read what the group `id` has committed for the @partitions into that list. */
+MUST_CHECK enum pyr_err center_read_offsets(struct center *center,
+                                            rd_kafka_topic_partition_list_t *partitions,
+                                            struct pyr_error *reterr);
+
+/* How long a request to the center may take, including the handshakes of a new connection. */
+enum { CENTER_CALL_MS = 20000 };

@@ -1,0 +1,314 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The state of a forwarder, for the files of this directory.
+ *
+ * Positions. Each partition's position is an offset that the forwarder's group has committed at the
+ * site, never at the center. It therefore shares the fate of the records: a wiped site or a
+ * recreated topic has no position, and starts at its first record. The forwarder is the group's only
+ * member, and has a static instance id, so a second one with the same name fences the first.
+ *
+ * Turns. The forwarder reads one partition at a time, for about one window of records (window.h).
+ * Its memory thus depends neither on the backlog nor on the number of partitions that have one.
+ *
+ * Sessions. A session lasts as long as one producer. After any failure, the forwarder closes that
+ * producer, and the next session resends everything after the confirmed positions.
+ *
+ * Rounds. A round ends when no record is in flight. Under load, that happens only if the forwarder
+ * stops reading, as it does to commit a transaction (transaction.c) or to start a trial (trial.c).
+ *
+ * Invariants:
+ *   FWD-1  a position passes a record only after the center has stored that record, or after the
+ *          forwarder has reported it as lost
+ *   FWD-2  the first copies of one partition's records reach the center in the order of their offsets
+ *   FWD-3  with transactions, the center commits each record once
+ */
+#pragma once
+
+#include "admin/forward/center.h"
+#include "admin/forward/window.h"
+#include "admin/forwarders.h"
+#include "base/prng.h"
+#include "client/consumer/fetcher.h"
+#include "client/consumer/group_member.h"
+#include "io/io.h"
+
+/* A place in a partition at the site. */
+struct forward_place {
+    int64_t offset; /* The next offset. */
+    int32_t epoch;  /* The leader epoch of the record before it; 0 if unknown. */
+};
+
+/* The offsets from `first` up to `end`, which is excluded. */
+struct forward_range {
+    int64_t first;
+    int64_t end;
+};
+
+struct forward_topic {
+    struct forward_topic *next;
+    struct topic_id id;
+    char name[TOPIC_NAME_BYTES_MAX + 1];
+    struct client_topic *handle;
+    uint32_t partition_count; /* The partitions that the forwarder has added so far. */
+    bool is_raw;              /* Its records are not searched for schema ids. */
+    bool is_deleted;          /* It is kept only until its records in flight are settled. */
+    struct center_topic center;
+};
+
+/* What the current session has done with a partition. */
+struct forward_flight {
+    uint64_t sent_count;
+    uint64_t settled_count; /* The records whose delivery has been reported. */
+    uint64_t acked_ns;      /* When the center last acknowledged a record; 0 if it has not. */
+    bool has_failed;        /* A delivery has failed, so later ones must not confirm anything. */
+    bool is_in_transaction;
+    int64_t center_end; /* The center's offset after the last acknowledged record. */
+
+    /* The records that the center has refused, and its reason for the first. */
+    uint64_t refused_count;
+    struct forward_range refused;
+    rd_kafka_resp_err_t refusal;
+};
+
+struct forward_partition {
+    struct forward_topic *topic;
+    uint32_t number;
+    struct log_id log;
+    struct forward_place confirmed; /* The center has everything before it (FWD-1). */
+    struct forward_place next;      /* The forwarder has sent everything before it. */
+    int64_t end;                    /* The end offset at the last lookup; -1 if unknown. */
+    bool is_exhausted;              /* Nothing more can be read until the next lookup. */
+    struct forward_flight flight;
+
+    /* What is stored with the position; see struct forward_note. */
+    uint32_t target_hash;
+    uint32_t center_hash;
+    int32_t center_partition;
+    uint64_t receipt;              /* Not 0 while the outcome of a transaction is unknown. */
+    struct forward_place doubtful; /* The position if that transaction has committed. */
+    uint64_t saved_hash;           /* Of the offset and the note that the site has stored. */
+
+    /* The records among which the center has refused one. The range is usually empty. */
+    struct forward_range suspects;
+    char *problem;       /* Why the partition is stopped at the first of them, or NULL. */
+    uint64_t stopped_ns; /* When that record was last tried. */
+};
+
+/* A record that the center has not acknowledged yet. */
+struct forward_delivery {
+    struct forward_partition *partition;
+    struct forward_delivery *next_free;
+    struct forward_place after;
+    uint64_t sequence; /* Its number among the partition's records of this session. */
+    uint64_t sent_ns;
+    uint64_t bytes; /* What it takes of the window. */
+};
+
+struct forward_turn {
+    struct forward_partition *partition; /* NULL between turns. */
+    struct client_reader *reader;
+    int64_t end;          /* The offset at which the reader stops. */
+    uint64_t bytes;       /* The size of the records that the turn has sent. */
+    uint64_t deadline_ns; /* The turn ends if the site has returned no record by then. */
+    char origin[64];      /* The start of the header that identifies a record. */
+};
+
+struct forward_session {
+    bool is_connected;
+    int reach_ms;         /* How long the next attempt to reach the center may take. */
+    uint32_t center_hash; /* Of the center's cluster id. */
+    uint64_t in_flight;   /* The number of records whose delivery has not been reported. */
+    /* When the center last answered, or was last not expected to. */
+    uint64_t answered_ns;
+    rd_kafka_resp_err_t failure; /* The code of the first delivery that has failed. */
+    uint64_t transaction_ns;     /* When the open transaction began; 0 if there is none. */
+
+    struct forward_partition *trial; /* The only partition of this round, or NULL. */
+    int64_t trial_end;               /* The offset before which the trial ends. */
+};
+
+struct forward_schemas;
+
+struct forwarder {
+    struct pyr_client *api;
+    struct client *client;
+    struct io *io;
+    const struct forward_options *options;
+    struct reporter reporter;
+    struct prng prng;
+    struct forward_progress progress;
+
+    char site[FORWARD_SITE_BYTES_MAX + 1];
+    char group_name[sizeof FORWARDER_GROUP_PREFIX + FORWARD_SITE_BYTES_MAX];
+    char cluster_id[32];  /* The site's, as Kafka's clients see it. */
+    uint32_t target_hash; /* Of the options `to` and `prefix`. */
+    struct client_group *group;
+    bool has_lost_group; /* Another forwarder may have changed the stored positions. */
+    bool is_first_run;   /* The group had no positions. */
+
+    struct forward_topic *topics;
+    struct forward_partition **partitions;
+    size_t partition_count;
+    size_t turn_index;    /* The partition that has had the last turn. */
+    bool needs_round_end; /* A topic was deleted, or a position is in doubt. */
+    bool is_stopping;     /* The reporter has interrupted. */
+    uint64_t stop_due_ns; /* Until then, a stopping forwarder waits for its records in flight. */
+    bool has_site_failed; /* The last request to the site has failed. */
+    uint32_t backoff_ms;  /* The last pause between two sessions; 0 after a success. */
+    bool has_warned_of_center;
+
+    struct center center;
+    struct forward_session session;
+    struct forward_turn turn;
+    struct window window;
+    struct forward_schemas *schemas; /* NULL until a record of this session seems to have an id. */
+    struct forward_delivery *deliveries; /* An array of WINDOW_RECORDS_MAX. */
+    struct forward_delivery *free_deliveries;
+
+    /* When each periodic task is due. */
+    uint64_t topics_due_ns;
+    uint64_t ends_due_ns;
+    uint64_t save_due_ns;
+    uint64_t progress_due_ns;
+    uint64_t retry_due_ns; /* The next trial of a stopped partition. */
+
+    /* These are stored with the first partition's position, for `pyralog why`. */
+    struct pyr_error outage;          /* Why the forwarder is waiting; PYR_OK if it is not. */
+    uint64_t outage_ns;               /* When that reason was reported. */
+    bool has_repeated_outage;         /* That was not the first reason for this outage. */
+    char loss[PYR_ERROR_MESSAGE_MAX]; /* The latest loss; empty if there was none. */
+    int64_t loss_ms;                  /* Its wall-clock time. */
+};
+
+/** Return the monotonic time. */
+static inline uint64_t forward_now_ns(const struct forwarder *forwarder)
+{
+    return io_now_mono_ns(forwarder->io);
+}
+
+/** Return whether @partition has records that the center has neither acknowledged nor refused. */
+static inline bool forward_is_in_flight(const struct forward_partition *partition)
+{
+    return partition->flight.settled_count < partition->flight.sent_count;
+}
+
+/* -- forwarder.c -- */
+
+/** Report a printf-formatted warning. */
+void forward_warn(struct forwarder *forwarder, const char *format, ...) ERR_PRINTF(2, 3);
+
+/** Note that the center has stored records, or that there are none to send. This ends an outage. */
+void forward_note_success(struct forwarder *forwarder);
+
+/** Report that the offsets @lost of @partition will never be sent. @cause completes the sentence. */
+void forward_report_loss(struct forwarder *forwarder,
+                         const struct forward_partition *partition,
+                         struct forward_range lost,
+                         const char *cause);
+
+/* -- site.c -- */
+
+/** Add the topics and partitions that are new at the site, and mark the deleted ones. */
+MUST_CHECK enum pyr_err site_find_topics(struct forwarder *forwarder, struct pyr_error *reterr);
+
+/** Look up the end offsets of all partitions. */
+MUST_CHECK enum pyr_err site_find_ends(struct forwarder *forwarder, struct pyr_error *reterr);
+
+/** Free the deleted topics or, if @is_all, all topics. No record may be in flight. */
+void site_free_topics(struct forwarder *forwarder, bool is_all);
+
+/** Return the client's handle for @partition. It follows the name if the topic is recreated. */
+struct client_partition *site_partition(const struct forwarder *forwarder,
+                                        const struct forward_partition *partition);
+
+/* -- positions.c -- */
+
+/** Join the forwarder's group, or stay in it. PYR_ERR_FENCED: another forwarder has taken over. */
+MUST_CHECK enum pyr_err positions_join(struct forwarder *forwarder, struct pyr_error *reterr);
+
+/** Read the stored positions of the @count new @partitions, which are at most POSITIONS_PAGE_MAX.
+ * PYR_ERR_FOREIGN: they were stored for another target. */
+MUST_CHECK enum pyr_err positions_load(struct forwarder *forwarder,
+                                       struct forward_partition *const *partitions,
+                                       uint32_t count,
+                                       struct pyr_error *reterr);
+
+/** Store the positions and notes that have changed, and wait until they are durable. */
+MUST_CHECK enum pyr_err positions_save(struct forwarder *forwarder, struct pyr_error *reterr);
+
+enum { POSITIONS_PAGE_MAX = 128 };
+
+/* -- turn.c -- */
+
+/** Start a turn for the next partition that has records to send, if there is one. */
+MUST_CHECK enum pyr_err turn_start(struct forwarder *forwarder, struct pyr_error *reterr);
+
+/** Send some records of the current turn, and end the turn if it is over. */
+MUST_CHECK enum pyr_err turn_send(struct forwarder *forwarder, struct pyr_error *reterr);
+
+/** End the current turn, if there is one. */
+void turn_end(struct forwarder *forwarder);
+
+/** Handle the delivery of one record. @ctx is the forwarder. */
+center_delivery_fn turn_on_delivery;
+
+/* -- trial.c -- */
+
+/** Stop @partition before the record at @offset, because of @cause, until a trial succeeds. */
+void trial_stop_partition(struct forwarder *forwarder,
+                          struct forward_partition *partition,
+                          int64_t offset,
+                          const struct pyr_error *cause);
+
+/** Return a partition whose next records should be tried now, or NULL. */
+struct forward_partition *trial_find_due(const struct forwarder *forwarder);
+
+/** Report that @partition is no longer stopped, if it was. */
+void trial_resume_partition(struct forwarder *forwarder, struct forward_partition *partition);
+
+/** Make the next round a trial, if one is due. */
+void trial_start(struct forwarder *forwarder);
+
+/** If the round that has just ended was a trial, clear the records that it has delivered. */
+void trial_judge(struct forwarder *forwarder);
+
+/** Decide which records are suspect, after a session has ended with @failure. Return whether the
+ * center has refused any. */
+bool trial_blame(struct forwarder *forwarder, const struct pyr_error *failure);
+
+/** Return the offset before which the current round must stop reading @partition. */
+int64_t trial_limit(const struct forwarder *forwarder, const struct forward_partition *partition);
+
+/* -- transaction.c -- */
+
+/** Make @partition a part of the open transaction, and begin one if there is none. */
+MUST_CHECK enum pyr_err transaction_add(struct forwarder *forwarder,
+                                        struct forward_partition *partition,
+                                        struct pyr_error *reterr);
+
+/** Return whether a transaction is open, and should end now. */
+bool transaction_is_due(const struct forwarder *forwarder);
+
+/** Commit the open transaction, if there is one. No record may be in flight. */
+MUST_CHECK enum pyr_err transaction_commit(struct forwarder *forwarder, struct pyr_error *reterr);
+
+/** Find out whether the transactions that left positions in doubt have committed. */
+MUST_CHECK enum pyr_err transaction_resolve(struct forwarder *forwarder, struct pyr_error *reterr);
+
+/** If the center has refused a part of the open transaction, replace @failure with that refusal. */
+void transaction_explain(struct forwarder *forwarder, struct pyr_error *failure);
+
+/* -- schemas.c -- */
+
+/** Replace the schema ids in @record with the center's. The result is valid until the next call.
+ * After an error, the record must not be sent. */
+MUST_CHECK enum pyr_err schemas_translate(struct forwarder *forwarder,
+                                          const struct forward_topic *topic,
+                                          struct center_record *record,
+                                          struct pyr_error *reterr);
+
+/** Forget which ids were not the topics' own, because schemas may have been registered since. */
+void schemas_forget_misses(struct forwarder *forwarder);
+
+/** Forget all ids, and disconnect from the registries. */
+void schemas_close(struct forwarder *forwarder);

@@ -1,0 +1,265 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Stores the positions as the offsets of the forwarder's group at the site, each with a note
+ * (admin/forwarders.h).
+ */
+#include <stdlib.h>
+
+#include "admin/forward/forwarder.h"
+#include "base/checksum.h"
+
+enum {
+    JOIN_MS = 10000,
+    STEP_MS_MAX = 600000, /* Calls to the center can keep the forwarder from its group this long. */
+};
+
+/* -- The group -- */
+
+static void on_group_joined(void *ctx, const struct client_assignment *assignments, uint32_t count)
+{
+    (void)ctx;
+    (void)assignments;
+    (void)count;
+}
+
+static void on_group_lost(void *ctx,
+                          const struct client_assignment *assignments,
+                          uint32_t count,
+                          bool is_lost)
+{
+    struct forwarder *forwarder = ctx;
+    (void)assignments;
+    (void)count;
+    (void)is_lost;
+
+    forwarder->has_lost_group = true;
+}
+
+static enum pyr_err open_forwarder_group(struct forwarder *forwarder, struct pyr_error *reterr)
+{
+    const struct client_group_options options = {.name = forwarder->group_name,
+                                                 .instance = "forwarder",
+                                                 .only_commits = true,
+                                                 .rebalance_ms = STEP_MS_MAX,
+                                                 .on_assigned = on_group_joined,
+                                                 .on_revoked = on_group_lost,
+                                                 .ctx = forwarder};
+    struct pyr_group *group = NULL;
+
+    enum pyr_err err = pyr_group_read(forwarder->api, forwarder->group_name, &group, reterr);
+    TRY(err == PYR_ERR_NOT_FOUND ? PYR_OK : err);
+    forwarder->is_first_run = !group || group->partition_count == 0;
+    pyr_group_free(group);
+    return client_group_open(forwarder->client, &options, &forwarder->group, reterr);
+}
+
+enum pyr_err positions_join(struct forwarder *forwarder, struct pyr_error *reterr)
+{
+    enum pyr_err err = forwarder->group ? PYR_OK : open_forwarder_group(forwarder, reterr);
+
+    if (err == PYR_OK) {
+        err = client_group_step(forwarder->group, JOIN_MS, reterr);
+    }
+    if (err == PYR_ERR_CONDITION) {
+        return err_set(reterr, PYR_ERR_FENCED,
+                       "another forwarder with the name '%s' has taken over at this site; run only "
+                       "one, or give each its own --site",
+                       forwarder->site);
+    }
+    TRY_WRAP(err, reterr, "cannot join the group '%s' at the site", forwarder->group_name);
+    if (forwarder->has_lost_group) {
+        return err_set(reterr, PYR_ERR_IO,
+                       "the forwarder has lost touch with the site, and reads its positions again");
+    }
+    return PYR_OK;
+}
+
+static struct wire_group_offset offset_row_of(const struct forward_partition *partition)
+{
+    return (struct wire_group_offset){.topic = partition->topic->id,
+                                      .partition = (int32_t)partition->number,
+                                      .offset = partition->confirmed.offset,
+                                      .epoch = partition->confirmed.epoch};
+}
+
+static uint64_t hash_offset_row(const struct wire_group_offset *row)
+{
+    return checksum_hash64((uint64_t)row->offset, row->metadata);
+}
+
+/* -- Loading -- */
+
+/* On the first run, what was deleted earlier is no loss. Later, a new partition starts at 0, so that
+ * its first turn reports what has been deleted since its creation. */
+static enum pyr_err find_first_offset(struct forwarder *forwarder,
+                                      struct forward_partition *partition,
+                                      struct pyr_error *reterr)
+{
+    if (!forwarder->is_first_run) {
+        return PYR_OK;
+    }
+    return client_find_offset(forwarder->client, site_partition(forwarder, partition),
+                              CLIENT_POSITION_START, 0, &partition->confirmed.offset, reterr);
+}
+
+static enum pyr_err adopt_note(struct forwarder *forwarder,
+                               struct forward_partition *partition,
+                               const struct forward_note *note,
+                               struct pyr_error *reterr)
+{
+    const struct forward_options *options = forwarder->options;
+    bool is_foreign = note->target_hash != 0 && note->target_hash != forwarder->target_hash;
+
+    if (is_foreign && !options->keeps_positions) { /* FWD-1 */
+        return err_set(reterr, PYR_ERR_FOREIGN,
+                       "the forwarder '%s' has sent records with another --to or --prefix; to send "
+                       "everything to the new target, choose another --site, or run 'pyralog group "
+                       "delete %s'; to continue where it left off, add --keep-positions",
+                       forwarder->site, forwarder->group_name);
+    }
+    partition->target_hash = is_foreign ? forwarder->target_hash : note->target_hash;
+    partition->center_hash = note->center_hash;
+    partition->center_partition = note->center_partition;
+    if (options->transaction_ms > 0 && note->receipt != 0) {
+        partition->receipt = note->receipt;
+        partition->doubtful = (struct forward_place){
+            partition->confirmed.offset + note->doubtful_count, note->doubtful_epoch};
+        forwarder->needs_round_end = true;
+    }
+    if (note->loss_ms > forwarder->loss_ms) {
+        forwarder->loss_ms = note->loss_ms;
+        memcpy(forwarder->loss, note->loss, sizeof forwarder->loss);
+    }
+    return PYR_OK;
+}
+
+static enum pyr_err adopt_position(struct forwarder *forwarder,
+                                   struct forward_partition *partition,
+                                   const struct wire_group_offset *row,
+                                   struct pyr_error *reterr)
+{
+    struct forward_note note;
+
+    if (row->offset < 0) {
+        TRY(find_first_offset(forwarder, partition, reterr));
+    } else {
+        partition->confirmed = (struct forward_place){row->offset, row->epoch};
+        partition->saved_hash = hash_offset_row(row);
+    }
+    partition->next = partition->confirmed;
+    forward_note_parse(row->metadata, &note);
+    return adopt_note(forwarder, partition, &note, reterr);
+}
+
+enum pyr_err positions_load(struct forwarder *forwarder,
+                            struct forward_partition *const *partitions,
+                            uint32_t count,
+                            struct pyr_error *reterr)
+{
+    struct wire_group_offset *rows = calloc(count, sizeof *rows);
+    struct client_call call;
+    ASSERT(rows && count <= POSITIONS_PAGE_MAX);
+
+    for (uint32_t index = 0; index < count; index++) {
+        rows[index] = offset_row_of(partitions[index]);
+    }
+    enum pyr_err err = client_group_fetch_rows(forwarder->group, rows, count, &call, reterr);
+    for (uint32_t index = 0; index < count && err == PYR_OK; index++) {
+        err = adopt_position(forwarder, partitions[index],
+                             &call.response.as.offsets_response.offsets[index], reterr);
+    }
+    client_call_release(forwarder->client, &call);
+    free(rows);
+    return err;
+}
+
+/* -- Saving -- */
+
+/* The rows of one commit. */
+struct position_page {
+    uint32_t count;
+    struct wire_group_offset rows[POSITIONS_PAGE_MAX];
+    struct forward_partition *partitions[POSITIONS_PAGE_MAX];
+    char notes[POSITIONS_PAGE_MAX][FORWARD_NOTE_BYTES];
+};
+
+/* Add the position of @partition to @page, unless the site has it already. The note of the first
+ * partition also describes the whole forwarder. */
+static void add_to_page(const struct forwarder *forwarder,
+                        struct forward_partition *partition,
+                        bool is_first,
+                        struct position_page *page)
+{
+    struct strbuf text = strbuf_of(page->notes[page->count], FORWARD_NOTE_BYTES);
+    struct forward_note note = {.target_hash = partition->target_hash,
+                                .center_hash = partition->center_hash,
+                                .center_partition = partition->center_partition,
+                                .receipt = partition->receipt,
+                                .doubtful_count =
+                                    partition->doubtful.offset - partition->confirmed.offset,
+                                .doubtful_epoch = partition->doubtful.epoch};
+
+    if (partition->problem) {
+        (void)snprintf(note.problem, sizeof note.problem, "%s", partition->problem);
+    }
+    if (is_first && forwarder->outage.code != PYR_OK) {
+        memcpy(note.outage, forwarder->outage.message, sizeof note.outage);
+    }
+    if (is_first) {
+        memcpy(note.loss, forwarder->loss, sizeof note.loss);
+        note.loss_ms = forwarder->loss_ms;
+    }
+    forward_note_put(&text, &note);
+
+    struct wire_group_offset row = offset_row_of(partition);
+    row.metadata = (struct bytes){(const uint8_t *)text.data, text.count};
+    if (hash_offset_row(&row) != partition->saved_hash) {
+        page->partitions[page->count] = partition;
+        page->rows[page->count++] = row;
+    }
+}
+
+static enum pyr_err commit_page(struct forwarder *forwarder,
+                                struct position_page *page,
+                                struct pyr_error *reterr)
+{
+    if (page->count == 0) {
+        return PYR_OK;
+    }
+    enum pyr_err err =
+        client_group_commit_rows(forwarder->group, page->rows, page->count, 0, reterr);
+    for (uint32_t index = 0; index < page->count; index++) {
+        /* After a failure, the site may have either version. */
+        page->partitions[index]->saved_hash =
+            err == PYR_OK ? hash_offset_row(&page->rows[index]) : 0;
+    }
+    page->count = 0;
+    TRY_WRAP(err, reterr, "cannot store the positions in the group '%s' at the site",
+             forwarder->group_name);
+    return PYR_OK;
+}
+
+enum pyr_err positions_save(struct forwarder *forwarder, struct pyr_error *reterr)
+{
+    struct position_page *page = malloc(sizeof *page);
+    enum pyr_err err = PYR_OK;
+    bool is_first = true;
+    ASSERT(page);
+
+    page->count = 0;
+    for (size_t index = 0; index < forwarder->partition_count && err == PYR_OK; index++) {
+        struct forward_partition *partition = forwarder->partitions[index];
+        if (!partition->topic->is_deleted) {
+            add_to_page(forwarder, partition, is_first, page);
+            is_first = false;
+        }
+        if (page->count == POSITIONS_PAGE_MAX) {
+            err = commit_page(forwarder, page, reterr);
+        }
+    }
+    if (err == PYR_OK) {
+        err = commit_page(forwarder, page, reterr);
+    }
+    free(page);
+    return err;
+}

@@ -1,0 +1,177 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Finds the record that the center refuses, stops its partition there, and tries it again later.
+ *
+ * A broker refuses a whole batch, so at first all its records are suspects. A trial is a round that
+ * sends only the first half of them. If that succeeds, the second half remains. Otherwise the
+ * session ends, and the records that were refused this time remain. If a single record is refused,
+ * its partition is stopped. Nothing else is in flight during a trial, so that its failure causes no
+ * duplicates in other partitions.
+ */
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "admin/forward/forwarder.h"
+#include "base/time_units.h"
+
+/* The pause after a failed trial of a stopped partition, before that of any other. */
+enum { TRIAL_RETRY_MS = 10000 };
+
+static bool has_suspects(const struct forward_partition *partition)
+{
+    return partition->suspects.first < partition->suspects.end;
+}
+
+void trial_stop_partition(struct forwarder *forwarder,
+                          struct forward_partition *partition,
+                          int64_t offset,
+                          const struct pyr_error *cause)
+{
+    const char *name = partition->topic->name;
+    struct pyr_error notice;
+
+    partition->suspects = (struct forward_range){offset, offset + 1};
+    partition->stopped_ns = forward_now_ns(forwarder);
+    forwarder->retry_due_ns = partition->stopped_ns + (TRIAL_RETRY_MS * NS_PER_MS);
+    if (forwarder->session.trial == partition) {
+        forwarder->session.trial_end = offset;
+    }
+
+    (void)err_set(&notice, cause->code, "%s-%" PRIu32 " is stopped at offset %" PRId64 ": %s", name,
+                  partition->number, offset, cause->message);
+    if (partition->problem && strcmp(partition->problem, notice.message) == 0) {
+        return;
+    }
+    free(partition->problem);
+    partition->problem = strdup(notice.message);
+    ASSERT(partition->problem);
+    forwarder->save_due_ns = 0;
+    reporter_notify(&forwarder->reporter, NOTICE_FAILURE, &notice);
+    forward_warn(forwarder,
+                 "%s-%" PRIu32
+                 " continues by itself once that cause is fixed; to skip the record instead, stop "
+                 "the forwarder and run 'pyralog group reset %s %s-%" PRIu32 " --to=%" PRId64 "'",
+                 name, partition->number, forwarder->group_name, name, partition->number,
+                 offset + 1);
+}
+
+void trial_resume_partition(struct forwarder *forwarder, struct forward_partition *partition)
+{
+    if (partition->problem) {
+        free(partition->problem);
+        partition->problem = NULL;
+        forwarder->save_due_ns = 0;
+        forward_warn(forwarder, "%s-%" PRIu32 " is no longer stopped", partition->topic->name,
+                     partition->number);
+    }
+}
+
+int64_t trial_limit(const struct forwarder *forwarder, const struct forward_partition *partition)
+{
+    const struct forward_session *session = &forwarder->session;
+
+    if (session->trial) {
+        return session->trial == partition ? session->trial_end : 0;
+    }
+    return has_suspects(partition) ? partition->suspects.first : INT64_MAX;
+}
+
+struct forward_partition *trial_find_due(const struct forwarder *forwarder)
+{
+    struct forward_partition *longest_stopped = NULL;
+
+    for (size_t index = 0; index < forwarder->partition_count; index++) {
+        struct forward_partition *partition = forwarder->partitions[index];
+        bool is_at_suspects =
+            has_suspects(partition) && partition->next.offset >= partition->suspects.first;
+        if (!is_at_suspects || partition->is_exhausted || partition->topic->is_deleted ||
+            partition->receipt != 0) {
+            continue;
+        }
+        if (!partition->problem) {
+            return partition;
+        }
+        if (!longest_stopped || partition->stopped_ns < longest_stopped->stopped_ns) {
+            longest_stopped = partition;
+        }
+    }
+    return forward_now_ns(forwarder) >= forwarder->retry_due_ns ? longest_stopped : NULL;
+}
+
+void trial_judge(struct forwarder *forwarder)
+{
+    struct forward_partition *partition = forwarder->session.trial;
+
+    forwarder->session.trial = NULL;
+    if (partition && partition->confirmed.offset > partition->suspects.first) {
+        partition->suspects.first = partition->confirmed.offset;
+        trial_resume_partition(forwarder, partition);
+    }
+}
+
+void trial_start(struct forwarder *forwarder)
+{
+    struct forward_partition *partition = trial_find_due(forwarder);
+    ASSERT(!forwarder->session.trial);
+
+    if (partition) {
+        int64_t count = (partition->suspects.end - partition->next.offset) / 2;
+        forwarder->session.trial = partition;
+        forwarder->session.trial_end = partition->next.offset + MAX(count, 1);
+    }
+}
+
+/* The center has refused the records that the deliveries of @partition name. */
+static void blame_refused_records(struct forwarder *forwarder, struct forward_partition *partition)
+{
+    const struct forward_flight *flight = &partition->flight;
+    struct pyr_error cause;
+
+    if (flight->refused_count == 1) {
+        (void)err_set(&cause, PYR_ERR_DENIED, "the center refuses the record for '%s': %s",
+                      partition->topic->center.name, forwarder->center.rd.err2str(flight->refusal));
+        trial_stop_partition(forwarder, partition, flight->refused.first, &cause);
+        return;
+    }
+    partition->suspects = flight->refused;
+    trial_resume_partition(forwarder, partition);
+    if (flight->refusal == RD_KAFKA_RESP_ERR_MSG_SIZE_TOO_LARGE ||
+        flight->refusal == RD_KAFKA_RESP_ERR_RECORD_LIST_TOO_LARGE) {
+        center_halve_batches(&forwarder->center);
+    }
+}
+
+/* The center has refused a transaction without naming records, as it does if an ACL is missing. */
+static bool blame_transaction(struct forwarder *forwarder, const struct pyr_error *failure)
+{
+    bool has_blamed = false;
+
+    for (size_t index = 0; index < forwarder->partition_count; index++) {
+        struct forward_partition *partition = forwarder->partitions[index];
+        int64_t offset = partition->confirmed.offset;
+        if (!partition->flight.is_in_transaction) {
+            continue;
+        }
+        has_blamed = true;
+        if (forwarder->session.trial == partition) {
+            trial_stop_partition(forwarder, partition, offset, failure);
+        } else {
+            partition->suspects = (struct forward_range){offset, offset + 1};
+        }
+    }
+    return has_blamed;
+}
+
+bool trial_blame(struct forwarder *forwarder, const struct pyr_error *failure)
+{
+    bool has_blamed = false;
+
+    for (size_t index = 0; index < forwarder->partition_count; index++) {
+        if (forwarder->partitions[index]->flight.refused_count > 0) {
+            blame_refused_records(forwarder, forwarder->partitions[index]);
+            has_blamed = true;
+        }
+    }
+    bool is_refusal = failure->code == PYR_ERR_DENIED && !forwarder->has_site_failed;
+    return has_blamed || (is_refusal && blame_transaction(forwarder, failure));
+}

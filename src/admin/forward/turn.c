@@ -1,0 +1,399 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Reads a partition at the site, sends its records, and follows their deliveries.
+ */
+#include <inttypes.h>
+
+#include "admin/format.h"
+#include "admin/forward/forwarder.h"
+#include "base/checksum.h"
+#include "base/time_units.h"
+#include "schema/client/decoder.h"
+
+#define SITE_HEADER   "pyralog.site"
+#define ORIGIN_HEADER "pyralog.origin"
+
+enum {
+    TURN_FETCH_BYTES = 256 * KIB,
+    TURN_STEP_RECORDS = 256, /* After this many, the loop collects deliveries. */
+    TURN_READ_MS = 20,
+    TURN_READ_MS_MAX = 30000,
+    /* A broker remembers a producer's sequence numbers for far longer than this. */
+    SEQUENCE_MEMORY_MS = 60000,
+};
+
+/* -- Deliveries -- */
+
+/* Without transactions, each acknowledgement moves the position. This also moves it past offsets
+ * that have no records, such as the markers of the site's own transactions. */
+static void confirm_if_settled(struct forward_partition *partition)
+{
+    const struct forward_flight *flight = &partition->flight;
+
+    if (!forward_is_in_flight(partition) && !flight->has_failed && !flight->is_in_transaction) {
+        partition->confirmed = partition->next; /* FWD-1 */
+    }
+}
+
+static void note_failed_delivery(struct forwarder *forwarder,
+                                 const struct forward_delivery *delivery,
+                                 rd_kafka_resp_err_t code)
+{
+    struct forward_flight *flight = &delivery->partition->flight;
+
+    flight->has_failed = true;
+    if (!forwarder->session.failure) {
+        forwarder->session.failure = code;
+    }
+    if (!center_is_refusal(code)) {
+        return;
+    }
+    if (flight->refused_count++ == 0) {
+        flight->refused.first = delivery->after.offset - 1;
+        flight->refusal = code;
+    }
+    flight->refused.first = MIN(flight->refused.first, delivery->after.offset - 1);
+    flight->refused.end = MAX(flight->refused.end, delivery->after.offset);
+}
+
+void turn_on_delivery(void *ctx, void *tag, rd_kafka_resp_err_t code, int64_t offset)
+{
+    struct forwarder *forwarder = ctx;
+    struct forward_delivery *delivery = tag;
+    struct forward_partition *partition = delivery->partition;
+    struct forward_flight *flight = &partition->flight;
+    uint64_t now_ns = forward_now_ns(forwarder);
+    ASSERT(forwarder->session.in_flight > 0);
+
+    if (!code && delivery->sequence != flight->settled_count) {
+        code = RD_KAFKA_RESP_ERR__INCONSISTENT; /* An earlier record may still fail. */
+    }
+    flight->settled_count++;
+    forwarder->session.in_flight--;
+    if (code) {
+        note_failed_delivery(forwarder, delivery, code);
+    } else {
+        window_acknowledge(&forwarder->window, delivery->bytes, now_ns - delivery->sent_ns);
+        forwarder->session.answered_ns = now_ns;
+        forwarder->progress.records++;
+        flight->acked_ns = now_ns;
+        flight->center_end = offset + 1;
+    }
+    if (!flight->has_failed && !flight->is_in_transaction) {
+        partition->confirmed = delivery->after; /* FWD-1 */
+        forward_note_success(forwarder);
+    }
+    confirm_if_settled(partition);
+    delivery->next_free = forwarder->free_deliveries;
+    forwarder->free_deliveries = delivery;
+}
+
+/* -- Choosing a partition -- */
+
+/* A broker that does not know a producer accepts any sequence number from it. If it refused the
+ * first batch, it would accept the second. So the first record goes alone (FWD-2). */
+static bool awaits_first_acknowledgement(const struct forwarder *forwarder,
+                                         const struct forward_partition *partition)
+{
+    uint64_t acked_ns = partition->flight.acked_ns;
+    bool is_known =
+        acked_ns > 0 && forward_now_ns(forwarder) < acked_ns + (SEQUENCE_MEMORY_MS * NS_PER_MS);
+
+    return !is_known && forward_is_in_flight(partition);
+}
+
+/* Return the offset before which a turn of @partition would stop. */
+static int64_t find_turn_end(const struct forwarder *forwarder,
+                             const struct forward_partition *partition)
+{
+    /* If the log has become shorter than the position, a read tells where to continue. */
+    bool has_shrunk = partition->end < partition->next.offset;
+    int64_t end = has_shrunk ? partition->next.offset + 1 : partition->end;
+
+    return MIN(end, trial_limit(forwarder, partition));
+}
+
+static bool wants_turn(const struct forwarder *forwarder, const struct forward_partition *partition)
+{
+    bool can_read =
+        partition->end >= 0 && !partition->is_exhausted && !partition->topic->is_deleted;
+    bool is_in_doubt = partition->receipt != 0;
+
+    return can_read && !is_in_doubt &&
+           partition->next.offset < find_turn_end(forwarder, partition) &&
+           !awaits_first_acknowledgement(forwarder, partition);
+}
+
+/* Choose the partition at the center. The choice is stored, so that it outlasts the addition of
+ * partitions there (FWD-2). */
+static void choose_center_partition(struct forwarder *forwarder,
+                                    struct forward_partition *partition)
+{
+    const struct forward_topic *topic = partition->topic;
+    uint32_t count = topic->center.partition_count;
+    uint32_t center_hash = forwarder->session.center_hash;
+    bool is_new_center = partition->center_hash != 0 && partition->center_hash != center_hash;
+
+    if (is_new_center && !forwarder->has_warned_of_center) {
+        forwarder->has_warned_of_center = true;
+        forward_warn(forwarder,
+                     "the center is not the cluster that has received the earlier records; to send "
+                     "them again, stop the forwarder and run 'pyralog group delete %s'",
+                     forwarder->group_name);
+    }
+    if (partition->center_hash != center_hash || (uint32_t)partition->center_partition >= count) {
+        /* With equal counts, a key has the same partition on both sides. Otherwise, spread the sites. */
+        uint32_t shift = count == topic->partition_count
+                             ? 0
+                             : checksum_crc32c(0, bytes_of_text(forwarder->site)) % count;
+        partition->center_partition = (int32_t)((shift + partition->number) % count);
+        forwarder->save_due_ns = 0;
+    }
+    partition->center_hash = center_hash;
+    partition->target_hash = forwarder->target_hash;
+}
+
+static enum pyr_err open_turn(struct forwarder *forwarder,
+                              struct forward_partition *partition,
+                              struct pyr_error *reterr)
+{
+    struct forward_turn *turn = &forwarder->turn;
+    char topic_id[(2 * LOG_ID_TOPIC_BYTES) + 1];
+    const struct client_reader_options options = {.partition = site_partition(forwarder, partition),
+                                                  .offset = partition->next.offset,
+                                                  .offset_end = find_turn_end(forwarder, partition),
+                                                  .epoch = partition->next.epoch,
+                                                  .bytes_max = TURN_FETCH_BYTES};
+
+    choose_center_partition(forwarder, partition);
+    TRY(client_reader_open(forwarder->client, &options, &turn->reader, reterr));
+    turn->partition = partition;
+    turn->end = options.offset_end;
+    turn->deadline_ns = client_deadline_ns(forwarder->client, TURN_READ_MS_MAX);
+    format_hex(partition->topic->id.value, LOG_ID_TOPIC_BYTES, topic_id);
+    (void)snprintf(turn->origin, sizeof turn->origin, "%s/%" PRIu32, topic_id, partition->number);
+    return PYR_OK;
+}
+
+enum pyr_err turn_start(struct forwarder *forwarder, struct pyr_error *reterr)
+{
+    ASSERT(!forwarder->turn.partition);
+
+    for (size_t step = 0; step < forwarder->partition_count; step++) {
+        forwarder->turn_index = (forwarder->turn_index + 1) % forwarder->partition_count;
+        struct forward_partition *partition = forwarder->partitions[forwarder->turn_index];
+        struct center_topic *target = &partition->topic->center;
+        if (!wants_turn(forwarder, partition)) {
+            continue;
+        }
+        enum pyr_err err =
+            target->handle ? PYR_OK : center_open_topic(&forwarder->center, target, reterr);
+        if (err == PYR_ERR_DENIED) {
+            trial_stop_partition(forwarder, partition, partition->next.offset, reterr);
+            return PYR_OK;
+        }
+        TRY(err);
+        return open_turn(forwarder, partition, reterr);
+    }
+    return PYR_OK;
+}
+
+void turn_end(struct forwarder *forwarder)
+{
+    if (forwarder->turn.partition) {
+        client_reader_close(forwarder->turn.reader);
+        confirm_if_settled(forwarder->turn.partition);
+        forwarder->turn = (struct forward_turn){0};
+    }
+}
+
+/* -- Sending -- */
+
+static enum pyr_err send_translated(struct forwarder *forwarder,
+                                    struct center_record *record,
+                                    struct pyr_error *reterr)
+{
+    struct forward_turn *turn = &forwarder->turn;
+    struct forward_partition *partition = turn->partition;
+    struct forward_delivery *delivery = forwarder->free_deliveries;
+    const struct record_view *view = &record->view;
+    int32_t epoch = client_reader_batch(turn->reader)->epoch;
+    char origin[sizeof turn->origin + 40];
+    ASSERT(delivery); /* The window closes first. */
+
+    /* The epoch tells two records apart that have had one offset, because the site lost the first. */
+    (void)snprintf(origin, sizeof origin, "%s/%" PRId32 "/%" PRId64, turn->origin, epoch,
+                   view->offset);
+    record->extra_headers[0] =
+        (struct record_header){bytes_of_text(SITE_HEADER), bytes_of_text(forwarder->site)};
+    record->extra_headers[1] =
+        (struct record_header){bytes_of_text(ORIGIN_HEADER), bytes_of_text(origin)};
+    TRY(transaction_add(forwarder, partition, reterr));
+    TRY(center_send(&forwarder->center, &partition->topic->center, partition->center_partition,
+                    record, delivery, reterr));
+
+    forwarder->free_deliveries = delivery->next_free;
+    partition->next = (struct forward_place){view->offset + 1, epoch};
+    *delivery = (struct forward_delivery){.partition = partition,
+                                          .after = partition->next,
+                                          .sequence = partition->flight.sent_count++,
+                                          .sent_ns = forward_now_ns(forwarder),
+                                          .bytes = WINDOW_RECORD_BYTES + view->encoded.count};
+    forwarder->session.in_flight++;
+    window_add(&forwarder->window, delivery->bytes);
+    turn->bytes += delivery->bytes;
+    return PYR_OK;
+}
+
+/* Send the record @view, or stop the partition before it. */
+static enum pyr_err send_site_record(struct forwarder *forwarder,
+                                     const struct record_view *view,
+                                     struct pyr_error *reterr)
+{
+    struct forward_partition *partition = forwarder->turn.partition;
+    struct center_record record = {.view = *view};
+
+    if (schemas_translate(forwarder, partition->topic, &record, reterr) == PYR_OK) {
+        enum pyr_err err = send_translated(forwarder, &record, reterr);
+        if (err != PYR_ERR_DENIED) {
+            return err;
+        }
+    }
+    trial_stop_partition(forwarder, partition, view->offset, reterr);
+    turn_end(forwarder);
+    return PYR_OK;
+}
+
+/* -- Reading -- */
+
+static void move_position(struct forwarder *forwarder, int64_t offset)
+{
+    struct forward_partition *partition = forwarder->turn.partition;
+
+    partition->next = (struct forward_place){.offset = offset};
+    partition->confirmed = partition->next;
+    partition->suspects = (struct forward_range){0};
+    trial_resume_partition(forwarder, partition);
+    forwarder->save_due_ns = 0;
+}
+
+/* The site's log no longer has the next offset. */
+static void continue_after_gap(struct forwarder *forwarder)
+{
+    struct forward_partition *partition = forwarder->turn.partition;
+    struct client_reader *reader = forwarder->turn.reader;
+    int64_t offset = partition->next.offset;
+    int64_t start = client_reader_start(reader);
+
+    /* While records are unconfirmed, it is not known where the loss begins. */
+    if (partition->confirmed.offset != offset || partition->flight.is_in_transaction) {
+        partition->is_exhausted = true;
+        return;
+    }
+    bool has_diverged = client_reader_rewind(reader);
+    if (!has_diverged && offset < start) {
+        forward_report_loss(forwarder, partition, (struct forward_range){offset, start},
+                            "retention, a trim or the disk budget had deleted them");
+        move_position(forwarder, start);
+        return;
+    }
+    if (!has_diverged && offset <= client_reader_committed(reader)) {
+        partition->is_exhausted = true; /* The log has reached the offset since the read. */
+        return;
+    }
+    /* If the logs' common part is unknown, only sending everything again skips nothing. */
+    int64_t common_end = has_diverged ? client_reader_offset(reader) : MAX(start, 0);
+    forward_warn(forwarder,
+                 "%s-%" PRIu32
+                 " has lost records that the center already has; continuing at offset %" PRId64
+                 " instead of %" PRId64,
+                 partition->topic->name, partition->number, common_end, offset);
+    move_position(forwarder, common_end);
+}
+
+/* Handle a read that has returned @error instead of a record. Return whether the turn goes on. */
+static bool handle_read_error(struct forwarder *forwarder, struct pyr_error *error)
+{
+    struct forward_turn *turn = &forwarder->turn;
+    struct forward_partition *partition = turn->partition;
+    int64_t offset = MIN(client_reader_offset(turn->reader), turn->end);
+    int64_t readable_end = client_reader_committed(turn->reader);
+
+    if (offset > partition->next.offset) { /* The reader has passed offsets without records. */
+        partition->next =
+            (struct forward_place){offset, client_reader_epoch_before(turn->reader, offset)};
+    }
+    if (offset == turn->end) {
+        return false;
+    }
+    if (error->code == PYR_ERR_OUT_OF_RANGE) {
+        continue_after_gap(forwarder);
+        return false;
+    }
+    /* An open transaction at the site hides the records after it. */
+    bool has_more = readable_end < 0 || offset < readable_end;
+    if (error->code == PYR_ERR_TIMEOUT && has_more &&
+        forward_now_ns(forwarder) < turn->deadline_ns) {
+        return true;
+    }
+    if (decoder_is_outage(error->code) || error->code == PYR_ERR_NOT_FOUND) {
+        partition->is_exhausted = true;
+    } else {
+        err_wrap(error, "cannot read at the site");
+        trial_stop_partition(forwarder, partition, offset, error);
+    }
+    return false;
+}
+
+/* Read the next record of the turn. Return false if there is none now; the turn may have ended. */
+static bool read_site_record(struct forwarder *forwarder, struct record_view *ret_view)
+{
+    struct forward_turn *turn = &forwarder->turn;
+    struct pyr_error error;
+
+    if (client_reader_more(turn->reader, ret_view)) {
+        return true;
+    }
+    /* A turn ends between two batches, so that none is fetched twice. */
+    if (turn->bytes >= forwarder->window.bytes) {
+        turn_end(forwarder);
+        return false;
+    }
+    error.code = client_reader_next(turn->reader, TURN_READ_MS, ret_view, &error);
+    const struct log_id log =
+        client_partition_log(forwarder->client, site_partition(forwarder, turn->partition));
+    if (!log_id_equal(&log, &turn->partition->log)) {
+        turn->partition->is_exhausted = true; /* The topic was recreated (FWD-1). */
+        forwarder->topics_due_ns = 0;
+    } else if (error.code == PYR_OK) {
+        turn->deadline_ns = client_deadline_ns(forwarder->client, TURN_READ_MS_MAX);
+        return true;
+    } else if (handle_read_error(forwarder, &error)) {
+        return false;
+    }
+    turn_end(forwarder);
+    return false;
+}
+
+enum pyr_err turn_send(struct forwarder *forwarder, struct pyr_error *reterr)
+{
+    struct forward_turn *turn = &forwarder->turn;
+    uint64_t now_ns = forward_now_ns(forwarder);
+    struct record_view view;
+
+    for (int count = 0; count < TURN_STEP_RECORDS && turn->partition; count++) {
+        if (awaits_first_acknowledgement(forwarder, turn->partition)) {
+            turn_end(forwarder);
+            break;
+        }
+        if (!window_is_open(&forwarder->window, now_ns)) {
+            turn->deadline_ns = client_deadline_ns(forwarder->client, TURN_READ_MS_MAX);
+            break;
+        }
+        if (!read_site_record(forwarder, &view)) {
+            break;
+        }
+        TRY(send_site_record(forwarder, &view, reterr));
+    }
+    return PYR_OK;
+}

@@ -1,0 +1,55 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Decides when the forwarder may hand another record to librdkafka.
+ *
+ * The window is the memory that unacknowledged records may take. It grows while the center
+ * acknowledges records within a target time, and shrinks otherwise. A fast link is thus kept busy,
+ * and on a slow one no request or transaction runs into its timeout.
+ *
+ * The bandwidth limit counts the bytes of the requests that librdkafka has sent, and closes the
+ * window until their time is up. It also limits the window to what one second can send, because a
+ * whole window leaves in one burst.
+ *
+ * All functions are free of I/O.
+ */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/limits.h"
+#include "base/macros.h"
+
+enum {
+    WINDOW_BYTES_MIN = 16 * KIB,
+    WINDOW_BYTES_MAX = 4 * MIB,
+    WINDOW_RECORD_BYTES = 512, /* The memory of a record in librdkafka, beyond its content. */
+    WINDOW_RECORDS_MAX = (WINDOW_BYTES_MAX / WINDOW_RECORD_BYTES) + 1,
+};
+
+/* Set the first two fields, zero the rest, and call window_reset. */
+struct window {
+    uint64_t target_ns;        /* The time within which a record should be acknowledged. */
+    uint64_t bytes_per_second; /* The bandwidth limit; 0 for none. */
+
+    uint64_t bytes;       /* The size of the window. */
+    uint64_t used_bytes;  /* The memory of the records that are not acknowledged yet. */
+    uint64_t acked_bytes; /* The memory of all records that were acknowledged. */
+    uint64_t sent_bytes;  /* The size of all requests. */
+    uint64_t reopen_ns;   /* The time until which those requests have used up the bandwidth. */
+};
+
+/** Forget the records in flight, and start again with the smallest window. */
+void window_reset(struct window *window);
+
+/** Return whether another record, of any size, may be sent at @now_ns. */
+bool window_is_open(const struct window *window, uint64_t now_ns);
+
+/** Count a record that takes @bytes of memory, which include WINDOW_RECORD_BYTES. */
+void window_add(struct window *window, uint64_t bytes);
+
+/** Release a record of @bytes that the center has acknowledged after @latency_ns. */
+void window_acknowledge(struct window *window, uint64_t bytes, uint64_t latency_ns);
+
+/** Note that all requests so far have @sent_bytes. */
+void window_count_requests(struct window *window, uint64_t sent_bytes, uint64_t now_ns);
