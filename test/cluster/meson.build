@@ -67,7 +67,7 @@ modules = {
   'whole_transactions': [],
 }
 if dep_rdkafka.found()
-  modules += {'migrate': []}
+  modules += {'forward': [], 'migrate': []}
 endif
 if dep_sqlite.found()
   modules += {

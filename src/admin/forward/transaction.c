@@ -55,7 +55,8 @@ enum pyr_err transaction_add(struct forwarder *forwarder,
 bool transaction_is_due(const struct forwarder *forwarder)
 {
     uint64_t begin_ns = forwarder->session.transaction_ns;
-    uint64_t fill_ns = (uint64_t)forwarder->options->transaction_ms * NS_PER_MS / TRANSACTION_FILL_DIVISOR;
+    uint64_t fill_ns =
+        (uint64_t)forwarder->options->transaction_ms * NS_PER_MS / TRANSACTION_FILL_DIVISOR;
 
     return begin_ns > 0 && forward_now_ns(forwarder) >= begin_ns + fill_ns;
 }
