@@ -41,6 +41,8 @@ server_lib = static_library('server', files(
 server_dep = declare_dependency(link_with: server_lib, include_directories: includes,
   dependencies: server_deps)
 # systemd also searches this directory under /usr/local.
-configure_file(input: 'pyralog.service.in', output: 'pyralog.service',
-  configuration: {'bindir': get_option('prefix') / get_option('bindir')},
-  install: true, install_dir: get_option('prefix') / 'lib' / 'systemd' / 'system')
+foreach unit : ['pyralog.service', 'pyralog-forward.service']
+  configure_file(input: unit + '.in', output: unit,
+    configuration: {'bindir': get_option('prefix') / get_option('bindir')},
+    install: true, install_dir: get_option('prefix') / 'lib' / 'systemd' / 'system')
+endforeach

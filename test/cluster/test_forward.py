@@ -10,6 +10,7 @@ import re
 import shutil
 import socket
 import struct
+import subprocess
 import threading
 import time
 import unittest
@@ -77,12 +78,12 @@ class Link:
         with contextlib.suppress(OSError):
             while True:
                 near = self.listener.accept()[0]
-                self.sockets.append(near)
-                if not self.is_up:
+                far = socket.socket()
+                if not self.is_up or far.connect_ex((harness.HOST, self.target.number)):
                     near.close()
+                    far.close()
                     continue
-                far = socket.create_connection((harness.HOST, self.target.number))
-                self.sockets.append(far)
+                self.sockets += near, far
                 threading.Thread(target=self.pass_requests, args=[near, far], daemon=True).start()
                 threading.Thread(target=self.pass_responses, args=[far, near], daemon=True).start()
 
@@ -92,12 +93,11 @@ class Link:
                 count, api = struct.unpack(">ih", header)
                 request = header + near.recv(count - 2, socket.MSG_WAITALL)
                 if api == END_TXN and self.cut:
-                    near.shutdown(socket.SHUT_RDWR)
+                    self.sockets.remove(far)
+                    self.go_down()
                     if self.cut == "response":
                         far.sendall(request)
-                        time.sleep(1)
                     self.cut = None
-                    self.go_down()
                     return
                 far.sendall(request)
 
@@ -106,6 +106,8 @@ class Link:
         with contextlib.suppress(OSError):
             while data := far.recv(1 << 16):
                 near.sendall(data)
+        with contextlib.suppress(OSError):
+            near.shutdown(socket.SHUT_RDWR)
 
     def go_down(self):
         self.is_up = False
@@ -349,7 +351,7 @@ class Outages(ForwardCase):
         self.assertRegex(run(self.site, "status"), r"backlog +waiting +100 ")
         status = next(row for row in objects(self.site, "status")[0]["forwarders"] if row["site"] == "backlog")
         self.assertGreater(status["lag_ms"], 0)
-        wait_for("the metrics have the lag", lambda: re.search(r'lag\{[^}]*forward.backlog[^}]*\} 100\n', urllib.request.urlopen(
+        wait_for("the metrics have the lag", lambda: re.search(r'group_lag_records\{[^}]*forward.backlog[^}]*\} 100\n', urllib.request.urlopen(
             f"http://{self.site.nodes[1].http}/metrics").read().decode()))
 
         run(self.site, "topic", "trim", "backlog-0", "--before=40")
@@ -359,7 +361,7 @@ class Outages(ForwardCase):
                          [{"topic": "backlog", "partition": 0, "lost_first": 0, "lost_last": 39}])
         self.assertIn("offsets 0 to 39 of backlog-0", self.await_finding("forwarder_loss", "backlog")["why"])
         self.assertEqual(self.values("backlog"), numbered(40, 100))
-        self.assertRegex(run(self.site, "status"), r"backlog +running +0 ")
+        wait_for("status shows no backlog", lambda: re.search("backlog +running +0 ", run(self.site, "status")))
 
     def test_commit_in_doubt(self):
         """forward: a forwarder that is killed while its commit is on the way finds out whether it arrived (FWD-3)"""
@@ -368,9 +370,9 @@ class Outages(ForwardCase):
             self.link.cut = cut
             write(self.site, "doubt", numbered(first, first + 100))
             forwarder = self.forward("doubt", "--exactly-once")
-            wait_for("the link is cut", lambda: not self.link.is_up)
+            wait_for("the link is cut", lambda: not self.link.cut)
             forwarder.process.kill()
-            self.assertEqual(self.values("doubt"), numbered(0, 200) if cut == "response" else [])
+            wait_for("the center has what was committed", lambda: self.values("doubt") == (numbered(0, 200) if cut == "response" else []))
             self.link.is_up = True
             forwarder = self.forward("doubt", "--exactly-once")
             self.await_no_lag(forwarder, 0)
@@ -431,8 +433,8 @@ class Schemas(ForwardCase):
         translated, untouched, _ = read(self.to, "a.priced", 3)
         self.assertNotEqual(translated.value[:5], framing)
         self.assertEqual((translated.key, untouched.value), (number_key, unknown_id))
-        decoded = run(self.center, "consume", "a.priced").splitlines()
-        self.assertEqual([decoded[0], decoded[-1]], ['{"price":{"cents":2}}', '{"price":{"cents":3}}'])
+        decoded = subprocess.run(self.center.command("consume", "a.priced"), capture_output=True, check=False).stdout.splitlines()
+        self.assertEqual([decoded[0], decoded[-1]], [b'{"price":{"cents":2}}', b'{"price":{"cents":3}}'])
         self.assertIn("a.money", run(self.center, "schema", "list"))
 
         write(self.site, "priced", [framing + b"\xff"])

@@ -36,6 +36,7 @@ enum forward_state {
     FORWARD_CONNECTING,
     FORWARD_CONNECTED,
     FORWARD_WAITING, /* The center or the site has failed, and the forwarder is retrying. */
+    FORWARD_STOPPING,
 };
 
 /* The counts are those of this process. */

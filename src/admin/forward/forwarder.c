@@ -8,10 +8,8 @@
 #include <stdarg.h>
 #include <stdlib.h>
 
-#include "admin/format.h"
 #include "base/checksum.h"
 #include "base/time_units.h"
-#include "protocol/kafka/cluster_id.h"
 
 enum {
     IDLE_WAIT_MS = 100,
@@ -100,6 +98,8 @@ static void report_progress(struct forwarder *forwarder)
     progress->state = forwarder->session.is_connected ? FORWARD_CONNECTED : FORWARD_CONNECTING;
     if (forwarder->outage.code != PYR_OK) {
         progress->state = FORWARD_WAITING;
+    } else if (forwarder->is_stopping) {
+        progress->state = FORWARD_STOPPING;
     }
     progress->partition_count = forwarder->partition_count;
     progress->sent_bytes = atomic_load(&forwarder->center.sent_bytes);
@@ -155,6 +155,9 @@ static enum pyr_err run_periodic_tasks(struct forwarder *forwarder, struct pyr_e
     forwarder->has_site_failed = err != PYR_OK;
     if (err != PYR_OK) {
         forwarder->topics_due_ns = 0; /* Check the site again before the next session. */
+    }
+    if (err == PYR_ERR_NOT_FOUND) {
+        positions_leave(forwarder); /* The group's coordinator is gone if the site was wiped. */
     }
     if (take_due(forwarder, &forwarder->progress_due_ns, PROGRESS_MS)) {
         report_progress(forwarder);
@@ -410,39 +413,11 @@ static enum pyr_err run_sessions(struct forwarder *forwarder, struct pyr_error *
     }
     forwarder->outage.code = PYR_OK; /* The stored reason would outlive the process. */
     report_progress(forwarder);
-    return forwarder->has_site_failed ? PYR_OK : positions_save(forwarder, reterr);
+    return forwarder->has_site_failed || !forwarder->group ? PYR_OK
+                                                           : positions_save(forwarder, reterr);
 }
 
 /* -- Starting -- */
-
-static enum pyr_err choose_names(struct forwarder *forwarder, struct pyr_error *reterr)
-{
-    enum { SHORT_ID_BYTES = 4 };
-    const struct forward_options *options = forwarder->options;
-    char short_id[(2 * SHORT_ID_BYTES) + 1];
-    struct client_call call;
-
-    enum pyr_err err = api_fetch_metadata(forwarder->client, NULL, &call, reterr);
-    if (err == PYR_OK) {
-        const uint8_t *cluster = call.response.as.metadata_response.cluster.value;
-        format_hex(cluster, SHORT_ID_BYTES, short_id);
-        kafka_put_cluster_id(cluster, (uint8_t *)forwarder->cluster_id);
-    }
-    client_call_release(forwarder->client, &call);
-    TRY(err);
-
-    if (options->site) {
-        (void)snprintf(forwarder->site, sizeof forwarder->site, "%s", options->site);
-    } else {
-        (void)snprintf(forwarder->site, sizeof forwarder->site, "site-%s", short_id);
-    }
-    (void)snprintf(forwarder->group_name, sizeof forwarder->group_name, FORWARDER_GROUP_PREFIX "%s",
-                   forwarder->site);
-    /* With the cluster's id, two sites that were given one name do not fence each other. */
-    (void)snprintf(forwarder->center.id, sizeof forwarder->center.id,
-                   FORWARDER_RECEIPTS_PREFIX "%s.%s", forwarder->site, short_id);
-    return PYR_OK;
-}
 
 enum pyr_err forward_run(struct pyr_client *api,
                          const struct forward_options *options,
@@ -476,12 +451,9 @@ enum pyr_err forward_run(struct pyr_client *api,
 
     enum pyr_err err = center_init(&forwarder->center, reterr);
     if (err == PYR_OK) {
-        err = choose_names(forwarder, reterr);
-    }
-    if (err == PYR_OK) {
         err = run_sessions(forwarder, reterr);
     }
-    client_group_close(forwarder->group);
+    positions_leave(forwarder);
     site_free_topics(forwarder, true);
     center_deinit(&forwarder->center);
     free(forwarder->partitions);

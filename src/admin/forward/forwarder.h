@@ -226,6 +226,9 @@ struct client_partition *site_partition(const struct forwarder *forwarder,
 /** Join the forwarder's group, or stay in it. PYR_ERR_FENCED: another forwarder has taken over. */
 MUST_CHECK enum pyr_err positions_join(struct forwarder *forwarder, struct pyr_error *reterr);
 
+/** Leave the group, if the forwarder is in it. The positions must then be loaded again. */
+void positions_leave(struct forwarder *forwarder);
+
 /** Read the stored positions of the @count new @partitions, which are at most POSITIONS_PAGE_MAX.
  * PYR_ERR_FOREIGN: they were stored for another target. */
 MUST_CHECK enum pyr_err positions_load(struct forwarder *forwarder,

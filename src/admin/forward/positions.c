@@ -5,8 +5,10 @@
  */
 #include <stdlib.h>
 
+#include "admin/format.h"
 #include "admin/forward/forwarder.h"
 #include "base/checksum.h"
+#include "protocol/kafka/cluster_id.h"
 
 enum {
     JOIN_MS = 10000,
@@ -35,6 +37,35 @@ static void on_group_lost(void *ctx,
     forwarder->has_lost_group = true;
 }
 
+static enum pyr_err choose_names(struct forwarder *forwarder, struct pyr_error *reterr)
+{
+    enum { SHORT_ID_BYTES = 4 };
+    const struct forward_options *options = forwarder->options;
+    char short_id[(2 * SHORT_ID_BYTES) + 1];
+    struct client_call call;
+
+    enum pyr_err err = api_fetch_metadata(forwarder->client, NULL, &call, reterr);
+    if (err == PYR_OK) {
+        const uint8_t *cluster = call.response.as.metadata_response.cluster.value;
+        format_hex(cluster, SHORT_ID_BYTES, short_id);
+        kafka_put_cluster_id(cluster, (uint8_t *)forwarder->cluster_id);
+    }
+    client_call_release(forwarder->client, &call);
+    TRY(err);
+
+    if (options->site) {
+        (void)snprintf(forwarder->site, sizeof forwarder->site, "%s", options->site);
+    } else {
+        (void)snprintf(forwarder->site, sizeof forwarder->site, "site-%s", short_id);
+    }
+    (void)snprintf(forwarder->group_name, sizeof forwarder->group_name, FORWARDER_GROUP_PREFIX "%s",
+                   forwarder->site);
+    /* With the cluster's id, two sites that were given one name do not fence each other. */
+    (void)snprintf(forwarder->center.id, sizeof forwarder->center.id,
+                   FORWARDER_RECEIPTS_PREFIX "%s.%s", forwarder->site, short_id);
+    return PYR_OK;
+}
+
 static enum pyr_err open_forwarder_group(struct forwarder *forwarder, struct pyr_error *reterr)
 {
     const struct client_group_options options = {.name = forwarder->group_name,
@@ -46,6 +77,7 @@ static enum pyr_err open_forwarder_group(struct forwarder *forwarder, struct pyr
                                                  .ctx = forwarder};
     struct pyr_group *group = NULL;
 
+    TRY(choose_names(forwarder, reterr));
     enum pyr_err err = pyr_group_read(forwarder->api, forwarder->group_name, &group, reterr);
     TRY(err == PYR_ERR_NOT_FOUND ? PYR_OK : err);
     forwarder->is_first_run = !group || group->partition_count == 0;
@@ -72,6 +104,13 @@ enum pyr_err positions_join(struct forwarder *forwarder, struct pyr_error *reter
                        "the forwarder has lost touch with the site, and reads its positions again");
     }
     return PYR_OK;
+}
+
+void positions_leave(struct forwarder *forwarder)
+{
+    client_group_close(forwarder->group);
+    forwarder->group = NULL;
+    forwarder->has_lost_group = true;
 }
 
 static struct wire_group_offset offset_row_of(const struct forward_partition *partition)

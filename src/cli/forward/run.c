@@ -24,7 +24,8 @@ struct forward_printer {
 
 static const char *const forward_states[] = {[FORWARD_CONNECTING] = "connecting",
                                              [FORWARD_CONNECTED] = "connected",
-                                             [FORWARD_WAITING] = "waiting"};
+                                             [FORWARD_WAITING] = "waiting",
+                                             [FORWARD_STOPPING] = "stopping"};
 
 static void print_forward_notice(void *ctx, enum notice_kind kind, const struct pyr_error *notice)
 {
