@@ -106,7 +106,7 @@ static void merge_note(struct forwarder_status *status, struct bytes text)
     }
 }
 
-/* Merge the notes of @group into @status. Set *@ret_has_notes unless it is an application's group. */
+/* Merge the notes of @group into @status. An application's group has none. */
 static enum pyr_err read_notes(struct client *client,
                                const char *group,
                                struct forwarder_status *status,

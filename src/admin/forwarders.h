@@ -17,14 +17,15 @@
 
 enum { FORWARD_NOTE_BYTES = WIRE_METADATA_BYTES_MAX };
 
-/* All fields are 0 or empty for an offset without a note, such as one that an operator has reset. */
+/* All fields are 0 or empty for an offset without a note, such as one that was reset. */
 struct forward_note {
     uint32_t target_hash;     /* Of the options --to and --prefix; 0 if nothing was sent yet. */
     uint32_t center_hash;     /* Of the center's cluster id; 0 if nothing was sent yet. */
     int32_t center_partition; /* The partition that receives the records. */
 
-    /* A transaction whose outcome is unknown, if `receipt` is not 0. If it has committed, the position
-     * is `doubtful_count` offsets further, after a record of the leader epoch `doubtful_epoch`. */
+    /* A transaction whose outcome is unknown, if `receipt` is not 0. If it has committed, the
+     * position is `doubtful_count` offsets further, after a record of the leader epoch
+     * `doubtful_epoch`. */
     uint64_t receipt;
     int64_t doubtful_count;
     int32_t doubtful_epoch;

@@ -67,7 +67,7 @@ modules = {
   'whole_transactions': [],
 }
 if dep_rdkafka.found()
-  modules += {'forward': [], 'migrate': []}
+  modules += {'forward': ['Forward.test_records'], 'migrate': []}
 endif
 if dep_sqlite.found()
   modules += {

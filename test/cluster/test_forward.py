@@ -172,7 +172,7 @@ class ForwardCase(unittest.TestCase):
 
 class Forward(ForwardCase):
     def test_records(self):
-        """forward: committed records keep their keys, headers, timestamps and order, and new topics follow (FWD-2)"""
+        """forward: committed records keep their keys, headers, timestamps and order, and new topics follow (SAF-2)"""
         run(self.site, "topic", "create", "mixed", "--partitions=3", "--retention-ms=100000h")
         with rdkafka.TransactionalProducer(self.site.kafka_bootstrap, "writer", {"transaction.timeout.ms": 600000}) as producer:
             for finish in producer.abort, producer.commit, None:
@@ -203,7 +203,7 @@ class Forward(ForwardCase):
         self.assertEqual(forwarder.errors(), "")
 
     def test_restart(self):
-        """forward: a stopped forwarder repeats nothing, and the site's trims leave the center alone (FWD-1)"""
+        """forward: a stopped forwarder repeats nothing, and the site's trims leave the center alone (SAF-1)"""
         for mode, options in MODES.items():
             with self.subTest(mode):
                 topic = f"restart-{mode}"
@@ -236,7 +236,7 @@ class Forward(ForwardCase):
         self.assertEqual(self.values("b.twice"), numbered(20, 30))
 
     def test_wiped_site(self):
-        """forward: a recreated topic, a wiped site and a second site with the same name skip nothing (FWD-1)"""
+        """forward: a recreated topic, a wiped site and a second site with the same name skip nothing (SAF-1)"""
         self.create("wiped", numbered(0, 20))
         forwarder = self.forward("wiped", "--exactly-once")
         self.await_no_lag(forwarder, 20)
@@ -364,7 +364,7 @@ class Outages(ForwardCase):
         wait_for("status shows no backlog", lambda: re.search("backlog +running +0 ", run(self.site, "status")))
 
     def test_commit_in_doubt(self):
-        """forward: a forwarder that is killed while its commit is on the way finds out whether it arrived (FWD-3)"""
+        """forward: a forwarder that is killed while its commit is on the way finds out whether it arrived (SAF-3)"""
         self.create("doubt")
         for first, cut in (0, "request"), (100, "response"):
             self.link.cut = cut

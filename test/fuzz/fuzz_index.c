@@ -51,7 +51,6 @@ static void try_point(struct bytes data)
     }
 }
 
-/* NOLINTNEXTLINE(readability-identifier-naming): libFuzzer's name. */
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
 {
     static void (*const tries[])(struct bytes) = {try_metadata, try_metadata, try_name, try_point};

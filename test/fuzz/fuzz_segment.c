@@ -148,7 +148,6 @@ static void read_all(struct segment_log *log, bool is_claimed)
     }
 }
 
-/* NOLINTNEXTLINE(readability-identifier-naming): libFuzzer's name. */
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
 {
     static struct sim_disk *good;

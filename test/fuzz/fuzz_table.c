@@ -55,7 +55,6 @@ static void try_entries(struct bytes input, uint32_t count, bool is_ordered)
     io_destroy(io);
 }
 
-/* NOLINTNEXTLINE(readability-identifier-naming): libFuzzer's name. */
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
 {
     if (count < 2) {

@@ -117,7 +117,7 @@ LIBRARY_MODULES = {
     "lz4.h": ["record"], "lz4frame.h": ["record"], "lz4hc.h": ["record"], "zlib.h": ["record", "profile", "cli"],
     "zstd.h": ["record"], "zstd_errors.h": ["record"], "snappy-c.h": ["record"],
     "cjson/": ["admin", "admin/backup", "protocol/http", "cli", "load", "config", "security", "objstore"], "liburing.h": ["io"], "liburing/": ["io"], "nng/": ["transport"],
-    "sqlite3ext.h": ["sql"], "curl/": ["transport"], "librdkafka/": ["admin/migrate"], "microhttpd.h": ["server"], "openssl/": ["security"],
+    "sqlite3ext.h": ["sql"], "curl/": ["transport"], "librdkafka/": ["admin/kafka"], "microhttpd.h": ["server"], "openssl/": ["security"],
 }
 
 

@@ -92,7 +92,6 @@ static rd_kafka_resp_err_t count_request(rd_kafka_t *client,
     return RD_KAFKA_RESP_ERR_NO_ERROR;
 }
 
-/* NOLINTNEXTLINE(readability-non-const-parameter): librdkafka dictates the parameters. */
 static rd_kafka_resp_err_t start_counting(rd_kafka_t *client,
                                           const rd_kafka_conf_t *conf,
                                           void *ctx,
@@ -101,10 +100,13 @@ static rd_kafka_resp_err_t start_counting(rd_kafka_t *client,
 {
     struct center *center = ctx;
     (void)conf;
-    (void)problem;
-    (void)problem_bytes;
 
-    return center->rd.interceptor_add_on_request_sent(client, "pyralog", count_request, center);
+    rd_kafka_resp_err_t code =
+        center->rd.interceptor_add_on_request_sent(client, "pyralog", count_request, center);
+    if (code) {
+        (void)snprintf(problem, problem_bytes, "cannot count the requests");
+    }
+    return code;
 }
 
 /* Create a client from @conf, which is consumed. */
@@ -135,7 +137,7 @@ enum pyr_err center_open(struct center *center, struct pyr_error *reterr)
     ASSERT(!center->producer);
 
     /* None of these can fail. Without transactions, a record never times out, and a refused batch
-     * stops the producer before a later one can overtake it (FWD-2). */
+     * stops the producer before a later one can overtake it (SAF-2). */
     (void)librdkafka_set(rd, conf, "enable.idempotence", "true", NULL);
     (void)librdkafka_set(rd, conf, "message.timeout.ms", timeout.text, NULL);
     (void)librdkafka_set(rd, conf, "transactional.id", is_transactional ? center->id : NULL, NULL);

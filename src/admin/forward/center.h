@@ -40,7 +40,7 @@ struct center {
 struct center_record {
     struct record_view view;
     struct record_header extra_headers[2];
-    /* If not null, these replace the values of the headers that name the key's and value's schema. */
+    /* If not null, these replace the values of the key's and the value's schema header. */
     struct bytes schema_headers[2];
 };
 

@@ -4,8 +4,8 @@
  *
  * Positions. Each partition's position is an offset that the forwarder's group has committed at the
  * site, never at the center. It therefore shares the fate of the records: a wiped site or a
- * recreated topic has no position, and starts at its first record. The forwarder is the group's only
- * member, and has a static instance id, so a second one with the same name fences the first.
+ * recreated topic has no position, and starts at its first record. The forwarder is the group's
+ * only member, and has a static instance id, so a second one with the same name fences the first.
  *
  * Turns. The forwarder reads one partition at a time, for about one window of records (window.h).
  * Its memory thus depends neither on the backlog nor on the number of partitions that have one.
@@ -17,10 +17,10 @@
  * stops reading, as it does to commit a transaction (transaction.c) or to start a trial (trial.c).
  *
  * Invariants:
- *   FWD-1  a position passes a record only after the center has stored that record, or after the
+ *   SAF-1  a position passes a record only after the center has stored that record, or after the
  *          forwarder has reported it as lost
- *   FWD-2  the first copies of one partition's records reach the center in the order of their offsets
- *   FWD-3  with transactions, the center commits each record once
+ *   SAF-2  the first copies of a partition's records reach the center in offset order
+ *   SAF-3  with transactions, the center commits each record once
  */
 #pragma once
 
@@ -74,7 +74,7 @@ struct forward_partition {
     struct forward_topic *topic;
     uint32_t number;
     struct log_id log;
-    struct forward_place confirmed; /* The center has everything before it (FWD-1). */
+    struct forward_place confirmed; /* The center has everything before it (SAF-1). */
     struct forward_place next;      /* The forwarder has sent everything before it. */
     int64_t end;                    /* The end offset at the last lookup; -1 if unknown. */
     bool is_exhausted;              /* Nothing more can be read until the next lookup. */
@@ -200,7 +200,7 @@ void forward_warn(struct forwarder *forwarder, const char *format, ...) ERR_PRIN
 /** Note that the center has stored records, or that there are none to send. This ends an outage. */
 void forward_note_success(struct forwarder *forwarder);
 
-/** Report that the offsets @lost of @partition will never be sent. @cause completes the sentence. */
+/** Report that the offsets @lost of @partition will never be sent, because of @cause. */
 void forward_report_loss(struct forwarder *forwarder,
                          const struct forward_partition *partition,
                          struct forward_range lost,

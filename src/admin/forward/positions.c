@@ -128,8 +128,8 @@ static uint64_t hash_offset_row(const struct wire_group_offset *row)
 
 /* -- Loading -- */
 
-/* On the first run, what was deleted earlier is no loss. Later, a new partition starts at 0, so that
- * its first turn reports what has been deleted since its creation. */
+/* On the first run, what was deleted earlier is no loss. Later, a new partition starts at 0, so
+ * that its first turn reports what has been deleted since its creation. */
 static enum pyr_err find_first_offset(struct forwarder *forwarder,
                                       struct forward_partition *partition,
                                       struct pyr_error *reterr)
@@ -149,7 +149,7 @@ static enum pyr_err adopt_note(struct forwarder *forwarder,
     const struct forward_options *options = forwarder->options;
     bool is_foreign = note->target_hash != 0 && note->target_hash != forwarder->target_hash;
 
-    if (is_foreign && !options->keeps_positions) { /* FWD-1 */
+    if (is_foreign && !options->keeps_positions) { /* SAF-1 */
         return err_set(reterr, PYR_ERR_FOREIGN,
                        "the forwarder '%s' has sent records with another --to or --prefix; to send "
                        "everything to the new target, choose another --site, or run 'pyralog group "

@@ -3,7 +3,7 @@
  * Follows the site's topics, partitions and end offsets.
  *
  * A topic is known by its id. One that is recreated under the same name is thus a new topic, and
- * does not inherit the old one's positions (FWD-1).
+ * does not inherit the old one's positions (SAF-1).
  */
 #include <stdlib.h>
 

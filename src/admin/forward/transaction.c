@@ -3,7 +3,7 @@
  * Exactly once: each round is a transaction at the center.
  *
  * The records commit at the center, but the positions are stored at the site. A random number, the
- * receipt, ties the two together (FWD-3):
+ * receipt, ties the two together (SAF-3):
  *
  *     1. The transaction sends the records, and stores the receipt in a group at the center.
  *     2. The site stores the receipt, and the position that applies if the transaction commits.
@@ -152,7 +152,7 @@ enum pyr_err transaction_commit(struct forwarder *forwarder, struct pyr_error *r
         struct forward_partition *partition = forwarder->partitions[index];
         if (partition->flight.is_in_transaction) {
             partition->flight.is_in_transaction = false;
-            partition->confirmed = partition->doubtful; /* FWD-1 */
+            partition->confirmed = partition->doubtful; /* SAF-1 */
             partition->receipt = 0;
         }
     }
@@ -168,7 +168,7 @@ static void resolve_position(struct forward_partition *partition,
     const struct receipt_text wanted = format_receipt(partition->receipt);
     const struct bytes found = {row->metadata, row->metadata_size};
 
-    if (bytes_equal(found, bytes_of_text(wanted.text))) { /* FWD-3 */
+    if (bytes_equal(found, bytes_of_text(wanted.text))) { /* SAF-3 */
         partition->confirmed = partition->doubtful;
         partition->next = partition->doubtful;
     }

@@ -31,7 +31,7 @@ static void confirm_if_settled(struct forward_partition *partition)
     const struct forward_flight *flight = &partition->flight;
 
     if (!forward_is_in_flight(partition) && !flight->has_failed && !flight->is_in_transaction) {
-        partition->confirmed = partition->next; /* FWD-1 */
+        partition->confirmed = partition->next; /* SAF-1 */
     }
 }
 
@@ -80,7 +80,7 @@ void turn_on_delivery(void *ctx, void *tag, rd_kafka_resp_err_t code, int64_t of
         flight->center_end = offset + 1;
     }
     if (!flight->has_failed && !flight->is_in_transaction) {
-        partition->confirmed = delivery->after; /* FWD-1 */
+        partition->confirmed = delivery->after; /* SAF-1 */
         forward_note_success(forwarder);
     }
     confirm_if_settled(partition);
@@ -91,7 +91,7 @@ void turn_on_delivery(void *ctx, void *tag, rd_kafka_resp_err_t code, int64_t of
 /* -- Choosing a partition -- */
 
 /* A broker that does not know a producer accepts any sequence number from it. If it refused the
- * first batch, it would accept the second. So the first record goes alone (FWD-2). */
+ * first batch, it would accept the second. So the first record goes alone (SAF-2). */
 static bool awaits_first_acknowledgement(const struct forwarder *forwarder,
                                          const struct forward_partition *partition)
 {
@@ -125,7 +125,7 @@ static bool wants_turn(const struct forwarder *forwarder, const struct forward_p
 }
 
 /* Choose the partition at the center. The choice is stored, so that it outlasts the addition of
- * partitions there (FWD-2). */
+ * partitions there (SAF-2). */
 static void choose_center_partition(struct forwarder *forwarder,
                                     struct forward_partition *partition)
 {
@@ -142,7 +142,8 @@ static void choose_center_partition(struct forwarder *forwarder,
                      forwarder->group_name);
     }
     if (partition->center_hash != center_hash || (uint32_t)partition->center_partition >= count) {
-        /* With equal counts, a key has the same partition on both sides. Otherwise, spread the sites. */
+        /* With equal counts, a key has the same partition on both sides. Otherwise, spread the
+         * sites. */
         uint32_t shift = count == topic->partition_count
                              ? 0
                              : checksum_crc32c(0, bytes_of_text(forwarder->site)) % count;
@@ -221,7 +222,7 @@ static enum pyr_err send_translated(struct forwarder *forwarder,
     char origin[sizeof turn->origin + 40];
     ASSERT(delivery); /* The window closes first. */
 
-    /* The epoch tells two records apart that have had one offset, because the site lost the first. */
+    /* If the site loses a record and uses its offset again, the epoch tells the two apart. */
     (void)snprintf(origin, sizeof origin, "%s/%" PRId32 "/%" PRId64, turn->origin, epoch,
                    view->offset);
     record->extra_headers[0] =
@@ -363,7 +364,7 @@ static bool read_site_record(struct forwarder *forwarder, struct record_view *re
     const struct log_id log =
         client_partition_log(forwarder->client, site_partition(forwarder, turn->partition));
     if (!log_id_equal(&log, &turn->partition->log)) {
-        turn->partition->is_exhausted = true; /* The topic was recreated (FWD-1). */
+        turn->partition->is_exhausted = true; /* The topic was recreated (SAF-1). */
         forwarder->topics_due_ns = 0;
     } else if (error.code == PYR_OK) {
         turn->deadline_ns = client_deadline_ns(forwarder->client, TURN_READ_MS_MAX);

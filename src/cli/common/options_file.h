@@ -5,7 +5,8 @@
  *     {"to": "kafka1:9092", "topic": ["orders", "sensors.*"], "exactly_once": true}
  *
  * Each key is the long name of an option, with underscores for hyphens. The values go through the
- * same parser as the command line. The path of a file is relative to the directory of the JSON file.
+ * same parser as the command line. The path of a file is relative to the directory of the JSON
+ * file.
  */
 #pragma once
 
@@ -19,8 +20,8 @@ struct options_file {
     size_t word_count;
 };
 
-/** Parse the options of @session again, with those in the file at @path before its command line. The
- * caller must call options_file_free, even after an error. */
+/** Parse the options of @session again, with those in the file at @path before its command line.
+ * The caller must call options_file_free, even after an error. */
 MUST_CHECK enum pyr_err options_file_apply(struct cli_session *session,
                                            const char *path,
                                            struct options_file *file,
