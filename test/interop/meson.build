@@ -34,6 +34,7 @@ test('franz_go_5x4', python, args: [files('franz_go.py'), '--nodes=5', '--shards
 test('java_5x4', python, args: [files('java.py'), '--nodes=5', '--shards=4', 'tool', 'streams'], kwargs: exclusive_test)
 test('kafka_tests', python, args: files('kafka_tests.py'), env: in_memory, kwargs: exclusive_test)
 test('migrate_kafka', python, args: files('migrate.py'), kwargs: exclusive_test)
+test('forward_kafka', python, args: files('forward.py'), kwargs: exclusive_test)
 foreach name : ['old_cluster', 'rolling_upgrade']
   test(name, python, args: files('../compat' / name + '.py'), kwargs: exclusive_test + {'suite': 'upgrade'})
 endforeach
