@@ -30,9 +30,10 @@ A target is a list of conditions joined by " and ", each with a name (value, rat
 comparison and a number. Without a name, it applies to the ratio if there is one, otherwise to the value. Latencies are in
 microseconds.
 """
+from cluster import forward
 from cluster.links import LATENCY_LOADS
 from cluster.nodes import READ_RECORDS
-from common.programs import LINKS, LOAD, SQL, TAIL, TCP
+from common.programs import FORWARD, LINKS, LOAD, SQL, TAIL, TCP
 from tables.sql import QUERIES
 
 
@@ -365,3 +366,9 @@ ROWS += [entry("D5", "three idle nodes with 100 partitions", LINKS, "value<=1", 
 for apart in ("2", "30"):
     ROWS += [entry("D6", f"three nodes {apart} ms apart, {name}, p50", LINKS, "ratio<=1", program_case=apart, figure=name) for name in LATENCY_LOADS]
     ROWS += [entry("D6", f"three nodes {apart} ms apart, bulk", LINKS, "ratio>=0.8", program_case=apart, figure="bulk")]
+ROWS += [entry("F1", f"forwarding over 10 Mbit/s and 100 ms, {mode}", FORWARD, "ratio>=0.8", program_case="link", figure=mode) for mode in forward.MODES]
+for size in forward.BACKLOGS:
+    ROWS += [entry("F1", f"forwarding {size} B over loopback, {figure}", FORWARD, aim, program_case=str(size), figure=figure)
+             for figure, aim in (("rate", "ratio>=1"), ("memory", "ratio<=0.1"))]
+ROWS += [entry("F1", f"forwarding 1 GB from {name}, peak memory", FORWARD, "value<=32", program_case="memory", figure=name)
+         for name in forward.MEMORY_PARTITIONS]

@@ -10,12 +10,12 @@ import threading
 import time
 from pathlib import Path
 
-from cluster import instructions, links, tail
+from cluster import forward, instructions, links, tail
 from tables import sql
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 BUILD = Path(os.environ.get("PYRALOG_BUILD", ROOT / "build")).resolve()
-LOAD, TCP, SQL, TAIL, LINKS = "pyralog-load", "plain TCP", "pyralog sql", "tail", "links"
+LOAD, TCP, SQL, TAIL, LINKS, FORWARD = "pyralog-load", "plain TCP", "pyralog sql", "tail", "links", "forward"
 SECONDS, SECONDS_MAX = 2, 600
 
 
@@ -46,7 +46,7 @@ def execute(words, seconds_max=None, environment=None):
 
 def build(names):
     """Build pyralog, pyralog-load and the programs @names. Return the names of those that this machine cannot build."""
-    names = set(names) - {LOAD, TCP, SQL, TAIL, LINKS}
+    names = set(names) - {LOAD, TCP, SQL, TAIL, LINKS, FORWARD}
 
     def unknown():
         targets = {line.split(":")[0] for line in execute(["ninja", "-C", BUILD, "-t", "targets", "all"]).splitlines()}
@@ -66,7 +66,7 @@ def build(names):
 
 def run(name, case, options, environment=None, seconds=None, wrapper=()):
     """Run @case of the program @name, under the command @wrapper. Return its results, which each have a case, value and unit."""
-    seconds = seconds or options.seconds or {TAIL: tail.SECONDS, LINKS: links.SECONDS}.get(name, SECONDS)
+    seconds = seconds or options.seconds or {TAIL: tail.SECONDS, LINKS: links.SECONDS, FORWARD: forward.SECONDS}.get(name, SECONDS)
     if name == LOAD:
         return run_load(case, options.dir, environment or {}, seconds, wrapper)
     if name == SQL:
@@ -80,6 +80,8 @@ def run(name, case, options, environment=None, seconds=None, wrapper=()):
     words = [*wrapper, BUILD / "bench" / name, f"--case={case}", f"--dir={options.dir}", f"--seconds={seconds}"]
     if name == LINKS:
         words = ["unshare", "--map-root-user", "--net", sys.executable, links.__file__, options.dir, str(seconds), case]
+    if name == FORWARD:
+        words = [sys.executable, forward.__file__, options.dir, str(seconds), case]
     try:
         return [json.loads(line) for line in execute(words, SECONDS_MAX, environment).splitlines()]
     except ValueError as error:
