@@ -90,8 +90,9 @@ struct forward_partition {
 
     /* The records among which the center has refused one. The range is usually empty. */
     struct forward_range suspects;
-    char *problem;       /* Why the partition is stopped at the first of them, or NULL. */
-    uint64_t stopped_ns; /* When that record was last tried. */
+    char *problem;         /* Why the partition is stopped at the first of them, or NULL. */
+    uint64_t stopped_ns;   /* When the partition was stopped. */
+    uint64_t retry_due_ns; /* The earliest time for its next trial. */
 };
 
 /* A record that the center has not acknowledged yet. */
@@ -170,7 +171,7 @@ struct forwarder {
     uint64_t ends_due_ns;
     uint64_t save_due_ns;
     uint64_t progress_due_ns;
-    uint64_t retry_due_ns; /* The next trial of a stopped partition. */
+    uint64_t retry_due_ns; /* The earliest time for a trial of any stopped partition. */
 
     /* These are stored with the first partition's position, for `pyralog why`. */
     struct pyr_error outage;          /* Why the forwarder is waiting; PYR_OK if it is not. */

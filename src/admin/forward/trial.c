@@ -14,12 +14,26 @@
 #include "admin/forward/forwarder.h"
 #include "base/time_units.h"
 
-/* The pause after a failed trial of a stopped partition, before that of any other. */
-enum { TRIAL_RETRY_MS = 10000 };
+/* A stopped partition waits for a tenth of the time that it has been stopped, within these limits,
+ * because each trial may send a large record over a metered link. After a failed trial, the
+ * shortest pause also applies to all other stopped partitions. */
+enum { TRIAL_RETRY_MS_MIN = 10000, TRIAL_RETRY_MS_MAX = 3600000, TRIAL_RETRY_DIVISOR = 10 };
 
 static bool has_suspects(const struct forward_partition *partition)
 {
     return partition->suspects.first < partition->suspects.end;
+}
+
+static void schedule_retry(struct forwarder *forwarder, struct forward_partition *partition)
+{
+    uint64_t now_ns = forward_now_ns(forwarder);
+
+    if (!partition->problem) {
+        partition->stopped_ns = now_ns;
+    }
+    uint64_t pause_ns = (now_ns - partition->stopped_ns) / TRIAL_RETRY_DIVISOR;
+    partition->retry_due_ns = now_ns + MIN(pause_ns, TRIAL_RETRY_MS_MAX * NS_PER_MS);
+    forwarder->retry_due_ns = now_ns + (TRIAL_RETRY_MS_MIN * NS_PER_MS);
 }
 
 void trial_stop_partition(struct forwarder *forwarder,
@@ -31,8 +45,7 @@ void trial_stop_partition(struct forwarder *forwarder,
     struct pyr_error notice;
 
     partition->suspects = (struct forward_range){offset, offset + 1};
-    partition->stopped_ns = forward_now_ns(forwarder);
-    forwarder->retry_due_ns = partition->stopped_ns + (TRIAL_RETRY_MS * NS_PER_MS);
+    schedule_retry(forwarder, partition);
     if (forwarder->session.trial == partition) {
         forwarder->session.trial_end = offset;
     }
@@ -78,7 +91,7 @@ int64_t trial_limit(const struct forwarder *forwarder, const struct forward_part
 
 struct forward_partition *trial_find_due(const struct forwarder *forwarder)
 {
-    struct forward_partition *longest_stopped = NULL;
+    struct forward_partition *earliest = NULL;
 
     for (size_t index = 0; index < forwarder->partition_count; index++) {
         struct forward_partition *partition = forwarder->partitions[index];
@@ -91,11 +104,15 @@ struct forward_partition *trial_find_due(const struct forwarder *forwarder)
         if (!partition->problem) {
             return partition;
         }
-        if (!longest_stopped || partition->stopped_ns < longest_stopped->stopped_ns) {
-            longest_stopped = partition;
+        if (!earliest || partition->retry_due_ns < earliest->retry_due_ns) {
+            earliest = partition;
         }
     }
-    return forward_now_ns(forwarder) >= forwarder->retry_due_ns ? longest_stopped : NULL;
+    if (!earliest ||
+        forward_now_ns(forwarder) < MAX(forwarder->retry_due_ns, earliest->retry_due_ns)) {
+        return NULL;
+    }
+    return earliest;
 }
 
 void trial_judge(struct forwarder *forwarder)
