@@ -563,6 +563,100 @@ class Moves(WithRegistry):
         self.assertGreater(self.register_there("new", record()), lost)
 
 
+class Following(WithRegistry):
+    """A migration follows a new source, while the target has schemas of its own."""
+
+    PAY, TEMP = record(("cents", "long"), name="Pay"), record(("celsius", "long"), name="Temp")
+
+    @classmethod
+    def setUpClass(cls):
+        pass
+
+    def setUp(self):
+        self.cluster, self.target = (self.enterContext(harness.Cluster(1, with_proxy=False)) for _ in range(2))
+        for cluster in self.cluster, self.target:
+            cluster.start()
+        self.run_ok("topic", "create", "--partitions=1", "pay")
+        self.run_ok("produce", "pay", lines="first")
+        self.migrate = "migrate", f"--from={self.cluster.kafka_bootstrap}"
+        self.from_registry = f"--from-registry=http://{self.cluster.nodes[1].http}"
+
+    def register_there(self, subject, schema):
+        return self.ok("POST", f"/subjects/{subject}/versions", {"schema": json.dumps(schema)}, cluster=self.target)["id"]
+
+    def copied(self):
+        return self.target.type("consume", "pay").stdout
+
+    def follow(self, *options):
+        follower = self.enterContext(subprocess.Popen(self.target.command(*self.migrate, *options), stdout=subprocess.DEVNULL,
+                                                      stderr=subprocess.PIPE, text=True))
+        self.addCleanup(follower.kill)
+        harness.wait_for("the first record", self.copied)
+        return follower
+
+    def produce(self, key=b"k", value=b"v", headers=()):
+        """Append one record at the source."""
+        def encoded(name, data):
+            return {name: base64.b64encode(data).decode(), f"{name}_encoding": "base64"}
+
+        listed = [{"key": name, **encoded("value", data)} for name, data in headers]
+        self.ok("POST", "/api/v1/topics/pay/records", {**encoded("key", key), **encoded("value", value), "headers": listed})
+
+    def check_clash(self, follower, framed):
+        """Register a schema whose id the target has, and write the record that @framed makes of its prefix. Return the error."""
+        self.produce(**framed(struct.pack(">bi", 0, self.register("pay-value", self.PAY))))
+        error = follower.communicate(timeout=60)[1]
+        self.assertNotEqual(follower.returncode, 0, error)
+        self.assertEqual(self.copied(), "first\n")
+        return error
+
+    def test_late_registry(self):
+        """migrate: a record waits for its schema if the source's registry appears later (MIG-4)"""
+        self.register_there("temp-value", self.TEMP)
+        error = self.check_clash(self.follow(), lambda prefix: {"value": prefix + b"\x02"})
+        self.assertRegex(error, "schema 1 .* differs")
+
+    def clash_on_second_id(self):
+        self.register("shared", PAYMENT)
+        self.register_there("shared", PAYMENT)
+        self.register_there("temp-value", self.TEMP)
+
+    def test_later_id(self):
+        """migrate: a record waits for the schema of its key (MIG-4)"""
+        self.clash_on_second_id()
+        error = self.check_clash(self.follow(), lambda prefix: {"key": prefix + b"\x02"})
+        self.assertRegex(error, "schema 2 .* differs")
+
+    def test_header(self):
+        """migrate: with --from-registry, a record waits for the schema that its header names (MIG-4)"""
+        self.clash_on_second_id()
+        error = self.check_clash(self.follow(self.from_registry), lambda prefix: {"value": b"\x02", "headers": [("__value_schema_id", prefix)]})
+        self.assertIn("id 2", error)
+
+    def test_refused_schema(self):
+        """migrate: a record waits if its schema cannot be copied, and the target has another one with that id (MIG-4)"""
+        self.register_there("temp-value", self.TEMP)
+        self.register_there("pay-value", record())
+        follower = self.follow(self.from_registry)
+        self.produce(value=struct.pack(">bib", 0, self.register("pay-value", self.PAY), 2))
+        harness.wait_for("the warning", lambda: "celsius" in self.copied() or "id 1 wait" in follower.stderr.readline())
+        self.assertEqual(self.copied(), "first\n")
+
+    def test_false_ids(self):
+        """migrate: keys that only look like schema ids are copied, and so is a record with a new schema"""
+        count = 1
+        for options in [], [], [self.from_registry]:  # The first round creates the source's registry.
+            follower = self.follow(*options)
+            for number in range(100):
+                self.produce(key=struct.pack(">q", (1000 + number) << 24))
+            self.register(f"new-{count}", record(("n", "int")))
+            self.run_ok("produce", f"--value-schema=new-{count}", "pay", lines='{"n":1}')
+            count += 101
+            harness.wait_for("all records", lambda count=count: self.copied().count("\n") == count)
+            self.assertTrue(self.copied().endswith('{"n":1}\n'))
+            follower.kill()
+
+
 class Owners(WithRegistry):
     IS_SECURE, SETTINGS = True, {"limits.memory": "64MiB"}
 

@@ -77,7 +77,12 @@ static enum pyr_err add_item(struct migration *migration,
         return import_skip_to(migration->importer, &part->copy, item->at.offset, reterr);
     }
     if (item->at.offset >= part->copy.end) {
-        migrate_check_schema(migration, part->topic, item->at.record.value);
+        bool may_copy = false;
+        TRY(migrate_await_schemas(migration, part, &item->at, &may_copy, reterr));
+        if (!may_copy) {
+            migrate_stop(migration, part);
+            return import_skip_to(migration->importer, &part->copy, item->at.offset, reterr);
+        }
         TRY(import_record(migration->importer, &part->copy, &item->at, &is_too_large, reterr));
     }
     if (is_too_large) {

@@ -8,6 +8,7 @@ if dep_rdkafka.found()
     'groups.c',
     'migration.c',
     'registry.c',
+    'schema_ids.c',
     'source.c',
     'topics.c',
     'verify.c',

@@ -96,7 +96,7 @@ static enum pyr_err refresh(struct migration *migration, struct pyr_error *reter
     if (migration->is_cut_over) {
         return PYR_OK;
     }
-    TRY(migrate_registry(migration, reterr));
+    TRY(migrate_refresh_schemas(migration, reterr));
     TRY(migrate_groups(migration, reterr));
     return migration->options.topics.count == 0 ? migrate_acls(migration, reterr) : PYR_OK;
 }
@@ -275,6 +275,8 @@ struct migration *migrate_create(struct pyr_client *api,
     kv_map_init(&migration->source_offsets, api->io, 1, UINT64_MAX);
     kv_map_init(&migration->warnings, api->io, 1, WARNINGS_BYTES_MAX);
     kv_map_init(&migration->copied_versions, api->io, 1, UINT64_MAX);
+    kv_map_init(&migration->schema_states, api->io, 1, UINT64_MAX);
+    kv_map_init(&migration->own_schemas, api->io, 1, UINT64_MAX);
     migration->own_registry =
         (struct remote){.region = {.io = api->io, .bytes_max = REGISTRY_BYTES_MAX},
                         .timeout_ms = options->timeout_ms};
@@ -299,6 +301,8 @@ void migrate_destroy(struct migration *migration)
     kv_map_clear(&migration->source_offsets);
     kv_map_clear(&migration->warnings);
     kv_map_clear(&migration->copied_versions);
+    kv_map_clear(&migration->schema_states);
+    kv_map_clear(&migration->own_schemas);
     remote_close(&migration->source_registry);
     remote_close(&migration->own_registry);
     import_destroy(migration->importer);

@@ -13,6 +13,8 @@
  *   MIG-2  Only restored batches take offsets in a copy, and only a migration trims it. Neither
  *          happens after the cutover.
  *   MIG-3  The cutover opens no copy before the checksums of all of them have matched the source's.
+ *   MIG-4  While a registry is copied, a record that names a schema id is appended only after that
+ *          schema, or after a copy of the registry that began when the source had the record.
  *
  * Threads: one. Running out of memory ends the process, and the migration can be resumed.
  */
@@ -27,6 +29,7 @@
 #include "admin/snapshot.h"
 #include "kv/skiplist.h"
 #include "metadata/topics.h"
+#include "record/schema_id.h"
 #include "schema/client/remote.h"
 
 struct copy_partition {
@@ -40,6 +43,9 @@ struct copy_partition {
     int64_t source_end; /* The high watermark. */
     int64_t start;      /* This run has trimmed the copy up to here. */
     int64_t resume_at;  /* After a failure, it is skipped until the source starts here. */
+
+    int64_t covered_end;      /* The records below are older than the last copy of the registry. */
+    int64_t next_covered_end; /* The same for the copy of the registry that is running. */
 
     /* The source has yet to agree with the record that was the copy's last when reading began. */
     bool must_check_last;
@@ -80,6 +86,9 @@ struct acl_list {
     uint32_t count;
 };
 
+/* What has become of a schema of the source. A schema only moves to a higher state. */
+enum schema_state { SCHEMA_UNSEEN, SCHEMA_REFUSED, SCHEMA_COPIED };
+
 enum { REGISTRY_BYTES_MAX = 256 << 20 }; /* For the responses about one subject. */
 
 struct migration {
@@ -99,9 +108,14 @@ struct migration {
     struct remote own_registry;
     struct kv_map copied_versions; /* Of schemas. */
     bool has_copied_registry;
-    /* The source's cluster id if its table REGISTRY_TOPIC is to be copied, and otherwise empty. */
-    char registry_cluster[128];
-    int64_t registry_end; /* That table has been copied up to this offset. */
+    char source_cluster[128]; /* The source's cluster id. */
+    bool is_registry_listed;  /* The source has the table REGISTRY_TOPIC, and it is not excluded. */
+    bool is_registry_hidden;  /* The source's ACLs hide whether it has that table. */
+    int64_t registry_end;     /* That table has been copied up to this offset. */
+    uint64_t registry_due_ns; /* No record causes a copy of the registry before this time. */
+    struct kv_map schema_states; /* An enum schema_state for each id and each GUID. */
+    struct kv_map own_schemas;   /* This cluster's registry, read only if a record needs it. */
+    uint64_t own_schemas_due_ns; /* From this time on, `own_schemas` must be read again. */
     struct importer *importer;
     struct kv_map warnings;
     bool is_refreshed; /* The last refresh has skipped nothing. */
@@ -186,13 +200,25 @@ MUST_CHECK enum pyr_err migrate_copy(struct migration *migration, struct pyr_err
  * PYR_ERR_FOREIGN: this cluster has other schemas with the same ids. */
 MUST_CHECK enum pyr_err migrate_registry(struct migration *migration, struct pyr_error *reterr);
 
-/** Warn if the @value of a record of @topic seems to have a schema that is not being copied. */
-void migrate_check_schema(struct migration *migration,
-                          struct copy_topic *topic,
-                          struct bytes value);
-
 /** Let this cluster's registry give out ids again, unless only some topics are selected. */
 void migrate_release_registry(struct migration *migration);
+
+/* -- schema_ids.c -- */
+
+/** Note that the source's schema with the number of @id, or else its GUID, has reached @state. */
+void migrate_note_schema(struct migration *migration, struct schema_id id, enum schema_state state);
+
+/** Call migrate_registry for the records below the `source_end` of each partition. */
+MUST_CHECK enum pyr_err migrate_refresh_schemas(struct migration *migration,
+                                                struct pyr_error *reterr);
+
+/** Copy the registry if the record @at of @part needs that, and warn of an id that it lacks. If
+ * *@ret_may_copy is false, the caller must stop reading @part until the next refresh. */
+MUST_CHECK enum pyr_err migrate_await_schemas(struct migration *migration,
+                                              struct copy_partition *part,
+                                              const struct import_record *at,
+                                              bool *ret_may_copy,
+                                              struct pyr_error *reterr);
 
 /* -- verify.c -- */
 

@@ -13,6 +13,7 @@
 #include "admin/migrate/migration.h"
 #include "metadata/topics.h"
 #include "schema/codec/keys.h"
+#include "schema/codec/logical.h"
 
 /* A lost source may have given out ids that its last records have, but that were not copied. A
  * promotion skips this many. */
@@ -87,6 +88,22 @@ static enum pyr_err copy_level(struct migration *migration,
     return json_first(config) ? send_tree(migration, "PUT", path.text, config, reterr) : PYR_OK;
 }
 
+/* Note the @state of the schema @number, and of the GUID with the text @guid, if that is one. */
+static void note_source_schema(struct migration *migration,
+                               int32_t number,
+                               struct bytes guid,
+                               enum schema_state state)
+{
+    struct schema_id by_guid = {.number = 0};
+
+    if (number > 0) {
+        migrate_note_schema(migration, (struct schema_id){.number = number}, state);
+    }
+    if (logical_parse_uuid(guid, by_guid.guid)) {
+        migrate_note_schema(migration, by_guid, state);
+    }
+}
+
 static enum pyr_err copy_version(struct registry_pass *pass,
                                  struct bytes subject,
                                  int64_t number,
@@ -116,6 +133,8 @@ static enum pyr_err copy_version(struct registry_pass *pass,
     enum pyr_err err =
         send_tree(migration, "POST", remote_path("/subjects/", subject, "/versions%s", query).text,
                   schema, reterr);
+    note_source_schema(migration, now.id, json_text(json_get(schema, "guid")),
+                       err == PYR_OK ? SCHEMA_COPIED : SCHEMA_REFUSED);
     if (err == PYR_ERR_INVALID && strstr(reterr->message, OVERWRITE_REFUSAL)) {
         return err_recode(reterr, PYR_ERR_FOREIGN);
     }
@@ -220,13 +239,27 @@ static void apply_source_record(void *registry, struct bytes key, struct bytes v
     registry_map_apply(registry, key, value);
 }
 
+static void note_copied_table(struct migration *migration, const struct kv_map *registry)
+{
+    struct subject_version version;
+
+    REGISTRY_MAP_FOREACH (entry, registry) {
+        if (key_is_of(entry.key, "version") &&
+            subject_version_get(entry.key, entry.value, &version)) {
+            migrate_note_schema(migration, version.id, SCHEMA_COPIED);
+            version.id.number = 0; /* Also note the GUID. */
+            migrate_note_schema(migration, version.id, SCHEMA_COPIED);
+        }
+    }
+}
+
 static enum pyr_err copy_registry_table(struct migration *migration, struct pyr_error *reterr)
 {
     struct kv_map registry;
     struct registry_merge merge = {.source = &registry,
                                    .is_whole = true,
                                    .may_reuse_ids = migration->options.may_reuse_schema_ids,
-                                   .followed = migration->registry_cluster};
+                                   .followed = migration->source_cluster};
     int64_t end = 0;
 
     TRY(source_find_end(&migration->source, REGISTRY_TOPIC, &end, reterr));
@@ -238,6 +271,9 @@ static enum pyr_err copy_registry_table(struct migration *migration, struct pyr_
         source_read_all(&migration->source, REGISTRY_TOPIC, apply_source_record, &registry, reterr);
     if (err == PYR_OK) {
         err = import_merge_registry(migration->api, &merge, reterr);
+    }
+    if (err == PYR_OK) {
+        note_copied_table(migration, &registry);
     }
     kv_map_clear(&registry);
     TRY(err);
@@ -251,7 +287,7 @@ enum pyr_err migrate_registry(struct migration *migration, struct pyr_error *ret
 {
     bool has_url = migration->options.registry_url != NULL;
 
-    if (!has_url && !migration->registry_cluster[0]) {
+    if (!has_url && !migration->is_registry_listed) {
         return PYR_OK;
     }
     enum pyr_err err =
@@ -266,22 +302,6 @@ enum pyr_err migrate_registry(struct migration *migration, struct pyr_error *ret
     }
     TRY_WRAP(err, reterr, "%s", has_url ? "--from-registry" : "cannot copy the schemas");
     return PYR_OK;
-}
-
-void migrate_check_schema(struct migration *migration, struct copy_topic *topic, struct bytes value)
-{
-    bool copies_registry = migration->options.registry_url || migration->registry_cluster[0];
-    struct schema_framing framing;
-
-    if (copies_registry || topic->has_schema_ids ||
-        !schema_framing_parse(value, (struct bytes){0}, &framing)) {
-        return;
-    }
-    topic->has_schema_ids = true;
-    migrate_warn(migration,
-                 "%s: the values seem to have schema ids, but no registry is being copied; add "
-                 "--from-registry, or set schemas.registry_url to keep using the source's",
-                 topic->name);
 }
 
 static enum pyr_err skip_lost_ids(struct migration *migration, struct pyr_error *reterr)

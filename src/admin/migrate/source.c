@@ -302,6 +302,29 @@ enum pyr_err source_poll(struct source *source,
 
 /* -- Reading a small topic at once -- */
 
+enum pyr_err source_find_topic(struct source *source, const char *topic, struct pyr_error *reterr)
+{
+    const struct librdkafka *rd = &source->rd;
+    const struct rd_kafka_metadata *metadata = NULL;
+    rd_kafka_topic_t *handle = rd->topic_new(source->admin, topic, NULL);
+
+    if (!handle) {
+        return source_check(source, rd->last_error(), topic, reterr);
+    }
+    rd_kafka_resp_err_t code =
+        rd->metadata(source->admin, 0, handle, &metadata, source->timeout_ms);
+    if (!code) {
+        code = metadata->topic_cnt > 0 ? metadata->topics[0].err
+                                       : RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART;
+        rd->metadata_destroy(metadata);
+    }
+    rd->topic_destroy(handle);
+    if (code == RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "the source has no topic '%s'", topic);
+    }
+    return source_check(source, code, topic, reterr);
+}
+
 enum pyr_err source_find_end(struct source *source,
                              const char *topic,
                              int64_t *ret_end,

@@ -73,6 +73,11 @@ MUST_CHECK enum pyr_err source_await(struct source *source,
                                      rd_kafka_event_t **ret_event,
                                      struct pyr_error *reterr);
 
+/** Ask the source whether it has @topic. PYR_ERR_NOT_FOUND: it does not. */
+MUST_CHECK enum pyr_err source_find_topic(struct source *source,
+                                          const char *topic,
+                                          struct pyr_error *reterr);
+
 /** Store the end offset of the first partition of @topic in @ret_end. */
 MUST_CHECK enum pyr_err source_find_end(struct source *source,
                                         const char *topic,

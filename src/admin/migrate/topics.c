@@ -381,9 +381,10 @@ static void choose_registry(struct migration *migration, const struct topic_list
     for (int index = 0; index < listing->metadata->topic_cnt; index++) {
         is_listed |= strcmp(listing->metadata->topics[index].topic, REGISTRY_TOPIC) == 0;
     }
-    bool is_chosen = is_listed && !name_list_matches(&migration->options.excluded, REGISTRY_TOPIC);
-    (void)snprintf(migration->registry_cluster, sizeof migration->registry_cluster, "%s",
-                   is_chosen ? listing->cluster_id : "");
+    migration->is_registry_listed =
+        is_listed && !name_list_matches(&migration->options.excluded, REGISTRY_TOPIC);
+    (void)snprintf(migration->source_cluster, sizeof migration->source_cluster, "%s",
+                   listing->cluster_id);
 }
 
 /* Set the `original` of the topics to copy, and close the others. */

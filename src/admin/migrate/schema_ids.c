@@ -1,0 +1,229 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Keeps a record from being copied before its schema (MIG-4).
+ *
+ * A producer registers a schema before it writes a record with it. So a copy of the registry covers
+ * all records that the source had when that copy began. If such a record names an id that was not
+ * copied, its bytes only look like an id, or belong to another registry. A backlog therefore needs
+ * one copy of the registry, whatever its records contain.
+ *
+ * A newer record with an unknown id needs another copy. For a Pyralog source, one request shows
+ * that nothing has changed, so the record waits for that. A walk over a REST API is too slow to be
+ * repeated for every fetch. If the last one was recent, the partition stops until the next refresh,
+ * and the other partitions go on.
+ */
+#include "admin/import/registry.h"
+#include "admin/migrate/migration.h"
+#include "io/io.h"
+
+enum {
+    WALK_PAUSE_FACTOR = 4, /* Records cause walks over a REST API for a fifth of the time. */
+    OWN_SCHEMAS_AGE_MS = 30000,
+};
+
+/* -- The ids -- */
+
+static struct bytes bytes_of_id(const struct schema_id *id)
+{
+    if (id->number == 0) {
+        return (struct bytes){id->guid, sizeof id->guid};
+    }
+    return (struct bytes){(const uint8_t *)&id->number, sizeof id->number};
+}
+
+static enum schema_state state_of_schema(const struct migration *migration,
+                                         const struct schema_id *id)
+{
+    struct kv_view view;
+
+    if (!kv_map_get(&migration->schema_states, bytes_of_id(id), &view)) {
+        return SCHEMA_UNSEEN;
+    }
+    return (enum schema_state)view.value.data[0];
+}
+
+void migrate_note_schema(struct migration *migration, struct schema_id id, enum schema_state state)
+{
+    const uint8_t value = (uint8_t)state;
+
+    if (state_of_schema(migration, &id) < state) {
+        enum pyr_err err = kv_map_put(&migration->schema_states, bytes_of_id(&id),
+                                      (struct bytes){&value, 1}, 0, NULL);
+        ASSERT(err == PYR_OK);
+    }
+}
+
+/* Return whether this cluster has a schema with the @number, as far as the user may see. */
+static bool target_has_schema(struct migration *migration, int32_t number)
+{
+    struct pyr_error error;
+
+    if (io_now_mono_ns(migration->io) >= migration->own_schemas_due_ns) {
+        if (import_read_registry(migration->api, &migration->own_schemas, &error) != PYR_OK) {
+            kv_map_clear(&migration->own_schemas);
+        }
+        migration->own_schemas_due_ns = client_deadline_ns(migration->client, OWN_SCHEMAS_AGE_MS);
+    }
+    return number < registry_map_next_id(&migration->own_schemas) &&
+           registry_map_get(&migration->own_schemas, key_of_id("schema", number)).data;
+}
+
+/* -- Copying the registry -- */
+
+static bool copies_registry(const struct migration *migration)
+{
+    return migration->options.registry_url || migration->is_registry_listed;
+}
+
+/* Return whether the source has, or may later have, a registry to copy. */
+static bool may_copy_registry(const struct migration *migration)
+{
+    return copies_registry(migration) ||
+           (!migration->is_registry_hidden &&
+            !name_list_matches(&migration->options.excluded, REGISTRY_TOPIC));
+}
+
+/* The source may have created its registry since its topics were listed. */
+static enum pyr_err look_for_registry(struct migration *migration, struct pyr_error *reterr)
+{
+    enum pyr_err err = source_find_topic(&migration->source, REGISTRY_TOPIC, reterr);
+
+    migration->is_registry_listed = err == PYR_OK;
+    migration->is_registry_hidden = err == PYR_ERR_DENIED;
+    return err == PYR_ERR_NOT_FOUND || err == PYR_ERR_DENIED ? PYR_OK : err;
+}
+
+/* Copy the registry, which then covers each partition up to its `next_covered_end`. */
+static enum pyr_err cover_records(struct migration *migration, struct pyr_error *reterr)
+{
+    uint64_t start_ns = io_now_mono_ns(migration->io);
+
+    migration->registry_due_ns = UINT64_MAX; /* After a failure, only a refresh tries again. */
+    if (!copies_registry(migration)) {
+        TRY(look_for_registry(migration, reterr));
+    }
+    TRY(migrate_registry(migration, reterr));
+    COPY_FOREACH (part, migration) {
+        part->covered_end = part->next_covered_end;
+    }
+    migration->registry_due_ns = 0;
+    if (migration->options.registry_url) {
+        uint64_t end_ns = io_now_mono_ns(migration->io);
+        migration->registry_due_ns = end_ns + (WALK_PAUSE_FACTOR * (end_ns - start_ns));
+    }
+    return PYR_OK;
+}
+
+enum pyr_err migrate_refresh_schemas(struct migration *migration, struct pyr_error *reterr)
+{
+    if (!copies_registry(migration)) {
+        migration->registry_due_ns = 0;
+        return PYR_OK;
+    }
+    COPY_FOREACH (part, migration) {
+        part->next_covered_end = part->source_end;
+    }
+    return cover_records(migration, reterr);
+}
+
+/* Cover the record at @offset of @waiting, and all others that the latest fetches have reported. */
+static enum pyr_err cover_fetched_records(struct migration *migration,
+                                          struct copy_partition *waiting,
+                                          int64_t offset,
+                                          struct pyr_error *reterr)
+{
+    const struct source *source = &migration->source;
+
+    COPY_FOREACH (part, migration) {
+        int64_t start = 0;
+        int64_t end = 0;
+        if (part->is_reading) {
+            (void)source->rd.get_watermark_offsets(source->reader, part->topic->name, part->number,
+                                                   &start, &end);
+        }
+        part->next_covered_end = MAX(end, part->source_end);
+    }
+    waiting->next_covered_end = MAX(waiting->next_covered_end, offset + 1);
+    return cover_records(migration, reterr);
+}
+
+/* -- Records -- */
+
+/* Return whether the key of @record, or else its value, names a schema that was not copied. */
+static bool find_missing_id(const struct migration *migration,
+                            const struct record *record,
+                            bool is_key,
+                            struct schema_id *ret_id)
+{
+    const struct bytes name = bytes_of_text(is_key ? SCHEMA_KEY_HEADER : SCHEMA_VALUE_HEADER);
+    struct bytes header = {0};
+    struct schema_framing framing;
+
+    for (size_t index = 0; index < record->header_count; index++) {
+        if (bytes_equal(record->headers[index].key, name)) {
+            header = record->headers[index].value;
+        }
+    }
+    if (!schema_framing_parse(is_key ? record->key : record->value, header, &framing) ||
+        state_of_schema(migration, &framing.id) == SCHEMA_COPIED) {
+        return false;
+    }
+    *ret_id = framing.id;
+    return true;
+}
+
+/* Decide about a covered record of @topic whose @id was not copied, and return whether it may be
+ * copied. A GUID stands for the same schema in any registry. */
+static bool allows_missing_id(struct migration *migration,
+                              struct copy_topic *topic,
+                              const struct schema_id *id,
+                              bool is_key)
+{
+    if (!is_key && !topic->has_schema_ids && !copies_registry(migration)) {
+        topic->has_schema_ids = true;
+        migrate_warn(migration,
+                     "%s: the values seem to have schema ids, but no registry is being copied; add "
+                     "--from-registry, or set schemas.registry_url to keep using the source's",
+                     topic->name);
+    }
+    if (id->number == 0 || !target_has_schema(migration, id->number)) {
+        return true;
+    }
+    if (state_of_schema(migration, id) == SCHEMA_REFUSED) {
+        migrate_warn(migration,
+                     "%s: the records with the schema id %" PRId32
+                     " wait, because that schema cannot be copied, and the target has a schema "
+                     "with the same id; migrate into a new cluster",
+                     topic->name, id->number);
+        return false;
+    }
+    return true;
+}
+
+enum pyr_err migrate_await_schemas(struct migration *migration,
+                                   struct copy_partition *part,
+                                   const struct import_record *at,
+                                   bool *ret_may_copy,
+                                   struct pyr_error *reterr)
+{
+    bool may_copy = true;
+
+    for (int field = 0; field < 2 && may_copy; field++) {
+        bool is_key = field == 0;
+        struct schema_id id;
+        if (!find_missing_id(migration, &at->record, is_key, &id)) {
+            continue;
+        }
+        if (at->offset >= part->covered_end && may_copy_registry(migration)) { /* MIG-4 */
+            if (io_now_mono_ns(migration->io) < migration->registry_due_ns) {
+                may_copy = false;
+                break;
+            }
+            TRY(cover_fetched_records(migration, part, at->offset, reterr));
+        }
+        may_copy = state_of_schema(migration, &id) == SCHEMA_COPIED ||
+                   allows_missing_id(migration, part->topic, &id, is_key);
+    }
+    *ret_may_copy = may_copy;
+    return PYR_OK;
+}
