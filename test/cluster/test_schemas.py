@@ -519,9 +519,10 @@ class Moves(WithRegistry):
         restore = "backup", "restore", "--topic=orders", self.backup
         self.assertRegex(self.refusal(*restore), "schema 1 .version 1 of 'cents'. differs.*--without-schemas")
         self.assertNotIn("orders", self.run_ok("topic", "list", cluster=self.target))
-        self.assertRegex(self.refusal(*self.migrate), "schema 1 .* differs.*--exclude=__schemas")
-        self.assertRegex(self.refusal(*self.migrate, f"--from-registry=http://{self.cluster.nodes[1].http}"), "id 1 .*new cluster")
-        self.assertEqual(self.run_ok("consume", "orders", cluster=self.target), "")
+        self.assertRegex(self.refusal(*self.migrate), "schema 1 .* differs.*--exclude=__schemas.*--raw\n")
+        self.assertRegex(self.refusal(*self.migrate, f"--from-registry=http://{self.cluster.nodes[1].http}"),
+                         "id 1; .*new cluster.*--mode=READWRITE'\n")
+        self.assertNotIn("orders", self.run_ok("topic", "list", cluster=self.target))
         for query in "", "?permanent=true":
             self.there("DELETE", "/subjects/cents" + query)
         self.assertIn("--reuse-schema-ids", self.refusal(*restore, "--as=old"))
@@ -626,6 +627,19 @@ class Following(WithRegistry):
         self.clash_on_second_id()
         error = self.check_clash(self.follow(), lambda prefix: {"key": prefix + b"\x02"})
         self.assertRegex(error, "schema 2 .* differs")
+        commands = re.findall("'pyralog ([^']*)'", error)
+        self.assertEqual(commands, ["schema config --mode=READWRITE", "topic delete pay"])
+        for command in commands:
+            self.run_ok(*command.split(), cluster=self.target)
+        self.assertEqual(self.register_there("new", record()), 3)
+
+    def test_excluded_registry(self):
+        """migrate: without the registry, it warns that the target will show wrong values"""
+        self.register_there("temp-value", self.TEMP)
+        self.produce(value=struct.pack(">bib", 0, self.register("pay-value", self.PAY), 2))
+        done = self.target.type(*self.migrate, "--exclude=__schemas", "--cutover")
+        self.assertEqual(done.returncode, 0, done.stderr)
+        self.assertIn("pay: the target will show wrong values, because values have the schema id 1", done.stderr)
 
     def test_header(self):
         """migrate: with --from-registry, a record waits for the schema that its header names (MIG-4)"""

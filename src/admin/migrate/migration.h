@@ -61,7 +61,8 @@ struct copy_topic {
     struct copy_topic *next;
     bool is_tiering_refused;
     bool is_compacted;
-    bool has_schema_ids; /* A value has been seen to start with one. */
+    bool has_schema_ids;  /* A value has been seen to start with one. */
+    bool has_foreign_ids; /* A record has had the id of one of the target's own schemas. */
     /* Of the last change of settings. A reset may leave a default behind, and is not repeated. */
     uint64_t change_hash;
 

@@ -136,7 +136,12 @@ static enum pyr_err copy_version(struct registry_pass *pass,
     note_source_schema(migration, now.id, json_text(json_get(schema, "guid")),
                        err == PYR_OK ? SCHEMA_COPIED : SCHEMA_REFUSED);
     if (err == PYR_ERR_INVALID && strstr(reterr->message, OVERWRITE_REFUSAL)) {
-        return err_recode(reterr, PYR_ERR_FOREIGN);
+        /* The registry's own message is written for users of its REST API. */
+        bool is_deleted_here = strstr(reterr->message, "--reuse-schema-ids") != NULL;
+        return err_set(
+            reterr, PYR_ERR_FOREIGN, "this cluster has %s with the source's id %" PRId32 "%s",
+            is_deleted_here ? "permanently deleted a schema" : "another schema", now.id,
+            is_deleted_here ? " (if no record here has that id, add --reuse-schema-ids)" : "");
     }
     TRY(err);
     if (is_deleted) {
@@ -218,12 +223,14 @@ static enum pyr_err copy_registry(struct migration *migration, struct pyr_error 
         TRY(connect_own_registry(migration, reterr));
         TRY(remote_call(&migration->own_registry, "PUT", "/mode?force=true",
                         bytes_of_text("{\"mode\":\"IMPORT\"}"), NULL, reterr));
-        TRY(copy_level(migration, bytes_of_text(""), reterr));
     }
     do {
         pass = (struct registry_pass){.migration = migration, .is_thorough = is_thorough};
         TRY(run_registry_pass(&pass, reterr));
     } while (pass.refusal.code != PYR_OK && pass.changed_count > 0);
+    if (is_thorough) { /* This comes last, so that a refused migration leaves the level alone. */
+        TRY(copy_level(migration, bytes_of_text(""), reterr));
+    }
     migration->has_copied_registry = true;
     return pass.refusal.code == PYR_OK
                ? PYR_OK
@@ -283,6 +290,63 @@ static enum pyr_err copy_registry_table(struct migration *migration, struct pyr_
 
 /* -- Both ways -- */
 
+static bool is_target_importing(struct migration *migration)
+{
+    struct kv_map registry;
+    struct pyr_error error;
+    struct json_node *mode = NULL;
+
+    registry_map_init(&registry, migration->io);
+    bool is_importing =
+        import_read_registry(migration->api, &registry, &error) == PYR_OK &&
+        json_tree_parse(registry_map_get(&registry, key_of_subject("mode", bytes_of_text(""))),
+                        &migration->own_registry.region, &mode, &error) == PYR_OK &&
+        json_text_is(json_get(mode, "mode"), "IMPORT");
+    kv_map_clear(&registry);
+    return is_importing;
+}
+
+/* Add to @text what a refused migration leaves in this cluster, and how to undo that. */
+static void describe_leftovers(struct migration *migration, struct strbuf *text)
+{
+    uint64_t count = 0;
+    const char *name = NULL;
+
+    if (is_target_importing(migration)) {
+        strbuf_put(text, ". The target's registry stays in the mode IMPORT, and refuses new "
+                         "schemas until 'pyralog schema config --mode=READWRITE'");
+    }
+    for (const struct copy_topic *topic = migration->topics; topic; topic = topic->next) {
+        if (topic->open) {
+            name = topic->name;
+            count++;
+        }
+    }
+    if (count == 1) {
+        strbuf_format(text, ". A read-only copy stays until 'pyralog topic delete %s'", name);
+    } else if (count > 1) {
+        strbuf_format(text,
+                      ". %" PRIu64 " read-only copies stay until 'pyralog topic delete'; see "
+                      "'pyralog topic list'",
+                      count);
+    }
+}
+
+/* Add the ways out to @error, with which the registry has been refused. */
+static void explain_refusal(struct migration *migration, struct pyr_error *error)
+{
+    char data[PYR_ERROR_MESSAGE_MAX];
+    struct strbuf text = strbuf_of(data, sizeof data);
+
+    strbuf_format(
+        &text, "%s; %s, or %s and read the records with --schema-registry or --raw", error->message,
+        error->code == PYR_ERR_FOREIGN ? "migrate into a new cluster" : "log in as a superuser",
+        migration->options.registry_url ? "leave out --from-registry"
+                                        : "add --exclude=" REGISTRY_TOPIC);
+    describe_leftovers(migration, &text);
+    (void)err_set(error, error->code, "%s", data);
+}
+
 enum pyr_err migrate_registry(struct migration *migration, struct pyr_error *reterr)
 {
     bool has_url = migration->options.registry_url != NULL;
@@ -293,12 +357,7 @@ enum pyr_err migrate_registry(struct migration *migration, struct pyr_error *ret
     enum pyr_err err =
         has_url ? copy_registry(migration, reterr) : copy_registry_table(migration, reterr);
     if (err == PYR_ERR_FOREIGN || (err == PYR_ERR_DENIED && !has_url)) {
-        const struct pyr_error cause = *reterr;
-        (void)err_set(
-            reterr, err, "%s; %s, or %s and read the records with --schema-registry or --raw",
-            cause.message,
-            err == PYR_ERR_FOREIGN ? "migrate into a new cluster" : "log in as a superuser",
-            has_url ? "leave out --from-registry" : "add --exclude=" REGISTRY_TOPIC);
+        explain_refusal(migration, reterr);
     }
     TRY_WRAP(err, reterr, "%s", has_url ? "--from-registry" : "cannot copy the schemas");
     return PYR_OK;

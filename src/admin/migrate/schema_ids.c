@@ -182,9 +182,13 @@ static bool allows_missing_id(struct migration *migration,
     if (!is_key && !topic->has_schema_ids && !copies_registry(migration)) {
         topic->has_schema_ids = true;
         migrate_warn(migration,
-                     "%s: the values seem to have schema ids, but no registry is being copied; add "
-                     "--from-registry, or set schemas.registry_url to keep using the source's",
-                     topic->name);
+                     "%s: the values seem to have schema ids, but no registry is being copied, so "
+                     "the target may give those ids to other schemas; %s, or set "
+                     "schemas.registry_url to keep using the source's",
+                     topic->name,
+                     name_list_matches(&migration->options.excluded, REGISTRY_TOPIC)
+                         ? "do not exclude " REGISTRY_TOPIC
+                         : "add --from-registry");
     }
     if (id->number == 0 || !target_has_schema(migration, id->number)) {
         return true;
@@ -196,6 +200,15 @@ static bool allows_missing_id(struct migration *migration,
                      "with the same id; migrate into a new cluster",
                      topic->name, id->number);
         return false;
+    }
+    if (!topic->has_foreign_ids) {
+        topic->has_foreign_ids = true;
+        migrate_warn(migration,
+                     "%s: the target will show wrong values, because %s have the schema id %" PRId32
+                     ", and it decodes them with its own schema %" PRId32
+                     ", which this migration has not copied; unless the two schemas are the same, "
+                     "read the copy only with --schema-registry or --raw",
+                     topic->name, is_key ? "keys" : "values", id->number, id->number);
     }
     return true;
 }

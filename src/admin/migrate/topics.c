@@ -429,6 +429,19 @@ static enum pyr_err choose_topics(struct migration *migration,
     return PYR_OK;
 }
 
+/* Copy the registry before the first copy is created, so that a refusal leaves no topic behind. */
+static enum pyr_err copy_registry_first(struct migration *migration,
+                                        const struct topic_listing *listing,
+                                        struct pyr_error *reterr)
+{
+    bool has_copy = false;
+
+    for (const struct copy_topic *topic = migration->topics; topic; topic = topic->next) {
+        has_copy |= has_setting(topic, TOPIC_CONFIG_MIGRATION_SOURCE, listing->cluster_id);
+    }
+    return has_copy || migration->is_cut_over ? PYR_OK : migrate_registry(migration, reterr);
+}
+
 enum pyr_err migrate_topics(struct migration *migration, struct pyr_error *reterr)
 {
     struct source *source = &migration->source;
@@ -444,6 +457,7 @@ enum pyr_err migrate_topics(struct migration *migration, struct pyr_error *reter
         listing.cluster_id && listing.cluster_id[0]
             ? choose_topics(migration, &listing, reterr)
             : err_set(reterr, PYR_ERR_IO, "the source did not report its cluster id");
+    err = err == PYR_OK ? copy_registry_first(migration, &listing, reterr) : err;
     err = err == PYR_OK ? update_topics(migration, &listing, reterr) : err;
     source->rd.mem_free(source->admin, listing.cluster_id);
     source->rd.metadata_destroy(listing.metadata);
