@@ -538,7 +538,23 @@ class Moves(WithRegistry):
         with harness.Cluster(1, with_proxy=False) as self.target:
             self.target.start()
             self.assertIn("seem to have the schema id 2", self.target.type("backup", "restore", bare).stderr)
-            self.assertEqual(self.register_there("new", record()), 3)
+            self.assertEqual(self.register_there("new", record()), 4)
+
+    def test_reserved_ids(self):
+        """restore: --without-schemas reserves the records' ids for their own schemas (IMP-2)"""
+        other = self.target.directory / "other"
+        with harness.Cluster(1, with_proxy=False) as cluster:
+            cluster.start()
+            for subject in "first", "temp-value":
+                self.ok("POST", f"/subjects/{subject}/versions", {"schema": json.dumps(record(("celsius", "long")))}, cluster=cluster)
+            self.run_ok("topic", "create", "temp", cluster=cluster)
+            self.run_ok("backup", "create", other, cluster=cluster)
+            self.assertIn("will show wrong values", cluster.type("backup", "restore", "--without-schemas", self.backup).stderr)
+        self.run_ok("backup", "restore", "--without-schemas", self.backup, cluster=self.target)
+        self.assertRegex(self.refusal("backup", "restore", "--topic=temp", other), "reserved the source's schema id 2 .*--reuse-schema-ids")
+        self.assertEqual(self.register_there("new", record()), 4)
+        self.run_ok("backup", "restore", "--topic=__schemas", self.backup, cluster=self.target)
+        self.check_orders()
 
     def test_standby(self):
         """migrate: the registry of a Pyralog source works while it is followed, and a promotion skips the ids that may be lost"""

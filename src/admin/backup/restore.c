@@ -517,7 +517,8 @@ static enum pyr_err prepare_restore(struct restore *restore, struct pyr_error *r
         backup->options.topics.names = &backup->options.new_name;
     }
     TRY(check_cluster(restore, old_name, reterr));
-    if (!backup->schemas) {
+    if (backup->options.skips_schemas) {
+        backup_schemas_reserve(backup->schemas);
         return PYR_OK;
     }
     return backup_schemas_restore(backup->schemas, restore->is_same_cluster, reterr);
@@ -552,8 +553,7 @@ enum pyr_err backup_restore(struct backup *backup, struct pyr_client *api, struc
     }
     backup->client = api->client;
     TRY(backup_load_selected(backup, reterr));
-    TRY(backup->options.skips_schemas ? prepare_restore(&restore, reterr)
-                                      : prepare_with_schemas(&restore, api, reterr));
+    TRY(prepare_with_schemas(&restore, api, reterr));
     backup->progress_done = 0;
     restore.importer = import_create(backup->client, BATCH_CODEC_NONE);
     enum pyr_err err = restore_topics(&restore, reterr);

@@ -9,6 +9,9 @@
 /* A registry hardly reaches this id, so a field with a higher one is probably other binary data. */
 enum { PLAUSIBLE_ID_MAX = 1 << 24 };
 
+/* Limits the reservations for ids that the backup's registry lacks, which may be any bytes. */
+enum { RESERVED_COUNT_MAX = 1000 };
+
 typedef void record_visit_fn(struct backup_schemas *schemas, const struct record_view *record);
 
 /* -- Reading records -- */
@@ -77,18 +80,11 @@ static const cJSON *saved_registry(const struct backup *backup)
     return manifest_get(manifest_get(backup->manifest, "topics"), REGISTRY_TOPIC);
 }
 
-enum pyr_err backup_schemas_load(struct backup_schemas *schemas,
-                                 struct backup *backup,
-                                 struct pyr_client *api,
-                                 struct pyr_error *reterr)
+static enum pyr_err replay_saved_registry(struct backup_schemas *schemas, struct pyr_error *reterr)
 {
+    const struct backup *backup = schemas->backup;
     const cJSON *partition = manifest_first(saved_registry(backup), "partitions");
 
-    *schemas =
-        (struct backup_schemas){.backup = backup, .api = api, .topics = backup->options.topics};
-    registry_map_init(&schemas->saved, api->io);
-    registry_map_init(&schemas->own, api->io);
-    registry_map_init(&schemas->wanted, api->io);
     for (const cJSON *file = manifest_first(partition, "files"); file; file = file->next) {
         struct bytes_mut data = {0};
         struct backup_totals totals = {0};
@@ -103,6 +99,33 @@ enum pyr_err backup_schemas_load(struct backup_schemas *schemas,
         io_free(backup->io, data.data);
         TRY(err);
     }
+    return PYR_OK;
+}
+
+/* Return @err, unless --without-schemas is given, which must get around unreadable schemas. */
+static enum pyr_err tolerate_unreadable(struct backup_schemas *schemas,
+                                        enum pyr_err err,
+                                        const struct pyr_error *error)
+{
+    if (err == PYR_OK || !schemas->backup->options.skips_schemas) {
+        return err;
+    }
+    schemas->read_error = *error;
+    return PYR_OK;
+}
+
+enum pyr_err backup_schemas_load(struct backup_schemas *schemas,
+                                 struct backup *backup,
+                                 struct pyr_client *api,
+                                 struct pyr_error *reterr)
+{
+    *schemas =
+        (struct backup_schemas){.backup = backup, .api = api, .topics = backup->options.topics};
+    registry_map_init(&schemas->saved, api->io);
+    registry_map_init(&schemas->own, api->io);
+    registry_map_init(&schemas->wanted, api->io);
+    registry_map_init(&schemas->reserved, api->io);
+    TRY(tolerate_unreadable(schemas, replay_saved_registry(schemas, reterr), reterr));
     /* A restore of records without schemas needs no access to the registry. */
     schemas->own_error.code = import_read_registry(api, &schemas->own, &schemas->own_error);
     return PYR_OK;
@@ -113,6 +136,7 @@ void backup_schemas_release(struct backup_schemas *schemas)
     kv_map_clear(&schemas->saved);
     kv_map_clear(&schemas->own);
     kv_map_clear(&schemas->wanted);
+    kv_map_clear(&schemas->reserved);
     io_free(schemas->api->io, schemas->decompressed);
 }
 
@@ -127,6 +151,27 @@ static void want_schema(struct backup_schemas *schemas, int32_t id)
 {
     registry_map_apply(&schemas->wanted, bytes_of_text(key_of_id("schema", id).text),
                        bytes_of_text(""));
+}
+
+/* Note the @id of a record that is restored without its schema. */
+static void note_reserved_id(struct backup_schemas *schemas, int32_t id)
+{
+    const struct bytes saved = registry_map_get(&schemas->saved, key_of_id("schema", id));
+    const struct bytes own = registry_map_get(&schemas->own, key_of_id("schema", id));
+    bool is_plausible = id < PLAUSIBLE_ID_MAX && schemas->reserved.count < RESERVED_COUNT_MAX;
+
+    if (id == INT32_MAX || registry_map_get(&schemas->reserved, key_of_id("reserved", id)).data) {
+        return;
+    }
+    if (own.data && !(saved.data && registry_schemas_match(schemas->api->io, own, saved))) {
+        schemas->foreign_id = id;
+    }
+    if (saved.data || own.data || is_plausible) {
+        registry_map_reserve(&schemas->reserved, schemas->api->io, id, saved);
+    }
+    if (saved.data || own.data || id < PLAUSIBLE_ID_MAX) {
+        schemas->reserved_id_max = MAX(schemas->reserved_id_max, id);
+    }
 }
 
 static void note_field(struct backup_schemas *schemas,
@@ -151,7 +196,9 @@ static void note_field(struct backup_schemas *schemas,
         return;
     }
     schemas->last_id = id;
-    if (has_schema(&schemas->saved, id)) {
+    if (schemas->backup->options.skips_schemas) {
+        note_reserved_id(schemas, id);
+    } else if (has_schema(&schemas->saved, id)) {
         want_schema(schemas, id);
     } else if (has_schema(&schemas->own, id)) {
         schemas->foreign_id = id;
@@ -170,7 +217,8 @@ enum pyr_err backup_schemas_note(struct backup_schemas *schemas,
                                  struct bytes batches,
                                  struct pyr_error *reterr)
 {
-    return visit_records(schemas, batches, note_record, reterr);
+    return tolerate_unreadable(schemas, visit_records(schemas, batches, note_record, reterr),
+                               reterr);
 }
 
 /* Return whether @subject is TOPIC-key or TOPIC-value for a topic that --topic names. */
@@ -315,4 +363,37 @@ enum pyr_err backup_schemas_restore(struct backup_schemas *schemas,
                        err == PYR_ERR_DENIED ? "as a superuser" : "into a new cluster");
     }
     return err;
+}
+
+void backup_schemas_reserve(struct backup_schemas *schemas)
+{
+    struct kv_map nothing;
+    struct pyr_error error;
+    struct registry_merge merge = {
+        .source = &nothing,
+        .reserved = &schemas->reserved,
+        .next_id_min = MAX(registry_map_next_id(&schemas->saved), schemas->reserved_id_max + 1)};
+
+    if (schemas->read_error.code != PYR_OK) {
+        err_wrap(&schemas->read_error, "warning: some schema ids may not be reserved");
+        backup_warn(schemas->backup, &schemas->read_error, false);
+    }
+    if (schemas->foreign_id != 0) {
+        (void)err_set(&error, PYR_ERR_FOREIGN,
+                      "warning: this cluster will show wrong values, because records have the "
+                      "schema id %" PRId32
+                      ", and it decodes them with its own schema of that id; unless that is their "
+                      "schema, read them only with --schema-registry or --raw",
+                      schemas->foreign_id);
+        backup_warn(schemas->backup, &error, false);
+    }
+    registry_map_init(&nothing, schemas->api->io);
+    if (schemas->reserved.count > 0 &&
+        import_merge_registry(schemas->api, &merge, &error) != PYR_OK) {
+        err_wrap(&error, "warning: the records' schema ids are not reserved, so this cluster may "
+                         "give them to other schemas, and then show wrong values (a superuser can "
+                         "reserve them with --resume)");
+        backup_warn(schemas->backup, &error, false);
+    }
+    kv_map_clear(&nothing);
 }

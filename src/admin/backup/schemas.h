@@ -8,6 +8,8 @@
  *
  * Any key or value that starts with a zero byte may look like it has an id. So an id that neither
  * registry knows is no error.
+ *
+ * With --without-schemas, the restore only reserves the ids, and nothing about schemas stops it.
  */
 #pragma once
 
@@ -17,15 +19,18 @@
 struct backup_schemas {
     struct backup *backup;
     struct pyr_client *api;
-    struct name_list topics;    /* What --topic names, before --as has renamed it. */
-    struct kv_map saved;        /* The backup's registry. */
-    struct kv_map own;          /* The cluster's registry. */
-    struct pyr_error own_error; /* Why that could not be read, or PYR_OK. */
-    struct kv_map wanted;       /* Has the key "schema/ID" of each schema to restore. */
-    int32_t last_id;            /* The id that was noted last. */
-    int32_t foreign_id;         /* An id in the records that only the cluster has, or 0. */
-    int32_t unknown_id;         /* The highest plausible id that neither registry has, or 0. */
-    uint8_t *decompressed;      /* Holds the records of one batch. */
+    struct name_list topics;     /* What --topic names, before --as has renamed it. */
+    struct kv_map saved;         /* The backup's registry. */
+    struct kv_map own;           /* The cluster's registry. */
+    struct pyr_error own_error;  /* Why that could not be read, or PYR_OK. */
+    struct kv_map wanted;        /* Has the key "schema/ID" of each schema to restore. */
+    struct kv_map reserved;      /* With --without-schemas: the ids in the records. */
+    struct pyr_error read_error; /* With --without-schemas: why some ids are unknown, or PYR_OK. */
+    int32_t reserved_id_max; /* With --without-schemas: the highest plausible id in the records. */
+    int32_t last_id;         /* The id that was noted last. */
+    int32_t foreign_id;      /* An id in the records that may be another schema here, or 0. */
+    int32_t unknown_id;      /* The highest plausible id that neither registry has, or 0. */
+    uint8_t *decompressed;   /* Holds the records of one batch. */
 };
 
 /** Read both registries into @schemas. The caller must call backup_schemas_release, even after an
@@ -45,6 +50,9 @@ MUST_CHECK enum pyr_err backup_schemas_note(struct backup_schemas *schemas,
 MUST_CHECK enum pyr_err backup_schemas_restore(struct backup_schemas *schemas,
                                                bool is_same_cluster,
                                                struct pyr_error *reterr);
+
+/** Reserve the noted ids in the cluster's registry instead, and warn of those that it has. */
+void backup_schemas_reserve(struct backup_schemas *schemas);
 
 /** Free what @schemas holds. */
 void backup_schemas_release(struct backup_schemas *schemas);

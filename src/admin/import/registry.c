@@ -6,11 +6,15 @@
 #include "base/checksum.h"
 #include "schema/client/table.h"
 #include "schema/codec/json_tree.h"
+#include "schema/codec/logical.h"
 
 /* The table accepts 1 MiB in one write. A larger entry than this is written alone. */
 enum { MERGE_WRITE_BYTES = 128 << 10 };
 
 #define GLOBAL_MODE_KEY "mode/"
+
+/* The reservation of an id whose schema is unknown, or whose records have different schemas. */
+#define RESERVED_FOR_NONE "{}"
 
 /* One attempt at a merge. */
 struct merge_attempt {
@@ -80,6 +84,23 @@ static bool has_used_id(const struct kv_map *map, int32_t id)
     return id > 0 && id < registry_map_next_id(map) && !id_ranges_have(unused_ids_of(map), id);
 }
 
+void registry_map_reserve(struct kv_map *map, struct io *io, int32_t id, struct bytes schema)
+{
+    struct region region = {.io = io, .bytes_max = SIZE_MAX};
+    struct json_node *tree = NULL;
+    struct pyr_error error;
+    uint8_t hash[SCHEMA_GUID_BYTES];
+    char value[64] = RESERVED_FOR_NONE;
+
+    if (schema.data && json_tree_parse(schema, &region, &tree, &error) == PYR_OK &&
+        logical_parse_uuid(json_text(json_get(tree, "hash")), hash)) {
+        (void)snprintf(value, sizeof value, "{\"hash\":\"%.*s\"}",
+                       TEXT_ARGS(json_text(json_get(tree, "hash"))));
+    }
+    region_clear(&region);
+    registry_map_apply(map, bytes_of_text(key_of_id("reserved", id).text), bytes_of_text(value));
+}
+
 /* NEXT_ID_KEY is read first, so that its version shows any change during the scan. */
 static enum pyr_err scan_registry(struct pyr_kv_reader *reader,
                                   struct kv_map *map,
@@ -129,7 +150,7 @@ enum pyr_err import_read_registry(struct pyr_client *api,
 
 /* -- Conflicts -- */
 
-static bool have_same_hash(struct io *io, struct bytes left, struct bytes right)
+bool registry_schemas_match(struct io *io, struct bytes left, struct bytes right)
 {
     struct region region = {.io = io, .bytes_max = SIZE_MAX};
     struct json_node *left_schema = NULL;
@@ -165,6 +186,34 @@ static enum pyr_err refuse_schema(const struct merge_attempt *attempt,
                    use.number, TEXT_ARGS(use.subject), problem);
 }
 
+/* Check that the source's @schema may have the @id, which no schema of the target has (IMP-2). */
+static enum pyr_err check_vacant_id(const struct merge_attempt *attempt,
+                                    int32_t id,
+                                    struct bytes schema,
+                                    struct pyr_error *reterr)
+{
+    const struct bytes reservation = registry_map_get(&attempt->target, key_of_id("reserved", id));
+
+    if (attempt->merge->may_reuse_ids) {
+        return PYR_OK;
+    }
+    if (reservation.data && !registry_schemas_match(attempt->api->io, reservation, schema)) {
+        return err_set(
+            reterr, PYR_ERR_FOREIGN,
+            "this cluster has reserved the source's schema id %" PRId32
+            " for records that were restored without their schemas (if they are deleted, "
+            "or have this schema, add --reuse-schema-ids)",
+            id);
+    }
+    if (!reservation.data && has_used_id(&attempt->target, id)) {
+        return err_set(reterr, PYR_ERR_FOREIGN,
+                       "this cluster has permanently deleted a schema with the source's id %" PRId32
+                       " (if no record here has that id, add --reuse-schema-ids)",
+                       id);
+    }
+    return PYR_OK;
+}
+
 /* Check the @entry of the source against the target (IMP-2). */
 static enum pyr_err check_source_entry(const struct merge_attempt *attempt,
                                        const struct kv_view *entry,
@@ -175,15 +224,11 @@ static enum pyr_err check_source_entry(const struct merge_attempt *attempt,
     bool is_schema = key_is_of(entry->key, "schema");
     struct subject_version version;
 
-    if (is_schema && own.data && !have_same_hash(attempt->api->io, own, entry->value)) {
+    if (is_schema && own.data && !registry_schemas_match(attempt->api->io, own, entry->value)) {
         return refuse_schema(attempt, id, "differs from the source's schema with that id", reterr);
     }
-    if (is_schema && !own.data && has_used_id(&attempt->target, id) &&
-        !attempt->merge->may_reuse_ids) {
-        return err_set(reterr, PYR_ERR_FOREIGN,
-                       "this cluster has permanently deleted a schema with the source's id %" PRId32
-                       " (if no record here has that id, add --reuse-schema-ids)",
-                       id);
+    if (is_schema && !own.data) {
+        TRY(check_vacant_id(attempt, id, entry->value, reterr));
     }
     bool is_taken = key_is_of(entry->key, "version") &&
                     subject_version_get(entry->key, own, &version) && version.id.number != id;
@@ -296,6 +341,14 @@ static bool must_copy_entry(const struct merge_attempt *attempt, const struct kv
     return (is_copied || key_is_of(entry->key, "mode")) && !own.data;
 }
 
+/* Return whether the @entry of the target is a reservation that a schema of the source ends. */
+static bool is_ended_reservation(const struct merge_attempt *attempt, const struct kv_view *entry)
+{
+    return key_is_of(entry->key, "reserved") &&
+           registry_map_get(attempt->merge->source, key_of_id("schema", key_number(entry->key)))
+               .data;
+}
+
 /* In the order of the keys, a schema comes before the versions that make it visible. */
 static enum pyr_err queue_entries(struct merge_attempt *attempt, struct pyr_error *reterr)
 {
@@ -309,7 +362,7 @@ static enum pyr_err queue_entries(struct merge_attempt *attempt, struct pyr_erro
         }
     }
     REGISTRY_MAP_FOREACH (entry, &attempt->target) {
-        if (is_gone_in_source(attempt, &entry)) {
+        if (is_gone_in_source(attempt, &entry) || is_ended_reservation(attempt, &entry)) {
             TRY(queue_write(attempt, entry.key, (struct bytes){0}, reterr));
         }
     }
@@ -347,6 +400,25 @@ static void mark_source_ids_used(struct merge_attempt *attempt)
     mark_ids_used(attempt, (struct id_range){first, registry_map_next_id(source)});
 }
 
+/* An id that a schema has or had gets no reservation, which would let another schema take it. */
+static enum pyr_err queue_reservations(struct merge_attempt *attempt, struct pyr_error *reterr)
+{
+    REGISTRY_MAP_FOREACH (entry, attempt->merge->reserved) {
+        const struct bytes own = map_value(&attempt->target, entry.key);
+        if (own.data && !bytes_equal(own, entry.value)) {
+            TRY(queue_write(attempt, entry.key, bytes_of_text(RESERVED_FOR_NONE), reterr));
+        } else if (!own.data && !has_used_id(&attempt->target, key_number(entry.key))) {
+            TRY(queue_write(attempt, entry.key, entry.value, reterr));
+        }
+    }
+    REGISTRY_MAP_FOREACH (entry, attempt->merge->reserved) {
+        int32_t id = key_number(entry.key);
+        ASSERT(id < attempt->next_id);
+        mark_ids_used(attempt, (struct id_range){id, id + 1});
+    }
+    return PYR_OK;
+}
+
 /* The first write keeps the registry from giving out the source's ids. Only the last one marks them
  * as used, because a used id without a schema would stop the next attempt. */
 static enum pyr_err run_merge_attempt(struct merge_attempt *attempt, struct pyr_error *reterr)
@@ -373,6 +445,7 @@ static enum pyr_err run_merge_attempt(struct merge_attempt *attempt, struct pyr_
     outbuf_put(&attempt->unused_ids, unused_ids_of(target));
     id_ranges_put(&attempt->unused_ids, (struct id_range){old_next_id, attempt->next_id});
     TRY(queue_entries(attempt, reterr));
+    TRY(merge->reserved ? queue_reservations(attempt, reterr) : PYR_OK);
     mark_source_ids_used(attempt);
 
     bool has_changes = attempt->writes.count > 0 || attempt->next_id != old_next_id ||

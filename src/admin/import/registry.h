@@ -8,7 +8,10 @@
  *
  * Invariants:
  *   IMP-2  A merge never gives an id to a schema if another one has it or, unless the user allows
- *          that, has had it.
+ *          that, has had it or has it reserved.
+ *
+ * Records that are imported without their schemas reserve their ids. Such an id counts as used, and
+ * its entry "reserved/ID" lets a later merge bring the right schema, but no other.
  *
  * Threads: one. The functions block. Running out of memory ends the process.
  */
@@ -24,6 +27,8 @@ struct registry_merge {
     bool is_whole;
     bool may_reuse_ids;  /* Of the schemas that were deleted permanently here. */
     int32_t next_id_min; /* This cluster must not give out a lower id. */
+    const struct kv_map
+        *reserved; /* From registry_map_reserve, all below `next_id_min`; or NULL. */
     /* The id of the source's cluster if it is still running, or NULL. The registry then stays in
      * the mode IMPORT, and later merges also copy the source's changes and deletions. */
     const char *followed;
@@ -48,6 +53,12 @@ struct bytes registry_map_get(const struct kv_map *map, struct registry_key key)
 
 /** Return the next id that the registry in @map gives out. */
 int32_t registry_map_next_id(const struct kv_map *map);
+
+/** Return whether the stored schemas, or reservations, @left and @right are the same schema. */
+bool registry_schemas_match(struct io *io, struct bytes left, struct bytes right);
+
+/** Add to @map the reservation of @id for the stored @schema, which is null if it is unknown. */
+void registry_map_reserve(struct kv_map *map, struct io *io, int32_t id, struct bytes schema);
 
 /** Replace the contents of @map with the registry of the cluster of @api, which may have none. */
 MUST_CHECK enum pyr_err import_read_registry(struct pyr_client *api,

@@ -347,7 +347,8 @@ static const struct args_option restore_table[] = {
      "restore only the group offsets of the topics that pyralog cluster attach recovered",
      ARGS_FLAG, FIELD(options.keeps_attached)},
     {"without-schemas", NULL, NULL,
-     "leave the schema registry as it is; it may then decode the records with the wrong schemas",
+     "only reserve the records' schema ids; a schema that already has one of them shows wrong "
+     "values",
      ARGS_FLAG, FIELD(options.skips_schemas)},
     {"reuse-schema-ids", NULL, NULL,
      "let the backup's schemas take the ids of schemas that this cluster has deleted permanently",

@@ -5,6 +5,7 @@
  *
  *     next-id                                      the next id to give out; no higher one is used
  *     unused-ids                                   the ranges of lower ids that were never used
+ *     reserved/ID                                  the hash of a schema that was not restored
  *     schema/ID                                    the schema, as JSON
  *     layout/ID                                    its layout
  *     layout/ID/compiler                           the version of Pyralog that last compiled it
