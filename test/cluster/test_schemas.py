@@ -756,6 +756,19 @@ class Access(WithRegistry):
         self.check_references()
         self.check_roles()
 
+    def test_backup(self):
+        """backup: a user who may not read the registry, or cannot even see it, is warned that the schemas are left out"""
+        self.run_ok("user", "create", "eve", f"--new-password-file={self.cluster.security.password_file}")
+        self.run_ok("topic", "create", "saved")
+        self.register("saved-value", record())
+        for number, (allowed, options) in enumerate([("saved", ["--topic=saved"]), ("saved", []), ("*", ["--topic=saved"])]):
+            self.run_ok("acl", "add", "eve", "--consumer", f"--topic={allowed}", "--group=g")
+            command = [harness.program(), "backup", "create", *options, self.cluster.directory / f"backup{number}",
+                       *self.cluster.security.options("eve"), f"--server={self.cluster.nodes[1].client}"]
+            done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+            self.assertEqual(done.returncode, 0, done.stderr)
+            self.assertIn("schemas are left out", done.stderr)
+
     def check_roles(self):
         """A topic's producers and consumers need no ACL of their own for its subjects."""
         self.register("paid-value", record(), 40301, user="bob")

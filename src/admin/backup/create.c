@@ -779,7 +779,8 @@ static bool may_read_registry(struct creation *creation)
     pyr_kv_reader_close(reader);
     pyr_kv_close(kv);
     if (err == PYR_ERR_DENIED) {
-        err_wrap(&error, "warning: the schemas are left out");
+        err_wrap(&error, "warning: any schemas are left out, because this needs the permissions to "
+                         "read the topic " REGISTRY_TOPIC " and to describe the cluster");
         backup_warn(creation->backup, &error, false);
     }
     return err != PYR_ERR_DENIED;
@@ -873,7 +874,8 @@ static enum pyr_err copy_cluster(struct creation *creation, struct pyr_error *re
 
     TRY(view_get_metadata(backup->client, CLIENT_CONTROLLER, 0, NULL, &creation->metadata, reterr));
     TRY(list_topics(backup, cluster, creation->live, reterr));
-    if (manifest_get(creation->live, REGISTRY_TOPIC) && !backup_is_named(backup, REGISTRY_TOPIC)) {
+    /* ACLs may hide the registry from the list, so a missing one is looked up too. */
+    if (!manifest_get(creation->live, REGISTRY_TOPIC) || !backup_is_named(backup, REGISTRY_TOPIC)) {
         backup->options.skips_schemas = !may_read_registry(creation);
     }
     TRY(manifest_open(backup, cluster->cluster, &creation->previous, reterr));
