@@ -556,6 +556,18 @@ class Moves(WithRegistry):
         self.run_ok("backup", "restore", "--topic=__schemas", self.backup, cluster=self.target)
         self.check_orders()
 
+    def test_renamed_subject(self):
+        """restore: a topic that requires a schema keeps accepting it under a new name, or the restore warns"""
+        place, line = self.target.directory / "strict", '{"total":12.50}\n'
+        self.run_ok("topic", "create", "--config=confluent.value.schema.validation=true", "a", cluster=self.target)
+        number = self.register_there("a-value", self.PRICE)
+        self.run_ok("backup", "create", place, cluster=self.target)
+        restore = "backup", "restore", "--topic=a", place
+        self.assertNotIn("warning", self.target.type(*restore, "--as=a2").stderr)
+        self.run_ok("produce", f"--value-schema={number}", "a2", lines=line, cluster=self.target)
+        self.assertEqual(self.there("GET", f"/schemas/ids/{number}/subjects"), ["a-value", "a2-value"])
+        self.assertIn("'pyralog schema register a3-value FILE'", self.target.type(*restore, "--as=a3", "--without-schemas").stderr)
+
     def test_standby(self):
         """migrate: the registry of a Pyralog source works while it is followed, and a promotion skips the ids that may be lost"""
         def subjects():

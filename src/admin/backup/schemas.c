@@ -296,6 +296,106 @@ static void select_entries(struct backup_schemas *schemas, struct kv_map *part)
     }
 }
 
+/* -- The subjects of a renamed topic -- */
+
+/* The subject that a topic's setting requires, before and after --as. */
+struct renamed_subject {
+    char old_name[SUBJECT_BYTES_MAX + 1];
+    char new_name[SUBJECT_BYTES_MAX + 1];
+};
+
+/* Return whether @registry has a version of @subject, which must be live unless @with_deleted. */
+static bool has_subject_version(const struct kv_map *registry,
+                                const char *subject,
+                                bool with_deleted)
+{
+    struct subject_version version;
+
+    REGISTRY_MAP_FOREACH (entry, registry) {
+        if (key_is_of(entry.key, "version") &&
+            subject_version_get(entry.key, entry.value, &version) &&
+            bytes_equal(version.subject, bytes_of_text(subject)) &&
+            (with_deleted || !version.is_deleted)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Return whether --as renames a topic that has the validation setting @key turned on. */
+static bool find_renamed_subject(const struct backup_schemas *schemas,
+                                 enum topic_config key,
+                                 struct renamed_subject *ret_subject)
+{
+    const char *topic = schemas->backup->options.new_name;
+    const char *suffix = key == TOPIC_CONFIG_KEY_SCHEMA ? "key" : "value";
+
+    if (!topic) {
+        return false;
+    }
+    const cJSON *saved = manifest_get(manifest_get(schemas->backup->manifest, "topics"), topic);
+    const char *value = manifest_text(manifest_get(saved, "configs"), topic_config_info(key)->name);
+    if (strcmp(value, "true") != 0) {
+        return false;
+    }
+    (void)snprintf(ret_subject->old_name, sizeof ret_subject->old_name, "%s-%s",
+                   schemas->topics.names[0], suffix);
+    (void)snprintf(ret_subject->new_name, sizeof ret_subject->new_name, "%s-%s", topic, suffix);
+    return true;
+}
+
+/* Add to @part the live versions and the settings that the old subject has, under the new name. A
+ * subject that the cluster already has stays as it is. */
+static void copy_renamed_subject(const struct backup_schemas *schemas,
+                                 enum topic_config key,
+                                 struct kv_map *part)
+{
+    struct renamed_subject subject;
+    struct subject_version version;
+
+    if (!find_renamed_subject(schemas, key, &subject) ||
+        has_subject_version(&schemas->own, subject.new_name, true) ||
+        has_subject_version(part, subject.new_name, true)) {
+        return;
+    }
+    const struct bytes old_name = bytes_of_text(subject.old_name);
+    const struct bytes new_name = bytes_of_text(subject.new_name);
+    REGISTRY_MAP_FOREACH (entry, &schemas->saved) {
+        if (key_is_of(entry.key, "version") &&
+            subject_version_get(entry.key, entry.value, &version) && !version.is_deleted &&
+            bytes_equal(version.subject, old_name)) {
+            version.subject = new_name;
+            registry_map_apply(part, bytes_of_text(key_of_version(new_name, version.number).text),
+                               entry.value);
+            registry_map_apply(part, bytes_of_text(key_of_use(version.id.number, &version).text),
+                               bytes_of_text("live"));
+        }
+    }
+    registry_map_apply(part, bytes_of_text(key_of_subject("config", new_name).text),
+                       registry_map_get(&schemas->saved, key_of_subject("config", old_name)));
+}
+
+/* Warn if the renamed topic will reject all records, since neither the cluster nor the @added
+ * entries have the subject that its setting @key requires. */
+static void warn_of_missing_subject(const struct backup_schemas *schemas,
+                                    enum topic_config key,
+                                    const struct kv_map *added)
+{
+    struct renamed_subject subject;
+    struct pyr_error error;
+
+    if (find_renamed_subject(schemas, key, &subject) &&
+        !has_subject_version(&schemas->own, subject.new_name, false) &&
+        !has_subject_version(added, subject.new_name, false)) {
+        (void)err_set(
+            &error, PYR_ERR_NOT_FOUND,
+            "warning: the topic requires a schema, and rejects new records until its "
+            "subject has one; run 'pyralog schema register %s FILE' with the schema of '%s'",
+            subject.new_name, subject.old_name);
+        backup_warn(schemas->backup, &error, false);
+    }
+}
+
 /* -- Restoring -- */
 
 static enum pyr_err merge_schemas(struct backup_schemas *schemas,
@@ -350,9 +450,15 @@ enum pyr_err backup_schemas_restore(struct backup_schemas *schemas,
     registry_map_init(&part, backup->io);
     if (!merge.is_whole) {
         select_entries(schemas, &part);
+        copy_renamed_subject(schemas, TOPIC_CONFIG_KEY_SCHEMA, &part);
+        copy_renamed_subject(schemas, TOPIC_CONFIG_VALUE_SCHEMA, &part);
         merge.source = &part;
     }
     enum pyr_err err = merge_schemas(schemas, &merge, is_same_cluster, reterr);
+    if (err == PYR_OK) {
+        warn_of_missing_subject(schemas, TOPIC_CONFIG_KEY_SCHEMA, &part);
+        warn_of_missing_subject(schemas, TOPIC_CONFIG_VALUE_SCHEMA, &part);
+    }
     kv_map_clear(&part);
     if (err == PYR_ERR_FOREIGN || err == PYR_ERR_DENIED) {
         const struct pyr_error cause = *reterr;
@@ -395,5 +501,7 @@ void backup_schemas_reserve(struct backup_schemas *schemas)
                          "reserve them with --resume)");
         backup_warn(schemas->backup, &error, false);
     }
+    warn_of_missing_subject(schemas, TOPIC_CONFIG_KEY_SCHEMA, &nothing);
+    warn_of_missing_subject(schemas, TOPIC_CONFIG_VALUE_SCHEMA, &nothing);
     kv_map_clear(&nothing);
 }
