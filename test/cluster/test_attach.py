@@ -97,6 +97,24 @@ class Attach(unittest.TestCase):
         self.assertLessEqual(set(self.store.rglob("*00000001-????????-????????")), keys)
         self.check_fails(old, "has taken over", *self.attach, "--yes")
 
+    def test_schema_ids(self):
+        """attach: a new schema gets no id that the attached records have, and a backup can still bring theirs"""
+        def register(cluster, subject, field):
+            schema = json.dumps({"type": "record", "name": "R", "fields": [{"name": field, "type": "long"}]})
+            return run(cluster, "schema", "register", "--type=avro", subject, "-", lines=schema)
+
+        old, new = self.start(), self.start()
+        backup = self.enterContext(tempfile.TemporaryDirectory())
+        run(old, "topic", "create", TIERED, "pay")
+        register(old, "pay-value", "cents")
+        run(old, "produce", "--value-schema=latest", "pay", lines='{"cents":100}')
+        run(old, "backup", "create", backup)
+        self.await_saved(new, {"pay-0": [0, 1]})
+        self.assertNotIn("warning", new.type(*self.attach, "--yes").stderr)
+        self.assertIn("schema 1000000 ", register(new, "temp-value", "celsius"))
+        run(new, "backup", "restore", "--keep-attached", backup)
+        self.assertEqual(run(new, "consume", "pay"), '{"cents":100}\n')
+
     def test_with_backup(self):
         """attach: a backup adds the group offsets and the other topics, and warns if it has more records than the store"""
         old, new = self.start(), self.start()

@@ -67,7 +67,7 @@ MAY_INCLUDE = {
 
     # Tools. An engine reports through admin/engine.h, and no part of src/admin may include src/cli.
     "admin": _LOG + ["transport", "metadata", "client"],
-    "admin/attach": _ADMIN + ["tier"],
+    "admin/attach": _ADMIN + ["tier", "admin/import"],
     "admin/backup": _ADMIN + ["admin/import", "schema/codec"],
     "admin/deploy": _ADMIN + ["schema/parse", *_DECODING],
     "admin/forward": _ADMIN + ["protocol", "admin/kafka", *_DECODING],

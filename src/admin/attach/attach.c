@@ -5,6 +5,7 @@
 
 #include "admin/attach/scan.h"
 #include "admin/format.h"
+#include "admin/import/registry.h"
 #include "client/admin/topics.h"
 #include "client/consumer/fetcher.h"
 #include "io/grow.h"
@@ -16,6 +17,9 @@ enum { ID_BYTES = 2 * CLUSTER_ID_BYTES, TAIL_BYTES_MAX = 2048, READ_ATTEMPTS = 5
 /* An object that fails its check is downloaded again, because the download may have been garbled,
  * and not the object. */
 enum { DOWNLOAD_ATTEMPTS = 2 };
+
+/* Each owner of a store is assumed to give out fewer schema ids than this. */
+enum { SCHEMA_IDS_PER_OWNER = 1000000, SCHEMA_ID_RANGES_MAX = 1000 };
 
 /* What the listing of the store has shown of a partition. */
 struct listed_partition {
@@ -41,6 +45,7 @@ struct saved_topic {
 };
 
 struct attach {
+    struct pyr_client *api;
     struct client *client;
     struct io *io;
     const struct view *view; /* Of this cluster, before any topic was attached. */
@@ -52,6 +57,8 @@ struct attach {
     struct saved_topic *topics;
     struct attach_scan scan;
     bool has_transactions; /* In a topic to attach. */
+    bool has_own_schemas;  /* These two are for struct attach_outcome. */
+    struct pyr_error schema_error;
     char id[ID_BYTES + 1];
     char keys[OBJECT_LIST_MAX][OBJECT_KEY_BYTES];
     uint8_t data[TIER_MANIFEST_BYTES_MAX];
@@ -700,6 +707,29 @@ static enum pyr_err check_target_cluster(struct attach *attach, struct pyr_error
     return PYR_OK;
 }
 
+/* Keep new schemas from getting the ids of the former owners. Those ids stay unused, so that a
+ * restore can bring their schemas. */
+static enum pyr_err skip_former_schema_ids(struct attach *attach, struct pyr_error *reterr)
+{
+    uint32_t former_count = MIN(attach->generation - 1, (uint32_t)SCHEMA_ID_RANGES_MAX);
+    struct kv_map registry;
+    struct registry_merge merge = {.source = &registry,
+                                   .next_id_min = (int32_t)former_count * SCHEMA_IDS_PER_OWNER};
+
+    if (former_count == 0) {
+        return PYR_OK;
+    }
+    registry_map_init(&registry, attach->io);
+    enum pyr_err err = import_read_registry(attach->api, &registry, reterr);
+    bool is_skipped = registry_map_next_id(&registry) >= merge.next_id_min;
+    REGISTRY_MAP_FOREACH (entry, &registry) {
+        attach->has_own_schemas |= !is_skipped && key_is_of(entry.key, "schema");
+    }
+    kv_map_clear(&registry); /* The merge adds no schema. */
+    TRY(err);
+    return is_skipped ? PYR_OK : import_merge_registry(attach->api, &merge, reterr);
+}
+
 static enum pyr_err attach_all(struct attach *attach, struct pyr_error *reterr)
 {
     struct object_request claim = {.data = {(uint8_t *)attach->id, ID_BYTES}};
@@ -720,6 +750,10 @@ static enum pyr_err attach_all(struct attach *attach, struct pyr_error *reterr)
         }
         TRY(plan(attach, true, reterr));
     }
+    struct pyr_error error;
+    if (attach->options->is_confirmed && skip_former_schema_ids(attach, &error) != PYR_OK) {
+        attach->schema_error = error; /* The registry must not hold up a recovery. */
+    }
     TRY(scan_topics(attach, reterr));
     for (const struct saved_topic *topic = attach->topics; topic; topic = topic->next) {
         TRY(topic->target ? attach_topic(attach, topic, reterr) : PYR_OK);
@@ -728,19 +762,21 @@ static enum pyr_err attach_all(struct attach *attach, struct pyr_error *reterr)
     return err;
 }
 
-enum pyr_err attach_store(struct client *client,
+enum pyr_err attach_store(struct pyr_client *api,
                           const struct view *view,
                           const struct attach_options *options,
                           struct reporter reporter,
                           struct attach_outcome *ret_outcome,
                           struct pyr_error *reterr)
 {
+    struct client *client = api->client;
     struct object_store *store = NULL;
     ASSERT(!options->new_name || options->topics.count == 1);
 
     TRY(object_store_open(client_io(client), &options->store, &store, reterr));
     struct attach *attach = calloc(1, sizeof *attach);
     ASSERT(attach);
+    attach->api = api;
     attach->client = client;
     attach->io = client_io(client);
     attach->view = view;
@@ -750,7 +786,9 @@ enum pyr_err attach_store(struct client *client,
     enum pyr_err err = attach_all(attach, reterr);
     if (err == PYR_OK) {
         *ret_outcome = (struct attach_outcome){.has_transactions = attach->has_transactions,
-                                               .has_broken_ring = attach->scan.has_broken_ring};
+                                               .has_broken_ring = attach->scan.has_broken_ring,
+                                               .has_own_schemas = attach->has_own_schemas,
+                                               .schema_error = attach->schema_error};
     }
     attach_scan_release(&attach->scan);
     free_topics(attach);

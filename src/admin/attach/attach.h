@@ -8,12 +8,16 @@
  * copy (tier/host/attach.h). The copy hides incomplete transactions (scan.h). Every step can be
  * repeated.
  *
+ * The store has no schemas, and the ids in its records are unknown without downloading them. So
+ * each owner of a store gives out schema ids from a range above those of the former owners.
+ *
  * The reporter receives struct attach_result.
  */
 #pragma once
 
 #include "admin/engine.h"
 #include "admin/snapshot.h"
+#include "client/api.h"
 #include "objstore/objstore.h"
 
 struct attach_options {
@@ -50,10 +54,12 @@ struct attach_result {
 struct attach_outcome {
     bool has_transactions; /* In a topic to attach. */
     bool has_broken_ring;  /* A transaction also wrote to a partition whose markers are unknown. */
+    bool has_own_schemas;  /* The cluster had schemas before, whose ids the records may have. */
+    struct pyr_error schema_error; /* Why the former owners' ids were not skipped, or PYR_OK. */
 };
 
-/** Attach the selected topics to the cluster of @client, of which @view is a snapshot. Blocks. */
-MUST_CHECK enum pyr_err attach_store(struct client *client,
+/** Attach the selected topics to the cluster of @api, of which @view is a snapshot. Blocks. */
+MUST_CHECK enum pyr_err attach_store(struct pyr_client *api,
                                      const struct view *view,
                                      const struct attach_options *options,
                                      struct reporter reporter,

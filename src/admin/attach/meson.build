@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-attach_deps = [engine_dep, objstore_dep, tier_dep]
+attach_deps = [engine_dep, import_dep, objstore_dep, tier_dep]
 attach_dep = declare_dependency(dependencies: attach_deps, link_with: static_library('attach',
   'attach.c',
   'hide.c',

@@ -89,6 +89,22 @@ static void print_missing_parts(struct attach_outcome outcome)
     }
 }
 
+static void print_schema_warnings(const struct attach_outcome *outcome)
+{
+    if (outcome->has_own_schemas) {
+        (void)fputs("warning: this cluster already has schemas. If attached records have the same "
+                    "ids for other schemas,\nit shows wrong values; read them with "
+                    "--schema-registry or --raw.\n",
+                    stderr);
+    }
+    if (outcome->schema_error.code != PYR_OK) {
+        (void)fprintf(stderr,
+                      "warning: a new schema may get an id that attached records have: %s.\n"
+                      "Repeat this command as a superuser before you register a schema.\n",
+                      outcome->schema_error.message);
+    }
+}
+
 static enum pyr_err attach_run(struct cli_session *session, struct pyr_error *reterr)
 {
     struct attach_arguments *arguments = session->options;
@@ -102,8 +118,9 @@ static enum pyr_err attach_run(struct cli_session *session, struct pyr_error *re
     options->store.url = session->args.operands[0];
     options->topics = (struct name_list){arguments->topics.texts, arguments->topics.count};
     TRY(cli_open_view(session, NULL, reterr));
-    TRY(attach_store(session->client, session->view, options, reporter, &outcome, reterr));
+    TRY(attach_store(session->api, session->view, options, reporter, &outcome, reterr));
     print_missing_parts(outcome);
+    print_schema_warnings(&outcome);
     (void)fputs(options->is_confirmed
                     ? "These partitions are attached, and this cluster owns the store.\n"
                     : "Nothing was changed. Add --yes to attach these partitions. The cluster that "
