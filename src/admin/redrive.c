@@ -9,6 +9,7 @@
 #include "client/consumer/internal.h"
 #include "io/io.h"
 #include "metadata/group_config.h"
+#include "metadata/records.h"
 #include "wire/topic_row.h"
 
 enum {
@@ -26,6 +27,7 @@ struct redrive {
     struct topic_config_value dlq_name; /* The dead-letter topic. */
     struct client_topic *dlq;
     struct client_topic *topic;
+    struct topic_id_text topic_id;
     struct pyr_group *positions; /* NULL if nothing has been sent back before. */
     struct pyr_consumer *dead_letters;
     struct pyr_consumer *originals;
@@ -73,6 +75,9 @@ static enum pyr_err open_topics(struct redrive *redrive, struct pyr_error *reter
                       "topic '%s' is compacted, so an old record would replace the newer value of "
                       "its key; produce the records that you need yourself",
                       name);
+    }
+    if (err == PYR_OK) {
+        redrive->topic_id = topic_id_format(call.response.as.metadata_response.topics->topic.value);
     }
     client_call_release(client, &call);
     TRY(err);
@@ -226,13 +231,16 @@ static enum pyr_err send_dead_letter(struct redrive *redrive,
                      bytes_of_text(options->topic))) {
         return PYR_OK;
     }
-    if (partition >= 0 && offset >= 0) {
+    /* In a topic that has been recreated, the offset belongs to another record. A dead letter that
+     * Kafka wrote has no topic id, so only a copy can show that the record is the same. */
+    const struct bytes topic_id = header_value(dead_letter, "__dlq.errors.topic.id");
+    bool is_same_topic = bytes_equal(topic_id, bytes_of_text(redrive->topic_id.text));
+    bool has_copy = dead_letter->key || dead_letter->value;
+    if (partition >= 0 && offset >= 0 && (is_same_topic || has_copy)) {
         TRY(find_original(redrive, partition, offset, &original, reterr));
     }
     struct pyr_record record = *dead_letter;
     record.header_count = 0;
-    bool has_copy = dead_letter->key || dead_letter->value;
-    /* In a topic that has been recreated, the offset belongs to another record. */
     if (original && (!has_copy || has_same_content(dead_letter, original))) {
         record = *original;
     } else if (!has_copy) {

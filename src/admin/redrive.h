@@ -29,7 +29,7 @@ struct redrive_options {
 
 struct redrive_result {
     uint64_t sent;
-    uint64_t missing; /* Dead letters without a copy, whose record has been deleted. */
+    uint64_t missing; /* Dead letters without a copy, whose record or topic has been deleted. */
     bool has_more;    /* The deadline has passed. */
 };
 

@@ -144,7 +144,7 @@ function sendBack(page, group, firstTopic) {
   async function submit({ topic }) {
     const result = await send("POST", path("groups", group, "redrive"), { topic });
     const skipped = result.missing === 0 ? ""
-      : ` Skipped ${plural(result.missing, "dead letter")} whose record has been deleted.`;
+      : ` Skipped ${plural(result.missing, "dead letter")} whose record or topic has been deleted.`;
     const summary = `Sent ${plural(result.sent, "record")} back to ${topic}.${skipped}`;
     page.refresh();
     if (result.has_more) throw new Error(`${summary} More are left; send again to continue.`);

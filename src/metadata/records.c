@@ -430,6 +430,17 @@ static void code_key(struct codec *codec, struct metadata_record *record)
 
 /* -- Entry points -- */
 
+struct topic_id_text topic_id_format(const uint8_t *id)
+{
+    struct topic_id_text result;
+    struct strbuf text = strbuf_of(result.text, sizeof result.text);
+
+    for (size_t index = 0; index < TOPIC_ID_BYTES; index++) {
+        strbuf_format(&text, "%02x", id[index]);
+    }
+    return result;
+}
+
 bool topic_id_equal(const struct topic_id *a, const struct topic_id *b)
 {
     return memcmp(a->value, b->value, TOPIC_ID_BYTES) == 0;

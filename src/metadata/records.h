@@ -282,6 +282,13 @@ int topic_number_index(enum topic_config key);
 /** Return whether @a and @b are the same topic id. */
 bool topic_id_equal(const struct topic_id *a, const struct topic_id *b);
 
+struct topic_id_text {
+    char text[(2 * TOPIC_ID_BYTES) + 1];
+};
+
+/** Return the TOPIC_ID_BYTES at @id in hexadecimal. */
+struct topic_id_text topic_id_format(const uint8_t *id);
+
 /** Return whether a reassignment of @partition is in progress. */
 static inline bool cluster_partition_is_reassigning(const struct cluster_partition *partition)
 {

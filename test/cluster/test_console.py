@@ -418,7 +418,7 @@ class Console(unittest.TestCase):
             self.cluster.type("group", *words.split()).check_returncode()
         for group in "senders", "senders.redrive.jobs":
             self.addCleanup(self.cluster.type, "group", "delete", group)
-        source = {"group": "senders", "topic": "jobs", "partition": "0", "offset": "0"}
+        source = {"group": "senders", "topic": "jobs", "topic.id": api(self.node, "topics/jobs")["id"], "partition": "0", "offset": "0"}
         api(self.node, "topics/jobs/records", {"value": "job"})
         api(self.node, "topics/jobs-failed/records", {"headers": [{"key": f"__dlq.errors.{name}", "value": value} for name, value in source.items()]})
         browser = self.open("groups/senders")

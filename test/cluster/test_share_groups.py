@@ -129,7 +129,7 @@ class Queues(unittest.TestCase):
         self.connect()
         self.create(self.failed, 2, OPTS_IN)
         self.wait_for_position(2, 3)
-        source = {"topic": self.name, "partition": "0", "group": self.name}
+        source = {"topic": self.name, "topic.id": self.topic_id.hex(), "partition": "0", "group": self.name}
         self.assertEqual(self.dead_letters(), {
             0: ("key", "job 0", source | {"delivery.count": "1", "message": "Offset rejected by client."}),
             1: ("key", "job 1", source | {"delivery.count": "2", "message": "Offset delivery count exceeded the threshold."})})
@@ -184,6 +184,21 @@ class Queues(unittest.TestCase):
         self.wait_for_position(7, 0)
         self.cluster.type("topic", "trim", "--before=4", f"{self.name}-0").check_returncode()
         self.assertEqual(redrive(), {"sent": 1, "missing": 1, "has_more": False})
+
+    def test_redrive_recreated(self):
+        """queues: a dead letter without a copy is skipped if its offset now belongs to a new topic of the same name"""
+        self.create(self.failed, 2, OPTS_IN)
+        self.produce([b"job"])
+        self.join({})
+        self.take(1)
+        self.acknowledge(0, REJECT)
+        self.wait_for_position(1, 0)
+        self.cluster.type("topic", "delete", self.name).check_returncode()
+        self.create(self.name, 1, {})
+        self.cluster.type("produce", self.name, lines="unrelated").check_returncode()
+        done = self.cluster.type("group", "redrive", self.name, self.name)
+        self.assertIn("sent 0 records", done.stdout)
+        self.assertIn("skipped 1 dead letter", done.stderr)
 
     def test_refused(self):
         """queues: a topic that has not opted in gets no dead letters, and an operator can give up on them"""

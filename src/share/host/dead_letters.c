@@ -34,6 +34,7 @@ struct dead_letter_write {
     /* The job's arguments. It shortens the list to the dead letters that are in `batch`. */
     char group[GROUP_NAME_BYTES_MAX + 1];
     char topic[TOPIC_NAME_BYTES_MAX + 1];
+    struct topic_id_text topic_id;
     int32_t partition;
     uint64_t account; /* The share partition's account, which pays for the job's buffers. */
     int64_t now_ms;
@@ -96,7 +97,8 @@ static enum pyr_err add_record(struct dead_letter_write *write,
         {bytes_of_text("__dlq.errors.offset"), bytes_of_text(offset)},
         {bytes_of_text("__dlq.errors.group"), bytes_of_text(write->group)},
         {bytes_of_text("__dlq.errors.delivery.count"), bytes_of_text(count)},
-        {bytes_of_text("__dlq.errors.message"), bytes_of_text(message)}};
+        {bytes_of_text("__dlq.errors.message"), bytes_of_text(message)},
+        {bytes_of_text("__dlq.errors.topic.id"), bytes_of_text(write->topic_id.text)}};
     const struct record record = {.timestamp = write->now_ms,
                                   .key = original ? original->key : (struct bytes){0},
                                   .value = original ? original->value : (struct bytes){0},
@@ -319,6 +321,7 @@ static enum task_result choose_target(struct task *task)
     write->now_ms = io_now_wall_ms(task->broker->io);
     memcpy(write->group, share->group, sizeof write->group);
     string_copy(source->name, write->topic, sizeof write->topic);
+    write->topic_id = topic_id_format(id.value);
     return TASK_NEXT;
 }
 
