@@ -132,8 +132,12 @@ static void *run_deployer(void *ctx)
                 LOGGER_STRING("reason", error.message));
             logged = error;
         }
-        if (is_first) {
+        if (is_first && deployer->on_first_attempt) {
             deployer->on_first_attempt(deployer->ctx);
+        }
+        if (err != PYR_OK && !is_waiting && deployer->on_failure) {
+            deployer->on_failure(deployer->ctx, &error);
+            break;
         }
         if (err == PYR_OK ||
             !pause_deployer(deployer, is_waiting ? DEPLOY_WAIT_NS : DEPLOY_RETRY_NS)) {

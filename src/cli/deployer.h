@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The thread with which `pyralog serve` applies its deployment (admin/deploy/deployment.h).
+ * The thread with which `pyralog serve` and `dev` apply a deployment (admin/deploy/deployment.h).
  *
  * It retries until it succeeds. A failure leaves the node running but not ready, because exiting
  * would take a working node out of service for a mistake in a new topic.
@@ -19,8 +19,12 @@ struct deployer {
     const struct config_node *config;
     struct logger *logger;
     _Atomic bool is_deploying; /* True at first. For struct server_options. */
-    /** Called on the thread when its first attempt has ended, whether or not it succeeded. */
+    /** Called on the thread when its first attempt has ended, whether or not it succeeded. May be
+     * NULL. */
     void (*on_first_attempt)(void *ctx);
+    /** Called on the thread after an @error that waiting is unlikely to cure. The thread then ends
+     * instead of retrying. May be NULL. */
+    void (*on_failure)(void *ctx, const struct pyr_error *error);
     void *ctx;
 
     struct server *server;

@@ -2,8 +2,8 @@
 /*
  * `pyralog dev`: runs a development cluster in one process.
  *
- * It prints the nodes' addresses and some example commands, and runs until Ctrl-C. Data persists
- * across restarts, except with --temporary.
+ * It applies the deployment, prints the nodes' addresses and some example commands, and runs until
+ * Ctrl-C. Data persists across restarts, except with --temporary.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -18,11 +18,13 @@
 #include "cli/commands.h"
 #include "cli/common/config_args.h"
 #include "cli/common/interrupt.h"
+#include "cli/deployer.h"
 #include "server/dev_cluster.h"
 
 enum { NODES_DEFAULT = 3 };
 
-#define DIR_DEFAULT "pyralog-dev"
+#define DIR_DEFAULT         "pyralog-dev"
+#define DEPLOYMENT_VARIABLE "PYRALOG_NODE_DEPLOYMENT_FILE="
 
 struct dev_options {
     const char *file;
@@ -37,8 +39,12 @@ struct dev_options {
 };
 
 struct dev {
+    const struct args_command *command;
     struct signals signals;
     _Atomic bool has_failed;
+    struct deployer deployer;          /* Runs on the first node. */
+    struct pyr_error deployment_error; /* Valid once `has_deployment_failed` is set. */
+    _Atomic bool has_deployment_failed;
 };
 
 static void dev_failed(void *ctx)
@@ -46,6 +52,42 @@ static void dev_failed(void *ctx)
     struct dev *dev = ctx;
     atomic_store(&dev->has_failed, true);
     signals_wake(&dev->signals);
+}
+
+static void dev_deployment_failed(void *ctx, const struct pyr_error *error)
+{
+    struct dev *dev = ctx;
+    dev->deployment_error = *error;
+    atomic_store(&dev->has_deployment_failed, true);
+}
+
+static enum pyr_err dev_load_deployment(void *ctx,
+                                        struct settings *settings,
+                                        struct logger *logger,
+                                        struct pyr_error *reterr)
+{
+    struct dev *dev = ctx;
+    struct deployer *deployer = &dev->deployer;
+
+    TRY(deployer_load(dev->command, settings, false, &deployer->deployment, reterr));
+    deployer->is_deploying = deployer->deployment != NULL;
+    deployer->config = &settings->loaded.config.node;
+    deployer->logger = logger;
+    deployer->on_failure = dev_deployment_failed;
+    deployer->ctx = dev;
+    return PYR_OK;
+}
+
+/* Return the entry of the environment that names a deployment file, or NULL. The nodes ignore the
+ * other variables, which are meant for a single node's paths, addresses and limits. */
+static const char *find_deployment_variable(void)
+{
+    for (char **entry = environ; *entry; entry++) {
+        if (strncmp(*entry, DEPLOYMENT_VARIABLE, strlen(DEPLOYMENT_VARIABLE)) == 0) {
+            return *entry;
+        }
+    }
+    return NULL;
 }
 
 /* Write the files for --secure. While @dev_cluster is NULL, those are the certificates. The files
@@ -143,36 +185,57 @@ static void print_welcome(const struct dev_options *options, const struct dev_cl
     (void)fflush(stdout);
 }
 
-/* Announce @dev_cluster, and run it until a stop signal arrives. For a temporary cluster, SIGHUP is
- * one, except under nohup. */
-static void dev_serve(struct dev *dev,
-                      struct dev_cluster *dev_cluster,
-                      const struct dev_options *options)
+/* Apply the deployment, announce @dev_cluster, and run it until a stop signal arrives. For a
+ * temporary cluster, SIGHUP is one, except under nohup. Return an error if the deployment fails. */
+static enum pyr_err dev_serve(struct dev *dev,
+                              struct dev_cluster *dev_cluster,
+                              const struct dev_options *options,
+                              struct pyr_error *reterr)
 {
     /* Clients such as kcat give up if the cluster has not formed. With a damaged directory or a
      * removed node it never will, so the wait is limited. */
     enum { FORM_WAIT_MS = 10000 };
 
     bool is_announced = false;
-    struct force_exit second;
     struct sigaction hangup;
     bool stops_on_hangup = options->is_temporary && sigaction(SIGHUP, NULL, &hangup) == 0 &&
                            hangup.sa_handler != SIG_IGN;
     for (int64_t waited_ms = 0;; waited_ms++) {
-        if (!is_announced && (dev_cluster_is_formed(dev_cluster) || waited_ms == FORM_WAIT_MS)) {
+        bool is_deploying = dev->deployer.is_deploying;
+        bool is_wait_over = waited_ms >= FORM_WAIT_MS || dev_cluster_is_formed(dev_cluster);
+        /* Any earlier, the cluster could have too few nodes for the declared replicas. */
+        if (is_deploying && is_wait_over && !dev->deployer.has_thread) {
+            TRY(deployer_start(&dev->deployer, dev_cluster_server(dev_cluster), reterr));
+        }
+        if (atomic_load(&dev->has_deployment_failed)) {
+            return err_set(reterr, PYR_ERR_FAILED, "cannot apply the deployment: %s",
+                           dev->deployment_error.message);
+        }
+        if (is_deploying && waited_ms == FORM_WAIT_MS) {
+            (void)fprintf(stderr, "pyralog: dev: still applying the deployment; see %s/node1.log\n",
+                          options->dir);
+        }
+        if (!is_announced && !is_deploying && is_wait_over) {
             (options->is_temporary ? print_addresses : print_welcome)(options, dev_cluster);
             is_announced = true;
         }
         enum signals_event event = signals_wait(&dev->signals, is_announced ? -1 : 1);
         if (event == SIGNALS_STOP || (event == SIGNALS_RELOAD && stops_on_hangup)) {
-            break;
+            return PYR_OK;
         }
         if (atomic_load(&dev->has_failed)) {
             (void)fputs("pyralog: dev: a node failed; see its log for the cause\n", stderr);
             _exit(1); /* Skip the clean shutdown: a failed node must not write anything more. */
         }
     }
+}
+
+static void dev_stop(struct dev *dev, struct dev_cluster *dev_cluster)
+{
+    struct force_exit second;
+
     force_exit_arm(&second, &dev->signals, "pyralog: dev: stopped immediately\n");
+    deployer_stop(&dev->deployer);
     bool is_stopped = dev_cluster_stop(dev_cluster);
     force_exit_disarm(&second);
     if (!is_stopped) {
@@ -227,7 +290,8 @@ static enum pyr_err choose_node_count(const struct args_command *command,
 static enum pyr_err run_cluster(struct cli_session *session, struct pyr_error *reterr)
 {
     struct dev_options *options = session->options;
-    struct dev dev = {.has_failed = false};
+    struct dev dev = {.command = session->command};
+    const char *const environment[] = {find_deployment_variable(), NULL};
     struct dev_cluster *dev_cluster = NULL;
     TRY(choose_node_count(session->command, options, reterr));
     (void)snprintf(options->secure_dir, sizeof options->secure_dir, "%s/secure", options->dir);
@@ -239,17 +303,22 @@ static enum pyr_err run_cluster(struct cli_session *session, struct pyr_error *r
         .secure_dir = options->is_secure ? options->secure_dir : NULL,
         .nodes = options->nodes,
         .port = options->is_temporary && options->port == 0 ? -1 : options->port,
+        .environment = environment,
         .assignments = options->assignments.texts,
         .assignment_count = options->assignments.count,
+        .is_deploying = &dev.deployer.is_deploying,
         .ctx = &dev,
+        .prepare = dev_load_deployment,
         .failed = dev_failed};
     enum pyr_err err = dev_cluster_start(&dev_cluster_options, &dev_cluster, reterr);
     if (err == PYR_OK) {
         if (write_secure(options, dev_cluster, reterr) != PYR_OK) {
             _exit(args_fail(session->command, reterr));
         }
-        dev_serve(&dev, dev_cluster, options);
+        err = dev_serve(&dev, dev_cluster, options, reterr);
+        dev_stop(&dev, dev_cluster);
     }
+    deployer_stop(&dev.deployer); /* Frees the deployment if the nodes did not start. */
     signals_close(&dev.signals);
     return err;
 }

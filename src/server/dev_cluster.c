@@ -240,6 +240,7 @@ static enum pyr_err node_prepare(struct dev_cluster *dev_cluster,
     enum pyr_err err =
         settings_load(&(struct settings_sources){.defaults = defaults ? defaults : small,
                                                  .file = dev_cluster->options.file,
+                                                 .environment = dev_cluster->options.environment,
                                                  .assignments = node_settings->all,
                                                  .assignment_count = node_settings->count},
                       &node->settings, reterr);
@@ -269,6 +270,7 @@ static void *node_start(void *ctx)
                                            .logger = node->logger,
                                            .host = node->dev_cluster->host,
                                            .shares_process = true,
+                                           .is_deploying = node->dev_cluster->options.is_deploying,
                                            .ctx = node->dev_cluster->options.ctx,
                                            .failed = node->dev_cluster->options.failed};
     node->err = server_start(&options, &node->server, &node->error);
@@ -337,6 +339,11 @@ static enum pyr_err start_dev_nodes(struct dev_cluster *dev_cluster, struct pyr_
     for (int64_t index = 0; index < dev_cluster->options.nodes; index++) {
         TRY(node_prepare(dev_cluster, index, reterr));
     }
+    if (dev_cluster->options.prepare) {
+        const struct dev_cluster_node *first = &dev_cluster->nodes[0];
+        TRY(dev_cluster->options.prepare(dev_cluster->options.ctx, first->settings, first->logger,
+                                         reterr));
+    }
     TRY(run_on_all_nodes(dev_cluster, node_start, reterr));
     for (int64_t index = 0; index < dev_cluster->options.nodes; index++) {
         const struct dev_cluster_node *node = &dev_cluster->nodes[index];
@@ -389,6 +396,11 @@ bool dev_cluster_is_formed(const struct dev_cluster *dev_cluster)
 const struct config *dev_cluster_config(const struct dev_cluster *dev_cluster)
 {
     return &dev_cluster->nodes[0].settings->loaded.config;
+}
+
+struct server *dev_cluster_server(const struct dev_cluster *dev_cluster)
+{
+    return dev_cluster->nodes[0].server;
 }
 
 int64_t dev_cluster_port(const struct dev_cluster *dev_cluster)

@@ -21,6 +21,9 @@
 #define DEV_CLUSTER_SECURE_NAME "pyralog"
 
 struct dev_cluster;
+struct logger;
+struct server;
+struct settings;
 
 struct dev_cluster_options {
     const char *dir; /* Created if missing. */
@@ -34,9 +37,17 @@ struct dev_cluster_options {
      * are free, and otherwise a free range of ports is chosen. If -1, it is always chosen. */
     int64_t port;
     const char *const *defaults;    /* As in settings_sources; NULL selects small limits. */
+    const char *const *environment; /* As in settings_sources; may be NULL. */
     const char *const *assignments; /* "key=value" overrides for all nodes. */
     size_t assignment_count;
-    void *ctx; /* Passed to `failed`. */
+    const _Atomic bool *is_deploying; /* As in server_options, for all nodes. */
+    void *ctx;                        /* Passed to the functions below. */
+    /** Called before any node starts, with the first node's @settings and @logger, which are valid
+     * until dev_cluster_stop. An error cancels the start. May be NULL. */
+    enum pyr_err (*prepare)(void *ctx,
+                            struct settings *settings,
+                            struct logger *logger,
+                            struct pyr_error *reterr);
     /** Called from any thread when a node has failed and the process must exit. */
     void (*failed)(void *ctx);
 };
@@ -56,6 +67,9 @@ bool dev_cluster_is_formed(const struct dev_cluster *dev_cluster);
 
 /** Return the configuration of the first node. */
 const struct config *dev_cluster_config(const struct dev_cluster *dev_cluster);
+
+/** Return the first node. */
+struct server *dev_cluster_server(const struct dev_cluster *dev_cluster);
 
 /** Return the first port of the first node. */
 int64_t dev_cluster_port(const struct dev_cluster *dev_cluster);

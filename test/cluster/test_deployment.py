@@ -4,6 +4,7 @@
 Covers admin/deploy, cli/deployer.c and cli/cluster/ready.c.
 """
 import json
+import os
 import re
 import subprocess
 import tempfile
@@ -163,6 +164,30 @@ class Deployment(unittest.TestCase):
                 self.assertIn("compacted", self.typed("topic", "describe", "b"))
             finally:
                 process.terminate()
+
+    def test_dev(self):
+        """deployment: pyralog dev has applied it when it prints its addresses, and exits if it cannot"""
+        path = self.directory / "deployment.json"
+        dev = [harness.program(), "dev", "--temporary"]
+        env = os.environ | {"TMPDIR": str(self.directory)}
+        path.write_text(json.dumps({"deployment": {"topics": [{"name": "orders"}], "schemas": [schema("money", MONEY)],
+                                                   "users": [{"name": "shop", "password_file": str(self.password)}]}}))
+        for options, variables in (([f"--config={path}", "--nodes=3"], {}), ([f"--set=node.deployment_file={path}", "--secure"], {}),
+                                   ([], {"PYRALOG_NODE_DEPLOYMENT_FILE": str(path)})):
+            with self.subTest(options), subprocess.Popen(dev + options, env=env | variables, stdout=subprocess.PIPE) as process:
+                try:
+                    found = json.loads(process.stdout.readline())
+                    target = f"--profile={found['profile']}" if "profile" in found else f"--server={found['client_address']}"
+                    for noun, name in ("user", "shop"), ("topic", "orders"), ("schema", "money"):
+                        self.assertIn(name, subprocess.check_output([harness.program(), noun, "list", target], text=True))
+                finally:
+                    process.terminate()
+        path.write_text(json.dumps({"deployment": {"topics": [{"name": "wide", "replication_factor": 3}]}}))
+        for file, reason in ("/nonexistent", "open '/nonexistent'"), (path, "3 replicas are declared"):
+            done = subprocess.run([*dev, f"--set=node.deployment_file={file}"], env=env, text=True, capture_output=True, timeout=120, check=False)
+            self.assertEqual((done.returncode != 0, done.stdout), (True, ""))
+            self.assertIn(reason, done.stderr)
+        self.assertEqual(list(self.directory.glob("pyralog-*")), [])
 
     def test_kafka_port(self):
         """deployment: a command that is given the Kafka port names the right one"""
