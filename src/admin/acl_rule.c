@@ -110,13 +110,21 @@ static enum pyr_err expand_subjects(struct wire_access acl,
     return PYR_OK;
 }
 
+struct bytes acl_principal_user(const char *principal)
+{
+    static const char prefix[] = "User:";
+    bool has_prefix = strncmp(principal, prefix, strlen(prefix)) == 0;
+
+    return bytes_of_text(has_prefix ? principal + strlen(prefix) : principal);
+}
+
 enum pyr_err acl_rule_expand(const struct acl_rule *rule,
                              const char *user,
                              const struct access_table *stored,
                              struct acl_list *list,
                              struct pyr_error *reterr)
 {
-    struct wire_access acl = {.user = bytes_of_text(user),
+    struct wire_access acl = {.user = acl_principal_user(user),
                               .kind = ACCESS_ACL,
                               .permission = rule->is_deny ? ACL_DENY : ACL_ALLOW,
                               .host = bytes_of_text(rule->host)};

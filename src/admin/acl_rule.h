@@ -37,8 +37,11 @@ MUST_CHECK enum pyr_err acl_rule_add_operation(struct acl_rule *rule,
 /** Return the operations that @rule covers on the resources of @type, as in its `operations`. */
 uint32_t acl_rule_operations(const struct acl_rule *rule, enum acl_resource type);
 
-/** Append the ACLs that @rule gives @user to @list. They point into both. If @stored is not NULL,
- * append only those that it has. PYR_ERR_INVALID: @list is full. */
+/** Return the user that @principal names, with or without Kafka's prefix "User:". */
+struct bytes acl_principal_user(const char *principal);
+
+/** Append the ACLs that @rule gives @user, a principal, to @list. They point into both. If
+ * @stored is not NULL, append only those that it has. PYR_ERR_INVALID: @list is full. */
 MUST_CHECK enum pyr_err acl_rule_expand(const struct acl_rule *rule,
                                         const char *user,
                                         const struct access_table *stored,

@@ -165,6 +165,16 @@ class Deployment(unittest.TestCase):
             finally:
                 process.terminate()
 
+    def test_principal(self):
+        """deployment: here and in the acl commands, User:NAME means the user NAME"""
+        self.prepare({"acls": [{"user": "User:shop", "operations": ["read"], "topics": ["orders"]}]})
+        self.cluster.start()
+        self.assertIn("deny shop to write", self.typed("acl", "add", "--deny", "User:shop", "--operation=write", "--topic=orders"))
+        for user in "shop", "User:shop":
+            self.assertEqual(self.typed("acl", "list", user).count("orders"), 2)
+        self.typed("acl", "remove", "User:shop", "--topic=orders")
+        self.assertEqual(self.typed("acl", "list").count("orders"), 1)
+
     def test_dev(self):
         """deployment: pyralog dev has applied it when it prints its addresses, and exits if it cannot"""
         path = self.directory / "deployment.json"

@@ -99,7 +99,7 @@ static bool is_listed(const struct acl_options *options, const struct wire_acces
     bool has_resource = false;
     size_t resources = 0;
     for (size_t index = 0; index < options->users->operand_count; index++) {
-        has_user |= bytes_equal(acl->user, bytes_of_text(options->users->operands[index]));
+        has_user |= bytes_equal(acl->user, acl_principal_user(options->users->operands[index]));
     }
     for (enum acl_resource type = ACL_TOPIC; type < ACL_RESOURCE_END; type++) {
         for (size_t index = 0; index < options->names[type].count; index++, resources++) {
