@@ -11,6 +11,9 @@ const BATCH_RECORDS = 50;
 const KEPT_RECORDS_MAX = 1000;
 const PARTITIONS_MAX = 64; // Searched at once.
 const HELD_MS = 2000; // The live tail mentions a transaction that has been open this long.
+const TYPING_MS = 300; // The live tail follows a changed search after this pause in typing.
+const KEY_ADVICE =
+  "Type the whole key exactly as it is shown. In JSON, keep the order of the fields.";
 const MODES =
   [["newest", "Newest records"], ["oldest", "Oldest records"], ["offset", "From an offset"],
   ["time", "From a time"], ["key", "With a key"], ["text", "With a text in the value"],
@@ -119,8 +122,12 @@ export function records(page, content, name) {
   let current = new AbortController();
   page.signal.addEventListener("abort", () => current.abort());
 
+  let tailed = null; // The form's values for the running live tail, as JSON.
+  let typing = null;
+
   /** End the current search or tail, and return the signal for the next one. */
   function stop(message) {
+    table.options.none = ["No records", valuesOf(form).key && KEY_ADVICE];
     current.abort();
     current = new AbortController();
     fill(status, message);
@@ -156,17 +163,22 @@ export function records(page, content, name) {
 
   function tail() {
     const signal = stop("Connecting…");
-    const rows = [];
+    let rows = [];
+    tailed = JSON.stringify(valuesOf(form));
     const { partition, ...values } = valuesOf(form);
     const filter = filterOf(values);
     const title = Object.values(filter).some(Boolean) ? "Live, matches only" : "Live";
     const note = h("span");
-    async function updateNote() { // A failure is left to the tail itself to report.
+    async function checkTopic() { // A failure is left to the tail itself to report.
       const topic = await get(path("topics", name), {}, signal).catch(() => null);
-      if (topic) patch(note, transactionNote(choose(topic, partition), HELD_MS));
+      if (!topic) return;
+      patch(note, transactionNote(choose(topic, partition), HELD_MS));
+      const starts = new Map(topic.partitions.map((row) => [row.partition, row.start]));
+      rows = rows.filter((row) => row.offset >= (starts.get(row.partition) ?? 0));
     }
+    content.addEventListener("changed", checkTopic, { signal });
     const timers = [setInterval(() => table.update(rows.toReversed()), 250),
-      setInterval(updateNote, HELD_MS)];
+      setInterval(checkTopic, HELD_MS)];
     signal.onabort = () => timers.forEach(clearInterval);
     fill(live, "Stop tail").ariaPressed = "true";
     attempt(signal, async () => {
@@ -183,8 +195,18 @@ export function records(page, content, name) {
     });
   }
 
+  /** Restart a running live tail if the form no longer says what it shows. */
+  function followForm() {
+    const isLive = live.ariaPressed === "true" && !page.signal.aborted;
+    if (isLive && JSON.stringify(valuesOf(form)) !== tailed) tail();
+  }
+
   form.onsubmit = (event) => [event.preventDefault(), find()];
-  form.onchange = () => live.ariaPressed === "true" && tail();
+  form.onchange = followForm;
+  form.oninput = () => {
+    clearTimeout(typing);
+    typing = setTimeout(followForm, TYPING_MS);
+  };
   content.addEventListener("changed", () => live.ariaPressed === "true" || find());
   find();
   return () => {};

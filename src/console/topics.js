@@ -72,11 +72,12 @@ function showTopic(page, name, view) {
     await clearTopic(name).finally(changed);
     toast(`Cleared topic ${name}.`);
   };
+  const clearButton = button("Clear", () => confirmDeletion("topic", name,
+    "All its records will be deleted. Its settings and groups stay.", clear, "Clear"), "danger");
   const actions = [
     button("Delete",
       () => confirmDeletion("topic", name, "All its records will be deleted.", remove), "danger"),
-    button("Clear", () => confirmDeletion("topic", name,
-      "All its records will be deleted. Its settings and groups stay.", clear, "Clear"), "danger"),
+    clearButton,
     button("Edit settings", () => editSettings(topic, () => page.refresh())),
     button("Produce record", () => produce(name, changed), "primary"),
   ];
@@ -88,6 +89,8 @@ function showTopic(page, name, view) {
     if (view === "settings") await loadSettings();
     topic = await page.get(route);
     actions.forEach((action) => (action.disabled = false));
+    // The node refuses to trim a topic that is only compacted, which includes every table.
+    clearButton.hidden = topic.cleanup_policy === "compact";
     const [health, tone] = healthOf(topic);
     patch(stats, stat("Health", health, null, tone),
       stat("Partitions", integer(topic.partition_count)),

@@ -392,6 +392,7 @@ class Console(unittest.TestCase):
         search([1], mode="key", key=self.column(4)[1])
         search([0], key='{ "id": 0, "site": "a b" }')
         search([], key='{"id":0,"site":"ab"}')
+        browser.wait_text(".empty", "order of the fields")
         search([2], key="ff 01")
         search([0, 1], mode="header", header="source")
         search([1], header="source=app=2")
@@ -407,6 +408,35 @@ class Console(unittest.TestCase):
         self.submit(typed="visits")
         browser.wait_text(".empty", "No records")
         self.assertEqual(api(self.node, "topics/visits")["records"], 0)
+        self.open("topics")
+
+    def test_tail_follows_changes(self):
+        """the live tail follows a search as it is typed and drops cleared records, and a compacted topic has no Clear"""
+        def produce(source):
+            api(self.node, "topics/clicks/records", {"records": [{"value": source, "headers": [{"key": "src", "value": source}]}]})
+
+        for name, words in ("clicks", ["topic", "create"]), ("latest", ["topic", "create", "--config=cleanup.policy=compact"]), ("stock", ["kv", "create"]):
+            self.cluster.type(*words, name).check_returncode()
+            self.addCleanup(self.cluster.type, "topic", "delete", name)
+        browser = self.open("topics/clicks")
+        browser.click("button", "Live tail")
+        browser.fill("main form", mode="header")
+        browser.click("input[name=header]")
+        browser.press(*"src=zzz")
+        # The browser records requests only while it is asked something.
+        browser.wait("a tail with the typed header", lambda: browser.texts(".badge") and any(url.endswith("tail?header=src%3Dzzz") for url in browser.requests))
+        browser.wait_text(".badge", "matches only")
+        produce("web")
+        produce("zzz")
+        self.wait_column(5, ["zzz"])
+        browser.click("button", "Clear")
+        self.submit(typed="clicks")
+        self.wait_column(5, [])
+        produce("zzz")
+        self.wait_column(3, ["2"])
+        for name in "latest", "stock":
+            self.open(f"topics/{name}").wait_text(".stat", "Partitions")
+            self.assertNotIn("Clear", browser.texts("main header button:not([hidden])"))
         self.open("topics")
 
     def test_send_dead_letters_back(self):
