@@ -157,11 +157,13 @@ class Deployment(unittest.TestCase):
         serve = [harness.program(), "serve", "--kafka-variables", "--config", self.node.config]
         done = subprocess.run(serve, env={"KAFKA_CREATE_TOPICS": "a:1:1,b:x:1"}, text=True, capture_output=True, timeout=120, check=False)
         self.assertIn("KAFKA_CREATE_TOPICS: 'b:x:1': the partitions: ", done.stderr)
-        with subprocess.Popen(serve, env={"KAFKA_CREATE_TOPICS": "a:3:1, b:1:1:compact,\n"}, stderr=subprocess.DEVNULL) as process:
+        with subprocess.Popen(serve, env={"KAFKA_CREATE_TOPICS": "a:3:1, b:1:1:compact,c:1:1:compact,delete,deleted,\n"}, stderr=subprocess.DEVNULL) as process:
             try:
                 harness.wait_for("readiness", lambda: self.cluster.type("cluster", "ready", f"--http={self.node.http}").returncode == 0)
                 self.assertEqual(json.loads(self.typed("topic", "describe", "a", "--json"))["partition_count"], 3)
                 self.assertIn("compacted", self.typed("topic", "describe", "b"))
+                self.assertEqual(json.loads(self.typed("topic", "describe", "c", "--json"))["cleanup_policy"], "compact,delete")
+                self.assertEqual([row["topic"] for row in json.loads(self.typed("topic", "list", "--json"))["topics"]], ["a", "b", "c", "deleted"])
             finally:
                 process.terminate()
 

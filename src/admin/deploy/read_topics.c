@@ -8,8 +8,6 @@
 #include "client/admin/topics.h"
 #include "metadata/topics.h"
 
-#define WHITE_SPACE " \t\r\n"
-
 static const struct parse_range partition_counts = {1, TOPIC_PARTITIONS_MAX};
 static const struct parse_range replica_counts = {1, REPLICATION_FACTOR_MAX};
 

@@ -224,6 +224,37 @@ static enum pyr_err read_section(struct deployment_reader *reader, struct pyr_er
     return PYR_OK;
 }
 
+/* Return whether the first @bytes of @text are a cleanup policy, apart from white space. */
+static bool is_policy_word(const char *text, size_t bytes)
+{
+    size_t blanks = MIN(strspn(text, WHITE_SPACE), bytes);
+    struct bytes word = {(const uint8_t *)text + blanks, bytes - blanks};
+
+    while (word.count > 0 && strchr(WHITE_SPACE, word.data[word.count - 1])) {
+        word.count--;
+    }
+    return bytes_equal(word, bytes_of_text("compact")) ||
+           bytes_equal(word, bytes_of_text("delete"));
+}
+
+/* Like strsep, but the comma in a policy, as in a:1:1:compact,delete, does not end the item. */
+static char *take_kafka_item(char **rest, const char *separators)
+{
+    char *item = *rest;
+    size_t bytes = strcspn(item, separators);
+    const char *colon = memrchr(item, ':', bytes);
+
+    if (colon && item[bytes] == ',') {
+        char *next = item + bytes + 1;
+        bool has_policy = is_policy_word(colon + 1, (size_t)(item + bytes - (colon + 1)));
+        if (has_policy && is_policy_word(next, strcspn(next, separators))) {
+            *rest = next;
+        }
+    }
+    (void)strsep(rest, separators);
+    return item;
+}
+
 static void read_variable(struct deployment_reader *reader)
 {
     const char *separator = reader->sources->separator;
@@ -231,7 +262,7 @@ static void read_variable(struct deployment_reader *reader)
     struct pyr_error error;
 
     while (rest) {
-        char *item = strsep(&rest, separator && separator[0] ? separator : ",");
+        char *item = take_kafka_item(&rest, separator && separator[0] ? separator : ",");
         if (declare_kafka_topic(reader, item, &error) != PYR_OK) {
             note_problem(reader, &error);
         }

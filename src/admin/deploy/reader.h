@@ -7,6 +7,8 @@
 #include "admin/deploy/deployment.h"
 #include "config/json_scan.h"
 
+#define WHITE_SPACE " \t\r\n"
+
 struct deployment_reader {
     const struct deployment_sources *sources;
     struct deployment *deployment;
