@@ -167,6 +167,19 @@ class Deployment(unittest.TestCase):
             finally:
                 process.terminate()
 
+    def test_ready_address(self):
+        """deployment: cluster ready checks the node that -b names"""
+        def check(number):
+            return subprocess.run([harness.program(), "cluster", "ready", "-b", str(self.cluster.nodes[number].client)], text=True, capture_output=True, check=False)
+
+        self.prepare({"topics": [{"name": "wide", "replication_factor": 5}]}, 3)
+        self.node.config.write_text(json.dumps(json.loads(self.node.config.read_text()) | {"deployment": {}}))
+        self.cluster.launch()
+        self.cluster.wait_ready(1)
+        self.await_event("deployment_failed", 2)
+        self.assertEqual(check(1).stdout, "ready\n")
+        self.assertIn("has not applied its deployment", check(2).stderr)
+
     def test_principal(self):
         """deployment: here and in the acl commands, User:NAME means the user NAME"""
         self.prepare({"acls": [{"user": "User:shop", "operations": ["read"], "topics": ["orders"]}]})

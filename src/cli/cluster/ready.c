@@ -7,11 +7,34 @@
 #include "admin/http_auth.h"
 #include "cli/commands.h"
 
+#define READY_HTTP_VARIABLE "PYRALOG_NETWORK_HTTP_ADDRESS"
+#define READY_HTTP_LOCAL    "127.0.0.1:9194"
+
 struct ready_options {
-    const char *http_address;
+    const char *http_address; /* NULL without --http. */
 };
 
-/* Store the HTTP address that some node advertises in @port. */
+/* Return the HTTP address to check, or NULL to ask the node that the client has connected to.
+ * Options take precedence over the environment. */
+static const char *choose_http_address(const struct cli_session *session)
+{
+    const struct ready_options *options = session->options;
+    const struct client_profile *profile = &session->args.common.profile;
+    const char *variable = getenv(READY_HTTP_VARIABLE);
+    bool has_server = profile->addresses != connect_default_address;
+    bool has_server_option = has_server && profile->addresses != getenv(CONNECT_VARIABLE);
+
+    if (options->http_address) {
+        return options->http_address;
+    }
+    if (variable && variable[0] && !has_server_option) {
+        return variable;
+    }
+    /* In a container, the advertised address may work only from outside. */
+    return has_server || profile->path ? NULL : READY_HTTP_LOCAL;
+}
+
+/* Store the HTTP address that the connected node advertises in @port. */
 static enum pyr_err find_advertised(struct cli_session *session,
                                     struct http_port *port,
                                     struct pyr_error *reterr)
@@ -27,13 +50,13 @@ static enum pyr_err find_advertised(struct cli_session *session,
 
 static enum pyr_err ready_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    const struct ready_options *options = session->options;
+    const char *address = choose_http_address(session);
     struct http_page page;
 
     session->fails_if_not_formed = true;
     TRY(cli_connect(session, reterr));
-    struct http_port port = http_port_of(session->client, options->http_address);
-    if (port.tls) { /* A certificate need not name the local address. */
+    struct http_port port = http_port_of(session->client, address ? address : "");
+    if (!address || port.tls) { /* A certificate need not name the local address. */
         TRY(find_advertised(session, &port, reterr));
     }
     TRY(http_port_get(&port, "/ready", session->timeout_ms, &page, reterr));
@@ -47,10 +70,10 @@ static enum pyr_err ready_run(struct cli_session *session, struct pyr_error *ret
 }
 
 static const struct args_option ready_table[] = {
-    {"http", "ADDRESS", "127.0.0.1:9194",
-     "the node's HTTP port; with TLS, the advertised one is used instead", ARGS_TEXT,
-     .field = offsetof(struct ready_options, http_address),
-     .variable = "PYRALOG_NETWORK_HTTP_ADDRESS"},
+    {"http", "ADDRESS", NULL,
+     "the node's HTTP port; ignored with TLS (default: the one that the node in --server "
+     "advertises, else " READY_HTTP_VARIABLE ", else " READY_HTTP_LOCAL ")",
+     ARGS_TEXT, .field = offsetof(struct ready_options, http_address)},
     CONNECT_ROWS("print one JSON object"),
 };
 
