@@ -55,6 +55,13 @@ class TopicSettings(unittest.TestCase):
         self.assertLessEqual({name: value for name, (value, _) in kafka.items()}.items(), values.items())
         return values
 
+    def test_sync_interval_summary(self):
+        """the summary of a topic says where a long sync interval is shortened"""
+        long = "--sync=batch", "--sync-interval-ms=10s"
+        self.assertRegex(self.cli("topic", "create", *long, "slow").stdout, r"10.0 s\s+or, in a cluster, half the election timeout \(125 ms")
+        self.assertRegex(self.cli("topic", "create", *long, "--config=pyralog.table=true", "slow-table").stdout, r"10.0 s\s+or half the election")
+        self.assertNotIn("election", self.cli("topic", "create", "--sync=batch", "fast").stdout)
+
     def walk(self, prefix, create, reset, alter):
         self.cli("topic", "create", prefix)
         defaults = self.check(prefix, [])

@@ -8,6 +8,7 @@
 #include "admin/format.h"
 #include "admin/topic_json.h"
 #include "base/time_units.h"
+#include "config/config_limits.h"
 #include "metadata/topic_settings.h"
 #include "record/batch.h"
 #include "record/partitioner.h"
@@ -140,6 +141,23 @@ static void put_segment_bytes(const struct wire_topic *topic)
                  is_tiered ? " (tiered; may be less on a small disk)" : "");
 }
 
+/* The metadata has neither the election timeout nor whether a single node can grow into a cluster,
+ * so state the rule by which the nodes shorten the interval. */
+static void put_sync_interval(const struct wire_topic *topic)
+{
+    uint64_t interval_ms = topic_number_of(topic, TOPIC_CONFIG_SYNC_INTERVAL_MS);
+    bool is_always_capped =
+        topic->replication_factor > 1 || topic_number_of(topic, TOPIC_CONFIG_TABLE) != 0;
+
+    (void)printf("in memory; synced and visible to consumers within %s",
+                 format_duration(interval_ms * NS_PER_MS).text);
+    if (interval_ms > ELECTION_TIMEOUT_MS_MIN / 2) {
+        (void)printf("\n                or%s half the election timeout (%d ms by default), "
+                     "whichever is less",
+                     is_always_capped ? "" : ", in a cluster,", ELECTION_TIMEOUT_MS_DEFAULT / 2);
+    }
+}
+
 void topic_put_text(const struct wire_topic *topic)
 {
     (void)printf("topic %.*s\n  partitions    %" PRIu32 "\n  replicas      %" PRIu32
@@ -149,10 +167,7 @@ void topic_put_text(const struct wire_topic *topic)
     if (topic_number_of(topic, TOPIC_CONFIG_SYNC) == PYR_SYNC_ALWAYS) {
         (void)printf("on stable storage");
     } else {
-        (void)printf(
-            "in memory; synced and visible to consumers within %s",
-            format_duration(topic_number_of(topic, TOPIC_CONFIG_SYNC_INTERVAL_MS) * NS_PER_MS)
-                .text);
+        put_sync_interval(topic);
     }
     put_resized(topic);
     put_segment_bytes(topic);
