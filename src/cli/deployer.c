@@ -13,6 +13,9 @@
 #define DEPLOY_WAIT_NS  (NS_PER_S / 4)
 #define DEPLOY_RETRY_NS (10 * NS_PER_S)
 
+/* How long a node waits for the controller to create another missing item. */
+#define DEPLOY_CONTROLLER_WAIT_NS (3 * NS_PER_S)
+
 enum pyr_err deployer_load(const struct args_command *command,
                            struct settings *settings,
                            bool has_kafka_variables,
@@ -83,6 +86,36 @@ static bool pause_deployer(struct deployer *deployer, uint64_t pause_ns)
     return !deployer->is_stopping;
 }
 
+/* Let the controller's node create the missing items first. Adding a user, an ACL or a schema also
+ * succeeds if it exists, so nodes that did it at once would each report it as their own. Stop
+ * waiting if there is no progress, because that node may have an older deployment, or none. */
+static enum pyr_err await_controller_deployment(struct deployer *deployer,
+                                                const struct deployment_target *target,
+                                                const struct reporter *reporter,
+                                                struct pyr_error *reterr)
+{
+    struct deployment_gap gap;
+    uint32_t last_count = 0;
+    uint64_t deadline_ns = 0;
+
+    TRY(deployment_compare(deployer->deployment, target, reporter, &gap, reterr));
+    while (gap.missing_count > 0 && gap.controller.value != deployer->config->node_id) {
+        uint64_t now_ns = kernel_now_mono_ns(NULL);
+        if (gap.missing_count != last_count) {
+            last_count = gap.missing_count;
+            deadline_ns = now_ns + DEPLOY_CONTROLLER_WAIT_NS;
+        } else if (now_ns >= deadline_ns) {
+            break;
+        }
+        TRY(deployment_compare(deployer->deployment, target, reporter, &gap, reterr));
+        /* The pause comes last, so that the newest items reach this node before it is ready. */
+        if (!pause_deployer(deployer, DEPLOY_WAIT_NS)) {
+            return err_set(reterr, PYR_ERR_CLOSED, "the node is stopping");
+        }
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err attempt_deployment(struct deployer *deployer, struct pyr_error *reterr)
 {
     const struct reporter reporter = {.ctx = deployer,
@@ -105,6 +138,9 @@ static enum pyr_err attempt_deployment(struct deployer *deployer, struct pyr_err
         .registry_url = deployer->config->tls_cert_file[0] ? NULL : url,
         .open_client = deployer->config->auth_enabled ? open_own_client : NULL,
         .ctx = deployer};
+    if (deployer->has_peers) {
+        TRY(await_controller_deployment(deployer, &target, &reporter, reterr));
+    }
     return deployment_apply(deployer->deployment, &target, &reporter, reterr);
 }
 

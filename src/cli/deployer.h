@@ -18,6 +18,7 @@ struct deployer {
     struct deployment *deployment; /* The deployer frees it. */
     const struct config_node *config;
     struct logger *logger;
+    bool has_peers;            /* Other nodes may be applying the same deployment. */
     _Atomic bool is_deploying; /* True at first. For struct server_options. */
     /** Called on the thread when its first attempt has ended, whether or not it succeeded. May be
      * NULL. */

@@ -221,6 +221,7 @@ static enum pyr_err become_ready(struct serving *serving,
     }
     deployer->config = &serving->settings->loaded.config.node;
     deployer->logger = serving->logger;
+    deployer->has_peers = deployer->config->cluster_nodes.count > 1;
     deployer->on_first_attempt = notify_ready;
     deployer->ctx = serving;
     return deployer_start(deployer, server, reterr);

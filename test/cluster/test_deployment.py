@@ -79,6 +79,9 @@ class Deployment(unittest.TestCase):
         self.assertIn("price", self.typed("schema", "get", "shop.Order"))
         self.cluster.wait_ready()
         self.typed("cluster", "ready")
+        self.await_event("deployment_applied", 3)
+        created = [line.split("item=")[1] for line in self.events("deployment_created")]
+        self.assertEqual(len(created), 12, created)  # The rule stands for seven ACLs.
 
         self.restart(deployment)
         self.assertEqual(self.events("deployment_created") + self.events("deployment_differs"), [])
@@ -99,6 +102,14 @@ class Deployment(unittest.TestCase):
         self.assertIn("unlimited", self.typed("topic", "describe", "orders"))
         self.restart({"schemas": [schema("money", MONEY)]})
         self.assertEqual([row["version"] for row in json.loads(self.typed("schema", "list", "money", "--json"))["versions"]], [1, 2])
+
+    def test_one_node_declares(self):
+        """deployment: each node creates the items that only its own file has"""
+        self.prepare({}, 3)
+        for number, node in self.cluster.nodes.items():
+            node.config.write_text(json.dumps(json.loads(node.config.read_text()) | {"deployment": {"topics": [{"name": f"own{number}"}]}}))
+        self.cluster.start()
+        self.assertLessEqual({"own1", "own2", "own3"}, set(self.typed("topic", "list").split()))
 
     def test_conflicts(self):
         """deployment: a conflict with the cluster changes nothing, and the node runs, but is not ready and creates no topic on first use"""

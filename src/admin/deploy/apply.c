@@ -115,9 +115,14 @@ static enum pyr_err apply_topics(const struct applier *applier, struct pyr_error
             continue;
         }
         declared_topic_change(at, &change);
-        TRY_WRAP(client_topic_create(applier->client, &change, reterr), reterr, "%s", at->place);
-        report_created(applier, at->configs[TOPIC_CONFIG_TABLE] ? "table" : "topic",
-                       bytes_of_text(at->name));
+        enum pyr_err err = client_topic_create(applier->client, &change, reterr);
+        if (err == PYR_OK) {
+            report_created(applier, at->configs[TOPIC_CONFIG_TABLE] ? "table" : "topic",
+                           bytes_of_text(at->name));
+        } else if (err == PYR_ERR_EXISTS) { /* Another node was faster. */
+            err = client_topic_await_leaders(applier->client, at->name, reterr);
+        }
+        TRY_WRAP(err, reterr, "%s", at->place);
     }
     return PYR_OK;
 }
@@ -153,11 +158,16 @@ static void compare_password(const struct applier *applier, const struct declare
     }
 }
 
+static bool has_password(const struct applier *applier, const struct declared_user *user)
+{
+    return users_have_credential(applier->access, user->name, CREDENTIAL_SHA_256, "") ||
+           users_have_credential(applier->access, user->name, CREDENTIAL_SHA_512, "");
+}
+
 static enum pyr_err apply_users(const struct applier *applier, struct pyr_error *reterr)
 {
     for (const struct declared_user *at = applier->deployment->users; at; at = at->next) {
-        if (users_have_credential(applier->access, at->name, CREDENTIAL_SHA_256, "") ||
-            users_have_credential(applier->access, at->name, CREDENTIAL_SHA_512, "")) {
+        if (has_password(applier, at)) {
             compare_password(applier, at);
             continue;
         }
@@ -322,10 +332,29 @@ static enum pyr_err check_and_create(struct applier *applier, struct pyr_error *
     return apply_users(applier, reterr);
 }
 
-enum pyr_err deployment_apply(struct deployment *deployment,
-                              const struct deployment_target *target,
-                              const struct reporter *reporter,
-                              struct pyr_error *reterr)
+static uint32_t count_missing(const struct applier *applier)
+{
+    const struct deployment *deployment = applier->deployment;
+    uint32_t count = 0;
+
+    for (const struct declared_schema *at = deployment->schemas; at; at = at->next) {
+        count += at->version == 0;
+    }
+    for (const struct declared_topic *at = deployment->topics; at; at = at->next) {
+        count += !find_existing(applier, at->name);
+    }
+    for (uint32_t index = 0; index < deployment->acls.count; index++) {
+        count += !acl_is_stored(applier->access, &deployment->acls.acls[index]);
+    }
+    for (const struct declared_user *at = deployment->users; at; at = at->next) {
+        count += !has_password(applier, at);
+    }
+    return count;
+}
+
+static struct applier *open_applier(struct deployment *deployment,
+                                    const struct deployment_target *target,
+                                    const struct reporter *reporter)
 {
     enum { REGISTRY_TIMEOUT_MS = 60000 };
     struct applier *applier = calloc(1, sizeof *applier);
@@ -340,11 +369,41 @@ enum pyr_err deployment_apply(struct deployment *deployment,
     applier->registry.timeout_ms = REGISTRY_TIMEOUT_MS;
     applier->registry.is_canceled = reporter->is_interrupted;
     applier->registry.ctx = reporter->ctx;
+    return applier;
+}
 
-    enum pyr_err err = check_and_create(applier, reterr);
+static void close_applier(struct applier *applier)
+{
     remote_close(&applier->registry);
     client_call_release(applier->client, &applier->access_call);
     client_call_release(applier->client, &applier->cluster_call);
     free(applier);
+}
+
+enum pyr_err deployment_compare(struct deployment *deployment,
+                                const struct deployment_target *target,
+                                const struct reporter *reporter,
+                                struct deployment_gap *ret_gap,
+                                struct pyr_error *reterr)
+{
+    struct applier *applier = open_applier(deployment, target, reporter);
+
+    enum pyr_err err = check_with_cluster(applier, reterr);
+    if (err == PYR_OK) {
+        *ret_gap = (struct deployment_gap){count_missing(applier), applier->cluster->controller};
+    }
+    close_applier(applier);
+    return err;
+}
+
+enum pyr_err deployment_apply(struct deployment *deployment,
+                              const struct deployment_target *target,
+                              const struct reporter *reporter,
+                              struct pyr_error *reterr)
+{
+    struct applier *applier = open_applier(deployment, target, reporter);
+
+    enum pyr_err err = check_and_create(applier, reterr);
+    close_applier(applier);
     return err;
 }

@@ -93,6 +93,18 @@ struct deployment_target {
     void *ctx;
 };
 
+struct deployment_gap {
+    uint32_t missing_count; /* Declared items that the cluster lacks. */
+    struct node_id controller;
+};
+
+/** Compare @deployment with @target, and change nothing. @reporter can only interrupt it. */
+MUST_CHECK enum pyr_err deployment_compare(struct deployment *deployment,
+                                           const struct deployment_target *target,
+                                           const struct reporter *reporter,
+                                           struct deployment_gap *ret_gap,
+                                           struct pyr_error *reterr);
+
 /** Create what @target lacks of @deployment. Each new item is a result for @reporter, as a text,
  * and each difference is a warning. After an error, the call can be repeated. */
 MUST_CHECK enum pyr_err deployment_apply(struct deployment *deployment,

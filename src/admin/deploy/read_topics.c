@@ -170,8 +170,7 @@ void declared_topic_change(const struct declared_topic *topic,
 {
     *ret_change = (struct client_topic_change){.name = topic->name,
                                                .partition_count = topic->partition_count,
-                                               .replication_factor = topic->replication_factor,
-                                               .may_exist = true};
+                                               .replication_factor = topic->replication_factor};
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
         if (topic->configs[key]) {
             client_topic_set(ret_change, key, topic->configs[key]);
