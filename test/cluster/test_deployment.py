@@ -136,7 +136,7 @@ class Deployment(unittest.TestCase):
         self.cluster.stop(1)
 
     def test_mistakes(self):
-        """deployment: all mistakes are reported with their places, and the node does not start"""
+        """deployment: the first mistake of each item is reported with its place, and the node does not start"""
         rows = [('"topics": [{"name": "a b"},', r"topics\[0\]: .*name"),
                 ('{"name": "a", "partitions": 3},', r"topics\[1\].partitions: unknown key; allowed: name, partition_count"),
                 ('{"name": "a", "partition_count": 0},', r"topics\[2\].partition_count: "),
