@@ -19,8 +19,9 @@
 #include "base/time_units.h"
 
 /* A transaction takes new records for this part of its timeout. The rest is for a link that slows
- * down or is briefly cut. */
-enum { TRANSACTION_FILL_DIVISOR = 6 };
+ * down or is briefly cut. A smaller part would waste the link, which is idle for several round
+ * trips at each commit. */
+enum { TRANSACTION_FILL_DIVISOR = 3 };
 
 struct receipt_text {
     char text[sizeof "0123456789abcdef"];
