@@ -366,7 +366,9 @@ ROWS += [entry("D5", "three idle nodes with 100 partitions", LINKS, "value<=1", 
 for apart in ("2", "30"):
     ROWS += [entry("D6", f"three nodes {apart} ms apart, {name}, p50", LINKS, "ratio<=1", program_case=apart, figure=name) for name in LATENCY_LOADS]
     ROWS += [entry("D6", f"three nodes {apart} ms apart, bulk", LINKS, "ratio>=0.8", program_case=apart, figure="bulk")]
-ROWS += [entry("F1", f"forwarding over 10 Mbit/s and 100 ms, {mode}", FORWARD, "ratio>=0.8", program_case="link", figure=mode) for mode in forward.MODES]
+for case, center in ("link", "Kafka's defaults"), ("tuned", "Kafka with larger receive buffers"):
+    ROWS += [entry("F1", f"forwarding over 10 Mbit/s and 100 ms, {mode}, {center}", FORWARD, "ratio>=0.8", program_case=case, figure=mode)
+             for mode in forward.MODES]
 for size in forward.BACKLOGS:
     ROWS += [entry("F1", f"forwarding {size} B over loopback, {figure}", FORWARD, aim, program_case=str(size), figure=figure)
              for figure, aim in (("rate", "ratio>=1"), ("memory", "ratio<=0.1"))]

@@ -2,9 +2,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """Row F1: how fast does `pyralog forward` deliver a backlog to Apache Kafka, and in how much memory?
 
-    bench/cluster/forward.py DIRECTORY SECONDS link|memory|RECORD_BYTES
+    bench/cluster/forward.py DIRECTORY SECONDS link|tuned|memory|RECORD_BYTES
 
     link          over 10 Mbit/s with a round trip of 100 ms, for SECONDS in each mode
+    tuned         the same, but the kernel sizes the broker's receive buffers, which by default hold less than one round trip
     memory        the peak resident memory over loopback, with 1 and with 200 partitions
     RECORD_BYTES  over loopback, against MirrorMaker 2
 
@@ -30,6 +31,7 @@ import link  # noqa: E402
 SECONDS, SECONDS_MAX = 15, 240
 LINK_BYTES_PER_SECOND, LINK_DELAY_S, LINK_WARM_UP_S = 1_250_000, 0.05, 3
 CENTER = f"{link.NEAR}:9092"  # The namespace is private, so the port is free.
+LINK_SETTINGS = {"link": {}, "tuned": {"socket.receive.buffer.bytes": -1}}
 PARTITIONS = 6
 BACKLOGS = {100: 4_000_000, 1000: 1_000_000}  # The number of records for each size.
 MODES = {"at least once": [], "exactly once": ["--exactly-once"]}
@@ -39,8 +41,8 @@ JVM_FOR_MIRROR_MAKER = [*(word for word in apache_kafka.JVM_FOR_BENCHMARKS if no
 
 
 @contextlib.contextmanager
-def start_center(parent):
-    with apache_kafka.Cluster(1, {"transaction.state.log.num.partitions": 1}, apache_kafka.JVM_FOR_BENCHMARKS, parent) as kafka:
+def start_center(parent, settings):
+    with apache_kafka.Cluster(1, {"transaction.state.log.num.partitions": 1} | settings, apache_kafka.JVM_FOR_BENCHMARKS, parent) as kafka:
         with open(kafka.directory / "1.properties", "a") as properties:  # The last value of a key counts.
             properties.write(f"listeners=PLAINTEXT://{kafka.bootstrap},CONTROLLER://{kafka.controller},SITES://{CENTER}\n"
                              "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SITES:PLAINTEXT\n")
@@ -167,8 +169,8 @@ def main(parent, seconds, case):
     if case.isdigit():
         apache_kafka.install(apache_kafka.CONNECTORS_RELEASE)
     link.isolate()
-    with start_center(parent) as kafka, kafka_raw.Connection(kafka.bootstrap) as center:
-        if case == "link":
+    with start_center(parent, LINK_SETTINGS.get(case, {})) as kafka, kafka_raw.Connection(kafka.bootstrap) as center:
+        if case in LINK_SETTINGS:
             results = over_link(center, parent, int(seconds))
         elif case == "memory":
             results = memory(center, parent)
