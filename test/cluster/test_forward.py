@@ -72,6 +72,7 @@ class Link:
         self.listener = socket.create_server((harness.HOST, 0))
         self.address = "%s:%d" % self.listener.getsockname()
         self.target, self.cut, self.is_up, self.sockets = None, None, True, []
+        self.request_bytes_max = None  # Larger requests never arrive.
         threading.Thread(target=self.accept, daemon=True).start()
 
     def accept(self):
@@ -92,6 +93,8 @@ class Link:
             while header := near.recv(6, socket.MSG_WAITALL):
                 count, api = struct.unpack(">ih", header)
                 request = header + near.recv(count - 2, socket.MSG_WAITALL)
+                if self.request_bytes_max and count > self.request_bytes_max:
+                    continue
                 if api == END_TXN and self.cut:
                     self.sockets.remove(far)
                     self.go_down()
@@ -316,7 +319,9 @@ class Forward(ForwardCase):
         self.create("configured", numbered(0, 10))
         path = self.site.directory / "forward.json"
         path.with_name("center.properties").write_text("compression.type=lz4\n")
-        for text, message in [('{"to": "a:1",\n "topics": []}', "forward.json:2:2: unknown key 'topics'"),
+        path.with_name("broken.properties").write_text("security.protocol=SSL\nssl.ca.location=/nonexistent\n")
+        for text, message in [('{"to": "a:1", "to_config": "broken.properties"}', "--to-config: ssl.ca.location failed"),
+                              ('{"to": "a:1",\n "topics": []}', "forward.json:2:2: unknown key 'topics'"),
                               ('{"bandwidth": "fast"}', "forward.json:1:2: --bandwidth"),
                               ('{"exactly_once": "yes"}', "expected true or false"), ('{"to": }', "forward.json:1:8"),
                               ("{}", "--to is missing"), (json.dumps({"to": self.site.kafka_bootstrap}), "is the site itself")]:
@@ -378,6 +383,19 @@ class Outages(ForwardCase):
             self.await_no_lag(forwarder, 0)
             self.assertEqual(self.values("doubt"), numbered(0, first + 100))
             self.stop(forwarder)
+
+    def test_record_too_slow(self):
+        """forward: a record that never crosses the link in time stops its partition, and the records before it arrive"""
+        self.link.request_bytes_max = 50000
+        self.addCleanup(setattr, self.link, "request_bytes_max", None)
+        values = [b"first", os.urandom(100000).hex().encode(), b"last"]
+        self.create("slow", values)
+        forwarder = self.forward("slow", "--exactly-once", "--transaction-timeout=5s")
+        self.await_message(forwarder, "slow-0 is stopped at offset 1: the record has 195")
+        self.assertEqual(self.values("slow"), values[:1])
+        self.link.request_bytes_max = None
+        self.await_no_lag(forwarder, 3)
+        self.assertEqual(self.values("slow"), values)
 
     def test_kills(self):
         """forward: after kills of the forwarder, the site and the center, each record is there, once or marked as a duplicate"""
@@ -442,6 +460,16 @@ class Schemas(ForwardCase):
         self.stop(forwarder)
         self.await_no_lag(self.forward("priced", "--prefix=a.", "--raw=priced"), 1)
         self.assertEqual(read(self.to, "a.priced", 4)[-1].value, framing + b"\xff")
+
+    def test_history(self):
+        """forward: versions arrive in the site's order, and a short value of another subject is not taken for a number"""
+        ids = [self.register(self.site, "grown-value", {"type": "record", "name": "Grown", "fields": [{"name": "count", "type": kind}]})
+               for kind in ("int", "long")]
+        ids.append(self.register(self.site, "com.acme.Unit", "string"))
+        self.create("grown", [struct.pack(">bi", 0, one) + data for one, data in ((ids[1], b"\x02"), (ids[0], b"\x04"), (ids[2], b"\x04kg"))])
+        forwarder = self.forward("grown", f"--to-registry=http://{self.center.nodes[1].http}")
+        self.await_message(forwarder, f"grown-0 is stopped at offset 2: the value decodes with schema {ids[2]}")
+        wait_for("the others arrive", lambda: run(self.center, "consume", "grown").split() == ['{"count":1}', '{"count":2}'])
 
 
 class Permissions(unittest.TestCase):

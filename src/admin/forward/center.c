@@ -37,6 +37,25 @@ static const char *const center_requirements[][2] = {
 
 /* -- Clients -- */
 
+/* librdkafka finds some mistakes, such as a missing file, only when it creates a client. This one
+ * has no addresses, so it does not connect. */
+static enum pyr_err check_properties(const struct center *center, struct pyr_error *reterr)
+{
+    const struct librdkafka *rd = &center->rd;
+    rd_kafka_conf_t *conf = rd->conf_dup(center->conf);
+    char problem[256];
+
+    (void)librdkafka_set(rd, conf, "enable.idempotence", "true", NULL);
+    (void)librdkafka_set(rd, conf, "bootstrap.servers", NULL, NULL);
+    rd_kafka_t *client = rd->new (RD_KAFKA_PRODUCER, conf, problem, sizeof problem);
+    if (!client) {
+        rd->conf_destroy(conf);
+        return err_set(reterr, PYR_ERR_INVALID, "--to-config: %s", problem);
+    }
+    rd->destroy(client);
+    return PYR_OK;
+}
+
 enum pyr_err center_init(struct center *center, struct pyr_error *reterr)
 {
     const struct librdkafka *rd = &center->rd;
@@ -56,6 +75,7 @@ enum pyr_err center_init(struct center *center, struct pyr_error *reterr)
         TRY(librdkafka_set(rd, center->conf, center_requirements[index][0],
                            center_requirements[index][1], reterr));
     }
+    TRY(check_properties(center, reterr));
     return librdkafka_set(rd, center->conf, "bootstrap.servers", center->options->to, reterr);
 }
 
@@ -121,8 +141,9 @@ static enum pyr_err create_center_client(struct center *center,
     (void)center->rd.conf_interceptor_add_on_new(conf, "pyralog", start_counting, center);
     rd_kafka_t *client = center->rd.new(type, conf, problem, sizeof problem);
     if (!client) {
-        center->rd.conf_destroy(conf);
-        return err_set(reterr, PYR_ERR_INVALID, "--to-config: %s", problem);
+        /* librdkafka has freed the interceptors of @conf, and destroying it would free them again.
+         * The error ends the forwarder, so the leak does not grow. */
+        return err_set(reterr, PYR_ERR_FAILED, "--to-config: %s", problem);
     }
     *ret_client = client;
     return PYR_OK;
@@ -271,15 +292,20 @@ static enum pyr_err explain_failure(struct center *center,
     if (center_is_refusal(code)) {
         return err_set(reterr, PYR_ERR_DENIED, "cannot %s: %s", action, reason);
     }
-    if (center->rd.fatal_error(center->producer, fatal, sizeof fatal)) {
+    rd_kafka_resp_err_t fatal_code = center->rd.fatal_error(center->producer, fatal, sizeof fatal);
+    if (fatal_code == RD_KAFKA_RESP_ERR__FENCED) {
+        reason = "the transaction has timed out, or a clone of this site forwards under the same "
+                 "name; give each clone its own --site";
+    } else if (fatal_code) {
         reason = fatal;
     } else if (is_silence && strstr(center->last_failure, "Invalid response size")) {
         reason = "it does not answer in Kafka's protocol; give --to its Kafka port, and check "
                  "security.protocol in --to-config";
     } else if (is_silence) {
-        reason = center->last_failure[0] ? center->last_failure : "it does not respond";
+        reason = center->last_failure[0] ? center->last_failure : "there is no response in time";
     }
-    return err_set(reterr, PYR_ERR_IO, "cannot %s: %s", action, reason);
+    return err_set(reterr, is_silence ? PYR_ERR_TIMEOUT : PYR_ERR_IO, "cannot %s: %s", action,
+                   reason);
 }
 
 enum pyr_err center_check(struct center *center,

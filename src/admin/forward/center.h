@@ -33,7 +33,7 @@ struct center {
     /* These are NULL or empty while no producer is open. */
     rd_kafka_t *producer;
     rd_kafka_queue_t *events;
-    char last_failure[200]; /* Why a connection has failed, according to librdkafka's log. */
+    char last_failure[400]; /* Why a connection has failed, according to librdkafka's log. */
 };
 
 /* A record for center_send, which appends the `extra_headers` to the record's own. */
@@ -51,7 +51,8 @@ MUST_CHECK enum pyr_err center_init(struct center *center, struct pyr_error *ret
 /** Free @center, whose producer must be closed. */
 void center_deinit(struct center *center);
 
-/** Open the producer, without waiting for a connection. PYR_ERR_INVALID: a property is wrong. */
+/** Open the producer, without waiting for a connection. PYR_ERR_FAILED: a file that the properties
+ * name has become unusable. */
 MUST_CHECK enum pyr_err center_open(struct center *center, struct pyr_error *reterr);
 
 /** Fail all records that are not acknowledged yet. Their deliveries follow in center_poll. */
@@ -73,8 +74,8 @@ void center_poll(struct center *center, int wait_ms);
  * others. */
 bool center_is_refusal(rd_kafka_resp_err_t code);
 
-/** Fail with "cannot @action" unless @code is 0: with PYR_ERR_DENIED if it is a refusal, and
- * otherwise with PYR_ERR_IO. */
+/** Fail with "cannot @action" unless @code is 0: with PYR_ERR_DENIED if it is a refusal, with
+ * PYR_ERR_TIMEOUT if the center is silent, and otherwise with PYR_ERR_IO. */
 MUST_CHECK enum pyr_err center_check(struct center *center,
                                      rd_kafka_resp_err_t code,
                                      const char *action,

@@ -388,10 +388,9 @@ static void pause_forwarder(struct forwarder *forwarder)
 /* Return whether only the operator can resolve @err, which has ended a session. */
 static bool is_final(const struct forwarder *forwarder, enum pyr_err err)
 {
-    bool has_bad_property =
-        err == PYR_ERR_INVALID && !forwarder->has_site_failed && !forwarder->center.producer;
+    bool has_unusable_file = err == PYR_ERR_FAILED && !forwarder->has_site_failed;
 
-    return has_bad_property || err == PYR_ERR_FENCED || err == PYR_ERR_FOREIGN;
+    return has_unusable_file || err == PYR_ERR_FENCED || err == PYR_ERR_FOREIGN;
 }
 
 static enum pyr_err run_sessions(struct forwarder *forwarder, struct pyr_error *reterr)
@@ -402,9 +401,8 @@ static enum pyr_err run_sessions(struct forwarder *forwarder, struct pyr_error *
         bool must_exit = is_final(forwarder, failure.code);
         bool was_refused = end_session(forwarder, &failure);
         if (must_exit) {
-            return err_set(reterr,
-                           failure.code == PYR_ERR_FENCED ? PYR_ERR_FENCED : PYR_ERR_INVALID, "%s",
-                           failure.message);
+            return err_set(reterr, failure.code == PYR_ERR_FOREIGN ? PYR_ERR_INVALID : failure.code,
+                           "%s", failure.message);
         }
         if (failure.code != PYR_OK && !was_refused) {
             report_outage(forwarder, &failure);

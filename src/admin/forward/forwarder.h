@@ -50,7 +50,7 @@ struct forward_topic {
     char name[TOPIC_NAME_BYTES_MAX + 1];
     struct client_topic *handle;
     uint32_t partition_count; /* The partitions that the forwarder has added so far. */
-    bool is_raw;              /* Its records are not searched for schema ids. */
+    bool is_raw[2];           /* Its keys, and its values, are not searched for schema ids. */
     bool is_deleted;          /* It is kept only until its records in flight are settled. */
     struct center_topic center;
 };
@@ -63,6 +63,10 @@ struct forward_flight {
     bool has_failed;        /* A delivery has failed, so later ones must not confirm anything. */
     bool is_in_transaction;
     int64_t center_end; /* The center's offset after the last acknowledged record. */
+
+    /* The oldest unacknowledged record that is large enough to time out on a slow link. */
+    uint64_t large_bytes; /* Its size; 0 if there is none. */
+    int64_t large_offset;
 
     /* The records that the center has refused, and its reason for the first. */
     uint64_t refused_count;
@@ -157,6 +161,7 @@ struct forwarder {
     bool has_site_failed; /* The last request to the site has failed. */
     uint32_t backoff_ms;  /* The last pause between two sessions; 0 after a success. */
     bool has_warned_of_center;
+    bool has_listed_topics;
 
     struct center center;
     struct forward_session session;

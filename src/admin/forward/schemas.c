@@ -11,8 +11,8 @@
  *     no                              no                        leave the bytes alone
  *     one of the two                                            refuse the record
  *
- * A field of eight bytes without such a subject is taken for a 64-bit number. An id in a header is
- * always meant as one.
+ * A key of eight bytes that names a schema of values is taken for a 64-bit number. An id in a
+ * header is always meant as one.
  */
 #include <inttypes.h>
 #include <stdarg.h>
@@ -30,7 +30,13 @@ enum {
     FORWARD_SUBJECT_BYTES = 1024,
 };
 
-enum id_use { ID_UNREGISTERED, ID_OF_OTHER_SUBJECT, ID_OF_OWN_SUBJECT };
+enum id_use {
+    ID_UNREGISTERED,
+    ID_OF_OTHER_VALUES, /* The schema has only subjects of the form TOPIC-value, but not this
+                           field's. */
+    ID_OF_OTHER_SUBJECT,
+    ID_OF_OWN_SUBJECT,
+};
 
 /* What an id means in the keys or the values of one topic. */
 struct known_id {
@@ -125,6 +131,14 @@ static enum pyr_err get_from_site(struct forwarder *forwarder,
     return PYR_OK;
 }
 
+static bool is_value_subject(struct bytes subject)
+{
+    const struct bytes suffix = bytes_of_text("-value");
+
+    return subject.count > suffix.count &&
+           bytes_equal(bytes_after(subject, subject.count - suffix.count), suffix);
+}
+
 /* Set the fields `use` and `site_id` of @known. */
 static enum pyr_err look_up_id(struct forwarder *forwarder,
                                struct known_id *known,
@@ -151,10 +165,14 @@ static enum pyr_err look_up_id(struct forwarder *forwarder,
     TRY(get_from_site(forwarder, path.text, &subjects, reterr));
     (void)snprintf(own_subject, sizeof own_subject, "%s-%s", known->topic->name,
                    field_names[known->kind]);
-    known->use = ID_OF_OTHER_SUBJECT;
+    known->use = ID_OF_OTHER_VALUES;
     JSON_FOREACH (subject, subjects) {
         if (json_text_is(subject, own_subject)) {
             known->use = ID_OF_OWN_SUBJECT;
+            break;
+        }
+        if (!is_value_subject(json_text(subject))) {
+            known->use = ID_OF_OTHER_SUBJECT;
         }
     }
     return PYR_OK;
@@ -331,7 +349,8 @@ static enum pyr_err check_framing(struct forwarder *forwarder,
     const char *name = field_names[known->kind];
     bool is_own = known->use == ID_OF_OWN_SUBJECT;
 
-    if (!is_own && field.count == sizeof(int64_t)) {
+    if (known->kind == FIELD_KEY && known->use == ID_OF_OTHER_VALUES &&
+        field.count == sizeof(int64_t)) {
         *ret_is_id = false;
         return PYR_OK;
     }
@@ -345,17 +364,59 @@ static enum pyr_err check_framing(struct forwarder *forwarder,
     if (is_own && !decodes) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "the %s starts like a schema id of '%s-%s', but does not decode (%s); if "
-                       "the topic has no schema ids, add --raw=%s",
-                       name, topic, name, decoded->error.message, topic);
+                       "the topic's %ss have no schema ids, add --raw=%s-%s",
+                       name, topic, name, decoded->error.message, name, topic, name);
     }
     if (!is_own && decodes) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "the %s decodes with schema %" PRId32
                        ", which is no version of '%s-%s'; register it under that subject at the "
-                       "site or, if the topic has no schema ids, add --raw=%s",
-                       name, known->site_id, topic, name, topic);
+                       "site or, if the topic's %ss have no schema ids, add --raw=%s-%s",
+                       name, known->site_id, topic, name, name, topic, name);
     }
     *ret_is_id = is_own;
+    return PYR_OK;
+}
+
+/* Records can use a subject's versions in any order, but the center checks each against the one
+ * before. So a subject that is new there first gets the site's earlier versions. */
+static enum pyr_err register_earlier_versions(struct forwarder *forwarder,
+                                              const struct known_id *known,
+                                              struct pyr_error *reterr)
+{
+    struct forward_schemas *schemas = forwarder->schemas;
+    const char *name = field_names[known->kind];
+    const struct bytes site_subject = keep_text(schemas, "%s-%s", known->topic->name, name);
+    const struct bytes center_subject =
+        keep_text(schemas, "%s-%s", known->topic->center.name, name);
+    struct json_node *numbers = NULL;
+
+    enum pyr_err err =
+        remote_get(&schemas->center, remote_path("/subjects/", center_subject, "/versions").text,
+                   NULL, reterr);
+    if (err != PYR_ERR_NOT_FOUND) {
+        return PYR_OK; /* Any other error recurs when the schema itself is registered. */
+    }
+    TRY(get_from_site(forwarder,
+                      remote_path("/subjects/", site_subject, "/versions?deleted=true").text,
+                      &numbers, reterr));
+    JSON_FOREACH (number, numbers) {
+        struct known_id earlier = *known;
+        struct json_node *version = NULL;
+        TRY(get_from_site(forwarder,
+                          remote_path("/subjects/", site_subject, "/versions/%.*s?deleted=true",
+                                      TEXT_ARGS(number->text))
+                              .text,
+                          &version, reterr));
+        earlier.site_id = (int32_t)json_get_int(version, "id", 0);
+        if (earlier.site_id == known->site_id) {
+            break;
+        }
+        /* A deleted version may be incompatible with the later ones. */
+        if (!json_is(json_get(version, "deleted"), JSON_TRUE)) {
+            TRY(register_at_center(forwarder, &earlier, reterr));
+        }
+    }
     return PYR_OK;
 }
 
@@ -373,7 +434,13 @@ static enum pyr_err ensure_center_id(struct forwarder *forwarder,
                        "if both sides use the same ids, --raw=%s",
                        field_names[known->kind], known->site_id, known->topic->name);
     }
-    enum pyr_err err = register_at_center(forwarder, known, reterr);
+    enum pyr_err err = PYR_OK;
+    if (known->use == ID_OF_OWN_SUBJECT) {
+        err = register_earlier_versions(forwarder, known, reterr);
+    }
+    if (err == PYR_OK) {
+        err = register_at_center(forwarder, known, reterr);
+    }
     region_clear(&forwarder->schemas->site.region);
     region_clear(&forwarder->schemas->center.region);
     return err;
@@ -391,6 +458,9 @@ static enum pyr_err translate_field(struct forwarder *forwarder,
     struct schema_framing framing;
     struct known_id *known = NULL;
 
+    if (topic->is_raw[kind]) {
+        return PYR_OK;
+    }
     (void)record_header_find(&record->view, bytes_of_text(header_name), &header);
     if (!schema_framing_parse(*field, header.value, &framing)) {
         return PYR_OK;
@@ -428,9 +498,6 @@ enum pyr_err schemas_translate(struct forwarder *forwarder,
                                struct center_record *record,
                                struct pyr_error *reterr)
 {
-    if (topic->is_raw) {
-        return PYR_OK;
-    }
     TRY(translate_field(forwarder, topic, FIELD_KEY, record, reterr));
     return translate_field(forwarder, topic, FIELD_VALUE, record, reterr);
 }

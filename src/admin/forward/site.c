@@ -28,6 +28,17 @@ static bool is_topic_wanted(const struct forward_options *options, const char *n
            !cluster_topic_follows_cluster(bytes_of_text(name));
 }
 
+static bool is_field_raw(const struct forward_options *options,
+                         const char *topic,
+                         const char *field)
+{
+    char subject[TOPIC_NAME_BYTES_MAX + sizeof "-value"];
+
+    (void)snprintf(subject, sizeof subject, "%s-%s", topic, field);
+    return name_list_matches(&options->raw_topics, topic) ||
+           name_list_matches(&options->raw_topics, subject);
+}
+
 static bool is_row_of(const struct wire_topic *row, const struct forward_topic *topic)
 {
     return memcmp(row->topic.value, topic->id.value, LOG_ID_TOPIC_BYTES) == 0;
@@ -54,7 +65,8 @@ static struct forward_topic *find_or_add_topic(struct forwarder *forwarder,
     ASSERT(topic);
     memcpy(topic->id.value, row->topic.value, LOG_ID_TOPIC_BYTES);
     memcpy(topic->name, name, sizeof name);
-    topic->is_raw = name_list_matches(&options->raw_topics, name);
+    topic->is_raw[0] = is_field_raw(options, name, "key");
+    topic->is_raw[1] = is_field_raw(options, name, "value");
     (void)snprintf(topic->center.name, sizeof topic->center.name, "%s%s", options->prefix, name);
     topic->center.partition_count = row->partition_count;
     topic->center.is_compacted = topic_is_compacted(row);
@@ -134,6 +146,12 @@ static void mark_if_deleted(struct forwarder *forwarder,
             return;
         }
     }
+    if (!topic->is_deleted) {
+        forward_warn(forwarder,
+                     "the topic '%s' was deleted at the site; records that were written just "
+                     "before may not have been delivered",
+                     topic->name);
+    }
     topic->is_deleted = true;
     forwarder->needs_round_end = true;
 }
@@ -160,6 +178,11 @@ enum pyr_err site_find_topics(struct forwarder *forwarder, struct pyr_error *ret
         TRY_WRAP(err, reterr, "cannot list the site's topics");
     }
     TRY(err);
+    if (!forwarder->has_listed_topics && !forwarder->topics) {
+        forward_warn(forwarder, "the site has no topic that %s; waiting for one",
+                     forwarder->options->topics.count > 0 ? "matches --topic" : "can be forwarded");
+    }
+    forwarder->has_listed_topics = true;
     forwarder->is_first_run = false;
     return PYR_OK;
 }

@@ -67,7 +67,8 @@ void transaction_explain(struct forwarder *forwarder, struct pyr_error *failure)
     struct center *center = &forwarder->center;
     struct pyr_error cause;
 
-    if (forwarder->session.transaction_ns == 0 || failure->code != PYR_ERR_IO) {
+    if (forwarder->session.transaction_ns == 0 || failure->code == PYR_OK ||
+        failure->code == PYR_ERR_DENIED || forwarder->has_site_failed) {
         return;
     }
     /* In a transaction, this call always fails. If the transaction has failed, it says why. */

@@ -11,6 +11,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "admin/format.h"
 #include "admin/forward/forwarder.h"
 #include "base/time_units.h"
 
@@ -60,12 +61,12 @@ void trial_stop_partition(struct forwarder *forwarder,
     ASSERT(partition->problem);
     forwarder->save_due_ns = 0;
     reporter_notify(&forwarder->reporter, NOTICE_FAILURE, &notice);
-    forward_warn(forwarder,
-                 "%s-%" PRIu32
-                 " continues by itself once that cause is fixed; to skip the record instead, stop "
-                 "the forwarder and run 'pyralog group reset %s %s-%" PRIu32 " --to=%" PRId64 "'",
-                 name, partition->number, forwarder->group_name, name, partition->number,
-                 offset + 1);
+    forward_warn(
+        forwarder,
+        "%s-%" PRIu32
+        " continues by itself once that cause is fixed; if the record itself is at fault, stop the "
+        "forwarder and skip it with 'pyralog group reset %s %s-%" PRIu32 " --to=%" PRId64 "'",
+        name, partition->number, forwarder->group_name, name, partition->number, offset + 1);
 }
 
 void trial_resume_partition(struct forwarder *forwarder, struct forward_partition *partition)
@@ -179,14 +180,38 @@ static bool blame_transaction(struct forwarder *forwarder, const struct pyr_erro
     return has_blamed;
 }
 
+/* The center has gone silent. A large record may be the reason, and would be again in each session.
+ * Return whether the partition was stopped, because that has happened in a trial of the record. */
+static bool blame_large_record(struct forwarder *forwarder, struct forward_partition *partition)
+{
+    const struct forward_flight *flight = &partition->flight;
+    struct pyr_error cause;
+
+    if (forwarder->session.trial != partition || flight->sent_count > 1) {
+        partition->suspects =
+            (struct forward_range){flight->large_offset, flight->large_offset + 1};
+        return false;
+    }
+    (void)err_set(
+        &cause, PYR_ERR_TIMEOUT,
+        "the record has %s, and does not reach the center in time; the link may be too slow for it",
+        format_bytes(flight->large_bytes).text);
+    trial_stop_partition(forwarder, partition, flight->large_offset, &cause);
+    return true;
+}
+
 bool trial_blame(struct forwarder *forwarder, const struct pyr_error *failure)
 {
     bool has_blamed = false;
+    bool is_silence = failure->code == PYR_ERR_TIMEOUT && !forwarder->has_site_failed;
 
     for (size_t index = 0; index < forwarder->partition_count; index++) {
-        if (forwarder->partitions[index]->flight.refused_count > 0) {
-            blame_refused_records(forwarder, forwarder->partitions[index]);
+        struct forward_partition *partition = forwarder->partitions[index];
+        if (partition->flight.refused_count > 0) {
+            blame_refused_records(forwarder, partition);
             has_blamed = true;
+        } else if (is_silence && partition->flight.large_bytes > 0) {
+            has_blamed |= blame_large_record(forwarder, partition);
         }
     }
     bool is_refusal = failure->code == PYR_ERR_DENIED && !forwarder->has_site_failed;

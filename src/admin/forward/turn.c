@@ -16,6 +16,7 @@
 enum {
     TURN_FETCH_BYTES = 256 * KIB,
     TURN_STEP_RECORDS = 256, /* After this many, the loop collects deliveries. */
+    LARGE_RECORD_BYTES = 2 * WINDOW_BYTES_MIN,
     TURN_READ_MS = 20,
     TURN_READ_MS_MAX = 30000,
     /* A broker remembers a producer's sequence numbers for far longer than this. */
@@ -78,6 +79,9 @@ void turn_on_delivery(void *ctx, void *tag, rd_kafka_resp_err_t code, int64_t of
         forwarder->progress.records++;
         flight->acked_ns = now_ns;
         flight->center_end = offset + 1;
+        if (delivery->after.offset > flight->large_offset) {
+            flight->large_bytes = 0;
+        }
     }
     if (!flight->has_failed && !flight->is_in_transaction) {
         partition->confirmed = delivery->after; /* SAF-1 */
@@ -240,6 +244,10 @@ static enum pyr_err send_translated(struct forwarder *forwarder,
                                           .sequence = partition->flight.sent_count++,
                                           .sent_ns = forward_now_ns(forwarder),
                                           .bytes = WINDOW_RECORD_BYTES + view->encoded.count};
+    if (view->encoded.count >= LARGE_RECORD_BYTES && partition->flight.large_bytes == 0) {
+        partition->flight.large_bytes = view->encoded.count;
+        partition->flight.large_offset = view->offset;
+    }
     forwarder->session.in_flight++;
     window_add(&forwarder->window, delivery->bytes);
     turn->bytes += delivery->bytes;
@@ -321,8 +329,10 @@ static bool handle_read_error(struct forwarder *forwarder, struct pyr_error *err
     int64_t readable_end = client_reader_committed(turn->reader);
 
     if (offset > partition->next.offset) { /* The reader has passed offsets without records. */
-        partition->next =
-            (struct forward_place){offset, client_reader_epoch_before(turn->reader, offset)};
+        /* Beyond the turn's end, the reader may have skipped an aborted batch of another epoch. */
+        bool knows_epoch = offset == client_reader_offset(turn->reader);
+        int32_t epoch = knows_epoch ? client_reader_epoch_before(turn->reader, offset) : 0;
+        partition->next = (struct forward_place){offset, epoch};
     }
     if (offset == turn->end) {
         return false;

@@ -82,7 +82,7 @@ static enum pyr_err add_option_word(struct options_reader *reader,
                        OPTIONS_FILE_WORDS_MAX);
     }
     if (option->kind == ARGS_FLAG && !cJSON_IsBool(value)) {
-        return err_set(reterr, PYR_ERR_INVALID, "expected true or false");
+        return err_set(reterr, PYR_ERR_INVALID, "--%s: expected true or false", option->name);
     }
     if (cJSON_IsFalse(value) && option->kind == ARGS_FLAG) {
         return PYR_OK;
@@ -99,9 +99,8 @@ static enum pyr_err add_option_word(struct options_reader *reader,
         bytes = asprintf(word, "--%s=%.*s%s", option->name, dir_bytes, reader->path,
                          value->valuestring);
     } else {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       option->kind == ARGS_LIST ? "expected a list of strings"
-                                                 : "expected a string");
+        return err_set(reterr, PYR_ERR_INVALID, "--%s: expected %s", option->name,
+                       option->kind == ARGS_LIST ? "a list of strings" : "a string");
     }
     ASSERT(bytes > 0);
     file->word_count++;

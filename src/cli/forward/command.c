@@ -43,6 +43,11 @@ static enum pyr_err check_and_forward(struct cli_session *session, struct pyr_er
         return err_set(reterr, PYR_ERR_INVALID,
                        "--to-registry: the URL must start with http:// or https://");
     }
+    if (strncmp(arguments->to, "http", strlen("http")) == 0 && strstr(arguments->to, "://")) {
+        return err_set(
+            reterr, PYR_ERR_INVALID,
+            "--to: give the host and port of a Kafka listener, as in kafka1:9092, not a URL");
+    }
     TRY(check_name_part("site", arguments->site, reterr));
     TRY(check_name_part("prefix", arguments->prefix, reterr));
     return forward_command_run(session, reterr);
@@ -87,13 +92,15 @@ static const struct args_option forward_table[] = {
     {"exclude", "PATTERN", NULL, "skip the topics that match this shell pattern; may be repeated",
      ARGS_LIST, FIELD(excluded)},
     {"raw", "PATTERN", NULL,
-     "do not look for schema ids in the topics that match this shell pattern; may be repeated",
+     "do not look for schema ids in the topics, or in the subjects such as TOPIC-key, that match "
+     "this shell pattern; may be repeated",
      ARGS_LIST, FIELD(raw_topics)},
     {"exactly-once", NULL, NULL,
      "use transactions at the center, so that its read_committed consumers see no duplicates",
      ARGS_FLAG, FIELD(is_exactly_once)},
     {"transaction-timeout", "TIME", "30s",
-     "with --exactly-once: how long a site that is cut off may hold up the center's consumers",
+     "with --exactly-once: how long a site that is cut off may hold up the center's consumers, "
+     "from 5s to 5m",
      ARGS_DURATION, FIELD(transaction_timeout_ns), .range = {5 * NS_PER_S, 300 * NS_PER_S}},
     {"bandwidth", "SIZE", NULL, "send at most this many bytes per second, after compression",
      ARGS_BYTES, FIELD(bytes_per_second), .range = {100, INT64_C(1) << 40}},
