@@ -202,6 +202,16 @@ void center_halve_batches(struct center *center)
 
 /* -- Events and errors -- */
 
+/* librdkafka ends a message with times and counts that differ with each attempt. Without them, a
+ * repeated failure has the same text, and is reported only once. */
+static void copy_without_times(char *copy, size_t copy_bytes, const char *text)
+{
+    const char *end = strstr(text, " (after ");
+    int bytes = (int)(end ? (size_t)(end - text) : strlen(text));
+
+    (void)snprintf(copy, copy_bytes, "%.*s", bytes, text);
+}
+
 static void note_log_line(struct center *center, rd_kafka_event_t *event)
 {
     const char *facility = "";
@@ -209,10 +219,7 @@ static void note_log_line(struct center *center, rd_kafka_event_t *event)
 
     (void)center->rd.event_log(event, &facility, &text, NULL);
     if (strcmp(facility, "FAIL") == 0) {
-        /* Leave out the times and counts at the end, which differ with each attempt. */
-        const char *end = strstr(text, " (after ");
-        int bytes = (int)(end ? (size_t)(end - text) : strlen(text));
-        (void)snprintf(center->last_failure, sizeof center->last_failure, "%.*s", bytes, text);
+        copy_without_times(center->last_failure, sizeof center->last_failure, text);
     }
 }
 
@@ -326,8 +333,9 @@ enum pyr_err center_check_error(struct center *center,
     if (!error) {
         return PYR_OK;
     }
-    enum pyr_err err =
-        explain_failure(center, rd->error_code(error), rd->error_string(error), action, reterr);
+    char reason[PYR_ERROR_MESSAGE_MAX];
+    copy_without_times(reason, sizeof reason, rd->error_string(error));
+    enum pyr_err err = explain_failure(center, rd->error_code(error), reason, action, reterr);
     rd->error_destroy(error);
     return err;
 }
