@@ -65,6 +65,12 @@ def first_copies(records):
     return kept
 
 
+def check_memory(forwarder):
+    peak_kib = int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{forwarder.process.pid}/status").read_text())[1])
+    print(f"# peak memory: {peak_kib} KiB")
+    assert peak_kib < 32 * 1024, f"the forwarder has used {peak_kib} KiB"
+
+
 class Link:
     """A relay to the center's Kafka port. It goes down at the next commit if `cut` is "request" or "response"."""
 
@@ -310,9 +316,7 @@ class Forward(ForwardCase):
 
         forwarder = self.forward("limited")
         self.await_no_lag(forwarder, 30000)
-        peak_kib = int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{forwarder.process.pid}/status").read_text())[1])
-        print(f"# peak memory: {peak_kib} KiB")
-        self.assertLess(peak_kib, 32 * 1024)
+        check_memory(forwarder)
 
     def test_configuration(self):
         """forward: options come from a JSON file, and a mistake is reported with its place"""
@@ -499,5 +503,8 @@ class Permissions(unittest.TestCase):
         forwarder.await_no_lag()
         for topic in "open", "closed", "hidden":
             self.assertEqual(run(center, "consume", f"plant7.{topic}").encode().splitlines(), numbered(0, 10))
+        write(site, "open", [os.urandom(1000) for _ in range(60000)])
+        forwarder.await_progress("the backlog is sent", lambda line: line["records"] >= 60030)
+        check_memory(forwarder)
         forwarder.process.terminate()
         forwarder.finish()

@@ -22,7 +22,7 @@
 
 enum {
     WINDOW_BYTES_MIN = 16 * KIB,
-    WINDOW_BYTES_MAX = 4 * MIB,
+    WINDOW_BYTES_MAX = 2 * MIB,
     WINDOW_RECORD_BYTES = 512, /* The memory of a record in librdkafka, beyond its content. */
     WINDOW_RECORDS_MAX = (WINDOW_BYTES_MAX / WINDOW_RECORD_BYTES) + 1,
 };
