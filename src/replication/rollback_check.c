@@ -11,7 +11,7 @@
  *
  * Its vote could elect a leader that lacks acknowledged records. So a starting replica neither
  * votes nor acknowledges until enough peers have responded, and never again if it has lost data.
- * The operator must then replace the disk (docs/guides/operations.md).
+ * The operator must then replace the disk (docs/guides/recovery.md).
  *
  * The check compares the pair (promised epoch, durable matched offset). On a healthy disk this pair
  * never decreases: within an epoch the matched log only grows, and truncation happens only under a

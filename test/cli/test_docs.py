@@ -8,7 +8,7 @@ is alone on its line.
 `pyralog dev` keeps running until the end of the page. It uses free ports, which are mapped to the ports shown on
 the page.
 
-For docs/guides/operations.md, every command mentioned is run once, in page order.
+For the guides in OPERATIONS, every command mentioned is run once, in page order.
 """
 import contextlib
 import os
@@ -23,6 +23,7 @@ import harness
 NAMED = re.compile(r"`(pyralog [^`]+)`|^    (pyralog [^#\n]+)|until (pyralog [^;]+);", re.M)
 JSON = re.compile(r"^```json\n(.*?)^```$", re.S | re.M)
 BLOCK = re.compile(r"^```console\n(.*?)^```$", re.S | re.M)
+OPERATIONS = ("operations.md", "resources.md", "recovery.md")
 SECONDS_MAX = 120
 FIRST_PORT = 9192  # The port shown in the documentation.
 KAFKA_PORT = 9092  # Likewise, for Kafka clients.
@@ -150,8 +151,8 @@ class Docs(unittest.TestCase):
         self.follow("docs/guides/sql.md")
 
     def test_operations(self):
-        """docs: every command in the operations guide succeeds, and its configuration is valid"""
-        text = (harness.ROOT / "docs" / "guides" / "operations.md").read_text()
+        """docs: every command in the guides for operators succeeds, and their configuration is valid"""
+        text = "".join((harness.ROOT / "docs" / "guides" / name).read_text() for name in OPERATIONS)
         named = ["".join(found).strip().replace("TOPIC", "orders").replace("FILE", "node.json") for found in NAMED.findall(text)]
         named = [command for command in dict.fromkeys(named) if not re.search("dev|DIR", command)]
         self.assertGreater(len(named), 12)

@@ -218,7 +218,7 @@ class Diagnostics(unittest.TestCase):
         said = subprocess.run(["bash", "-c", 'for hours in {1..24}; do "$0" topic alter --retention-ms=${hours}h "$1" orders & done; wait',
                                harness.program(), self.server], check=True, capture_output=True, timeout=SECONDS_MAX)
         self.assertEqual(said.stderr, b"")
-        page = (pathlib.Path(__file__).parents[2] / "docs" / "guides" / "operations.md").read_text(encoding="utf-8")
+        page = (pathlib.Path(__file__).parents[2] / "docs" / "reference" / "json-output.md").read_text(encoding="utf-8")
         self.wait_well()
         subprocess.run([harness.program(), "produce", "--header=a=b", self.server, "orders"], input="x\n", text=True,
                        check=True, capture_output=True, timeout=SECONDS_MAX)

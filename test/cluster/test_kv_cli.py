@@ -85,7 +85,7 @@ class Tables(unittest.TestCase):
         described, = self.objects("describe")
         self.assertEqual(described["table"], {"partitioner": "crc32", "memory_bytes": 8 << 20, "indexes": "age:number"})
         self.assertEqual(sorted(row["keys"] for row in described["partitions"]), [0, 1])
-        page = (harness.ROOT / "docs" / "guides" / "operations.md").read_text()
+        page = (harness.ROOT / "docs" / "reference" / "json-output.md").read_text()
         names = re.findall(r'"(\w+)":', json.dumps([described, self.objects("incr", "n"), self.objects("put", "b", "1")]))
         self.assertEqual([name for name in names if f"`{name}`" not in page], [])
         listed = self.ok("kv", "list").split()

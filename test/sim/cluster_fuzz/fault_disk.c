@@ -11,7 +11,7 @@
  * damage waits until all nodes are up, and further faults hit only the damaged node until the
  * cluster has converged and that node can read all of its logs. Clients keep running throughout.
  *
- * A simulated operator follows docs/guides/operations.md: if the damaged node refuses to start or
+ * A simulated operator follows docs/guides/recovery.md: if the damaged node refuses to start or
  * logs that a replica has failed, it gets an empty disk. The cluster must repair everything else.
  */
 #include <string.h>
