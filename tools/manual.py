@@ -98,7 +98,7 @@ def main():
     options = parser.parse_args()
     directory = (build.ROOT / "build/site").resolve()
     try:
-        subprocess.run(["bash", build.ROOT / "tools/setup.sh", "manual"], check=True)
+        subprocess.run(["bash", build.ROOT / "tools/setup.sh", "site"], check=True)
         if not options.programs:
             build.configure("release", with_tests=False)
             build.compile_targets("release", [f"src/cli/{name}" for name in PROGRAMS])

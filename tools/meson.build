@@ -8,6 +8,8 @@ endforeach
 test('regressions', python, args: [files('hunt.py'), '--regressions'], depends: program_sim, protocol: 'tap',
   suite: ['tools', 'sim', 'slow'])
 
+test('manual', python, args: [python_runner, 'manual'], depends: programs, protocol: 'tap', suite: 'manual')
+
 test('tidy', python, args: [files('tidy.py'), '--tap'], protocol: 'tap', suite: 'lint')
 foreach check : ['clang-tidy', 'cppcheck', 'format', 'headers', 'symbols']
   test(check, python, args: [files('lint.py'), check], depends: [programs, pyralog_shared, pyralog_static, sql_extension],

@@ -15,7 +15,8 @@
 #   platforms  test, plus the file systems, cross compilers and emulator of `tools/test.sh --nightly`
 #   guest      test and package, plus the virtual machine of `tools/test.sh --guest`
 #   interop    clients and package, plus the tools that install the other Kafka clients for `tools/test.sh --interop`
-#   manual     run, plus MkDocs, with which `tools/manual.py` builds the documentation as a site
+#   site       run, plus MkDocs, with which `tools/manual.py` builds the documentation as a site
+#   manual     test and site, plus the browser in which `tools/test.sh --nightly` reads that site
 #   peers      test, plus the systems that the benchmarks compare against
 #   optional   only the packages that the other levels can do without
 #
@@ -46,7 +47,7 @@ packages_test=(
 )
 packages_ci=(ccache clang clang-format clang-tidy llvm libclang-rt-dev cppcheck spin chromium prometheus)
 packages_clients=(ca-certificates make patch dpkg-dev python3-venv faketime)
-packages_manual=(mkdocs mkdocs-material python3-pymdownx)
+packages_site=(mkdocs mkdocs-material python3-pymdownx)
 packages_peers=(librocksdb-dev liblmdb-dev etcd-server redis-server mmdebstrap)
 packages_interop=(rapidjson-dev default-jdk-headless maven zstd protobuf-compiler)
 packages_interop+=("${packages_package[@]}" lintian debootstrap systemd python3-yaml mypy runc podman qemu-user-static)
@@ -89,7 +90,7 @@ declare -A provides=(
 )
 
 usage() {
-    printf 'usage: %s [run|package|test|ci|clients|platforms|guest|interop|manual|peers|optional] | --list LEVEL\n' "${0##*/}" >&2
+    printf 'usage: %s [run|package|test|ci|clients|platforms|guest|interop|site|manual|peers|optional] | --list LEVEL\n' "${0##*/}" >&2
     exit 2
 }
 
@@ -98,7 +99,8 @@ level_packages() {
     case "$1" in
     run) printf '%s\n' "${packages_run[@]}" ;;
     package) printf '%s\n' "${packages_run[@]}" "${packages_package[@]}" ;;
-    manual) printf '%s\n' "${packages_run[@]}" "${packages_manual[@]}" ;;
+    site) printf '%s\n' "${packages_run[@]}" "${packages_site[@]}" ;;
+    manual) level_packages test && printf '%s\n' "${packages_site[@]}" chromium ;;
     test) printf '%s\n' "${packages_run[@]}" "${packages_test[@]}" ;;
     peers) printf '%s\n' "${packages_run[@]}" "${packages_test[@]}" "${packages_peers[@]}" ;;
     ci) level_packages test && printf '%s\n' "${packages_ci[@]}" ;;

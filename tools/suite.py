@@ -49,6 +49,7 @@ MODES = {
         "mutants": Part("asan", "sampled", "mutants", "the check that the tests detect each deliberate bug"),
         "tsan": Part("tsan", "sampled", "threads", "the tests with threads under ThreadSanitizer"),
         "fuzzers": Part("fuzz", "full", "fuzzers", "every libFuzzer target"),
+        "manual": Part("release", "full", "manual", "the documentation site, its links and its search"),
         "debian": Part("release", "full", "debian", "run.sh and test.sh in minimal installations of Debian 12 and 13"),
         "filesystems": Part("release", "full", "filesystems", "the default unit and cluster tests on ext4, XFS, Btrfs and tmpfs"),
         "foreign": Part("release", "full", "foreign", "the unit tests on emulated arm64 and s390x"),
@@ -60,7 +61,7 @@ MODES = {
 PACKAGE_LEVELS = {
     "asan build": "ci", "tsan build": "ci", "fuzz build": "ci", "lint": "ci", "tools": "ci", "web": "ci", "model": "ci",
     "clients": "clients", "clocks": "clients", "debian": "platforms", "filesystems": "platforms", "foreign": "platforms",
-    "guest": "guest", "interop": "interop",
+    "guest": "guest", "interop": "interop", "manual": "manual",
 }
 
 
