@@ -18,7 +18,12 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent.parent.parent
 PAGE = ROOT / "docs" / "reference" / "configuration.md"
 SCHEMA = ROOT / "configs" / "schema.json"
-BEGIN, END = "<!-- keys: begin -->\n", "<!-- keys: end -->\n"
+# The page starts with these keys.
+COMMON_KEYS = [
+    "node.node_id", "node.data_dir", "node.cluster_nodes", "network.client_address", "network.advertised_address",
+    "network.kafka_address", "network.kafka_advertised_address", "network.allow_insecure", "limits.memory",
+    "topics.defaults.retention_ms",
+]
 
 # Inputs that both the schema and the parser must reject.
 BAD = [
@@ -115,10 +120,25 @@ def reject_duplicates(pairs):
     return dict(pairs)
 
 
+def common_table(table):
+    """Return the rows of COMMON_KEYS in @table, without their scopes and allowed values."""
+    lines = ["| key | default | description |", "|---|---|---|"]
+    for key in COMMON_KEYS:
+        row = re.search(rf"^\| `{re.escape(key)}` \| .*", table, re.M)
+        if not row:
+            raise ValueError(f"the key {key} does not exist; replace it in COMMON_KEYS")
+        _name, _scope, default, _allowed, description = row[0].split(" | ", 4)
+        lines.append(f"| `{key}` | {default} | {description}")
+    return "\n".join(lines) + "\n"
+
+
 def page_with(table):
     text = PAGE.read_text()
-    head, rest = text.split(BEGIN)
-    return head + BEGIN + table + END + rest.split(END)[1]
+    for name, content in (("common keys", common_table(table)), ("keys", table)):
+        begin, end = f"<!-- {name}: begin -->\n", f"<!-- {name}: end -->\n"
+        head, rest = text.split(begin)
+        text = head + begin + content + end + rest.split(end)[1]
+    return text
 
 
 def parser_accepts(program, value, directory):
