@@ -33,6 +33,7 @@ def run_mkdocs(site, directory):
             path = Path(scratch, "docs", name)
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_bytes(content)
+        Path(scratch, "theme").symlink_to(pages.DOCS / "site/theme")
         config = Path(scratch, "mkdocs.yml")
         config.write_text(f"{(pages.DOCS / 'site/mkdocs.yml').read_text()}nav: {json.dumps(site.navigation())}\n")
         subprocess.run(["mkdocs", "build", "--quiet", "--config-file", config, "--site-dir", directory], check=True)

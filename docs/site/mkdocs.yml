@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
-# The settings of the site. tools/manual.py adds the directories and the navigation, which it reads from docs/README.md.
+# The settings of the site. tools/manual.py adds the navigation, which it reads from docs/README.md.
 site_name: Pyralog
 site_description: The manual of Pyralog, a Kafka-compatible log
 use_directory_urls: false # The pages can then be read from a directory, too. Only the search needs a web server.
 
 theme:
   name: material
+  custom_dir: theme
   font: false # Web fonts would come from Google.
   icon:
     logo: material/book-open-variant
@@ -25,7 +26,7 @@ extra_css: [site/style.css]
 
 plugins:
   - search:
-      # Names such as limits.memory and pyr_log_open must stay whole, because a query is split only at spaces and hyphens.
+      # Names such as limits.memory and pyr_log_open stay whole. theme/main.html splits queries in the same way.
       separator: '[\s\-,:;=()\[\]"/*]+'
 
 markdown_extensions:

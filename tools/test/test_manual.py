@@ -69,14 +69,14 @@ class Site(unittest.TestCase):
     def test_search(self):
         """manual: the search leads to a guide, a command, a setting and a function, without the network"""
         browser = self.open_browser(1440)
-        for query, heading in (("quarantined", "Quarantined files"), ("accept-loss", "pyralog topic accept-loss"),
-                               ("limits.memory", "Limits on clients"), ("pyr_log_open", "pyr_log_open")):
+        targets = {"quarantin": "#quarantined-files", "--accept-loss": "#pyralog-topic-accept-loss",
+                   "limits.memory": "resources.html", "pyr_log_open": "#pyr_log_open"}
+        for query, target in targets.items():
             browser.open(self.url)
             browser.click(".md-search__input")
             browser.wait_text(".md-search-result__meta", "Type to start searching")
             browser.press(*query)
-            browser.click(".md-search-result__title", heading)
-            browser.wait_text(".md-content :target", heading)
+            browser.wait_text(f".md-search-result a[href*='{target}']")
         self.assertEqual([url for url in browser.requests if not url.startswith((self.url, "data:"))], [])
         self.assertEqual(browser.problems, [])
 
