@@ -2,11 +2,9 @@
 /*
  * Converts the columns of a cursor's current row to SQL values.
  */
-#include <ctype.h>
-
 #include "base/strbuf.h"
 #include "kv/field.h"
-#include "sql/times.h"
+#include "sql/time_checks.h"
 
 static int bind_value(sqlite3_stmt *statement, struct bytes value)
 {
@@ -73,46 +71,24 @@ static bool convert_number(sqlite3_context *context, struct bytes json)
     return true;
 }
 
-/* Fail the statement, which compares the time in @column with one of @other_type. */
-static int refuse_comparison(struct sql_vtab *vtab, int column, enum sql_time_type other_type)
+/* Fail the statement if it cannot compare @json, which is the current value of @column. */
+static int check_column(struct sql_vtab *vtab, int column, struct bytes json)
 {
-    const char *name = vtab->columns[column].name;
     struct pyr_error error;
 
-    if (other_type == SQL_TIME_TEXT) {
-        (void)err_set(&error, PYR_ERR_INVALID,
-                      "cannot compare %.64s, which is a number in '%.64s', with a time in a text; "
-                      "for milliseconds since 1970, compare it with unixepoch('2027-01-02') * 1000 "
-                      "or unixepoch('now', '-1 hour') * 1000",
-                      name, vtab->name);
-    } else {
-        (void)err_set(&error, PYR_ERR_INVALID,
-                      "cannot compare %.64s, which is a time in a text in '%.64s', with a number; "
-                      "compare it with '2027-01-02' or datetime('now', '-1 hour')",
-                      name, vtab->name);
+    if (sql_check_watches(vtab, column, json, &error) != PYR_OK) {
+        return sql_report(vtab->catalog, &error, &vtab->base.zErrMsg);
     }
-    return sql_report(vtab->catalog, &error, &vtab->base.zErrMsg);
-}
-
-/* Return the enum sql_time_type with which the JSON text @json cannot be compared, or 0. */
-static unsigned incomparable_type(struct bytes json)
-{
-    if (json.count > 0 && (json.data[0] == '-' || isdigit(json.data[0]))) {
-        return SQL_TIME_TEXT;
-    }
-    bool is_time = json.count >= 2 && sql_is_time((struct bytes){json.data + 1, json.count - 2});
-    return is_time ? SQL_TIME_NUMBER : 0;
+    return SQLITE_OK;
 }
 
 /* Convert a field of a valid value. Short numbers and plain strings need no parser. */
 static int convert_field(struct sql_cursor *cursor, sqlite3_context *context, int column)
 {
     struct bytes json = find_field(cursor->value, &cursor->vtab->columns[column]);
-    unsigned compared_with = cursor->vtab->columns[column].compared_with;
-    unsigned refused = compared_with != 0 ? compared_with & incomparable_type(json) : 0;
 
-    if (refused != 0) {
-        return refuse_comparison(cursor->vtab, column, (enum sql_time_type)refused);
+    if (check_column(cursor->vtab, column, json) != SQLITE_OK) {
+        return SQLITE_ERROR;
     }
     if (!json.data || convert_number(context, json)) {
         return SQLITE_OK;
@@ -229,13 +205,15 @@ int sql_cursor_column(sqlite3_vtab_cursor *base, sqlite3_context *context, int c
         }
         memcpy(catalog->hidden_fields[column], hidden_field, SQL_BUILT_IN_NAME_BYTES);
     }
-    if (column == cursor->vtab->source->headers_column) {
+    bool is_headers = column == cursor->vtab->source->headers_column;
+    if ((is_headers || column == key_column + 1) &&
+        check_column(cursor->vtab, column, is_headers ? cursor->headers : bytes) != SQLITE_OK) {
+        return SQLITE_ERROR;
+    }
+    if (is_headers) {
         sqlite3_result_text64(context, (const char *)cursor->headers.data, cursor->headers.count,
                               sql_copy, SQLITE_UTF8);
     } else if (column != key_column && column != key_column + 1) {
-        if (cursor->vtab->columns[column].compared_with & SQL_TIME_TEXT) {
-            return refuse_comparison(cursor->vtab, column, SQL_TIME_TEXT);
-        }
         sqlite3_result_int64(context, cursor->integers[column]);
     } else if (!bytes.data) {
         sqlite3_result_null(context);

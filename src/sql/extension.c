@@ -46,7 +46,6 @@ static enum pyr_err extension_connect(struct extension *extension,
             extension->addresses);
     }
     catalog->sample_rows = SAMPLE_ROWS;
-    catalog->may_have_views = true;
     catalog->level = (enum pyr_level)index;
     if (extension->addresses) {
         return sql_catalog_refresh(catalog, reterr);

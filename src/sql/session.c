@@ -455,7 +455,6 @@ static enum pyr_err run_statement(struct pyr_sql_statement *statement,
     /* Local views and tables have no versions, so a change to them empties the cache. */
     if (!sqlite3_stmt_readonly(statement->query) || sqlite3_column_count(statement->query) == 0) {
         catalog->generation++;
-        catalog->may_have_views = true;
         sql->has_row_value_view |= statement->has_row_value_in;
     }
     catalog->scan_count = 0;
@@ -566,12 +565,10 @@ static enum pyr_err compile_statement(struct pyr_sql *sql,
     struct sql_catalog *catalog = &sql->catalog;
     sqlite3_stmt *second = NULL;
     const char *tail = NULL;
-    char *collated = sql_add_time_collations(text);
+    char *collated = NULL;
 
-    if (!collated) {
-        return sql_no_memory(reterr);
-    }
     catalog->err = PYR_OK;
+    TRY(sql_add_time_collations(catalog, text, &collated, reterr));
     catalog->plan_count = 0;
     enum pyr_err err = sql_prepare(catalog, collated, ret_query, &tail, reterr);
     if (err == PYR_OK &&
@@ -666,6 +663,7 @@ static enum pyr_err open_catalog(struct sql_catalog *catalog, struct pyr_error *
         return sql_no_memory(reterr);
     }
     TRY(sql_catalog_init(catalog, catalog->db, reterr));
+    TRY(sql_replace_binary_collation(catalog, reterr));
     if (catalog->client) {
         TRY(sql_catalog_refresh(catalog, reterr));
     }

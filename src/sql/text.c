@@ -4,7 +4,7 @@
 #include <ctype.h>
 
 #include "base/strbuf.h"
-#include "sql/times.h"
+#include "sql/time_checks.h"
 #include "trace/query_log.h"
 
 enum { TABLE_NAME_BYTES = 256 };
@@ -162,9 +162,6 @@ static int prepare_texts_query(const struct sql_catalog *catalog, sqlite3_stmt *
     static const char schemas[] =
         "SELECT group_concat(printf('SELECT tbl_name, sql FROM \"%w\".sqlite_schema', name), "
         "' UNION ALL ') FROM pragma_database_list";
-    static const char session_schemas[] = /* A session cannot attach or list databases. */
-        "SELECT 'SELECT tbl_name, sql FROM sqlite_schema "
-        "UNION ALL SELECT tbl_name, sql FROM temp.sqlite_schema'";
     static const char texts[] =
         "WITH RECURSIVE defined(name, sql) AS (%s), used(sql) AS (SELECT ?1 UNION "
         "SELECT defined.sql FROM defined, used WHERE instr(lower(used.sql), lower(name))) "
@@ -173,8 +170,7 @@ static int prepare_texts_query(const struct sql_catalog *catalog, sqlite3_stmt *
     sqlite3 *db = catalog->db;
     sqlite3_stmt *list = NULL;
 
-    int status =
-        sqlite3_prepare_v2(db, catalog->options ? session_schemas : schemas, -1, &list, NULL);
+    int status = sqlite3_prepare_v2(db, schemas, -1, &list, NULL);
     status = status == SQLITE_OK ? sqlite3_step(list) : status;
     if (status == SQLITE_ROW) {
         char *text = sqlite3_mprintf(texts, sqlite3_column_text(list, 0));
@@ -189,10 +185,6 @@ static enum pyr_err check_text(struct sql_vtab *vtab, const char *text, struct p
 {
     if (!text) {
         return sql_no_memory(reterr);
-    }
-    TRY(sql_find_time_comparisons(vtab, text, reterr));
-    if (vtab->catalog->options) { /* A session has checked the rest while it compiled the text. */
-        return PYR_OK;
     }
     if (sql_has_row_value_in(text)) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
@@ -225,31 +217,24 @@ static enum pyr_err check_with_views(struct sql_vtab *vtab,
     return err;
 }
 
-static enum pyr_err check_running_statement(struct sql_vtab *vtab,
-                                            sqlite3_stmt *statement,
-                                            struct pyr_error *reterr)
-{
-    char *expanded = sqlite3_expanded_sql(statement); /* A parameter may be a time. */
-    const char *text = expanded ? expanded : sqlite3_sql(statement);
-    enum pyr_err err = vtab->catalog->may_have_views ? check_with_views(vtab, text, reterr)
-                                                     : check_text(vtab, text, reterr);
-
-    sqlite3_free(expanded);
-    return err;
-}
-
 enum pyr_err sql_check_running_statements(struct sql_vtab *vtab, struct pyr_error *reterr)
 {
-    sqlite3 *db = vtab->catalog->db;
+    struct sql_catalog *catalog = vtab->catalog;
+    bool is_session = catalog->options != NULL;
 
-    for (int index = 0; index < vtab->column_count; index++) {
-        vtab->columns[index].compared_with = 0;
+    if (is_session && catalog->cursor_count > 0) { /* A session runs one statement at a time. */
+        return PYR_OK;
     }
-    for (sqlite3_stmt *statement = sqlite3_next_stmt(db, NULL); statement;
-         statement = sqlite3_next_stmt(db, statement)) {
-        if (sqlite3_stmt_busy(statement)) {
-            TRY(check_running_statement(vtab, statement, reterr));
+    sql_clear_comparisons(catalog);
+    for (sqlite3_stmt *statement = sqlite3_next_stmt(catalog->db, NULL); statement;
+         statement = sqlite3_next_stmt(catalog->db, statement)) {
+        if (!sqlite3_stmt_busy(statement)) {
+            continue;
         }
+        if (!is_session) { /* A session has checked the text while it compiled it. */
+            TRY(check_with_views(vtab, sqlite3_sql(statement), reterr));
+        }
+        TRY(sql_inspect_bytecode(catalog, statement, reterr));
     }
     return PYR_OK;
 }

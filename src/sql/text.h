@@ -25,8 +25,8 @@ MUST_CHECK enum pyr_err sql_check_table_names(sqlite3 *db,
                                               const char *text,
                                               struct pyr_error *reterr);
 
-/** Find the columns of @vtab that the running statements compare with times (times.h), also in a
- * view or a trigger. The extension sees a statement only once it runs, so there this also returns
- * an error for the constructs above. */
+/** Check the comparisons of the running statements (time_checks.h), before they read @vtab. The
+ * extension sees a statement only once it runs, so there this also returns an error for the
+ * constructs above, also in a view or a trigger. */
 MUST_CHECK enum pyr_err sql_check_running_statements(struct sql_vtab *vtab,
                                                      struct pyr_error *reterr);

@@ -1,12 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Finds the comparisons with a time in the text of a statement. It does not parse expressions, but
- * looks at the name, literal or function call on each side of an operator.
+ * Adds the collation for times in the two places where SQLite compares bytes without calling its
+ * default collation: a comparison of two expressions, such as `max(at) > ?`, and the first key of a
+ * sorter. It does not matter what the expressions compute. If this file misses a place that has
+ * times, time_checks.h refuses the statement.
  */
+#include <ctype.h>
+
+#include "sql/prepare.h"
 #include "sql/times.h"
 #include "trace/query_log.h"
 
-enum { ALIASES_MAX = 64 };
+enum { SORT_KEYS_MAX = 32 };
 
 /* The comments tell it from a collation that the user wrote. */
 static const char added_collation[] = " /**/COLLATE/**/" SQL_TIME_COLLATION " ";
@@ -15,7 +20,7 @@ struct token {
     const char *start;
     const char *end;
     int partner;          /* The matching parenthesis, or else the token's own position. */
-    bool needs_collation; /* It ends the left side of a comparison with a time. */
+    bool needs_collation; /* The collation is added after it. */
 };
 
 /* The tokens of a statement, between two empty ones. */
@@ -28,12 +33,6 @@ struct tokens {
 struct operand {
     int first;
     int last;
-};
-
-/* The operands of an operator. Only BETWEEN has two on its right. */
-struct comparison {
-    struct operand left;
-    struct operand right[2];
 };
 
 /* -- Tokens -- */
@@ -115,95 +114,33 @@ static struct bytes unquote(const struct token *token, const char *quotes)
     return (struct bytes){(const uint8_t *)token->start + skipped, bytes - (2 * skipped)};
 }
 
-/* -- Comparisons -- */
+/* -- Operands -- */
+
+/* The tokens that end an operand on either side. */
+static const char operand_limits[] =
+    ", ; AND OR WHERE ON HAVING SELECT DISTINCT BY WHEN THEN ELSE FROM AS SET GROUP ORDER LIMIT "
+    "UNION EXCEPT INTERSECT JOIN LEFT CROSS INNER";
 
 static struct operand operand_from(const struct tokens *tokens, int first)
 {
-    first = MIN(first, tokens->count - 1);
-    int last = first;
+    int next = first;
 
-    while (is_one_of(tokens, last + 1, ".")) {
-        last += 2;
+    while (next < tokens->count - 1 && !is_one_of(tokens, next, operand_limits) &&
+           !is_one_of(tokens, next, ")")) {
+        next = tokens->all[next].partner + 1;
     }
-    if (is_one_of(tokens, last + 1, "(")) {
-        last++;
-    }
-    return (struct operand){first, MAX(last, tokens->all[last].partner)};
+    return (struct operand){first, next - 1};
 }
 
 static struct operand operand_until(const struct tokens *tokens, int last)
 {
-    int first = MIN(last, tokens->all[last].partner);
+    int previous = last;
 
-    if (first < last) { /* The name of the function, if this is a call. */
-        first--;
+    while (previous > 0 && !is_one_of(tokens, previous, operand_limits) &&
+           !is_one_of(tokens, previous, "( NOT")) {
+        previous = tokens->all[previous].partner - 1;
     }
-    while (is_one_of(tokens, first - 1, ".")) {
-        first -= 2;
-    }
-    return (struct operand){first, last};
-}
-
-/* Return the position after the AND that belongs to the BETWEEN at @index. */
-static int find_upper_bound(const struct tokens *tokens, int index)
-{
-    do {
-        index = MAX(index, tokens->all[index].partner) + 1;
-    } while (index < tokens->count - 1 && !is_one_of(tokens, index, "AND BETWEEN )"));
-    return index + 1;
-}
-
-/* Return whether the token at @index is the operator of a comparison. */
-static bool read_comparison(const struct tokens *tokens, int index, struct comparison *ret_found)
-{
-    if (!is_one_of(tokens, index, "< <= > >= = == != <> BETWEEN IN")) {
-        return false;
-    }
-    bool is_list = is_one_of(tokens, index, "IN"); /* Its first value stands for all. */
-    const struct operand right = operand_from(tokens, index + (is_list ? 2 : 1));
-    int left_last = index - (is_one_of(tokens, index - 1, "NOT") ? 2 : 1);
-
-    *ret_found = (struct comparison){operand_until(tokens, left_last), {right, right}};
-    if (is_one_of(tokens, index, "BETWEEN")) {
-        ret_found->right[1] = operand_from(tokens, find_upper_bound(tokens, index));
-    }
-    return true;
-}
-
-/* Return the enum sql_time_type of @operand, or 0 if it is not known to be a time. */
-static unsigned time_type_of(const struct tokens *tokens, struct operand operand)
-{
-    const struct token *first = &tokens->all[operand.first];
-
-    if (operand.first == operand.last) {
-        bool is_time = is_one_of(tokens, operand.first, "CURRENT_TIMESTAMP CURRENT_DATE") ||
-                       (first->start[0] == '\'' && sql_is_time(unquote(first, "'")));
-        return is_time ? SQL_TIME_TEXT : 0;
-    }
-    if (!is_one_of(tokens, operand.first + 1, "(")) {
-        return 0;
-    }
-    bool formats_date = is_one_of(tokens, operand.first, "strftime") &&
-                        strncmp(first[2].start, "'%Y-%m", strlen("'%Y-%m")) == 0;
-    if (formats_date || is_one_of(tokens, operand.first, "date datetime")) {
-        return SQL_TIME_TEXT;
-    }
-    return is_one_of(tokens, operand.first, "unixepoch julianday") ? SQL_TIME_NUMBER : 0;
-}
-
-/* Return the name of the column whose values @operand has, as in t.at or max(at), or else a text
- * that is no name. */
-static struct bytes column_name_of(const struct tokens *tokens, struct operand operand)
-{
-    bool is_part = is_one_of(tokens, operand.first - 1, "|") ||
-                   is_one_of(tokens, operand.last + 1, "| -> ->>");
-    int last = operand.last;
-
-    if (is_one_of(tokens, operand.first, "min max") &&
-        operand_from(tokens, operand.first + 2).last == last - 1) {
-        last--;
-    }
-    return is_part ? bytes_of_text("") : unquote(&tokens->all[last], "\"`[");
+    return (struct operand){previous + 1, last};
 }
 
 static bool is_same_name(struct bytes left, struct bytes right)
@@ -213,22 +150,87 @@ static bool is_same_name(struct bytes left, struct bytes right)
                0;
 }
 
+/* Return whether the name at @index is also given to an expression, as in `max(at) AS last`. */
+static bool is_expression_alias(const struct tokens *tokens, int index)
+{
+    const struct bytes name = unquote(&tokens->all[index], "\"`[");
+
+    for (int other = 2; other < index; other++) {
+        if (!is_same_name(name, unquote(&tokens->all[other], "\"`["))) {
+            continue;
+        }
+        int last = other - (is_one_of(tokens, other - 1, "AS") ? 2 : 1);
+        if (is_one_of(tokens, last, ") END") || tokens->all[last].start[0] == '\'') {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Return whether @operand is a column, which has a collation, or a number or NULL, which need
+ * none. */
+static bool is_column_or_number(const struct tokens *tokens, struct operand operand)
+{
+    if (operand.first != operand.last) {
+        return operand.last == operand.first + 2 && is_one_of(tokens, operand.first + 1, ".");
+    }
+    unsigned char start = (unsigned char)tokens->all[operand.first].start[0];
+    bool is_value = strchr("'?:@$", start) ||
+                    is_one_of(tokens, operand.first, "CURRENT_TIMESTAMP CURRENT_DATE");
+    return isdigit(start) || (!is_value && !is_expression_alias(tokens, operand.first));
+}
+
+static bool has_own_collation(const struct tokens *tokens, int first, int last)
+{
+    for (int index = first; index <= last; index++) {
+        if (is_one_of(tokens, index, "COLLATE")) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Return whether @operand may be a row value, such as (a, b), which cannot have a collation. */
+static bool may_be_row_value(const struct tokens *tokens, struct operand operand)
+{
+    while (operand.first < operand.last && tokens->all[operand.first].partner == operand.last) {
+        operand = (struct operand){operand.first + 1, operand.last - 1};
+        for (int at = operand.first; at <= operand.last; at = tokens->all[at].partner + 1) {
+            if (is_one_of(tokens, at, ", *")) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
 /* -- Adding the collation -- */
 
-static bool needs_collation(const struct tokens *tokens, const struct comparison *comparison)
+/* If the token at @index compares two expressions, mark the end of the left one. */
+static void mark_comparison(struct tokens *tokens, int index)
 {
-    const struct operand left = comparison->left;
-    const struct bytes key = bytes_of_text("key");
-    unsigned types = time_type_of(tokens, left) | time_type_of(tokens, comparison->right[0]) |
-                     time_type_of(tokens, comparison->right[1]);
-    bool has_key = is_same_name(column_name_of(tokens, left), key) ||
-                   is_same_name(column_name_of(tokens, comparison->right[0]), key);
-    bool may_assign = left.first == left.last && is_one_of(tokens, left.first - 1, "SET ,") &&
-                      is_one_of(tokens, left.last + 1, "=");
-    bool has_own = is_one_of(tokens, left.last - 1, "COLLATE") ||
-                   is_one_of(tokens, comparison->right[0].last + 1, "COLLATE");
+    bool is_window_frame =
+        is_one_of(tokens, index, "BETWEEN") && is_one_of(tokens, index - 1, "ROWS RANGE GROUPS");
 
-    return (types & SQL_TIME_TEXT) && !has_key && !may_assign && !has_own;
+    if (!is_one_of(tokens, index, "< <= > >= = == != <> IS BETWEEN IN") || is_window_frame) {
+        return;
+    }
+    const struct operand left =
+        operand_until(tokens, index - (is_one_of(tokens, index - 1, "NOT") ? 2 : 1));
+    const struct operand right =
+        operand_from(tokens, index + (is_one_of(tokens, index + 1, "NOT") ? 2 : 1));
+    /* BETWEEN has a second operand on its right, and IN may have a table. */
+    bool right_decides = !is_one_of(tokens, index, "BETWEEN IN");
+    bool assigns = is_one_of(tokens, left.first - 1, "SET ,") && left.first == left.last &&
+                   is_one_of(tokens, index, "=");
+
+    if (left.first > left.last || assigns || is_one_of(tokens, 1, "PRAGMA") ||
+        is_column_or_number(tokens, left) ||
+        (right_decides && is_column_or_number(tokens, right))) {
+        return;
+    }
+    tokens->all[left.last].needs_collation =
+        !has_own_collation(tokens, left.first, right.last) && !may_be_row_value(tokens, left);
 }
 
 static char *finish_copy(sqlite3_str *copy, const char *rest)
@@ -238,29 +240,129 @@ static char *finish_copy(sqlite3_str *copy, const char *rest)
     return sqlite3_str_finish(copy);
 }
 
-char *sql_add_time_collations(const char *text)
+/* Return the @text of @tokens with the collations, or NULL if memory runs out. */
+static char *copy_with_collations(const struct tokens *tokens, const char *text)
+{
+    sqlite3_str *copy = sqlite3_str_new(NULL);
+
+    for (int index = 1; index < tokens->count; index++) {
+        if (tokens->all[index].needs_collation && tokens->all[index].end > text) {
+            sqlite3_str_append(copy, text, (int)(tokens->all[index].end - text));
+            sqlite3_str_appendall(copy, added_collation);
+            text = tokens->all[index].end;
+        }
+    }
+    return finish_copy(copy, text);
+}
+
+/* Find the last token of the first key of each ORDER BY, GROUP BY and PARTITION BY, unless the key
+ * has a collation. Return their number. */
+static int find_sort_keys(const struct tokens *tokens, int ends[SORT_KEYS_MAX])
+{
+    static const char limits[] =
+        ", ; ) ASC DESC NULLS LIMIT HAVING ORDER WINDOW ROWS RANGE GROUPS UNION EXCEPT INTERSECT";
+    int count = 0;
+
+    for (int first = 3; first < tokens->count - 1 && count < SORT_KEYS_MAX; first++) {
+        if (!is_one_of(tokens, first - 1, "BY") ||
+            !is_one_of(tokens, first - 2, "ORDER GROUP PARTITION")) {
+            continue;
+        }
+        int last = MAX(first, tokens->all[first].partner);
+        while (last < tokens->count - 2 &&
+               (!is_one_of(tokens, last + 1, limits) || is_one_of(tokens, last, "."))) {
+            last = MAX(last + 1, tokens->all[last + 1].partner);
+        }
+        if (!has_own_collation(tokens, first, last)) {
+            ends[count++] = last;
+        }
+    }
+    return count;
+}
+
+/* Count the sorters whose first key has the default collation, in the statement's program. */
+static enum pyr_err count_byte_sorters(struct sql_catalog *catalog,
+                                       const struct tokens *tokens,
+                                       int *ret_count,
+                                       struct pyr_error *reterr)
+{
+    int first = is_one_of(tokens, 1, "EXPLAIN") && is_one_of(tokens, 2, "QUERY") ? 4 : 1;
+    char *collated = copy_with_collations(tokens, tokens->all[first].start);
+    char *text = collated ? sqlite3_mprintf("EXPLAIN %s", collated) : NULL;
+    sqlite3_stmt *listing = NULL;
+    int count = 0;
+
+    catalog->is_listing = true;
+    enum pyr_err err =
+        text ? sql_prepare(catalog, text, &listing, NULL, reterr) : sql_no_memory(reterr);
+    catalog->is_listing = false;
+    while (err == PYR_OK && sqlite3_step(listing) == SQLITE_ROW) {
+        const char *opcode = (const char *)sqlite3_column_text(listing, 1);
+        const char *keys = (const char *)sqlite3_column_text(listing, 5); /* Such as k(2,-B,B). */
+        if (opcode && keys && strcmp(opcode, "SorterOpen") == 0) {
+            keys += strspn(keys, "k(0123456789,-");
+            count += strncmp(keys, "B,", 2) == 0 || strcmp(keys, "B)") == 0;
+        }
+    }
+    (void)sqlite3_finalize(listing);
+    sqlite3_free(text);
+    sqlite3_free(collated);
+    TRY(err);
+    *ret_count = count;
+    return PYR_OK;
+}
+
+/* A key may be a position or an alias, so only SQLite knows whether it has a collation already.
+ * Mark all keys, and then unmark each one whose sorter does without. */
+static enum pyr_err mark_sort_keys(struct sql_catalog *catalog,
+                                   struct tokens *tokens,
+                                   struct pyr_error *reterr)
+{
+    int ends[SORT_KEYS_MAX];
+    int count = find_sort_keys(tokens, ends);
+    int fewest = 0;
+
+    if (count > 0) {
+        TRY(count_byte_sorters(catalog, tokens, &fewest, reterr));
+    }
+    if (fewest == 0) {
+        return PYR_OK;
+    }
+    for (int index = 0; index < count; index++) {
+        tokens->all[ends[index]].needs_collation = true;
+    }
+    TRY(count_byte_sorters(catalog, tokens, &fewest, reterr));
+    for (int index = 0; index < count; index++) {
+        int sorters = 0;
+        tokens->all[ends[index]].needs_collation = false;
+        TRY(count_byte_sorters(catalog, tokens, &sorters, reterr));
+        tokens->all[ends[index]].needs_collation = sorters > fewest;
+    }
+    return PYR_OK;
+}
+
+enum pyr_err sql_add_time_collations(struct sql_catalog *catalog,
+                                     const char *text,
+                                     char **ret_text,
+                                     struct pyr_error *reterr)
 {
     struct tokens tokens;
-    struct comparison comparison;
 
     if (!split_tokens(text, &tokens)) {
-        return NULL;
+        return sql_no_memory(reterr);
     }
     for (int index = 2; index < tokens.count; index++) {
-        if (read_comparison(&tokens, index, &comparison) && needs_collation(&tokens, &comparison)) {
-            tokens.all[comparison.left.last].needs_collation = true;
-        }
+        mark_comparison(&tokens, index);
     }
-    sqlite3_str *copy = sqlite3_str_new(NULL);
-    for (int index = 1; index < tokens.count; index++) {
-        if (tokens.all[index].needs_collation) {
-            sqlite3_str_append(copy, text, (int)(tokens.all[index].end - text));
-            sqlite3_str_appendall(copy, added_collation);
-            text = tokens.all[index].end;
-        }
-    }
+    enum pyr_err err = mark_sort_keys(catalog, &tokens, reterr);
+    char *copy = err == PYR_OK ? copy_with_collations(&tokens, text) : NULL;
     sqlite3_free(tokens.all);
-    return finish_copy(copy, text);
+    TRY(err);
+    if (!copy) {
+        return sql_no_memory(reterr);
+    }
+    *ret_text = copy;
+    return PYR_OK;
 }
 
 char *sql_remove_time_collations(const char *text)
@@ -272,85 +374,4 @@ char *sql_remove_time_collations(const char *text)
         text = found + strlen(added_collation);
     }
     return finish_copy(copy, text);
-}
-
-/* -- Finding the columns -- */
-
-/* The names under which a statement knows the columns of a virtual table. */
-struct column_names {
-    struct sql_vtab *vtab;
-    int alias_count;
-    struct bytes aliases[ALIASES_MAX];
-    struct sql_column *aliased[ALIASES_MAX];
-};
-
-static struct sql_column *find_named_column(const struct column_names *names, struct bytes name)
-{
-    for (int index = 0; index < names->vtab->column_count; index++) {
-        if (is_same_name(name, bytes_of_text(names->vtab->columns[index].name))) {
-            return &names->vtab->columns[index];
-        }
-    }
-    for (int index = 0; index < names->alias_count; index++) {
-        if (is_same_name(name, names->aliases[index])) {
-            return names->aliased[index];
-        }
-    }
-    return NULL;
-}
-
-/* Remember the name after the AS at @index, if it stands for a column. */
-static void add_alias(struct column_names *names, const struct tokens *tokens, int index)
-{
-    const struct operand operand = operand_until(tokens, index - 1);
-
-    if (names->alias_count == ALIASES_MAX || !is_one_of(tokens, operand.first - 1, "SELECT ,")) {
-        return;
-    }
-    struct sql_column *column = find_named_column(names, column_name_of(tokens, operand));
-    if (column) {
-        names->aliases[names->alias_count] = unquote(&tokens->all[index + 1], "\"`[");
-        names->aliased[names->alias_count++] = column;
-    }
-}
-
-static void mark_column(const struct column_names *names,
-                        const struct tokens *tokens,
-                        struct operand operand,
-                        struct operand other)
-{
-    unsigned type = time_type_of(tokens, other);
-    struct sql_column *column =
-        type != 0 ? find_named_column(names, column_name_of(tokens, operand)) : NULL;
-
-    if (column) {
-        column->compared_with |= type;
-    }
-}
-
-enum pyr_err sql_find_time_comparisons(struct sql_vtab *vtab,
-                                       const char *text,
-                                       struct pyr_error *reterr)
-{
-    struct column_names names = {.vtab = vtab};
-    struct comparison comparison;
-    struct tokens tokens;
-    char *original = sql_remove_time_collations(text);
-
-    if (!original || !split_tokens(original, &tokens)) {
-        sqlite3_free(original);
-        return sql_no_memory(reterr);
-    }
-    for (int index = 2; index < tokens.count; index++) {
-        if (is_one_of(&tokens, index, "AS")) {
-            add_alias(&names, &tokens, index);
-        } else if (read_comparison(&tokens, index, &comparison)) {
-            mark_column(&names, &tokens, comparison.left, comparison.right[0]);
-            mark_column(&names, &tokens, comparison.left, comparison.right[1]);
-            mark_column(&names, &tokens, comparison.right[0], comparison.left);
-        }
-    }
-    sqlite3_free(tokens.all);
-    sqlite3_free(original);
-    return PYR_OK;
 }

@@ -34,11 +34,11 @@ struct bytes sql_time_key(struct bytes text, char buffer[SQL_TIME_KEY_BYTES])
     return bytes_of_text(buffer);
 }
 
-int sql_time_collate(void *ctx,
-                     int left_bytes,
-                     const void *left,
-                     int right_bytes,
-                     const void *right)
+static int collate_times(void *ctx,
+                         int left_bytes,
+                         const void *left,
+                         int right_bytes,
+                         const void *right)
 {
     struct bytes texts[] = {{left, (size_t)left_bytes}, {right, (size_t)right_bytes}};
     struct instant instants[2];
@@ -58,6 +58,40 @@ int sql_time_collate(void *ctx,
         texts[1] = sql_time_key(texts[1], buffers[1]);
     }
     return kv_compare(texts[0], texts[1]);
+}
+
+static int collate_bytes(void *ctx,
+                         int left_bytes,
+                         const void *left,
+                         int right_bytes,
+                         const void *right)
+{
+    (void)ctx;
+    return kv_compare((struct bytes){left, (size_t)left_bytes},
+                      (struct bytes){right, (size_t)right_bytes});
+}
+
+enum pyr_err sql_define_collations(sqlite3 *db, struct pyr_error *reterr)
+{
+    if (sqlite3_create_collation(db, SQL_TIME_COLLATION, SQLITE_UTF8, NULL, collate_times) !=
+            SQLITE_OK ||
+        sqlite3_create_collation(db, SQL_BYTES_COLLATION, SQLITE_UTF8, NULL, collate_bytes) !=
+            SQLITE_OK) {
+        return err_set(reterr, PYR_ERR_INVALID, "cannot define Pyralog's collations: %s",
+                       sqlite3_errmsg(db));
+    }
+    return PYR_OK;
+}
+
+enum pyr_err sql_replace_binary_collation(struct sql_catalog *catalog, struct pyr_error *reterr)
+{
+    if (sqlite3_create_collation(catalog->db, "BINARY", SQLITE_UTF8, NULL, collate_times) !=
+        SQLITE_OK) {
+        return err_set(reterr, PYR_ERR_INVALID, "cannot replace the collation BINARY: %s",
+                       sqlite3_errmsg(catalog->db));
+    }
+    catalog->is_binary_replaced = true;
+    return PYR_OK;
 }
 
 /* A time's own date differs by at most a day from its date in UTC. A bound that only starts like a

@@ -11,6 +11,7 @@
 #include "kv/field.h"
 #include "sql/advisor.h"
 #include "sql/text.h"
+#include "sql/time_checks.h"
 #include "sql/times.h"
 #include "wire/topic_row.h"
 
@@ -450,6 +451,16 @@ static const char *column_type(const struct sql_vtab *vtab, int index)
     return index == source->key_column ? "TEXT" : "INTEGER";
 }
 
+/* Keys keep the order in which the nodes scan them. */
+static const char *column_collation(const struct sql_vtab *vtab, int index)
+{
+    if (!vtab->catalog->is_binary_replaced && !vtab->columns[index].is_field) {
+        return "";
+    }
+    return index == vtab->source->key_column ? " COLLATE " SQL_BYTES_COLLATION
+                                             : " COLLATE " SQL_TIME_COLLATION;
+}
+
 static enum pyr_err declare_columns(struct sql_vtab *vtab, struct pyr_error *reterr)
 {
     sqlite3 *db = vtab->catalog->db;
@@ -463,8 +474,7 @@ static enum pyr_err declare_columns(struct sql_vtab *vtab, struct pyr_error *ret
                          : after_key == 1 ? !vtab->shows_value
                                           : after_key > 1;
         sqlite3_str_appendf(schema, "\"%w\" %s%s%s, ", column->name, column_type(vtab, index),
-                            is_hidden ? " HIDDEN" : "",
-                            column->is_field ? " COLLATE " SQL_TIME_COLLATION : "");
+                            is_hidden ? " HIDDEN" : "", column_collation(vtab, index));
     }
     sqlite3_str_appendf(schema, "PRIMARY KEY(%s)) WITHOUT ROWID", vtab->source->primary_key);
     char *text = sqlite3_str_finish(schema);
@@ -480,7 +490,12 @@ static enum pyr_err declare_columns(struct sql_vtab *vtab, struct pyr_error *ret
 static int vtab_disconnect(sqlite3_vtab *base)
 {
     struct sql_vtab *vtab = container_of(base, struct sql_vtab, base);
+    struct sql_vtab **link = &vtab->catalog->vtabs;
 
+    while (*link != vtab) {
+        link = &(*link)->next;
+    }
+    *link = vtab->next;
     vtab->catalog->generation++;
     if (vtab->topic) {
         pyr_kv_close(vtab->kv);
@@ -591,6 +606,8 @@ static int vtab_connect(sqlite3 *db,
     }
     memset(vtab, 0, sizeof *vtab);
     vtab->catalog = registration->catalog;
+    vtab->next = vtab->catalog->vtabs;
+    vtab->catalog->vtabs = vtab;
     vtab->kv = registration->kv;
     vtab->name = sqlite3_mprintf("%.*s", (int)strcspn(words[0], ":"), words[0]);
     enum pyr_err err = PYR_OK;
@@ -643,7 +660,22 @@ bool sql_can_use_constraint(const struct sql_vtab *vtab, sqlite3_index_info *inf
         sqlite3_vtab_rhs_value(info, index, &literal) != SQLITE_OK) {
         return false;
     }
-    return has_collation(info, index, "BINARY") || has_collation(info, index, SQL_TIME_COLLATION);
+    return has_collation(info, index, "BINARY") || has_collation(info, index, SQL_TIME_COLLATION) ||
+           has_collation(info, index, SQL_BYTES_COLLATION);
+}
+
+/* Return whether the constraint @index compares times. SQLite derives a range of bytes from a GLOB,
+ * and names BINARY as its collation. */
+static bool is_time_constraint(const struct sql_vtab *vtab, sqlite3_index_info *info, int index)
+{
+    bool has_glob = false;
+
+    for (int other = 0; other < info->nConstraint; other++) {
+        has_glob |= info->aConstraint[other].op == SQLITE_INDEX_CONSTRAINT_GLOB &&
+                    info->aConstraint[other].iColumn == info->aConstraint[index].iColumn;
+    }
+    return has_collation(info, index, SQL_TIME_COLLATION) ||
+           (vtab->catalog->is_binary_replaced && has_collation(info, index, "BINARY") && !has_glob);
 }
 
 /* Put a usable constraint with the operator @code on @column (-1 for any) into @slot. */
@@ -660,7 +692,7 @@ static bool fill_slot(const struct sql_vtab *vtab,
             (column < 0 ||
              (constraint->iColumn == column && sql_can_use_constraint(vtab, info, index)))) {
             plan->terms[slot] = constraint;
-            plan->compares_times |= column >= 0 && has_collation(info, index, SQL_TIME_COLLATION);
+            plan->compares_times |= column >= 0 && is_time_constraint(vtab, info, index);
             (void)sqlite3_vtab_rhs_value(info, index, &plan->values[slot]);
             return true;
         }
@@ -685,6 +717,9 @@ bool sql_plan_add_column(const struct sql_vtab *vtab,
 static int vtab_best_index(sqlite3_vtab *base, sqlite3_index_info *info)
 {
     struct sql_vtab *vtab = container_of(base, struct sql_vtab, base);
+    if (vtab->catalog->is_listing) {
+        return SQLITE_OK;
+    }
     if (vtab->catalog->probe) { /* Only record that the subquery reads a table or topic. */
         vtab->catalog->plan_count = 1;
         return SQLITE_OK;
@@ -846,6 +881,7 @@ enum pyr_err sql_catalog_init(struct sql_catalog *catalog, sqlite3 *db, struct p
 {
     static const char field[] = "SELECT iif(?2, json_extract(?1, '$'), ?1)";
     static const char valid[] = "SELECT json_valid(?1)";
+    static const char path[] = "SELECT ?1 -> ?2";
 
     catalog->db = db;
     catalog->sample_rows = SAMPLE_ROWS;
@@ -855,16 +891,12 @@ enum pyr_err sql_catalog_init(struct sql_catalog *catalog, sqlite3 *db, struct p
     if (sqlite3_open_v2(":memory:", &catalog->json_db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX,
                         NULL) != SQLITE_OK ||
         sqlite3_prepare_v2(catalog->json_db, field, -1, &catalog->json_field, NULL) != SQLITE_OK ||
-        sqlite3_prepare_v2(catalog->json_db, valid, -1, &catalog->json_valid, NULL) != SQLITE_OK) {
+        sqlite3_prepare_v2(catalog->json_db, valid, -1, &catalog->json_valid, NULL) != SQLITE_OK ||
+        sqlite3_prepare_v2(catalog->json_db, path, -1, &catalog->json_path, NULL) != SQLITE_OK) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED, "cannot use the JSON functions of SQLite: %s",
                        sqlite3_errmsg(catalog->json_db));
     }
-    if (sqlite3_create_collation(db, SQL_TIME_COLLATION, SQLITE_UTF8, NULL, sql_time_collate) !=
-        SQLITE_OK) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "cannot define the collation " SQL_TIME_COLLATION ": %s",
-                       sqlite3_errmsg(db));
-    }
+    TRY(sql_define_collations(db, reterr));
     avoid_bloom_filter_bug(db);
     catalog->has_collation_bug = has_collation_bug(catalog->json_db);
     return PYR_OK;
@@ -876,8 +908,10 @@ void sql_catalog_deinit(struct sql_catalog *catalog)
         next = catalog->notes->next;
         sqlite3_free(catalog->notes);
     }
+    sql_clear_comparisons(catalog);
     decoder_destroy(catalog->decoder);
     (void)sqlite3_finalize(catalog->json_field);
     (void)sqlite3_finalize(catalog->json_valid);
+    (void)sqlite3_finalize(catalog->json_path);
     (void)sqlite3_close(catalog->json_db);
 }

@@ -146,6 +146,7 @@ struct sql_catalog {
     sqlite3 *json_db;                   /* A private connection that parses JSON. */
     sqlite3_stmt *json_field;
     sqlite3_stmt *json_valid;
+    sqlite3_stmt *json_path;
     uint64_t sample_rows; /* The number of rows from which fields are discovered. */
     const char *wanted;   /* An unknown column to search all rows for, or NULL. */
     char *probe; /* The subquery in the probe that is being compiled (prepare.h), or NULL. */
@@ -157,10 +158,14 @@ struct sql_catalog {
     /* SQLite 3.40 turns `a = x OR a = y COLLATE NOCASE` into `a IN (x, y)`, and loses the
      * collation. With this bug, IN is safe only as long as no statement names a collation. */
     bool has_collation_bug;
-    bool lacks_collations; /* Always false in the extension, which plans without the text. */
-    bool may_have_views;   /* Always true in the extension. */
-    uint64_t generation;   /* Incremented when a virtual table is closed or replaced. */
-    int cursor_count;      /* Of all virtual tables. */
+    bool lacks_collations;     /* Always false in the extension, which plans without the text. */
+    bool is_binary_replaced;   /* BINARY compares times (times.h). Never in the extension. */
+    bool is_listing;           /* A statement is being compiled only to list its program. */
+    struct sql_vtab *vtabs;    /* All that are connected. */
+    struct sql_watch *watches; /* Of the running statements (time_checks.h). */
+    struct sql_comparison *comparisons; /* Those that have a watch. */
+    uint64_t generation; /* Incremented when a virtual table is closed or replaced. */
+    int cursor_count;    /* Of all virtual tables. */
     /* The remaining fields describe the current statement. The extension uses only `scans` and
      * `hidden_fields`, to log each note once. */
     /* SQLite offers the parts of `(a, b) IN (SELECT ...)` as plain equalities. If a plan uses one,
@@ -178,15 +183,11 @@ struct sql_catalog {
     struct sql_advisor *advisor; /* NULL between statements. */
 };
 
-/* How a statement writes a time: as '2027-01-02' or datetime(), or as unixepoch(). */
-enum sql_time_type { SQL_TIME_TEXT = 1, SQL_TIME_NUMBER = 2 };
-
 struct sql_column {
     char *name;
-    bool is_field;          /* False for a built-in column. */
-    bool is_hidden;         /* `SELECT *` leaves the field out. */
-    bool is_provisional;    /* Only an index has named the field so far. */
-    unsigned compared_with; /* The bits of enum sql_time_type, in the current statement. */
+    bool is_field;                    /* False for a built-in column. */
+    bool is_hidden;                   /* `SELECT *` leaves the field out. */
+    bool is_provisional;              /* Only an index has named the field so far. */
     const struct pyr_kv_index *index; /* The secondary index on the field, or NULL. */
     char hidden_field
         [SQL_BUILT_IN_NAME_BYTES]; /* A field with this built-in column's name, or "". */
@@ -194,6 +195,7 @@ struct sql_column {
 
 struct sql_vtab {
     sqlite3_vtab base;
+    struct sql_vtab *next; /* In the catalog. */
     struct sql_catalog *catalog;
     const struct sql_source *source;
     char *name;

@@ -72,7 +72,7 @@ endif
 if dep_sqlite.found()
   modules += {
     'schemas': ['Access.test_acls', 'Records.test_avro', 'Records.test_validation', 'Registry.test_deletion', 'Registry.test_versions'],
-    'sql': ['Sql.test_errors', 'Sql.test_formats', 'Sql.test_pushdown'],
+    'sql': ['Sql.test_errors', 'Sql.test_formats', 'Sql.test_pushdown', 'Sql.test_times'],
     'sql_http': [],
   }
 endif

@@ -41,6 +41,44 @@ CREATE TABLE events(partition INTEGER, offset INTEGER, timestamp INTEGER, value,
 CREATE TABLE sales(key TEXT, value, user AS (value ->> 'user'), shop AS (value ->> 'shop'), coupon AS (value ->> 'coupon'),
     [gift.to.zip] AS (value ->> '$.gift.to.zip'));
 """
+WRITTEN_MS = 1799056440000  # 2027-01-04 09:54 UTC.
+# Queries on the topics of fill_times, with their rows or with a part of their error.
+RIGHT_TIMES = [
+    ("SELECT id FROM ev WHERE at > '2027-01-04 09:00:00 UTC'", "3 4"),
+    ("SELECT id FROM ev GROUP BY id ORDER BY max(at) COLLATE pyralog_time DESC", "4 3 2 1"),
+    ("SELECT count(*) FROM ev WHERE date(timestamp / 1000, 'unixepoch') = '2027-01-04'", "4"),
+    ("SELECT count(*) FROM ev WHERE at < datetime(timestamp / 1000, 'unixepoch', '-1 hour')", "2"),
+    ("SELECT count(*) FROM ev WHERE timestamp / 1000 > unixepoch('2027-01-04 10:00', '-1 hour')", "4"),
+    ("SELECT count(*) FROM ev WHERE timestamp > strftime('%s', '2027-01-04') * 1000 - 2592000000", "4"),
+    ("SELECT count(*) FROM ev WHERE timestamp - unixepoch(at) * 1000 > 3600000 AND ms = timestamp", "2"),
+    ("SELECT count(*) FROM ev WHERE timestamp > '1799055000000'", "4"),
+    ("""SELECT count(*) FROM hd WHERE headers ->> '$."__dlq.errors.group"' = 'workers'""", "1"),
+    ("SELECT count(*) FROM hd WHERE CAST(headers ->> 'n' AS INTEGER) = 5 AND headers ->> 'n' = '5'", "1")]
+RIGHT_TIMES_IN_SESSION = [  # The extension refuses these.
+    ("SELECT id FROM ev GROUP BY id HAVING max(at) > '2027-01-04 09:00'", "3 4"),
+    ("SELECT id, max(at) AS m FROM ev GROUP BY id ORDER BY m DESC LIMIT 1", "4,2027-01-04T01:45:00-08:00"),
+    ("SELECT id FROM ev GROUP BY id ORDER BY max(at) DESC", "4 3 2 1"),
+    ("SELECT max(m) FROM (SELECT max(at) m FROM ev GROUP BY id)", "2027-01-04T01:45:00-08:00"),
+    ("SELECT max(value ->> 'at') FROM ev", "2027-01-04T01:45:00-08:00")]
+REFUSED_TIMES = [
+    *((query, "unixepoch('2027-01-02') * 1000") for query in [
+        "SELECT count(*) FROM (SELECT timestamp t FROM av) WHERE t > '2027-01-01'",
+        "SELECT max(timestamp) m FROM av HAVING m > '2027-01-01'",
+        "SELECT id FROM ev WHERE timestamp > (SELECT datetime('now', '-1 hour'))",
+        "SELECT id FROM ev WHERE timestamp > '2027'",
+        "SELECT id FROM ev WHERE timestamp LIKE '2027-01%'",
+        "SELECT id FROM ev WHERE timestamp > '2027-01'",
+        "SELECT id FROM ev WHERE timestamp > '2027/01/01'",
+        "SELECT id FROM ev WHERE timestamp > unixepoch('now', '-1 hour')",
+        "SELECT id FROM ev WHERE timestamp < 1799055000",
+        "SELECT id FROM ev WHERE ms > unixepoch('now')"]),
+    *((f"SELECT at FROM av WHERE at > {number}", "unixepoch(") for number in ["1799055000000", "timestamp", "strftime('%s', 'now')"]),
+    ("SELECT id FROM ev WHERE timestamp / 1000 > strftime('%s', 'now', '-1 hour')", "write unixepoch("),
+    *((f"SELECT id FROM ev WHERE date({number}) = '2027-01-04'", "date(timestamp / 1000, 'unixepoch')")
+      for number in ["timestamp", "timestamp, 'unixepoch'", "timestamp / 1000", "ms"]),
+    ("SELECT count(*) FROM hd WHERE headers ->> '__dlq.errors.group' = 'workers'", """'$."__dlq.errors.group"'"""),
+    ("SELECT count(*) FROM hd WHERE headers ->> 'n' = 5", "CAST(headers"),
+    ("SELECT count(*) FROM hd WHERE headers ->> 'n' > 100", "CAST(headers")]
 
 
 def literal(value):
@@ -297,10 +335,49 @@ class Sql(unittest.TestCase):
                          [{"t": 'é"\\\n', "b": "x'00ff'", "n": "null"}, {"t": None, "b": None, "n": None}])
         self.assertEqual(self.run_script("SELECT sum(t.headers = '{}') n FROM events e CROSS JOIN traced t ON t.offset = e.offset % 2"), "n\n40\n")
         query = "SELECT count(*) FROM traced WHERE timestamp > '2020-01-01';"
-        self.assertIn("cannot compare timestamp", self.cluster.type("sql", query).stderr)
+        self.assertIn("cannot compare a text with a number", self.cluster.type("sql", query).stderr)
         self.need_extension()
         script = f".load {self.extension}\nSELECT pyralog_connect('{self.address}');\n{query}"
-        self.assertIn("cannot compare timestamp", subprocess.run(["sqlite3"], input=script, capture_output=True, text=True, check=False).stderr)
+        self.assertIn("cannot compare a text with a number", subprocess.run(["sqlite3"], input=script, capture_output=True, text=True, check=False).stderr)
+
+    def fill_times(self):
+        """Create the topic ev with times in several zones, and av with Avro's. The records are written at 09:54 UTC."""
+        for topic in ("ev", "av", "hd"):
+            self.ok("topic", "create", "--partitions=1", topic)
+            self.addCleanup(self.ok, "topic", "delete", topic)
+        times = ["2027-01-04T12:00:00+05:00", "2027-01-04T08:00:00Z", "2027-01-04 09:30:00", "2027-01-04T01:45:00-08:00"]
+        values = [json.dumps({"id": number, "at": at, "ms": WRITTEN_MS}).encode() for number, at in enumerate(times, 1)]
+        with self.cluster.connect(1, harness.READY_SECONDS_MAX) as client:
+            for value in values:
+                client.ask("PRODUCE", wire.batch_of([value], timestamp_ms=WRITTEN_MS), log=client.partition("ev", 0)["log"], acks=2,
+                           timeout_ms=30000, token=-1, expected_end=-1)
+        fields = [{"name": "at", "type": {"type": "long", "logicalType": "timestamp-millis"}}]
+        self.ok("schema", "register", "--type=avro", "av-value", "-", lines=json.dumps({"type": "record", "name": "T", "fields": fields}))
+        self.ok("produce", "--value-schema=latest", "av", lines='{"at":"2027-01-04T07:00:00Z"}\n{"at":"2027-01-04T09:30:00Z"}\n')
+        headers = [{"key": "n", "value": "5"}, {"key": "__dlq.errors.group", "value": "workers"}]
+        body = json.dumps({"records": [{"value": "{}", "headers": headers}]}).encode()
+        urllib.request.urlopen(urllib.request.Request(f"http://{self.cluster.nodes[1].http}/api/v1/topics/hd/records", body,
+                                                      {"Content-Type": "application/json"}), timeout=120).close()
+
+    def test_times(self):
+        """sql: a comparison of times is right or refused with advice, however it is written, also in the extension"""
+        self.fill_times()
+        for query, wanted in [("SELECT id FROM ev GROUP BY id HAVING max(at) > ?", "id\n3\n4\n"),
+                              ("SELECT offset FROM av GROUP BY offset HAVING max(at) > ?", "offset\n1\n")]:
+            self.assertEqual(self.ok("sql", "--format=csv", "-p", "2027-01-04 09:00", query), wanted)
+        for query, wanted in [*RIGHT_TIMES, *RIGHT_TIMES_IN_SESSION]:
+            self.assertEqual(self.run_script(query).splitlines()[1:], wanted.split(), query)
+        for query, advice in REFUSED_TIMES:
+            self.assertIn(advice, self.cluster.type("sql", query).stderr, query)
+        self.assertIn("timestamp >= ?", self.run_script("EXPLAIN SELECT id FROM ev WHERE timestamp >= unixepoch('2027-01-04') * 1000"))
+
+        self.need_extension()
+        connect = f".load {self.extension}\nSELECT pyralog_connect('{self.address}');\n"
+        for query, wanted in RIGHT_TIMES:
+            self.assertEqual(self.sqlite3(f"{connect}{query};").splitlines()[3:], wanted.split(), query)
+        for query, advice in [*REFUSED_TIMES, *((query, "add COLLATE pyralog_time") for query, _ in RIGHT_TIMES_IN_SESSION)]:
+            done = subprocess.run(["sqlite3"], input=f"{connect}{query};", capture_output=True, text=True, timeout=120, check=False)
+            self.assertIn(advice, done.stderr, query)
 
     def test_index_spelled_differently(self):
         """sql: an index in another case, or on a name with a dot, does not change results"""

@@ -173,12 +173,15 @@ bool logical_parse_time(struct bytes text, enum layout_logical logical, struct i
     return !scanner.has_failed && scanner.rest.count == 0;
 }
 
-/* Scan Z, +HH, +HHMM, +HH:MM or nothing, and return the seconds that the time is ahead of UTC. */
+/* Scan Z, UTC, +HH, +HHMM, +HH:MM or nothing, and return the offset from UTC in seconds. */
 static int64_t scan_zone(struct scanner *scanner)
 {
     (void)scan_mark(scanner, " ");
     bool is_behind = scan_mark(scanner, "-");
     if (!is_behind && !scan_mark(scanner, "+")) {
+        if (bytes_equal(scanner->rest, bytes_of_text("UTC"))) {
+            scanner->rest.count = 0;
+        }
         (void)scan_mark(scanner, "Zz");
         return 0;
     }

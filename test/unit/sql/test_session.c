@@ -3,7 +3,7 @@
  * Tests SQL on an embedded table: plans, parameters, the result cache and errors.
  *
  * Covers sql/vtab.c, sql/columns.c, sql/join.c, sql/prepare.c, sql/text.c, sql/table.c,
- * sql/times.c and sql/time_comparisons.c.
+ * sql/times.c, sql/time_comparisons.c, sql/time_checks.c and sql/bytecode.c.
  * test/cluster/test_sql.py compares random queries with plain SQLite, and covers sql/topic.c,
  * sql/extension.c and cli/data/sql.c.
  */
@@ -544,18 +544,36 @@ TEST(sql, compares_times_as_times)
         {"SELECT ms FROM users WHERE value ->> 'at' NOT BETWEEN '2027-01-02' AND date('now', '+900 "
          "years')",
          "0|"},
-        {"SELECT ms FROM users WHERE '2027-01-02T00:00:01Z' = datetime(at)", "1|2|"},
+        {"SELECT ms FROM users WHERE ms < 3 AND '2027-01-02T00:00:01Z' = datetime(at)", "1|2|"},
         {"SELECT ms FROM (SELECT ms, max(at) last FROM users GROUP BY ms) WHERE last > '2027-01-02 "
          "11:00'",
          "4|"},
-        {"SELECT ms FROM users WHERE at COLLATE BINARY < '2027-01-02'", "3|"},
+        {"SELECT ms FROM users WHERE at COLLATE pyralog_bytes < '2027-01-02'", "3|"},
         {"SELECT ms FROM users WHERE ms || '027-01-02' = '2027-01-02'", "2|"},
         {"SELECT count(*) FROM users a, users b, users c, users d, users e WHERE e.at = "
-         "datetime(a.at)",
+         "datetime(CAST(a.at AS TEXT))",
          "500|"},
         {"WITH t AS MATERIALIZED (SELECT at FROM users) SELECT count(*) FROM t a, t b WHERE b.at = "
-         "datetime(a.at)",
+         "datetime(CAST(a.at AS TEXT))",
          "4|"},
+        {"SELECT ms FROM (SELECT ms, max(at) m FROM users GROUP BY ms) ORDER BY m", "0|1|2|3|4|"},
+        {"SELECT count(*), value ->> 'at' FROM users WHERE ms IN (0, 3) GROUP BY 2 ORDER BY 2",
+         "1|2027-01-02T00:30:00+01:00|1|2027-01-01T23:30:00-0100|"},
+        {"SELECT rank() OVER (ORDER BY value ->> 'at') FROM users ORDER BY ms", "1|2|3|4|5|"},
+        {"SELECT ms FROM users ORDER BY CASE WHEN ms > 0 THEN at END DESC LIMIT 2", "4|3|"},
+        {"SELECT column1 COLLATE NOCASE c FROM (VALUES ('B'), ('a')) GROUP BY lower(c) ORDER BY 1",
+         "a|B|"},
+        {"SELECT ms FROM users GROUP BY ms ORDER BY max(at) DESC", "4|3|2|1|0|"},
+        {"SELECT max(m) FROM (SELECT max(at) m FROM users WHERE ms < 4 GROUP BY ms)",
+         "2027-01-01T23:30:00-0100|"},
+        {"SELECT min(value ->> 'at') FROM users", "2027-01-02T00:30:00+01:00|"},
+        {"SELECT ms, max(at) m FROM users GROUP BY ms HAVING m < (SELECT '2027-01-02')",
+         "0|2027-01-02T00:30:00+01:00|"},
+        {"SELECT ms FROM users WHERE coalesce(at, '') < '2027-01-' || '02'", "0|"},
+        {"SELECT ms FROM users WHERE value ->> 'at' IN ('2027-01-02 00:30', 'a', 'b')", "3|"},
+        {"SELECT ms FROM users WHERE value ->> 'at' IS '2027-01-02 00:30'", "3|"},
+        {"SELECT ms FROM users WHERE at > '2027-01-02 00:20:00 UTC'", "3|4|"},
+        {"SELECT count(*) FROM users WHERE at >= '2027-01'", "5|"},
         {"CREATE TEMP TABLE noon AS SELECT '2027-01-02 12:00' day", ""},
         {"CREATE TEMP TABLE copy(at COLLATE pyralog_time)", ""},
         {"INSERT INTO copy SELECT at FROM users", ""},
@@ -598,27 +616,104 @@ TEST(sql, an_index_finds_times_in_any_zone)
 
 TEST(sql, refuses_to_compare_a_time_with_a_number)
 {
-    static const char *const queries[] = {
-        "SELECT key FROM users WHERE ms > '2027-01-01'",
-        "SELECT key FROM users u WHERE key = '9' OR datetime('now') <= u.[ms]",
-        "SELECT key FROM users WHERE version BETWEEN 0 AND CURRENT_TIMESTAMP",
-        "SELECT max(ms) AS last FROM users GROUP BY key HAVING last > date('now')",
-        "SELECT key FROM users WHERE at > unixepoch('now') * 1000",
-        "SELECT key FROM recent",
+    static const char *const cases[][2] = {
+        {"SELECT key FROM users WHERE ms > '2027-01-01'", "ms in 'users': cannot compare"},
+        {"SELECT key FROM users u WHERE key = '9' OR datetime('now') <= u.[ms]", "with a number"},
+        {"SELECT key FROM users WHERE version BETWEEN 0 AND CURRENT_TIMESTAMP", "with a number"},
+        {"SELECT max(ms) last FROM users GROUP BY key HAVING last > date('now')", "with a number"},
+        {"SELECT key FROM users WHERE at > unixepoch('now') * 1000", "with a number"},
+        {"SELECT * FROM sorted", "add COLLATE"},
+        {"SELECT key FROM recent", "with a number"},
+        {"SELECT key FROM users WHERE at > ms", "with a number"},
+        {"SELECT key FROM users WHERE value ->> '$.\"at\"' > 5", "with a number"},
+        {"SELECT key FROM users WHERE json_extract(value, '$.at') > 5", "with a number"},
+        {"SELECT key FROM users WHERE ms IN ('2027-01-01', 'a', 'b')", "with a number"},
+        {"SELECT key FROM users WHERE at IN (SELECT ms FROM users)", "with a number"},
+        {"SELECT key FROM users WHERE iif(ms > 1, at, NULL) > 5", "with a number"},
+        {"SELECT key FROM users WHERE coalesce(at, NULL) > 5", "with a number"},
+        {"SELECT 1 FROM (SELECT at t FROM users ORDER BY ms LIMIT 9) WHERE t > 5", "with a number"},
+        {"SELECT 1 FROM (SELECT at t FROM users UNION SELECT NULL) WHERE t > 5", "with a number"},
+        {"SELECT 1 FROM (SELECT at t FROM users UNION ALL SELECT NULL LIMIT 9) WHERE t > 5",
+         "with a number"},
+        {"SELECT 1 FROM (SELECT lag(at) OVER (ORDER BY ms) t FROM users) WHERE t > 5",
+         "with a number"},
+        {"SELECT 1 FROM (SELECT max(at) OVER () t FROM users) WHERE t > 5", "with a number"},
+        {"WITH t AS MATERIALIZED (SELECT * FROM users) SELECT 1 FROM t a JOIN t b ON a.at = b.ms",
+         "with a number"},
+        {"SELECT key FROM users WHERE at > '2027/01/01'", "another format"},
+        {"SELECT key FROM users WHERE at > '20270101'", "another format"},
+        {"SELECT key FROM users WHERE at > 'yesterday'", "not a time"},
+        {"SELECT key FROM users WHERE value -> 'at' > '2027-01-01'", "write ->>"},
+        {"SELECT key FROM users WHERE ms < 3 AND strftime('%H', at) > 8", "CAST(strftime"},
+        {"SELECT max(at) - min(at) FROM users", "cannot calculate"},
+        {"SELECT CAST(at AS DATE) FROM users", "cannot calculate"},
+        {"SELECT key FROM users WHERE at > date('yesterday')", "cannot read this time"},
+        {"SELECT date(at) FROM users", "cannot read this time"},
+        {"SELECT CASE value ->> 'at' WHEN '2027-01-02' THEN 1 END FROM users", "add COLLATE"},
     };
     const struct pyr_sql_value day = {.type = PYR_SQL_TEXT, .data = "2027-01-01", .bytes = 10};
     struct fixture fixture;
     open_events(&fixture, false);
 
-    CHECK(strstr(run_with(&fixture, "SELECT key FROM users WHERE ms > ?", &day),
-                 "cannot compare ms"));
+    CHECK(strstr(run_with(&fixture, "SELECT key FROM users WHERE ms > ?", &day), "with a number"));
+    CHECK_TEXT(run(&fixture, "CREATE VIEW sorted AS SELECT ms FROM users ORDER BY value ->> 'at'"),
+               "");
     CHECK_TEXT(run(&fixture, "CREATE VIEW recent AS SELECT key FROM users WHERE ms > date('now')"),
                "");
-    for (size_t index = 0; index < COUNT_OF(queries); index++) {
-        CHECK(strstr(run(&fixture, queries[index]), "cannot compare"));
+    for (size_t index = 0; index < COUNT_OF(cases); index++) {
+        bool is_refused = strstr(run(&fixture, cases[index][0]), cases[index][1]) != NULL;
+        CHECK_TEXT(is_refused ? "refused" : cases[index][0], "refused");
     }
-    CHECK_TEXT(
-        run(&fixture, "SELECT ms FROM users WHERE date(ms, 'unixepoch') < '2027-01-01' LIMIT 1"),
-        "0|");
+    fixture_close(&fixture);
+}
+
+/* These use the same registers or temporary tables for times and numbers, or look like the refused
+ * comparisons. */
+TEST(sql, accepts_times_next_to_numbers)
+{
+    static const char *const cases[][2] = {
+        {"SELECT ms FROM users WHERE date(ms, 'unixepoch') < '2027-01-01' LIMIT 1", "0|"},
+        {"SELECT ms FROM users WHERE at > '2027-01-02' AND ms > 3 AND length(at) > 5", "4|"},
+        {"SELECT sum(CASE WHEN at > '2027-01-02' THEN ms ELSE 0 END) > 9 FROM users", "1|"},
+        {"SELECT ms FROM users GROUP BY at, ms HAVING count(*) > 0 AND max(ms) > 3", "4|"},
+        {"SELECT count(*) FROM (SELECT DISTINCT at, ms FROM users) WHERE ms > 1", "3|"},
+        {"SELECT ms FROM (SELECT ms, rank() OVER (ORDER BY at) r FROM users) WHERE r = 5", "4|"},
+        {"SELECT ms FROM users WHERE (at, ms) > ('2027-01-02 00:30', 2)", "3|4|"},
+        {"SELECT ms FROM users WHERE (SELECT key, ms) = ('3', 3)", "3|"},
+        {"SELECT count(*) FROM users WHERE at != 'never' AND at IS NOT NULL AND at > ''", "5|"},
+        {"SELECT sum(ms) OVER (ORDER BY at ROWS BETWEEN 1 PRECEDING AND CURRENT ROW) FROM users",
+         "0|1|3|5|7|"},
+        {"SELECT count(*) OVER (ORDER BY ms RANGE BETWEEN 1 PRECEDING AND 1 FOLLOWING) FROM users "
+         "WHERE at LIKE '2027-01%'",
+         "2|3|3|3|2|"},
+        {"SELECT count(*) FROM users WHERE CAST(at AS TEXT) < 'a'", "5|"},
+        {"SELECT count(*) FROM users WHERE at COLLATE pyralog_bytes < 'a'", "5|"},
+        {"SELECT count(*) FROM users WHERE upper('a') = 'a' || '' COLLATE NOCASE", "5|"},
+        {"SELECT count(*) FROM users WHERE strftime('%s') + 0 > 1700000000", "5|"},
+        {"SELECT unixepoch(max(at)) - unixepoch(min(at)) FROM users WHERE ms != 3", "45000|"},
+        {"SELECT ms FROM users WHERE ms < 3 AND strftime('%Y-%m', at) = '2027-01'", "0|1|2|"},
+    };
+    struct fixture fixture;
+    open_events(&fixture, false);
+
+    for (size_t index = 0; index < COUNT_OF(cases); index++) {
+        CHECK_TEXT(run(&fixture, cases[index][0]), cases[index][1]);
+    }
+    fixture_close(&fixture);
+}
+
+TEST(sql, compares_keys_by_their_bytes)
+{
+    struct fixture fixture;
+    open_events(&fixture, true);
+    put(&fixture, "2027-01-02", "{}");
+    put(&fixture, "2027-01-02T00:00Z", "{}");
+
+    CHECK_TEXT(run(&fixture, "SELECT key FROM users WHERE key = '2027-01-02'"), "2027-01-02|");
+    check_plan(&fixture, "ms FROM users WHERE key GLOB '2027-01-02T*'",
+               "key range for key >= ? and key < ?", 1);
+    check_plan(&fixture, "key, ms FROM users ORDER BY 1 LIMIT 3", "full scan, limit", 3);
+    CHECK_TEXT(run(&fixture, "CREATE TEMP TABLE days AS SELECT '2027-01-02 00:00' day"), "");
+    CHECK_TEXT(run(&fixture, "SELECT count(*) FROM days CROSS JOIN users ON day = key"), "2|");
     fixture_close(&fixture);
 }
