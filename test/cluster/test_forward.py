@@ -79,6 +79,7 @@ class Link:
         self.address = "%s:%d" % self.listener.getsockname()
         self.target, self.cut, self.is_up, self.sockets = None, None, True, []
         self.request_bytes_max = None  # Larger requests never arrive.
+        self.bytes_per_second = None
         threading.Thread(target=self.accept, daemon=True).start()
 
     def accept(self):
@@ -99,6 +100,8 @@ class Link:
             while header := near.recv(6, socket.MSG_WAITALL):
                 count, api = struct.unpack(">ih", header)
                 request = header + near.recv(count - 2, socket.MSG_WAITALL)
+                if self.bytes_per_second:
+                    time.sleep(count / self.bytes_per_second)
                 if self.request_bytes_max and count > self.request_bytes_max:
                     continue
                 if api == END_TXN and self.cut:
@@ -387,6 +390,25 @@ class Outages(ForwardCase):
             self.await_no_lag(forwarder, 0)
             self.assertEqual(self.values("doubt"), numbered(0, first + 100))
             self.stop(forwarder)
+
+    def test_waiting_is_cheap(self):
+        """forward: waiting for a slow link takes little CPU time"""
+        def cpu_seconds():
+            fields = Path(f"/proc/{forwarder.process.pid}/stat").read_text().split()
+            return (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
+
+        self.link.bytes_per_second = 500_000
+        self.addCleanup(setattr, self.link, "bytes_per_second", None)
+        for mode, options in MODES.items():
+            run(self.center, "topic", "create", f"cheap-{mode}", "--partitions=8")
+            run(self.site, "topic", "create", f"cheap-{mode}", "--partitions=12")
+            for partition in range(12):
+                write(self.site, f"cheap-{mode}", [os.urandom(1000) for _ in range(1000)], partition)
+            forwarder = self.forward(f"cheap-{mode}", *options)
+            forwarder.await_progress("five seconds of records are sent", lambda line: line["records"] > 2500)
+            print(f"# {mode}: {cpu_seconds()} s of CPU time")
+            self.assertLess(cpu_seconds(), 1.5)
+            forwarder.process.kill()
 
     def test_record_too_slow(self):
         """forward: a record that never crosses the link in time stops its partition, and the records before it arrive"""

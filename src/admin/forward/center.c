@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "admin/forward/center.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "admin/format.h"
 #include "record/schema_id.h"
 
 enum {
-    BATCH_BYTES_DEFAULT = 512 * KIB, /* Kafka's default limit is twice that. */
+    BATCH_BYTES_DEFAULT = 1000000, /* That of librdkafka, just below Kafka's default limit. */
     BATCH_BYTES_MIN = KIB,
     /* A new topic is looked up this often, until all brokers know it. */
     NEW_TOPIC_LOOKUPS = 50,
@@ -18,8 +19,8 @@ enum {
 static const char *const center_defaults[][2] = {
     {"client.id", "pyralog-forward"},
     {"compression.type", "zstd"},
-    {"batch.size", "524288"},
-    {"linger.ms", "5"},
+    {"compression.level", "1"},
+    {"linger.ms", "50"},
     {"reconnect.backoff.max.ms", "10000"},
     {"socket.nagle.disable", "true"},
     {"socket.keepalive.enable", "true"},
@@ -193,11 +194,19 @@ void center_close(struct center *center)
     }
 }
 
+uint32_t center_batch_bytes(const struct center *center)
+{
+    return center->batch_bytes > 0 ? center->batch_bytes : BATCH_BYTES_DEFAULT;
+}
+
 void center_halve_batches(struct center *center)
 {
-    uint32_t bytes = center->batch_bytes > 0 ? center->batch_bytes : BATCH_BYTES_DEFAULT;
+    center->batch_bytes = MAX(center_batch_bytes(center) / 2, BATCH_BYTES_MIN);
+}
 
-    center->batch_bytes = MAX(bytes / 2, BATCH_BYTES_MIN);
+void center_hurry(struct center *center)
+{
+    (void)center->rd.flush(center->producer, 1); /* A timeout of 0 would not wake its threads. */
 }
 
 /* -- Events and errors -- */
@@ -458,8 +467,11 @@ enum pyr_err center_open_topic(struct center *center,
     enum pyr_err err = find_or_create_topic(center, topic, reterr);
     if (err != PYR_OK) {
         center_close_topic(center, topic);
+        return err;
     }
-    return err;
+    topic->in_flight = calloc(topic->partition_count, sizeof *topic->in_flight);
+    ASSERT(topic->in_flight);
+    return PYR_OK;
 }
 
 void center_close_topic(struct center *center, struct center_topic *topic)
@@ -467,6 +479,8 @@ void center_close_topic(struct center *center, struct center_topic *topic)
     if (topic->handle) {
         center->rd.topic_destroy(topic->handle);
         topic->handle = NULL;
+        free(topic->in_flight);
+        topic->in_flight = NULL;
     }
 }
 

@@ -93,6 +93,7 @@ struct center_topic {
     rd_kafka_topic_t *handle; /* NULL until center_open_topic has succeeded with this producer. */
     uint32_t partition_count; /* Before that, the count with which to create the topic. */
     bool is_compacted;        /* Whether to create the topic as a compacted one. */
+    uint32_t *in_flight;      /* For the caller: the unsettled records of each partition. */
 };
 
 /** Look up @topic, and create it if it does not exist. The errors are those of center_check. */
@@ -110,6 +111,12 @@ MUST_CHECK enum pyr_err center_send(struct center *center,
                                     const struct center_record *record,
                                     void *tag,
                                     struct pyr_error *reterr);
+
+/** Return the size up to which records for one partition form one batch. */
+uint32_t center_batch_bytes(const struct center *center);
+
+/** Send the queued records now, instead of waiting for more. This takes a millisecond. */
+void center_hurry(struct center *center);
 
 /** Use smaller batches from the next producer on, because the center has refused one. */
 void center_halve_batches(struct center *center);

@@ -243,15 +243,15 @@ static enum pyr_err advance_round(struct forwarder *forwarder,
 {
     bool is_over = is_round_over(forwarder);
 
+    window_count_requests(&forwarder->window, atomic_load(&forwarder->center.sent_bytes),
+                          forward_now_ns(forwarder));
     if (is_over) {
         turn_end(forwarder);
     } else if (!forwarder->turn.partition) {
         TRY(turn_start(forwarder, reterr));
     }
     if (forwarder->turn.partition) {
-        window_count_requests(&forwarder->window, atomic_load(&forwarder->center.sent_bytes),
-                              forward_now_ns(forwarder));
-        *ret_is_idle = !window_is_open(&forwarder->window, forward_now_ns(forwarder));
+        *ret_is_idle = false;
         return turn_send(forwarder, reterr);
     }
     bool can_end = forwarder->session.in_flight == 0 && !forwarder->session.failure;

@@ -7,8 +7,10 @@
  * recreated topic has no position, and starts at its first record. The forwarder is the group's
  * only member, and has a static instance id, so a second one with the same name fences the first.
  *
- * Turns. The forwarder reads one partition at a time, for about one window of records (window.h).
- * Its memory thus depends neither on the backlog nor on the number of partitions that have one.
+ * Turns. The forwarder reads one partition at a time, for one batch that fits in the window
+ * (window.h). Its memory thus depends neither on the backlog nor on the number of partitions. A
+ * partition's next turn waits for the acknowledgement. librdkafka would not send a second batch
+ * before that either, and would spin while it waits, which on a slow link is all the time.
  *
  * Sessions. A session lasts as long as one producer. After any failure, the forwarder closes that
  * producer, and the next session resends everything after the confirmed positions.
@@ -113,7 +115,8 @@ struct forward_turn {
     struct forward_partition *partition; /* NULL between turns. */
     struct client_reader *reader;
     int64_t end;          /* The offset at which the reader stops. */
-    uint64_t bytes;       /* The size of the records that the turn has sent. */
+    uint64_t batch_bytes; /* An upper bound on the size of the batch so far. */
+    uint64_t used_bytes;  /* What those records take of the window. */
     uint64_t deadline_ns; /* The turn ends if the site has returned no record by then. */
     char origin[64];      /* The start of the header that identifies a record. */
 };

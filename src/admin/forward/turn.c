@@ -17,6 +17,7 @@ enum {
     TURN_FETCH_BYTES = 256 * KIB,
     TURN_STEP_RECORDS = 256, /* After this many, the loop collects deliveries. */
     LARGE_RECORD_BYTES = 2 * WINDOW_BYTES_MIN,
+    ADDED_HEADERS_BYTES = 100, /* An upper bound, without the site's name. */
     TURN_READ_MS = 20,
     TURN_READ_MS_MAX = 30000,
     /* A broker remembers a producer's sequence numbers for far longer than this. */
@@ -71,6 +72,7 @@ void turn_on_delivery(void *ctx, void *tag, rd_kafka_resp_err_t code, int64_t of
     }
     flight->settled_count++;
     forwarder->session.in_flight--;
+    partition->topic->center.in_flight[partition->center_partition]--;
     if (code) {
         note_failed_delivery(forwarder, delivery, code);
     } else {
@@ -94,18 +96,6 @@ void turn_on_delivery(void *ctx, void *tag, rd_kafka_resp_err_t code, int64_t of
 
 /* -- Choosing a partition -- */
 
-/* A broker that does not know a producer accepts any sequence number from it. If it refused the
- * first batch, it would accept the second. So the first record goes alone (SAF-2). */
-static bool awaits_first_acknowledgement(const struct forwarder *forwarder,
-                                         const struct forward_partition *partition)
-{
-    uint64_t acked_ns = partition->flight.acked_ns;
-    bool is_known =
-        acked_ns > 0 && forward_now_ns(forwarder) < acked_ns + (SEQUENCE_MEMORY_MS * NS_PER_MS);
-
-    return !is_known && forward_is_in_flight(partition);
-}
-
 /* Return the offset before which a turn of @partition would stop. */
 static int64_t find_turn_end(const struct forwarder *forwarder,
                              const struct forward_partition *partition)
@@ -125,7 +115,7 @@ static bool wants_turn(const struct forwarder *forwarder, const struct forward_p
 
     return can_read && !is_in_doubt &&
            partition->next.offset < find_turn_end(forwarder, partition) &&
-           !awaits_first_acknowledgement(forwarder, partition);
+           !forward_is_in_flight(partition);
 }
 
 /* Choose the partition at the center. The choice is stored, so that it outlasts the addition of
@@ -170,7 +160,6 @@ static enum pyr_err open_turn(struct forwarder *forwarder,
                                                   .epoch = partition->next.epoch,
                                                   .bytes_max = TURN_FETCH_BYTES};
 
-    choose_center_partition(forwarder, partition);
     TRY(client_reader_open(forwarder->client, &options, &turn->reader, reterr));
     turn->partition = partition;
     turn->end = options.offset_end;
@@ -184,6 +173,9 @@ enum pyr_err turn_start(struct forwarder *forwarder, struct pyr_error *reterr)
 {
     ASSERT(!forwarder->turn.partition);
 
+    if (!window_has_space(&forwarder->window, forward_now_ns(forwarder))) {
+        return PYR_OK;
+    }
     for (size_t step = 0; step < forwarder->partition_count; step++) {
         forwarder->turn_index = (forwarder->turn_index + 1) % forwarder->partition_count;
         struct forward_partition *partition = forwarder->partitions[forwarder->turn_index];
@@ -198,7 +190,10 @@ enum pyr_err turn_start(struct forwarder *forwarder, struct pyr_error *reterr)
             return PYR_OK;
         }
         TRY(err);
-        return open_turn(forwarder, partition, reterr);
+        choose_center_partition(forwarder, partition);
+        if (target->in_flight[partition->center_partition] == 0) {
+            return open_turn(forwarder, partition, reterr);
+        }
     }
     return PYR_OK;
 }
@@ -213,6 +208,11 @@ void turn_end(struct forwarder *forwarder)
 }
 
 /* -- Sending -- */
+
+static uint64_t batch_bytes_of(const struct forwarder *forwarder, const struct record_view *view)
+{
+    return view->encoded.count + ADDED_HEADERS_BYTES + strlen(forwarder->site);
+}
 
 static enum pyr_err send_translated(struct forwarder *forwarder,
                                     struct center_record *record,
@@ -249,8 +249,10 @@ static enum pyr_err send_translated(struct forwarder *forwarder,
         partition->flight.large_offset = view->offset;
     }
     forwarder->session.in_flight++;
+    partition->topic->center.in_flight[partition->center_partition]++;
     window_add(&forwarder->window, delivery->bytes);
-    turn->bytes += delivery->bytes;
+    turn->used_bytes += delivery->bytes;
+    turn->batch_bytes += batch_bytes_of(forwarder, view);
     return PYR_OK;
 }
 
@@ -365,11 +367,6 @@ static bool read_site_record(struct forwarder *forwarder, struct record_view *re
     if (client_reader_more(turn->reader, ret_view)) {
         return true;
     }
-    /* A turn ends between two batches, so that none is fetched twice. */
-    if (turn->bytes >= forwarder->window.bytes) {
-        turn_end(forwarder);
-        return false;
-    }
     error.code = client_reader_next(turn->reader, TURN_READ_MS, ret_view, &error);
     const struct log_id log =
         client_partition_log(forwarder->client, site_partition(forwarder, turn->partition));
@@ -386,22 +383,42 @@ static bool read_site_record(struct forwarder *forwarder, struct record_view *re
     return false;
 }
 
+/* Return whether the turn's batch should end before the record @next. */
+static bool is_batch_full(const struct forwarder *forwarder,
+                          const struct record_view *next,
+                          uint64_t now_ns)
+{
+    const struct forward_turn *turn = &forwarder->turn;
+    uint64_t acked_ns = turn->partition->flight.acked_ns;
+
+    if (turn->used_bytes == 0) {
+        return false;
+    }
+    /* A broker that does not know a producer accepts any sequence number from it. If it refused a
+     * first batch, it would accept the second. So the first record goes alone (SAF-2). */
+    if (acked_ns == 0 || now_ns > acked_ns + (SEQUENCE_MEMORY_MS * NS_PER_MS)) {
+        return true;
+    }
+    /* With two batches in the window, one crosses the link while the other is acknowledged. */
+    bool has_used_share =
+        forwarder->partition_count > 1 && turn->used_bytes >= forwarder->window.bytes / 2;
+    uint64_t batch_bytes = BATCH_HEADER_BYTES + turn->batch_bytes + batch_bytes_of(forwarder, next);
+    return has_used_share || !window_is_open(&forwarder->window, now_ns) ||
+           batch_bytes >= center_batch_bytes(&forwarder->center);
+}
+
 enum pyr_err turn_send(struct forwarder *forwarder, struct pyr_error *reterr)
 {
-    struct forward_turn *turn = &forwarder->turn;
     uint64_t now_ns = forward_now_ns(forwarder);
     struct record_view view;
 
-    for (int count = 0; count < TURN_STEP_RECORDS && turn->partition; count++) {
-        if (awaits_first_acknowledgement(forwarder, turn->partition)) {
-            turn_end(forwarder);
-            break;
-        }
-        if (!window_is_open(&forwarder->window, now_ns)) {
-            turn->deadline_ns = client_deadline_ns(forwarder->client, TURN_READ_MS_MAX);
-            break;
-        }
+    for (int count = 0; count < TURN_STEP_RECORDS && forwarder->turn.partition; count++) {
         if (!read_site_record(forwarder, &view)) {
+            break;
+        }
+        if (is_batch_full(forwarder, &view, now_ns)) {
+            turn_end(forwarder); /* The next turn reads this record again. */
+            center_hurry(&forwarder->center);
             break;
         }
         TRY(send_site_record(forwarder, &view, reterr));

@@ -11,6 +11,7 @@ void window_reset(struct window *window)
 {
     window->bytes = WINDOW_BYTES_MIN;
     window->used_bytes = 0;
+    window->is_in_use = false;
 }
 
 bool window_is_open(const struct window *window, uint64_t now_ns)
@@ -18,12 +19,22 @@ bool window_is_open(const struct window *window, uint64_t now_ns)
     return window->used_bytes < window->bytes && now_ns >= window->reopen_ns;
 }
 
+bool window_has_space(const struct window *window, uint64_t now_ns)
+{
+    return window_is_open(window, now_ns) && window->used_bytes <= window->bytes * 3 / 4;
+}
+
 void window_add(struct window *window, uint64_t bytes)
 {
     ASSERT(bytes >= WINDOW_RECORD_BYTES);
-    ASSERT(window->used_bytes < window->bytes);
 
+    if (window->used_bytes == 0) {
+        window->is_in_use = false;
+    }
     window->used_bytes += bytes;
+    if (window->used_bytes >= window->bytes / 2) {
+        window->is_in_use = true;
+    }
 }
 
 /* Return the window whose records take one second of the bandwidth after compression. */
@@ -42,11 +53,10 @@ void window_acknowledge(struct window *window, uint64_t bytes, uint64_t latency_
     ASSERT(bytes <= window->used_bytes);
 
     /* A trickle says nothing about the link, and must not open the window for a later burst. */
-    bool was_in_use = window->used_bytes >= window->bytes / 2;
     uint64_t wanted_bytes = window->bytes;
     if (latency_ns > window->target_ns) {
         wanted_bytes -= MIN(bytes / 2, wanted_bytes);
-    } else if (was_in_use) {
+    } else if (window->is_in_use) {
         wanted_bytes += bytes;
     }
     window->used_bytes -= bytes;

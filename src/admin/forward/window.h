@@ -34,6 +34,7 @@ struct window {
 
     uint64_t bytes;       /* The size of the window. */
     uint64_t used_bytes;  /* The memory of the records that are not acknowledged yet. */
+    bool is_in_use;       /* They have filled half of the window since there were last none. */
     uint64_t acked_bytes; /* The memory of all records that were acknowledged. */
     uint64_t sent_bytes;  /* The size of all requests. */
     uint64_t reopen_ns;   /* The time until which those requests have used up the bandwidth. */
@@ -44,6 +45,9 @@ void window_reset(struct window *window);
 
 /** Return whether another record, of any size, may be sent at @now_ns. */
 bool window_is_open(const struct window *window, uint64_t now_ns);
+
+/** Return whether enough of the window is open at @now_ns to start a batch. */
+bool window_has_space(const struct window *window, uint64_t now_ns);
 
 /** Count a record that takes @bytes of memory, which include WINDOW_RECORD_BYTES. */
 void window_add(struct window *window, uint64_t bytes);

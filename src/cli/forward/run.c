@@ -171,6 +171,9 @@ enum pyr_err forward_command_run(struct cli_session *session, struct pyr_error *
 
     /* librdkafka has a thread for each broker, and each arena of malloc would keep its own peak. */
     (void)mallopt(M_ARENA_MAX, 1);
+    /* Reuse the buffers of batches, instead of asking the kernel for new pages each time. */
+    (void)mallopt(M_MMAP_THRESHOLD, 2 * MIB);
+    (void)mallopt(M_TRIM_THRESHOLD, 8 * MIB);
     TRY(cli_catch_interrupt(
         session,
         "pyralog forward: stopped at once; the next start continues at the stored positions\n",
