@@ -413,6 +413,7 @@ class Sql(unittest.TestCase):
         """sql: the extension refuses an unquoted dotted name and a row value with IN, also in a view, but not their lookalikes"""
         self.need_extension()
         start = (f".load {self.extension}\n.output /dev/null\nSELECT pyralog_connect('{self.address}');\n.output\n"
+                 "PRAGMA trusted_schema=ON;"  # Newer shells would refuse any view of a virtual table.
                  "ATTACH '' AS other; CREATE TABLE other.ids(id INTEGER, n); CREATE VIRTUAL TABLE alias USING users(city, age);"
                  "CREATE VIEW other.pairs AS SELECT key FROM users WHERE (city, age) IN ids;"
                  "CREATE TEMP VIEW dotted AS SELECT key FROM shop.orders; CREATE TEMP VIEW nested AS SELECT * FROM other.pairs;")
