@@ -20,7 +20,6 @@ subdir('segment')
 subdir('partition')
 subdir('kv')
 subdir('metadata')
-subdir('peer')
 subdir('node')
 subdir('coordinator')
 feature_deps = [node_dep]

@@ -21,7 +21,6 @@ foreach directory : [
   'kv',
   'tier',
   'metadata',
-  'peer',
   'group',
   'txn',
   'share',

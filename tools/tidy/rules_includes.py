@@ -11,7 +11,7 @@ FEATURES = re.findall(r"^FEATURE\((\w+)\)", (Path(__file__).parents[2] / "src/fe
 _FOUNDATIONS = ["base", "record", "wire", "config", "io", "security", "assign", "stats", "trace", "profile"]
 _NETWORK = ["transport", "objstore"]  # These foundations use sockets, so simulated code must not know them.
 _LOG = _FOUNDATIONS + ["quorum", "wal", "segment", "replication", "partition", "kv"]
-_NODE = _LOG + ["metadata", "peer", "node"]
+_NODE = _LOG + ["metadata", "node"]
 _FEATURES = _NODE + ["coordinator", "features"] + FEATURES
 _DECODING = ["schema/codec", "schema/client"]
 _ADMIN = _LOG + _NETWORK + ["metadata", "client", "embed", "admin"]
@@ -40,7 +40,6 @@ MAY_INCLUDE = {
 
     # Node
     "metadata": _LOG,
-    "peer": _LOG,
     "node": _NODE,
 
     # Features. Each may use those in earlier rows of features.def.
@@ -105,7 +104,7 @@ HEADERS_OF_MODULE = {
     "assign": PURE_HEADERS, "wire": PURE_HEADERS | {"stdio.h"},
     "segment": DRIVEN_HEADERS, "wal": DRIVEN_HEADERS, "partition": DRIVEN_HEADERS,
     "stats": DRIVEN_HEADERS, "kv": DRIVEN_HEADERS, "metadata": DRIVEN_HEADERS, "node": DRIVEN_HEADERS,
-    "peer": DRIVEN_HEADERS, "schema/codec": DRIVEN_HEADERS,
+    "schema/codec": DRIVEN_HEADERS,
     "protocol": DRIVEN_HEADERS | {"setjmp.h"},  # See decision 0031.
     "base": BASE_HEADERS,
     **{name: DRIVEN_HEADERS for name in FEATURES + ["coordinator"]},

@@ -13,7 +13,7 @@
  * shards whose indexes equal its own modulo the greatest common divisor of the two counts.
  *
  * A heartbeat covers all logs that the sender leads and the receiver replicates
- * (peer/heartbeat_list.h). A replica is not notified of every heartbeat. Instead it polls this
+ * (node/peer/heartbeat_list.h). A replica is not notified of every heartbeat. Instead it polls this
  * module for the time of the last heartbeat or response (replica_options.heard_ns and
  * confirmed_ns).
  *
@@ -34,10 +34,10 @@
  */
 #pragma once
 
+#include "node/peer/failure_detector.h"
+#include "node/peer/heartbeat_list.h"
 #include "node/shard/hosted_partition.h"
 #include "node/shard/peers.h"
-#include "peer/failure_detector.h"
-#include "peer/heartbeat_list.h"
 
 /* Heartbeat state between this shard and one shard of a peer. */
 struct heartbeat_pair {

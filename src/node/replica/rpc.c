@@ -3,9 +3,9 @@
 
 #include "base/checksum.h"
 #include "node/internal.h"
+#include "node/peer/bundle.h"
+#include "node/peer/codec.h"
 #include "node/service/tracing.h"
-#include "peer/bundle.h"
-#include "peer/codec.h"
 
 /* -- Sending -- */
 

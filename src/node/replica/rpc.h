@@ -5,7 +5,8 @@
  * which the protocol tolerates.
  *
  * In each step, the first append or response for a peer is sent at once. Further ones are gathered
- * in a bundle (peer/bundle.h), so a request for many partitions takes two messages per follower.
+ * in a bundle (node/peer/bundle.h), so a request for many partitions takes two messages per
+ * follower.
  */
 #pragma once
 

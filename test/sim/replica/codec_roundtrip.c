@@ -10,7 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "peer/codec.h"
+#include "node/peer/codec.h"
 #include "sim/replica/internal.h"
 
 enum { CAPACITY_FIRST = 1024, HEAD_BYTES_MAX = 256 };

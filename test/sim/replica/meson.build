@@ -25,9 +25,9 @@ replica_sim_lib = static_library('replica_sim',
   'check_kv.c',
   'codec_roundtrip.c',
   implicit_include_directories: false, override_options: unity,
-  dependencies: [kv_dep, peer_dep, partition_dep, replication_dep, sim_dep])
+  dependencies: [kv_dep, node_dep, partition_dep, replication_dep, sim_dep])
 replica_sim_dep = declare_dependency(link_with: replica_sim_lib,
-  dependencies: [kv_dep, peer_dep, partition_dep, replication_dep, sim_dep])
+  dependencies: [kv_dep, node_dep, partition_dep, replication_dep, sim_dep])
 if dep_cmocka.found()
   test('replica_sim', executable('test_replica_sim', 'test_sim.c', dependencies: [replica_sim_dep, case_dep]),
     kwargs: sim_test)

@@ -31,4 +31,4 @@ test('partition', executable('test_partition',
   'test_backpressure.c',
   'test_prefault.c',
   link_args: '-Wl,--allow-multiple-definition', # test_evict.c includes cache.c.
-  dependencies: [peer_dep, shard_case_dep]), protocol: 'tap', suite: 'unit')
+  dependencies: [node_dep, shard_case_dep]), protocol: 'tap', suite: 'unit')

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests of peer/codec.c and peer/bundle.c: replica messages survive wire encoding with all their
- * fields, alone and in bundles.
+ * Tests of node/peer/codec.c and node/peer/bundle.c: replica messages survive wire encoding with
+ * all their fields, alone and in bundles.
  */
 #include "lib/case.h"
-#include "peer/bundle.h"
-#include "peer/codec.h"
+#include "node/peer/bundle.h"
+#include "node/peer/codec.h"
 
 enum { FRAME_BYTES = 1024, KINDS = CONSENSUS_MESSAGE_KINDS };
 

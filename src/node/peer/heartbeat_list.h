@@ -46,7 +46,7 @@
 #pragma once
 
 #include "base/log_id.h"
-#include "peer/log_map.h"
+#include "node/peer/log_map.h"
 #include "wire/messages.h"
 
 /* -- Sender: one per peer shard -- */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "peer/failure_detector.h"
+#include "node/peer/failure_detector.h"
 
 #include "base/assert.h"
 

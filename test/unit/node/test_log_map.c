@@ -6,7 +6,7 @@
 #include "base/endian.h"
 #include "base/prng.h"
 #include "lib/case.h"
-#include "peer/log_map.h"
+#include "node/peer/log_map.h"
 
 enum { LOGS = 200, ROUNDS = 6, ROUND_STEPS = 1000 };
 

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests peer/heartbeat_list.c: the two lists converge, and no leader is confirmed wrongly.
+ * Tests node/peer/heartbeat_list.c: the two lists converge, and no leader is confirmed wrongly.
  */
 #include "base/endian.h"
 #include "base/prng.h"
 #include "io/testing.h"
 #include "lib/io_case.h"
-#include "peer/heartbeat_list.h"
+#include "node/peer/heartbeat_list.h"
 
 /* -- Fixture -- */
 

@@ -17,7 +17,7 @@
  * created again when the peer restarts. The new peer process may already have received a heartbeat
  * of the old list, and would ignore all heartbeats with lower numbers.
  */
-#include "peer/heartbeat_list.h"
+#include "node/peer/heartbeat_list.h"
 
 #include "base/assert.h"
 #include "io/grow.h"

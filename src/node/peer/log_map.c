@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "peer/log_map.h"
+#include "node/peer/log_map.h"
 
 #include "base/assert.h"
 #include "base/endian.h"

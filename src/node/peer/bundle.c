@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "peer/bundle.h"
+#include "node/peer/bundle.h"
 
 #include <string.h>
 

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests peer/failure_detector.c.
+ * Tests node/peer/failure_detector.c.
  */
 #include "lib/case.h"
-#include "peer/failure_detector.h"
+#include "node/peer/failure_detector.h"
 
 /* SUS-1: a process that was paused must not suspect all its peers. */
 TEST(failure_detector, counts_silence_except_during_local_stalls)

@@ -3,7 +3,7 @@
  * When you add a field to replication/message.h, also add it to wire/messages.def and to its table
  * in this file.
  */
-#include "peer/codec.h"
+#include "node/peer/codec.h"
 
 /* Where one value is in a struct consensus_message and in a struct wire_message. */
 struct field {
