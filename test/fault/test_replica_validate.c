@@ -3,7 +3,7 @@
  * Tests idempotent producers, fencing tokens, conditional appends and receipts on three replicas,
  * across truncation, failover and restart.
  *
- * Covers partition/replica/validate.c and partition/replica/snapshot.c.
+ * Covers partition/replica/append.c and partition/replica/snapshot.c.
  */
 #include <errno.h>
 #include <inttypes.h>

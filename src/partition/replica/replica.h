@@ -328,7 +328,7 @@ MUST_CHECK enum pyr_err replica_receipt(const struct replica *replica,
  * -- Idempotent and conditional appends --
  *
  * An idempotent producer's batch is appended once, however often it is sent. A batch with a fencing
- * token or an expected end offset is appended only if that condition holds. See validate.c,
+ * token or an expected end offset is appended only if that condition holds. See append.c,
  * partition/state/producers.h and partition/state/conditions.h. Plain appends may be mixed with
  * these.
  */

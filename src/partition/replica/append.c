@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Validates idempotent and conditional appends on the leader.
+ * Appends a client's batch on the leader, after checking for duplicates and append conditions.
  *
  * A valid batch is appended, and a duplicate is answered with its original offsets. A conditional
  * batch is refused if its fencing token or expected end offset is wrong. If a refused batch has a
