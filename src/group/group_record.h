@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The header of a group's record in `__offsets`. The functions for whole records are in
- * coordinator.h.
+ * classic.h.
  */
 #pragma once
 
@@ -9,7 +9,7 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
-#include "group/coordinator.h"
+#include "group/classic.h"
 #include "io/region.h"
 
 /* Size of the fixed part of a group record's header, which precedes the protocol type. */

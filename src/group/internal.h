@@ -7,7 +7,7 @@
 #include "base/assert.h"
 #include "base/list.h"
 #include "base/time_units.h"
-#include "group/coordinator.h"
+#include "group/classic.h"
 #include "group/group_limits.h"
 #include "kv/skiplist.h"
 
@@ -84,7 +84,7 @@ struct coordinator {
     bool has_completions;
 };
 
-/* -- coordinator.c -- */
+/* -- classic.c -- */
 
 /** Create the empty group @name, or return NULL if out of memory. If it is still empty at the next
  * coordinator_step, it is freed. */

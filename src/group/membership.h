@@ -23,12 +23,12 @@
  *          has held ever since that epoch.
  *
  * Threads: only the thread that owns the `__offsets` partition. The caller passes in the time.
- * Memory: charged like that of the classic groups (coordinator.h).
+ * Memory: charged like that of the classic groups (classic.h).
  */
 #pragma once
 
 #include "base/list.h"
-#include "group/coordinator.h"
+#include "group/classic.h"
 #include "group/member_record.h"
 #include "group/offsets.h"
 #include "io/region.h"

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 group_lib = static_library('group',
-  'coordinator.c',
+  'classic.c',
   'group_record.c',
   'member_record.c',
   'members.c',

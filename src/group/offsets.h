@@ -181,7 +181,7 @@ MUST_CHECK enum pyr_err offsets_delete_group(const struct offsets *offsets,
                                              struct offsets_batch *ret_batch,
                                              struct pyr_error *reterr);
 
-/* -- Groups and their membership records (see coordinator.h) -- */
+/* -- Groups and their membership records (see classic.h) -- */
 
 /** Return whether @group has offsets or a membership record. */
 bool offsets_has_group(const struct offsets *offsets, struct bytes group);

@@ -6,7 +6,7 @@
  */
 #pragma once
 
-#include "group/coordinator.h"
+#include "group/classic.h"
 #include "group/membership.h"
 #include "group/offsets.h"
 #include "node/service/partition_ops.h"

@@ -3,7 +3,7 @@
  * Tests of the group coordinator: scripted scenarios, and a random walk that must never assign a
  * partition to two members.
  *
- * Covers group/coordinator.c, group/members.c, group/rebalance.c and group/group_record.c.
+ * Covers group/classic.c, group/members.c, group/rebalance.c and group/group_record.c.
  *
  * A scenario is a list of steps. Each label is a member; lowercase labels are static members.
  *
@@ -23,7 +23,7 @@
 
 #include "assign/consumer_protocol.h"
 #include "base/prng.h"
-#include "group/coordinator.h"
+#include "group/classic.h"
 #include "group/group_limits.h"
 #include "group/group_record.h"
 #include "io/budget.h"

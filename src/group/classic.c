@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "group/coordinator.h"
+#include "group/classic.h"
 
 #include <string.h>
 
