@@ -386,16 +386,30 @@ static enum status validate_op(struct hosted_partition *hosted,
                                struct produce_op *produce,
                                struct pyr_error *reterr)
 {
-    append_fn *checker = hosted->writes.checker;
-    enum status status = checker ? checker(hosted, produce, reterr) : STATUS_OK;
+    enum status status = features_check_write(hosted, produce, reterr);
 
     if (status != STATUS_OK || produce->op.kind != OP_PRODUCE) {
         return status;
     }
     enum pyr_err err = validator_check(hosted->broker, produce, reterr);
-    return err != PYR_OK ? validator_status(err)
-           : checker     ? checker(hosted, produce, reterr)
-                         : STATUS_OK;
+    if (err != PYR_OK) {
+        return validator_status(err);
+    }
+    /* The first check may have added rules to the validation. This one sees their result. */
+    return features_check_write(hosted, produce, reterr);
+}
+
+/* Append a producer's valid batch, unless a feature does that itself. */
+static enum status append_valid_batch(struct hosted_partition *hosted,
+                                      struct produce_op *produce,
+                                      struct pyr_error *reterr)
+{
+    enum status status = STATUS_OK;
+
+    if (features_append_batch(hosted, produce, &status, reterr)) {
+        return status;
+    }
+    return status_of(produce_append(hosted, produce, reterr));
 }
 
 /* Validate and append @produce. On STATUS_BUSY, retry later. */
@@ -421,10 +435,8 @@ static enum status append_op(struct hosted_partition *hosted,
     tracing_enter(hosted->broker, &produce->op, TRACE_APPEND);
     if (status == STATUS_OK && produce->op.kind != OP_PRODUCE) {
         status = op_handler_of(hosted->broker, &produce->op)->append(hosted, produce, reterr);
-    } else if (status == STATUS_OK && hosted->writes.appender) {
-        status = hosted->writes.appender(hosted, produce, reterr);
     } else if (status == STATUS_OK) {
-        status = status_of(produce_append(hosted, produce, reterr));
+        status = append_valid_batch(hosted, produce, reterr);
     }
     if (status == STATUS_OK) {
         tracing_on_append(hosted, produce);
@@ -560,18 +572,6 @@ static enum status check_batch(const struct hosted_partition *hosted,
                       "a transactional batch needs a Kafka request with a transactional id");
     }
     return validator_status(err);
-}
-
-void produce_set_appender(struct hosted_partition *hosted, append_fn *appender)
-{
-    ASSERT(!appender || !hosted->writes.appender || hosted->writes.appender == appender);
-
-    hosted->writes.appender = appender;
-}
-
-void produce_set_checker(struct hosted_partition *hosted, append_fn *checker)
-{
-    hosted->writes.checker = checker;
 }
 
 const struct produce_op *produce_next(const struct hosted_partition *hosted)

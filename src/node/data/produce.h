@@ -23,8 +23,6 @@ struct hosted_writes {
     uint64_t traced_sync_ns; /* The end of the last fsync that the traces of writes include. */
     /* The raw end of the last batch that a producer was told is written. */
     int64_t acknowledged_end;
-    append_fn *appender; /* See produce_set_appender. */
-    append_fn *checker;  /* See produce_set_checker. */
 };
 
 /** Return the status for the log's @response to an append. */
@@ -40,15 +38,6 @@ void produce_set_time(const struct hosted_partition *hosted,
 MUST_CHECK enum pyr_err produce_append(struct hosted_partition *hosted,
                                        struct produce_op *produce,
                                        struct pyr_error *reterr);
-
-/** Pass each valid batch of a producer to @appender, which may refuse it or call produce_append.
- * NULL restores the default. Only one feature can be the appender of a partition. */
-void produce_set_appender(struct hosted_partition *hosted, append_fn *appender);
-
-/** Pass each write to @checker, which may refuse it or make it wait, but does not append it. A
- * batch is passed before its records are validated, and again afterward. NULL removes the
- * checker. */
-void produce_set_checker(struct hosted_partition *hosted, append_fn *checker);
 
 /** Start OP_PRODUCE, OP_RAISE_TOKEN, OP_DELETE_RECORDS, or a write whose handler has `append`. */
 void produce_start(struct hosted_partition *hosted, struct op *op);

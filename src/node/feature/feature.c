@@ -283,6 +283,39 @@ bool features_admit_write(struct hosted_partition *hosted, struct produce_op *pr
     return false;
 }
 
+enum status features_check_write(struct hosted_partition *hosted,
+                                 struct produce_op *produce,
+                                 struct pyr_error *reterr)
+{
+    const struct feature_list list = hosted->broker->node->features;
+    enum status status = STATUS_OK;
+
+    for (uint32_t index = 0; index < list.count && status == STATUS_OK; index++) {
+        if (hosted->features[index] && list.rows[index]->check_write) {
+            status =
+                list.rows[index]->check_write(hosted, hosted->features[index], produce, reterr);
+        }
+    }
+    return status;
+}
+
+bool features_append_batch(struct hosted_partition *hosted,
+                           struct produce_op *produce,
+                           enum status *ret_status,
+                           struct pyr_error *reterr)
+{
+    const struct feature_list list = hosted->broker->node->features;
+
+    for (uint32_t index = 0; index < list.count; index++) {
+        void *state = hosted->features[index];
+        if (state && list.rows[index]->append_batch &&
+            list.rows[index]->append_batch(hosted, state, produce, ret_status, reterr)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void features_between_writes(struct hosted_partition *hosted)
 {
     const struct feature_list list = hosted->broker->node->features;

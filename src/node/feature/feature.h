@@ -101,6 +101,21 @@ struct feature {
     /** Return true to take over @produce before it is queued. The feature then either completes it
      * or passes it to produce_enqueue. */
     bool (*admit_write)(struct hosted_partition *hosted, void *state, struct produce_op *produce);
+    /** Check @produce, which is first in the write queue. Return STATUS_OK to let it proceed,
+     * STATUS_BUSY to keep it in the queue, or another status to refuse it. For a producer's batch,
+     * this runs before the records are validated, so that the feature can add rules to
+     * produce->validation, and again afterward, so that it can act on the result. */
+    enum status (*check_write)(struct hosted_partition *hosted,
+                               void *state,
+                               struct produce_op *produce,
+                               struct pyr_error *reterr);
+    /** Return true to append a producer's valid batch in place of the node. The feature calls
+     * produce_append or refuses the batch, and sets *@ret_status as an append_fn would. */
+    bool (*append_batch)(struct hosted_partition *hosted,
+                         void *state,
+                         struct produce_op *produce,
+                         enum status *ret_status,
+                         struct pyr_error *reterr);
     /** Called between two queued writes, so that the feature's own appends need not wait for
      * all. */
     void (*between_writes)(struct hosted_partition *hosted, void *state);
@@ -178,6 +193,17 @@ int64_t features_snapshot_space_bytes(const struct hosted_partition *hosted);
 
 /** Return whether a feature has taken over @produce. */
 bool features_admit_write(struct hosted_partition *hosted, struct produce_op *produce);
+
+/** Return the first status that is not STATUS_OK, if any. */
+enum status features_check_write(struct hosted_partition *hosted,
+                                 struct produce_op *produce,
+                                 struct pyr_error *reterr);
+
+/** Stop at the first feature that takes over the append, and return whether one did. */
+bool features_append_batch(struct hosted_partition *hosted,
+                           struct produce_op *produce,
+                           enum status *ret_status,
+                           struct pyr_error *reterr);
 
 /** Let the features append to @hosted. */
 void features_between_writes(struct hosted_partition *hosted);

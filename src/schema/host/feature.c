@@ -65,4 +65,5 @@ const struct feature schema_feature = {
     .configure = configure_schemas,
     .poll = poll_schemas,
     .close = close_schemas,
+    .check_write = schema_validation_check,
 };

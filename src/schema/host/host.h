@@ -56,6 +56,7 @@ struct subject_ids {
 /* The state of a partition whose topic requires a schema, or once did. */
 struct schema_validation {
     char topic[TOPIC_NAME_BYTES_MAX + 1];
+    bool is_enabled; /* The topic requires a schema now. */
     bool is_required[SUBJECT_COUNT];
     uint64_t account; /* That of the topic's owner, who pays for the sets. */
     struct subject_ids subjects[SUBJECT_COUNT]; /* As of the last read that succeeded. */
@@ -71,6 +72,13 @@ struct schema_validation {
 MUST_CHECK enum pyr_err schema_validation_configure(struct hosted_partition *hosted,
                                                     const struct cluster_topic *topic,
                                                     struct pyr_error *reterr);
+
+/** The feature's `check_write` hook: refuse a write that has a record without a registered schema.
+ * @state is a struct schema_partition. */
+enum status schema_validation_check(struct hosted_partition *hosted,
+                                    void *state,
+                                    struct produce_op *produce,
+                                    struct pyr_error *reterr);
 
 /** Free what @validation points to. */
 void schema_validation_close(struct io *io, struct schema_validation *validation);

@@ -274,15 +274,18 @@ static enum status check_table_schemas(struct hosted_partition *hosted,
     return STATUS_OK;
 }
 
-/* Copies of records that were accepted elsewhere are not checked. */
-static enum status check_schemas(struct hosted_partition *hosted,
-                                 struct produce_op *produce,
-                                 struct pyr_error *reterr)
-{
-    struct schema_partition *state = feature_state(hosted, &schema_feature);
-    struct schema_validation *validation = &state->validation;
+/* -- Hooks -- */
 
-    if (produce->is_restored || produce->is_dead_letter) {
+enum status schema_validation_check(struct hosted_partition *hosted,
+                                    void *state,
+                                    struct produce_op *produce,
+                                    struct pyr_error *reterr)
+{
+    struct schema_validation *validation = &((struct schema_partition *)state)->validation;
+    /* Copies of records that were accepted elsewhere are not checked. */
+    bool is_copy = produce->is_restored || produce->is_dead_letter;
+
+    if (!validation->is_enabled || is_copy) {
         return STATUS_OK;
     }
     uint64_t age_ns = hosted->broker->now_ns - validation->finished_ns;
@@ -299,8 +302,6 @@ static enum status check_schemas(struct hosted_partition *hosted,
                                           : STATUS_OK;
 }
 
-/* -- Hooks -- */
-
 enum pyr_err schema_validation_configure(struct hosted_partition *hosted,
                                          const struct cluster_topic *topic,
                                          struct pyr_error *reterr)
@@ -310,7 +311,10 @@ enum pyr_err schema_validation_configure(struct hosted_partition *hosted,
         topic_config_number(topic, TOPIC_CONFIG_VALUE_SCHEMA) != 0};
 
     if (!is_required[SUBJECT_OF_KEYS] && !is_required[SUBJECT_OF_VALUES]) {
-        produce_set_checker(hosted, NULL);
+        struct schema_partition *existing = feature_state(hosted, &schema_feature);
+        if (existing) {
+            existing->validation.is_enabled = false;
+        }
         return PYR_OK;
     }
     struct schema_partition *state = feature_create_state(hosted, &schema_feature, reterr);
@@ -327,7 +331,7 @@ enum pyr_err schema_validation_configure(struct hosted_partition *hosted,
     }
     memcpy(validation->topic, topic->name, sizeof validation->topic);
     memcpy(validation->is_required, is_required, sizeof is_required);
-    produce_set_checker(hosted, check_schemas);
+    validation->is_enabled = true;
     return PYR_OK;
 }
 

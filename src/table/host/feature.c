@@ -92,6 +92,21 @@ static void close_table(struct hosted_partition *hosted, void *state)
     table_close(state);
 }
 
+static bool append_to_table(struct hosted_partition *hosted,
+                            void *state,
+                            struct produce_op *produce,
+                            enum status *ret_status,
+                            struct pyr_error *reterr)
+{
+    const struct table_host *table = state;
+
+    if (!table->settings.is_enabled) { /* The state lasts until its reads have ended. */
+        return false;
+    }
+    *ret_status = table_produce(hosted, produce, reterr);
+    return true;
+}
+
 /* -- Statistics -- */
 
 static void report_table(const struct hosted_partition *hosted,
@@ -127,4 +142,5 @@ const struct feature table_feature = {
     .close = close_table,
     .report = report_table,
     .snapshot_space_bytes = measure_snapshot_space,
+    .append_batch = append_to_table,
 };

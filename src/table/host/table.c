@@ -773,10 +773,9 @@ static enum pyr_err produced_run_begin(struct table_host *table,
     return PYR_OK;
 }
 
-/* Append the valid batch of an ordinary producer, if it fits in the table; see append_fn. */
-static enum status table_produce(struct hosted_partition *hosted,
-                                 struct produce_op *produce,
-                                 struct pyr_error *reterr)
+enum status table_produce(struct hosted_partition *hosted,
+                          struct produce_op *produce,
+                          struct pyr_error *reterr)
 {
     struct table_host *table = table_of(hosted);
     const struct replica_response *response = &produce->response;
@@ -871,7 +870,6 @@ enum pyr_err table_configure(struct hosted_partition *hosted,
     table->settings = *settings;
     table->memory.topic_bytes_max = settings->bytes_max;
     table_memory_refresh(&table->memory, table->engine.table);
-    produce_set_appender(hosted, settings->is_enabled ? table_produce : NULL);
     hosted_wake(hosted);
     return PYR_OK;
 }

@@ -165,6 +165,11 @@ MUST_CHECK enum pyr_err table_advance(struct hosted_partition *hosted, struct py
 MUST_CHECK enum pyr_err table_prepare_write(struct hosted_partition *hosted,
                                             struct pyr_error *reterr);
 
+/** Append the valid batch of an ordinary producer, if it fits in the table; see append_fn. */
+enum status table_produce(struct hosted_partition *hosted,
+                          struct produce_op *produce,
+                          struct pyr_error *reterr);
+
 /** End the engine's write, whose records the log has appended as @response describes. */
 void table_confirm(struct table_host *table, const struct replica_response *response);
 
