@@ -28,7 +28,6 @@ executable('bench_kv', 'tables/bench_kv.c', dependencies: [bench_dep, embed_dep]
 executable('bench_served', 'tables/bench_served.c', dependencies: [bench_dep, wire_dep])
 
 executable('peer_hash', 'tables/peer_hash.c', dependencies: bench_dep)
-executable('peer_stream', 'peers/nats.c', 'peers/rabbit.c', 'peers/redis.c', 'peers/stream.c', dependencies: bench_dep)
 if dep_peer_rdkafka.found()
   executable('peer_kafka', 'peers/kafka.c', dependencies: [bench_dep, dep_peer_rdkafka])
 endif

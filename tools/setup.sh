@@ -48,7 +48,7 @@ packages_test=(
 packages_ci=(ccache clang clang-format clang-tidy llvm libclang-rt-dev cppcheck spin chromium prometheus)
 packages_clients=(ca-certificates make patch dpkg-dev python3-venv faketime)
 packages_site=(mkdocs mkdocs-material python3-pymdownx)
-packages_peers=(librocksdb-dev liblmdb-dev etcd-server redis-server mmdebstrap)
+packages_peers=(librocksdb-dev liblmdb-dev etcd-server redis-server)
 packages_interop=(rapidjson-dev default-jdk-headless maven zstd protobuf-compiler)
 packages_interop+=("${packages_package[@]}" lintian debootstrap systemd python3-yaml mypy runc podman qemu-user-static)
 # Go and Node.js often come from their makers instead, and NodeSource's package conflicts with Debian's.
