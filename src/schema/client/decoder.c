@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include "base/assert.h"
 #include "base/endian.h"
 #include "base/time_units.h"
 #include "client/api.h"
@@ -104,6 +105,8 @@ struct decoder *decoder_create(struct io *io, struct schema_source source, size_
 
 static void evict_layout(struct decoder *decoder, struct cached_layout *cached)
 {
+    ASSERT(decoder->layout_bytes >= cached->region.bytes);
+
     decoder->layout_bytes -= cached->region.bytes;
     region_clear(&cached->region);
     *cached = (struct cached_layout){0};
@@ -117,6 +120,7 @@ void decoder_destroy(struct decoder *decoder)
     for (size_t index = 0; index < DECODER_LAYOUTS_MAX; index++) {
         evict_layout(decoder, &decoder->layouts[index]);
     }
+    ASSERT(decoder->layout_bytes == 0);
     outbuf_free(&decoder->outputs[FIELD_KEY]);
     outbuf_free(&decoder->outputs[FIELD_VALUE]);
     outbuf_free(&decoder->scratch);
@@ -176,6 +180,7 @@ static enum pyr_err load_layout(struct decoder *decoder,
         return err;
     }
     decoder->latest = make_space(decoder, loaded.region.bytes);
+    ASSERT(decoder->latest->used == 0); /* Overwriting a layout would leak it. */
     *decoder->latest = loaded;
     decoder->layout_bytes += loaded.region.bytes;
     return PYR_OK;

@@ -5,6 +5,7 @@
  */
 #include <inttypes.h>
 
+#include "base/assert.h"
 #include "base/endian.h"
 #include "base/varint.h"
 #include "schema/codec/codec.h"
@@ -84,6 +85,8 @@ static enum pyr_err take_choice(struct avro_decoder *decoder,
 /* Return false if @value is no time that can be shown. */
 static bool put_avro_time(struct outbuf *out, const struct layout_type *type, int64_t value)
 {
+    ASSERT(type->scale <= SECOND_DIGITS_MAX); /* REG-4 */
+
     int64_t per_second = logical_power_of_ten(type->scale);
     int64_t fraction = ((value % per_second) + per_second) % per_second;
     struct instant instant = {
@@ -174,6 +177,7 @@ static enum pyr_err begin_avro_value(struct avro_decoder *decoder, const struct 
         outbuf_put_string(decoder->out, member->name);
         return PYR_OK;
     default:
+        ASSERT(type->kind == KIND_RECORD || type->kind == KIND_ARRAY || type->kind == KIND_MAP);
         TRY(codec_check_depth(decoder->depth, decoder->error));
         decoder->levels[decoder->depth++] = (struct avro_level){.type = type};
         outbuf_put_byte(decoder->out, type->kind == KIND_ARRAY ? '[' : '{');
@@ -195,6 +199,8 @@ static enum pyr_err take_block(struct avro_decoder *decoder, struct avro_level *
 /* Begin the next field or item of the innermost level, or end that level. */
 static enum pyr_err advance_avro_level(struct avro_decoder *decoder)
 {
+    ASSERT(decoder->depth > 0 && decoder->depth <= CODEC_DEPTH_MAX);
+
     struct avro_level *level = &decoder->levels[decoder->depth - 1];
     const struct layout_type *type = level->type;
     struct outbuf *out = decoder->out;

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <math.h>
 
+#include "base/assert.h"
 #include "base/varint.h"
 
 /* The memory of a parsed value, in multiples of the limit for its encoding. */
@@ -16,6 +17,7 @@ void codec_put_real(struct outbuf *out, enum layout_kind kind, uint64_t bits)
     uint32_t low_bits = (uint32_t)bits;
     float narrow = 0;
     double wide = 0;
+    ASSERT(kind == KIND_FLOAT || kind == KIND_DOUBLE);
 
     memcpy(&narrow, &low_bits, sizeof narrow);
     memcpy(&wide, &bits, sizeof wide);
@@ -54,6 +56,7 @@ enum pyr_err codec_integer(enum layout_kind kind,
     uint64_t lowest = info->is_signed ? max + 1 : 0;
     uint64_t magnitude = 0;
     bool is_negative = false;
+    ASSERT(info->bits == 32 || info->bits == 64);
 
     if (!json_parse_integer(value->text, &magnitude, &is_negative) ||
         magnitude > (is_negative ? lowest : max)) {
@@ -79,6 +82,7 @@ static const struct layout_type *take_position(const struct layout_type *scope, 
 {
     const struct layout_type *message = NULL;
     int32_t count = 0;
+    ASSERT(scope->kind == KIND_SCOPE); /* REG-4 */
 
     if (!take_index(data, &count)) {
         return NULL;
@@ -90,6 +94,7 @@ static const struct layout_type *take_position(const struct layout_type *scope, 
             return NULL;
         }
         message = scope->members[index].type;
+        ASSERT(message->kind == KIND_MESSAGE); /* REG-4 */
         scope = message->item;
     }
     return message;

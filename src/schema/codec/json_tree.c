@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/assert.h"
 #include "base/json.h"
 
 /* -- Parsing -- */
@@ -46,6 +47,7 @@ static bool skip_all_of(struct parser *parser, const char *choices)
 static bool skip_token(struct parser *parser, const char *token)
 {
     (void)skip_all_of(parser, " \t\r\n");
+    ASSERT(parser->at <= parser->text.count);
     size_t count = strlen(token);
     bool is_found = count <= parser->text.count - parser->at &&
                     (count == 0 || memcmp(parser->text.data + parser->at, token, count) == 0);
@@ -88,6 +90,7 @@ static size_t put_utf8(uint8_t *data, uint32_t code)
 {
     static const uint8_t leads[] = {0, 0, 0xc0, 0xe0, 0xf0};
     size_t count = code < 0x80 ? 1 : code < 0x800 ? 2 : code < 0x10000 ? 3 : 4;
+    ASSERT(code <= 0x10ffff);
 
     for (size_t index = count - 1; index > 0; index--) {
         data[index] = (uint8_t)(0x80 | (code & 0x3f));
@@ -102,6 +105,7 @@ static size_t decode_escape(struct bytes rest, struct bytes_mut *out)
 {
     static const char names[] = "\"\\/bfnrt";
     static const char values[] = "\"\\/\b\f\n\r\t";
+    ASSERT(rest.count >= 2); /* parse_string never ends a string after a lone backslash. */
     const char *name = memchr(names, rest.data[1], sizeof names - 1);
     int32_t code = code_unit_of(rest);
     size_t count = 6;
@@ -138,6 +142,7 @@ static bool decode_escapes(struct parser *parser, struct bytes *text)
         }
         rest = bytes_after(rest, count);
     }
+    ASSERT(out.count <= text->count); /* An escape is never shorter than its character. */
     *text = (struct bytes){out.data, out.count};
     return out.data != NULL;
 }
@@ -236,6 +241,7 @@ enum pyr_err json_tree_parse(struct bytes text,
         }
     }
     if (is_valid && skip_token(&parser, "") && parser.at == text.count) {
+        ASSERT(parser.root && parser.depth == 0);
         *ret_root = parser.root;
         return PYR_OK;
     }
@@ -389,6 +395,7 @@ static void sort_members(struct json_node *object, struct region *region)
         return;
     }
     JSON_FOREACH (member, object) {
+        ASSERT(count < object->count);
         members[count] = (struct sorted_member){member, count};
         count++;
     }
@@ -411,6 +418,8 @@ void json_tree_sort(struct json_node *root, struct region *region)
 
 void json_remove(struct json_node *node)
 {
+    ASSERT(node->parent && node->parent->count > 0);
+
     struct json_node **link = &node->parent->child;
 
     while (*link != node) {

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "schema/codec/layout.h"
 
+#include "base/assert.h"
 #include "base/varint.h"
 #include "schema/codec/logical.h"
 
@@ -41,6 +42,8 @@ const struct layout_kind_info layout_kinds[KIND_COUNT] = {
 struct layout_type *layout_add(struct layout *layout, enum layout_kind kind, struct region *region)
 {
     struct layout_type *type = region_alloc(region, 1, sizeof *type);
+    ASSERT(layout->type_count ==
+           (layout->last ? layout->last->index + 1 : 0)); /* Stored references are indexes. */
 
     if (type) {
         type->kind = kind;

@@ -5,6 +5,7 @@
 #include <stdarg.h>
 #include <stdlib.h>
 
+#include "base/assert.h"
 #include "base/json.h"
 #include "base/varint.h"
 #include "io/grow.h"
@@ -23,6 +24,8 @@ void outbuf_free(struct outbuf *out)
 bool outbuf_grow(struct outbuf *out, size_t count)
 {
     enum { CAPACITY_MIN = 256 };
+
+    ASSERT(out->count <= out->capacity);
 
     if (count <= out->capacity - out->count) {
         return true;
@@ -51,6 +54,8 @@ void outbuf_format(struct outbuf *out, const char *format, ...)
 
 void outbuf_insert(struct outbuf *out, size_t position, struct bytes more)
 {
+    ASSERT(position <= out->count);
+
     if (more.count > 0 && outbuf_grow(out, more.count)) {
         memmove(out->data + position + more.count, out->data + position, out->count - position);
         memcpy(out->data + position, more.data, more.count);
@@ -67,6 +72,8 @@ void outbuf_put_varint(struct outbuf *out, int64_t value)
 
 void outbuf_put_fixed(struct outbuf *out, uint64_t value, size_t count)
 {
+    ASSERT(count <= sizeof value);
+
     for (size_t index = 0; index < count; index++) {
         outbuf_put_byte(out, (uint8_t)(value >> (8 * index)));
     }
@@ -78,6 +85,7 @@ void outbuf_put_digits(struct outbuf *out, uint64_t value, size_t digits_min)
 {
     uint8_t digits[20];
     size_t count = 0;
+    ASSERT(digits_min <= sizeof digits);
 
     while (value > 0 || count < digits_min) {
         digits[sizeof digits - ++count] = (uint8_t)('0' + (value % 10));
@@ -156,6 +164,7 @@ static size_t put_escaped(struct outbuf *out, struct bytes rest)
 
     count = MAX(count, 1);
     json_put_string(&json, NULL, (struct bytes){rest.data, count});
+    ASSERT(text.count >= 2); /* The quotes, which are left out. */
     outbuf_put(out, (struct bytes){(const uint8_t *)data + 1, text.count - 2});
     return count;
 }

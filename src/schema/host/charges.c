@@ -9,6 +9,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/assert.h"
 #include "io/grow.h"
 #include "schema/host/host.h"
 #include "table/host/table.h"
@@ -46,6 +47,7 @@ static bool read_totals(struct table_host *table, struct registry_totals *totals
     struct io *io = table->engine.io;
     struct kv_scan scan = {0};
     size_t capacity = 0;
+    ASSERT(totals->count == 0);
     ASSERT_STATIC(OWNER_CHARGE_BYTES <= KV_VALUE_BYTES_RESIDENT, "a total is never evicted");
 
     table->slot->skips_left = UINT32_MAX;

@@ -10,6 +10,7 @@
  * lookup asks the node's compiler to replace it, and reads it again. If that fails or takes long,
  * the client gets the old layout.
  */
+#include "base/assert.h"
 #include "base/time_units.h"
 #include "node/shard/metadata_view.h"
 #include "schema/host/host.h"
@@ -90,6 +91,8 @@ static enum task_result end_lookup(struct lookup_task *lookup,
                                    enum status status,
                                    const char *message)
 {
+    ASSERT(lookup->op); /* A lookup completes once. */
+
     struct op *op = &lookup->op->op;
 
     lookup->op = NULL;
@@ -116,6 +119,7 @@ static enum task_result begin_lookup(struct task *task)
 {
     struct lookup_task *lookup = (struct lookup_task *)task;
     struct schema_lookups *lookups = feature_shard_state(task->broker, &schema_feature);
+    ASSERT(lookups->task == task); /* A shard serves one lookup at a time. */
 
     if (!lookup->op && !lookups->queue.first) {
         return TASK_DONE;

@@ -7,6 +7,7 @@
  * first in its queue while a task reads the subjects again. It is then validated once more, for
  * good.
  */
+#include "base/assert.h"
 #include "base/mutant.h"
 #include "base/time_units.h"
 #include "io/grow.h"
@@ -52,6 +53,7 @@ static bool grow_ids(struct refresh_task *refresh)
     size_t capacity = MAX(2 * ids->capacity, 4);
     size_t granted = MAX(refresh->validation->subjects[refresh->subject].capacity, SMALL_SET_IDS);
     int64_t bytes = ids_bytes(capacity - ids->capacity);
+    ASSERT(ids->set.count == ids->capacity);
 
     if (capacity > granted &&
         !budget_admits(io, refresh->account, MEMORY_SCHEMAS, (uint64_t)bytes)) {
@@ -77,6 +79,7 @@ static void visit_version(struct task *task, struct bytes key, struct bytes valu
     if (!subject_version_get(key, value, &version) || version.is_deleted) {
         return;
     }
+    ASSERT(ids->set.count <= ids->capacity);
     if (ids->set.count < ids->capacity || grow_ids(refresh)) {
         ids->set.ids[ids->set.count++] = version.id;
     } else {
@@ -126,6 +129,7 @@ static enum task_result install_subjects(struct task *task)
 {
     struct refresh_task *refresh = (struct refresh_task *)task;
     struct schema_validation *validation = refresh->validation;
+    ASSERT(validation->task == task); /* A partition has one read at a time. */
 
     if (task->broker->validator.hosted == task->hosted) { /* A job is reading the old sets. */
         return task_await_partition(task);

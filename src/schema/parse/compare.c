@@ -50,6 +50,8 @@ static struct pair *find_pair(struct comparison *comparison, struct pair_key key
 
 static void add_requirement(struct comparison *comparison, struct requirement wanted)
 {
+    ASSERT(comparison->current); /* Only the rules of a pair add requirements. */
+
     struct pair *pair = comparison->current;
     struct requirement *requirement = region_alloc(comparison->region, 1, sizeof *requirement);
 
@@ -143,6 +145,7 @@ static void report_pair(struct comparison *comparison, const struct pair *pair, 
 {
     const struct requirement *only = explanation_of(pair);
     char message[2 * PYR_ERROR_MESSAGE_MAX];
+    ASSERT(pair->has_failed);
 
     for (const struct requirement *one = pair->requirements; one; one = one->next) {
         if (!is_unmet(one) || (only && one != only) || (one->pair && one->pair->path)) {
