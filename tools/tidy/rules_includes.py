@@ -145,7 +145,7 @@ def include_table(tree):
 
 
 def feature_rules(tree):
-    """R1: only a feature's host/ directory knows the node, and it waits only in tasks."""
+    """R1: only a feature's host/ directory knows the node, and it starts requests only in tasks."""
     for source in tree.under(*(f"src/{name}" for name in FEATURES)):
         if source.component() == "schema/registry":  # It runs in the HTTP server.
             continue

@@ -11,7 +11,8 @@
  *
  * The hooks of a partition run only if it has a block of the feature, so a partition does not pay
  * for features that it does not use. Hooks run in the order of the rows, except that closing goes
- * backward. Every hook is optional. No hook blocks: a feature waits in tasks (task.h).
+ * backward. Every hook is optional. No hook blocks: a feature waits in tasks (task.h), or sets a
+ * timer and checks again in `poll`.
  *
  * Threads: the shard's thread.
  */

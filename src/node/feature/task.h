@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tasks: the one way in which a feature waits. docs/internals/features.md has an example.
+ * Tasks: work that a feature starts and waits for. docs/internals/features.md has an example.
  *
  * A task runs a table of steps in order. A step never blocks. It starts requests, such as a call to
  * another leader or a job on the pool, and the next step runs when they have all completed. A step
