@@ -311,6 +311,16 @@ class Planted(unittest.TestCase):
         self.finds("R60", "no question")
         self.finds("R60", "does not list")
 
+    def test_architecture_names(self):
+        """the architecture page names something that is gone, or in another file"""
+        self.put("docs/architecture.md", "| `ring_count()` | `wal/ring.c` |\n")
+        self.assertEqual([text for text in self.found() if "R73" in text], [])
+        self.put("docs/architecture.md", "`ring_grow()`, `struct ring`\n| `ring_count()` | `wal/old.c` |\n")
+        self.finds("R73", "'ring_grow()' is no function")
+        self.finds("R73", "'struct ring' does not occur")
+        self.finds("R73", "'wal/old.c' is no file")
+        self.finds("R73", "but in wal/ring.c")
+
     def test_claims(self):
         """a number in README.md without its benchmark"""
         self.put("README.md", "# Title\n\nIt writes 300,000 records/s.\n")

@@ -165,4 +165,38 @@ def claims(tree):
         line += paragraph.count("\n")
 
 
-RULES = [invariants, prototypes, benchmarks, claims]
+def missing_name(tree, name, defined_in, row_files):
+    """Return what is wrong with a @name that the architecture page quotes, or None."""
+    if name.endswith("()"):
+        homes = defined_in.get(name[:-2])
+        if not homes:
+            return "is no function in src/"
+        if row_files and not homes & row_files:
+            return f"is in none of the files of its row, but in {', '.join(sorted(homes))}"
+    elif "/" in name:
+        if not (tree.root / "src" / name).exists() and not (tree.root / name).exists():
+            return "is no file or directory"
+    elif re.fullmatch(r"struct \w+|\w+_\w+", name):
+        word = re.compile(rf"\b{name}\b")
+        if not any(name in source.code and word.search(source.code) for source in tree.under("src")):
+            return "does not occur in src/"
+    return None
+
+
+def architecture_names(tree):
+    """R73: the functions, files and structs that the architecture page names exist."""
+    page = "docs/architecture.md"
+    defined_in = {}
+    for source in tree.under("src"):
+        for function in source.functions:
+            defined_in.setdefault(function.name, set()).add(source.path.removeprefix("src/"))
+    for number, line in enumerate((tree.read(page) or "").split("\n"), 1):
+        names = re.findall(r"`([^`]+)`", line)
+        row_files = {name for name in names if line.startswith("|") and name.endswith(".c")}
+        for name in names:
+            problem = missing_name(tree, name, defined_in, row_files)
+            if problem:
+                yield Problem(page, number, "R73", f"'{name}' {problem}: update the page")
+
+
+RULES = [invariants, prototypes, benchmarks, claims, architecture_names]
