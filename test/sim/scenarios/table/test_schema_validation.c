@@ -56,12 +56,13 @@ static void create_registry(struct registry_world *world)
                                                .producer = ask_producer_id(registry->cluster, 0)};
 }
 
-static void require_schemas(struct world *world)
+/* Set schema validation of keys and values to @setting, which is "true" or "false". */
+static void require_schemas(struct world *world, const char *setting)
 {
     const struct wire_config_change changes[] = {
         {ask_text("compression.type"), ask_text("gzip"), 0},
-        {ask_text("confluent.key.schema.validation"), ask_text("true"), 0},
-        {ask_text("confluent.value.schema.validation"), ask_text("true"), 0}};
+        {ask_text("confluent.key.schema.validation"), ask_text(setting), 0},
+        {ask_text("confluent.value.schema.validation"), ask_text(setting), 0}};
     struct wire_message request = {.kind = WIRE_TOPIC_ALTER,
                                    .as.topic_alter = {.request = {{++world->request}},
                                                       .configs = changes,
@@ -211,13 +212,28 @@ TEST(schemas, are_charged_to_their_owner_on_every_replica)
     cluster_sim_destroy(data->cluster);
 }
 
+TEST(schemas, are_not_required_once_the_setting_is_off)
+{
+    struct registry_world world;
+    struct world *data = &world.data;
+
+    create_data(data);
+    require_schemas(data, "true");
+    CHECK_INT(produce_id(data, 1), PYR_ERR_INVALID);
+    require_schemas(data, "false");
+    CHECK_INT(produce_id(data, 1), PYR_OK);
+    require_schemas(data, "true");
+    CHECK_INT(produce_id(data, 1), PYR_ERR_INVALID);
+    cluster_sim_destroy(data->cluster);
+}
+
 TEST(schemas, are_required_and_known_ones_outlast_the_registry)
 {
     struct registry_world world;
     struct world *data = &world.data;
 
     create_data(data);
-    require_schemas(data);
+    require_schemas(data, "true");
     CHECK_INT(produce_id(data, 1), PYR_ERR_INVALID);
     create_registry(&world);
     for (uint8_t id = 1; id <= 2; id++) { /* REG-2 */
