@@ -133,6 +133,10 @@ class TestBench(unittest.TestCase):
         if program == bench.programs.LINKS:
             self.assertIn(figure_name, ("traffic", "bulk", *bench.programs.links.LATENCY_LOADS))
             return
+        if program == bench.programs.FORWARD:
+            forward = bench.programs.forward
+            self.assertIn(figure_name, ("rate", "memory", *forward.MODES, *forward.MEMORY_PARTITIONS))
+            return
         if program == bench.programs.instructions.PROGRAM:
             self.assertTrue(case.isdigit())
             return
