@@ -300,7 +300,9 @@ void client_sem_wait(sem_t *done)
 /* Make @call post @done when it completes. */
 static void sync_call_prepare(struct client *client, struct client_call *call, sem_t *done)
 {
-    call->deadline_ns = call->deadline_ns ? call->deadline_ns : client_deadline_ns(client, 0);
+    if (!call->deadline_ns) {
+        call->deadline_ns = client_deadline_ns(client, 0);
+    }
     call->done = sync_call_done;
     call->ctx = done;
 }

@@ -117,8 +117,12 @@ struct client_link *links_any(struct client *client, uint32_t lane, uint64_t now
         if (link->connection != 0 && !link->is_unresponsive && !link->login) {
             return link;
         }
-        bool is_earlier = best && link->retry_ns < best->retry_ns;
-        if (!best || (link_is_down(best, now_ns) && (is_earlier || !link_is_down(link, now_ns)))) {
+        if (!best) {
+            best = link;
+            continue;
+        }
+        bool is_better = !link_is_down(link, now_ns) || link->retry_ns < best->retry_ns;
+        if (link_is_down(best, now_ns) && is_better) {
             best = link;
         }
     }
@@ -283,7 +287,9 @@ static void link_open(struct client *client, struct client_node *node, struct cl
     if (err == PYR_OK) {
         node->connect_error.code = PYR_OK;
         link->connection = connection.value;
-        link->failures = node->version > 0 && !link->login ? 0 : link->failures;
+        if (node->version > 0 && !link->login) {
+            link->failures = 0;
+        }
     } else {
         login_end(client, link);
         link_back_off(client, link);
@@ -369,7 +375,9 @@ void links_on_closed(struct client *client, uint64_t connection, const char *rea
         if (strstr(reason, TLS_INVALID_CERTIFICATE)) {
             link->refusal = CLIENT_REFUSED_CERTIFICATE;
         }
-        node->has_dropped_handshake |= node->version == 0;
+        if (node->version == 0) {
+            node->has_dropped_handshake = true;
+        }
         if (node->version == 0 || link->login) {
             link_back_off(client, link);
         }
@@ -392,10 +400,13 @@ enum pyr_err links_check_addresses(const struct client *client, struct pyr_error
     for (uint32_t index = 0; index < client->node_count; index++) {
         const struct client_node *node = client->nodes[index];
         bool is_unreachable = node->links[0].connection == 0 && node->links[0].failures > 0;
-        if (node->version > 0 || !(node->has_dropped_handshake || is_unreachable)) {
+        bool has_failed = node->has_dropped_handshake || is_unreachable;
+        if (node->version > 0 || !has_failed) {
             return PYR_OK;
         }
-        wrong = node->has_dropped_handshake ? node : wrong;
+        if (node->has_dropped_handshake) {
+            wrong = node;
+        }
     }
     if (client->setup_error.code != PYR_OK) {
         return err_set(reterr, PYR_ERR_IO, "%s", client->setup_error.message);
@@ -420,7 +431,9 @@ enum pyr_err client_check_addresses(struct client *client, struct pyr_error *ret
 void links_on_response(struct client *client, struct client_link *link, uint64_t connection)
 {
     struct client_node *node = NULL;
-    link = link ? link : link_of(client, connection, &node);
+    if (!link) {
+        link = link_of(client, connection, &node);
+    }
     if (link) {
         link->last_response_ns = io_now_mono_ns(client->io);
         link->is_unresponsive = false;
@@ -472,7 +485,9 @@ static void on_login(struct client *client,
     struct pyr_error error;
 
     if (login_continue(client, link, response, &error) == PYR_OK) {
-        link->failures = link->login ? link->failures : 0;
+        if (!link->login) { /* The login is complete. */
+            link->failures = 0;
+        }
         calls_relink(client);
         client_wake(client);
         return;

@@ -20,12 +20,14 @@ enum pyr_err login_configure(struct client *client,
     if (!login->user && !secret) {
         return PYR_OK;
     }
-    if (login->token ? login->user || login->password : !login->user || !login->password) {
+    bool has_only_token = login->token && !login->user && !login->password;
+    bool has_only_password = !login->token && login->user && login->password;
+    if (!has_only_token && !has_only_password) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "to log in, give either a user and a password, or a token");
     }
-    if (strlen(secret) >= sizeof client->secret ||
-        (login->user && strlen(login->user) >= sizeof client->user)) {
+    bool is_user_too_long = login->user && strlen(login->user) >= sizeof client->user;
+    if (strlen(secret) >= sizeof client->secret || is_user_too_long) {
         return err_set(reterr, PYR_ERR_INVALID, "the user name, password or token is too long");
     }
     if (login->token && !client->tls) {
@@ -92,8 +94,9 @@ enum pyr_err login_check_response(const struct client *client,
     }
     bool is_complete = client->relay != 0 || client->login_type == CREDENTIAL_TOKEN ||
                        scram_client_finish(scram, response->reply);
-    if (!is_complete && (scram->credential.iterations != 0 ||
-                         !scram_client_prove(scram, client->secret, response->reply))) {
+    bool has_sent_proof = scram->credential.iterations != 0;
+    if (!is_complete &&
+        (has_sent_proof || !scram_client_prove(scram, client->secret, response->reply))) {
         return err_set(reterr, PYR_ERR_UNAUTHENTICATED,
                        "authentication failed: the node did not prove that it knows the password");
     }

@@ -53,7 +53,9 @@ static bool partition_update(struct client *client,
         partition->key = client_shard(topic->name, index);
         topic->partitions[index] = partition;
     }
-    partition->epoch = log_id_equal(&partition->log, &row->log) ? partition->epoch : 0;
+    if (!log_id_equal(&partition->log, &row->log)) {
+        partition->epoch = 0;
+    }
     partition->log = row->log;
     partition->replica_count = row->replica_count;
     for (uint32_t replica = 0; replica < row->replica_count; replica++) {
@@ -141,7 +143,9 @@ static void metadata_apply(struct client *client, const struct client_call *call
             topic->confirmed_ns = client->last_refresh_ns;
         }
         bool is_settled = !topic || topic->is_known || topic->is_missing;
-        client->is_stale = client->is_stale || !is_settled;
+        if (!is_settled) {
+            client->is_stale = true;
+        }
     }
 }
 
@@ -177,8 +181,10 @@ bool metadata_is_inconclusive(struct client *client,
     enum { REDIRECTS_MAX = 2 }; /* The first node may name a controller that was just replaced. */
 
     /* A background refresh is not repeated, because its response is useful even if it lags. */
-    if (call->target != CLIENT_CONTROLLER || call == &client->refresh ||
-        response->error != PYR_OK || nodes_apply(client, call, response)) {
+    if (call->target != CLIENT_CONTROLLER || call == &client->refresh) {
+        return false;
+    }
+    if (response->error != PYR_OK || nodes_apply(client, call, response)) {
         return false;
     }
     for (uint32_t index = 0; index < response->topic_count; index++) {
@@ -361,6 +367,20 @@ static enum pyr_err topic_timeout_error(struct client *client,
                    topic->name);
 }
 
+/* Return whether topic_await() can use what the client knows about @topic. */
+static bool topic_is_resolved(const struct client_topic *topic,
+                              uint64_t since_ns,
+                              bool accepts_cached)
+{
+    if (!topic->is_known && !topic->is_missing) {
+        return false;
+    }
+    if (accepts_cached && !topic->is_missing) {
+        return true;
+    }
+    return topic->confirmed_ns >= since_ns;
+}
+
 /* Wait for the controller's answer to a metadata request for @topic sent at or after @since_ns. If
  * @accepts_cached, return as soon as any node has reported the topic's partitions. The caller holds
  * the lock. */
@@ -373,8 +393,7 @@ static enum pyr_err topic_await(struct client *client,
 {
     ASSERT(topic->ref_count > 0);
 
-    while ((!topic->is_known && !topic->is_missing) ||
-           ((topic->is_missing || !accepts_cached) && topic->confirmed_ns < since_ns)) {
+    while (!topic_is_resolved(topic, since_ns, accepts_cached)) {
         client->is_stale = true;
         client_wake(client);
         if (client->is_aborted || client->refused_ns > since_ns ||
@@ -518,7 +537,9 @@ enum pyr_err client_topic_await_leaders(struct client *client,
         err = leaders_await(client, topic, deadline_ns, reterr);
     }
     client_topic_close(client, topic);
-    err = err == PYR_ERR_DENIED ? PYR_OK : err; /* A user may create a topic that it cannot see. */
+    if (err == PYR_ERR_DENIED) {
+        return PYR_OK; /* A user may create a topic that it cannot see. */
+    }
     if (err == PYR_OK || err == PYR_ERR_TIMEOUT || err == PYR_ERR_NOT_FOUND) {
         return err;
     }

@@ -72,7 +72,10 @@ static enum pyr_err parse_value(struct parser *parser,
                                 bool is_in_tls,
                                 struct pyr_error *reterr)
 {
-    for (size_t key = is_in_tls ? KEY_CA : 0; key < (is_in_tls ? KEY_COUNT : KEY_CA); key++) {
+    size_t key_first = is_in_tls ? KEY_CA : 0;
+    size_t key_end = is_in_tls ? KEY_COUNT : KEY_CA;
+
+    for (size_t key = key_first; key < key_end; key++) {
         if (strcmp(name, key_names[key]) != 0) {
             continue;
         }
@@ -101,7 +104,8 @@ static enum pyr_err parse_profile(struct parser *parser, struct pyr_error *reter
             is_first = false;
             continue;
         }
-        const char *name = is_first || take(parser, ',') ? take_string(parser) : NULL;
+        bool has_member = is_first || take(parser, ',');
+        const char *name = has_member ? take_string(parser) : NULL;
         if (!name || !take(parser, ':')) {
             break;
         }
@@ -132,10 +136,12 @@ static enum pyr_err read_text(const char *path,
         (void)fclose(file);
     }
     ret_text[count % FILE_BYTES_MAX] = '\0';
-    if (error != 0 || strlen(ret_text) != count) {
-        return err_set(reterr, PYR_ERR_INVALID, "%s",
-                       error ? strerror(error)
-                             : "the file is too large (the limit is 4 KiB), or is not text");
+    if (error != 0) {
+        return err_set(reterr, PYR_ERR_INVALID, "%s", strerror(error));
+    }
+    if (strlen(ret_text) != count) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "the file is too large (the limit is 4 KiB), or is not text");
     }
     return PYR_OK;
 }
@@ -151,25 +157,28 @@ static enum pyr_err merge(struct client_profile *profile,
         &profile->addresses,  &login->user,     &login->mechanism,  &profile->password_file,
         &profile->token_file, &profile->tls.ca, &profile->tls.cert, &profile->tls.key};
     bool has_token = login->token || profile->token_file;
+    bool has_password = login->password || profile->password_file;
     bool is_same_user =
         !login->user || (values[KEY_USER] && strcmp(login->user, values[KEY_USER]) == 0);
 
     /* An explicit login replaces that of the file, whose secret belongs to the file's user. */
-    if (has_token || login->password || profile->password_file || !is_same_user) {
-        values[KEY_PASSWORD_FILE] = values[KEY_TOKEN_FILE] = NULL;
+    if (has_token || has_password || !is_same_user) {
+        values[KEY_PASSWORD_FILE] = NULL;
+        values[KEY_TOKEN_FILE] = NULL;
     }
-    values[KEY_USER] = has_token ? NULL : values[KEY_USER];
+    if (has_token) {
+        values[KEY_USER] = NULL;
+    }
 
     const char *slash = strrchr(profile->path, '/');
     size_t used = 0;
     for (size_t key = 0; key < KEY_COUNT; key++) {
         if (values[key] && !*fields[key]) {
             bool is_relative = slash && key >= KEY_PASSWORD_FILE && values[key][0] != '/';
+            int dir_bytes = is_relative ? (int)(slash + 1 - profile->path) : 0;
             *fields[key] = storage->strings + used;
-            used +=
-                1 + (size_t)snprintf(storage->strings + used, sizeof storage->strings - used,
-                                     "%.*s%s", is_relative ? (int)(slash + 1 - profile->path) : 0,
-                                     profile->path, values[key]);
+            used += 1 + (size_t)snprintf(storage->strings + used, sizeof storage->strings - used,
+                                         "%.*s%s", dir_bytes, profile->path, values[key]);
         }
         if (used >= sizeof storage->strings) {
             return err_set(reterr, PYR_ERR_INVALID, "profile addresses and paths exceed %zu bytes",

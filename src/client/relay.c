@@ -105,7 +105,8 @@ static ssize_t buffer_fill(struct tunnel_buffer *buffer, int fd, struct tls_sess
     } else {
         ssize_t result = recv(fd, space.iov_base, space.iov_len, MSG_DONTWAIT);
         if (result <= 0) {
-            return result < 0 && errno == EAGAIN ? 0 : -1;
+            bool would_block = result < 0 && errno == EAGAIN;
+            return would_block ? 0 : -1;
         }
         bytes = (size_t)result;
     }
@@ -148,18 +149,20 @@ static short events_of(const struct tunnel_buffer *input, const struct tunnel_bu
 static bool tunnel_step(struct tunnel *tunnel)
 {
     bool is_open = tunnel->is_logged_in;
-    ssize_t moved[4] = {0};
-    bool has_moved = false;
 
-    moved[0] = is_open ? buffer_fill(&tunnel->requests, tunnel->inner, NULL) : 0;
-    moved[1] = buffer_fill(&tunnel->responses, tunnel->outer, tunnel->tls);
-    moved[2] = buffer_flush(&tunnel->requests, tunnel->outer, tunnel->tls);
-    moved[3] = is_open ? buffer_flush(&tunnel->responses, tunnel->inner, NULL) : 0;
-    for (size_t index = 0; index < COUNT_OF(moved); index++) {
-        has_moved |= moved[index] > 0;
+    ssize_t from_client = is_open ? buffer_fill(&tunnel->requests, tunnel->inner, NULL) : 0;
+    ssize_t from_node = buffer_fill(&tunnel->responses, tunnel->outer, tunnel->tls);
+    ssize_t to_node = buffer_flush(&tunnel->requests, tunnel->outer, tunnel->tls);
+    ssize_t to_client = is_open ? buffer_flush(&tunnel->responses, tunnel->inner, NULL) : 0;
+    if (to_node < 0 || to_client < 0) {
+        return false;
     }
-    if (has_moved || MIN(MIN(moved[0], moved[1]), MIN(moved[2], moved[3])) < 0) {
-        return has_moved && moved[2] >= 0 && moved[3] >= 0;
+    bool has_moved = from_client > 0 || from_node > 0 || to_node > 0 || to_client > 0;
+    if (has_moved) {
+        return true; /* Even if one side has closed, its last bytes must be passed on. */
+    }
+    if (from_client < 0 || from_node < 0) {
+        return false;
     }
     struct pollfd waits[] = {{.fd = tunnel->inner}, {.fd = tunnel->outer, .events = POLLIN}};
     if (is_open) {
@@ -180,7 +183,9 @@ static bool knows_address(struct client *client, const char *address)
 
     client_lock(client);
     for (uint32_t index = 0; index < client->node_count; index++) {
-        is_known |= strcmp(client->nodes[index]->address, address) == 0;
+        if (strcmp(client->nodes[index]->address, address) == 0) {
+            is_known = true;
+        }
     }
     client_unlock(client);
     return is_known;
@@ -205,12 +210,16 @@ static enum pyr_err check_address(struct client *client,
     bool is_node = false;
 
     for (uint32_t index = 0; err == PYR_OK && index < response->node_count; index++) {
-        is_node |= bytes_equal(response->nodes[index].address, bytes_of_text(address));
+        if (bytes_equal(response->nodes[index].address, bytes_of_text(address))) {
+            is_node = true;
+        }
     }
     client_call_release(client, &call);
     TRY(err);
-    return is_node ? PYR_OK
-                   : err_set(reterr, PYR_ERR_IO, "no node of the cluster has this address");
+    if (!is_node) {
+        return err_set(reterr, PYR_ERR_IO, "no node of the cluster has this address");
+    }
+    return PYR_OK;
 }
 
 /* Connect tunnel->outer to @address. Return 0 or an errno value. */
@@ -246,7 +255,9 @@ static enum pyr_err tunnel_connect(struct tunnel *tunnel,
     for (uint32_t url = 0; url < address->url_count && tunnel->outer < 0; url++) {
         struct socket_addresses found = {0};
         int lookup_error = socket_addresses_resolve(address->urls[url], &found);
-        error = error != 0 ? error : lookup_error;
+        if (error == 0) {
+            error = lookup_error;
+        }
         for (uint32_t index = 0; index < found.count && tunnel->outer < 0; index++) {
             error = connect_outer(tunnel, &found.addresses[index]);
         }
@@ -287,9 +298,10 @@ static enum pyr_err take_handshake(struct tunnel *tunnel, struct pyr_error *rete
     const struct bytes frame = buffer_frame(requests);
     requests->count = frame.count;
     TRY(wire_decode(frame, &(struct wire_arena){0}, &message, reterr));
-    return message.kind == WIRE_CLIENT_HELLO
-               ? PYR_OK
-               : err_set(reterr, PYR_ERR_IO, "the first message is not a handshake");
+    if (message.kind != WIRE_CLIENT_HELLO) {
+        return err_set(reterr, PYR_ERR_IO, "the first message is not a handshake");
+    }
+    return PYR_OK;
 }
 
 static enum pyr_err queue_login(struct tunnel *tunnel, const char *text, struct pyr_error *reterr)
@@ -341,8 +353,10 @@ static enum pyr_err tunnel_log_in(struct tunnel *tunnel, struct pyr_error *reter
 
     if (client->login_type != 0) {
         const char *text = login_first_text(client, &tunnel->scram);
-        TRY(text ? queue_login(tunnel, text, reterr)
-                 : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory logging in"));
+        if (!text) {
+            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory logging in");
+        }
+        TRY(queue_login(tunnel, text, reterr));
     }
     while (!tunnel->is_logged_in) {
         const struct bytes frame = buffer_frame(&tunnel->responses);
@@ -454,9 +468,13 @@ static bool make_space_for_tunnel(struct relay *relay, const char *address)
         struct tunnel *tunnel = container_of(link, struct tunnel, link);
         if (tunnel->has_ended) {
             tunnel_free(relay, tunnel);
-        } else {
-            opening_count += !tunnel->is_logged_in;
-            same_count += strcmp(tunnel->address, address) == 0;
+            continue;
+        }
+        if (!tunnel->is_logged_in) {
+            opening_count++;
+        }
+        if (strcmp(tunnel->address, address) == 0) {
+            same_count++;
         }
     }
     /* A connection that the client has just closed may still be there. */
@@ -497,7 +515,8 @@ void relay_serve(struct relay *relay)
 
     ssize_t bytes = recv(relay->fd, address, sizeof address - 1, MSG_DONTWAIT);
     if (bytes <= 0) {
-        if (relay->fd >= 0 && (bytes == 0 || errno != EAGAIN)) {
+        bool has_closed = bytes == 0 || errno != EAGAIN;
+        if (relay->fd >= 0 && has_closed) {
             (void)close(relay->fd);
             relay->fd = -1;
         }

@@ -86,8 +86,9 @@ void call_end(struct client *client, struct client_call *call)
     }
     if (stream) {
         list_remove(&call->stream_node);
-        stream->is_broken =
-            stream->is_broken || (call->error.code != PYR_OK && !call->is_condition_failed);
+        if (call->error.code != PYR_OK && !call->is_condition_failed) {
+            stream->is_broken = true;
+        }
         if (stream->is_broken || stream->is_draining) {
             /* Wake the background thread to send or fail the calls queued behind this one. */
             client_wake(client);
@@ -194,7 +195,10 @@ static void stream_send(struct client *client, struct client_stream *stream, uin
         /* Resending an expired call would report a timeout instead of the full disk. */
         bool has_failed = call->error.code == PYR_ERR_DISK_FULL && call->deadline_ns <= now_ns;
         bool is_due = call->state == CALL_SENT || (call->due_ns <= now_ns && !has_failed);
-        if (!is_due || (call->state == CALL_WAITING && !call_send(client, call, now_ns))) {
+        if (!is_due) {
+            return;
+        }
+        if (call->state == CALL_WAITING && !call_send(client, call, now_ns)) {
             return;
         }
     }
@@ -205,11 +209,13 @@ static void stream_send(struct client *client, struct client_stream *stream, uin
 static void call_expire(struct client *client, struct client_call *call)
 {
     /* An unanswered retry must not hide a full disk, nor a missing leader if it was sent late. */
+    bool was_sent_late = call->sent_ns + CLIENT_PING_NS > call->deadline_ns;
     bool keeps_reason = call->error.code == PYR_ERR_DISK_FULL ||
-                        (call->error.code == PYR_ERR_NOT_LEADER &&
-                         call->sent_ns + CLIENT_PING_NS > call->deadline_ns);
+                        (call->error.code == PYR_ERR_NOT_LEADER && was_sent_late);
 
-    call->is_outcome_unknown |= call->state == CALL_SENT;
+    if (call->state == CALL_SENT) {
+        call->is_outcome_unknown = true;
+    }
     if (call->state == CALL_SENT && !keeps_reason) {
         (void)err_set(&call->error, PYR_ERR_TIMEOUT, "timed out waiting for a response");
     } else if (call->error.code == PYR_ERR_NOT_LEADER && call->target == CLIENT_LEADER) {
@@ -323,11 +329,14 @@ void calls_close(struct client *client)
 
     for (uint32_t index = 0; index < client->slots_used; index++) {
         struct client_call *call = client->slots[index].call;
-        if (call) {
-            call->is_outcome_unknown = call->is_outcome_unknown || call->state == CALL_SENT;
-            (void)err_set(&call->error, PYR_ERR_CLOSED, "the client is closing");
-            call_end_later(client, call);
+        if (!call) {
+            continue;
         }
+        if (call->state == CALL_SENT) {
+            call->is_outcome_unknown = true;
+        }
+        (void)err_set(&call->error, PYR_ERR_CLOSED, "the client is closing");
+        call_end_later(client, call);
     }
 }
 

@@ -95,8 +95,8 @@ static void avoid_busy_node(struct client *client,
     if (status->kind == WIRE_METADATA_RESPONSE && call->target == CLIENT_CONTROLLER) {
         client->controller = 0; /* A node without metadata is not the controller. */
     }
-    if (call->target == CLIENT_ANY ||
-        (call->target == CLIENT_CONTROLLER && client->controller == 0)) {
+    bool seeks_controller = call->target == CLIENT_CONTROLLER && client->controller == 0;
+    if (call->target == CLIENT_ANY || seeks_controller) {
         client->round_robin++;
     }
 }
@@ -140,9 +140,11 @@ static bool can_retry(struct client *client, struct client_call *call, const str
          * resending that one fills the gap in sequence numbers. Second, the leader has forgotten
          * this producer, and no earlier attempt can have appended the batch (PRD-5). The retry then
          * echoes the leader's resume_position to declare that it is no duplicate. */
-        return stream_first(stream) != call ||
-               (status->resume_position > 0 && !call->is_outcome_unknown &&
-                set_resume_position(call, status->resume_position));
+        if (stream_first(stream) != call) {
+            return true;
+        }
+        return status->resume_position > 0 && !call->is_outcome_unknown &&
+               set_resume_position(call, status->resume_position);
     default: /* A follower may lack something that the leader has, such as a new index. */
         return call->prefers_replica && call->tries == 0;
     }
@@ -158,12 +160,37 @@ static void call_retry(struct client *client, struct client_call *call)
     /* Elections are short, so keep the delays short while searching for the leader. */
     uint64_t search_ns = (now_ns - call->started_ns) / SEARCH_PARTS + 4 * CLIENT_BACKOFF_NS;
     bool is_search = call->error.code == PYR_ERR_NOT_LEADER || call->error.code == PYR_ERR_TIMEOUT;
-    wait_ns = is_search && search_ns < wait_ns ? search_ns : wait_ns;
+    if (is_search) {
+        wait_ns = MIN(search_ns, wait_ns);
+    }
     /* If the first NOT_LEADER response names the leader, retry there without delay. */
     bool has_hint = call->tries == 0 && call->error.code == PYR_ERR_NOT_LEADER &&
                     call->target == CLIENT_LEADER && call->partition->leader != 0;
-    wait_ns = has_hint ? 0 : wait_ns + prng_below(&client->prng, wait_ns);
+    if (has_hint) {
+        wait_ns = 0;
+    } else {
+        wait_ns += prng_below(&client->prng, wait_ns);
+    }
     call_wait(client, call, now_ns + wait_ns);
+}
+
+/* Return whether the rejection @status proves that no attempt of @call has had an effect.
+ *
+ * A node responds with success to the retry of an idempotent request that has already taken
+ * effect. A definite rejection therefore proves that the earlier attempts had no effect either,
+ * unless the node refused to look at the request. */
+static bool proves_no_effect(const struct client_call *call, const struct status *status)
+{
+    if (status->kind == WIRE_TABLE_WRITE_RESPONSE) {
+        return status->is_final;
+    }
+    if (!call->is_idempotent || status->err == PYR_ERR_TIMEOUT) {
+        return false;
+    }
+    bool is_refused = status->err == PYR_ERR_DENIED || status->err == PYR_ERR_UNAUTHENTICATED;
+    bool is_producer_forgotten = status->resume_position > 0;
+    bool is_log_missing = call->error.code == PYR_ERR_NOT_FOUND && call->target == CLIENT_LEADER;
+    return !is_refused && !is_producer_forgotten && !is_log_missing;
 }
 
 /* Apply @status to @call. Return true if the call is complete, false if it will be retried. */
@@ -195,15 +222,9 @@ static bool call_apply_status(struct client *client,
         call_retry(client, call);
         return false;
     }
-    /* A node responds with success to the retry of an idempotent request that has already taken
-     * effect. A definite rejection therefore proves that the earlier attempts had no effect
-     * either, unless the node refused to look at the request. */
-    bool is_sure = call->is_idempotent && status->err != PYR_ERR_TIMEOUT &&
-                   status->err != PYR_ERR_DENIED && status->err != PYR_ERR_UNAUTHENTICATED &&
-                   status->resume_position <= 0 &&
-                   (call->error.code != PYR_ERR_NOT_FOUND || call->target != CLIENT_LEADER);
-    is_sure = status->kind == WIRE_TABLE_WRITE_RESPONSE ? status->is_final : is_sure;
-    call->is_outcome_unknown = call->is_outcome_unknown && !is_sure;
+    if (proves_no_effect(call, status)) {
+        call->is_outcome_unknown = false;
+    }
     return true;
 }
 

@@ -56,7 +56,9 @@ static struct client_link *leader_link(struct client *client,
     if (link && (link->connection != 0 || !link_is_down(link, now_ns))) {
         return link;
     }
-    client->is_stale = client->is_stale || call->partition->leader != 0;
+    if (call->partition->leader != 0) {
+        client->is_stale = true;
+    }
     call->partition->leader = 0;
     return links_find(client, replica_next(client, call, now_ns), call->lane);
 }
@@ -133,7 +135,9 @@ void apply_leader_hint(struct client *client, const struct client_call *call, st
 {
     struct client_link *link = links_find(client, leader.value, call->lane);
     bool is_unknown = leader.value != 0 && !link;
-    client->is_stale = client->is_stale || is_unknown;
+    if (is_unknown) {
+        client->is_stale = true;
+    }
     if (call->target == CLIENT_LEADER) {
         call->partition->leader = leader.value;
         return;
@@ -182,17 +186,20 @@ static uint64_t unresponsive_poll(struct client *client, struct client_call *cal
     /* Choose how long to wait for the unresponsive node before resending the call. Use a short
      * timeout only if another node might be able to serve the call. Double it with each attempt, or
      * a client with high network latency could give up on every node in turn. */
-    uint64_t patience_ns = leader || (partition && !has_other_replicas)
-                               ? CLIENT_PATIENCE_NS
-                               : CLIENT_UNRESPONSIVE_NS << MIN(call->tries, 4);
+    bool has_no_alternative = leader || (partition && !has_other_replicas);
+    uint64_t patience_ns =
+        has_no_alternative ? CLIENT_PATIENCE_NS : CLIENT_UNRESPONSIVE_NS << MIN(call->tries, 4);
     uint64_t lost_ns = MAX(call->link->ping_ns, call->sent_ns) + patience_ns;
 
-    if ((leader && leader != call->link) || (call->is_idempotent && lost_ns <= now_ns)) {
+    bool has_new_leader = leader && leader != call->link;
+    bool may_resend = call->is_idempotent && lost_ns <= now_ns;
+    if (has_new_leader || may_resend) {
         return 0;
     }
     uint64_t interval_ns = (now_ns - call->link->ping_ns) / SILENCE_PARTS;
-    if (has_other_replicas && client->refresh_node == 0 && !client->is_refreshing &&
-        client->last_refresh_ns + interval_ns <= now_ns) {
+    bool is_refresh_pending = client->refresh_node != 0 || client->is_refreshing;
+    bool is_refresh_due = client->last_refresh_ns + interval_ns <= now_ns;
+    if (has_other_replicas && !is_refresh_pending && is_refresh_due) {
         client->refresh_node = replica_next(client, call, now_ns);
         client->is_stale = true;
     }
@@ -216,7 +223,9 @@ uint64_t call_watch(struct client *client, struct client_call *call, uint64_t no
     bool is_connected = call->link->connection == call->connection;
     if (is_connected && client->node_count > 1 && call->target != CLIENT_NODE) {
         next_ns = ping_poll(client, call, now_ns);
-        next_ns = next_ns > 0 ? next_ns : unresponsive_poll(client, call, now_ns);
+        if (next_ns == 0) {
+            next_ns = unresponsive_poll(client, call, now_ns);
+        }
     }
     return MIN(next_ns, resend_ns);
 }

@@ -300,7 +300,8 @@ static enum pyr_err group_reset(struct pyr_client *client,
         goto done;
     }
     targets.count = is_all ? client_topic_partitions(core, targets.topic) : 1;
-    targets.offsets = offsets = calloc(targets.count, sizeof *offsets);
+    offsets = calloc(targets.count, sizeof *offsets);
+    targets.offsets = offsets;
     if (!offsets) {
         err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the partition offsets");
         goto done;
@@ -496,8 +497,13 @@ static int rows_compare(const void *left, const void *right)
     const struct row *one = left;
     const struct row *other = right;
     int order = kv_compare(one->topic->name, other->topic->name);
-    order = order != 0 ? order : (one->number > other->number) - (one->number < other->number);
-    return order != 0 ? order : (int)one->member_number - (int)other->member_number;
+    if (order != 0) {
+        return order;
+    }
+    if (one->number != other->number) {
+        return one->number > other->number ? 1 : -1;
+    }
+    return (int)one->member_number - (int)other->member_number;
 }
 
 /* Sort the group's partition entries in @description, and merge entries for the same partition. */
@@ -536,7 +542,9 @@ static size_t group_bytes(const struct description *description)
     for (uint32_t index = 0; index < description->row_count; index++) {
         const struct row *row = &description->rows[index];
         bytes += sizeof(struct pyr_group_partition) + (row->assignee_count * sizeof(uint32_t));
-        bytes += row->topic != topic ? row->topic->name.count + 1 : 0;
+        if (row->topic != topic) {
+            bytes += row->topic->name.count + 1;
+        }
         topic = row->topic;
     }
     return bytes;
@@ -571,6 +579,7 @@ static struct pyr_group *group_of(const struct description *description)
     for (uint32_t index = 0; index < description->row_count; index++) {
         const struct row *row = &description->rows[index];
         bool is_same = index > 0 && row->topic == description->rows[index - 1].topic;
+        bool has_owner = row->member_number > 0 && response->kind != PYR_GROUP_SHARE;
         partitions[index] = (struct pyr_group_partition){
             .topic = is_same ? partitions[index - 1].topic
                              : result_arena_string(&arena, row->topic->name),
@@ -583,9 +592,7 @@ static struct pyr_group *group_of(const struct description *description)
             .dead_letters = -1,
             .assignees = assignees,
             .assignee_count = row->assignee_count,
-            .member = row->member_number > 0 && response->kind != PYR_GROUP_SHARE
-                          ? &members[row->member_number - 1]
-                          : NULL};
+            .member = has_owner ? &members[row->member_number - 1] : NULL};
         assignees += row->assignee_count;
     }
     *group = (struct pyr_group){.state = (enum pyr_group_state)response->state,
@@ -653,7 +660,8 @@ static void add_share_stats(struct client *client,
     for (uint32_t index = 0; index < count && ends->is_share; index++) {
         struct pyr_group_partition *row = &rows[index];
         if (row->lag <= 0) {
-            row->locked = row->dead_letters = row->lag;
+            row->locked = row->lag;
+            row->dead_letters = row->lag;
             continue;
         }
         const struct client_route route = {.partition = ends->partitions[index],
@@ -750,7 +758,8 @@ static enum pyr_err description_build_result(struct client *client,
                               .partitions = calloc(count + 1, sizeof(struct client_partition *)),
                               .offsets = calloc(count + 1, sizeof *ends.offsets)};
     enum pyr_err err;
-    if (group && ends.names && ends.topics && ends.partitions && ends.offsets) {
+    bool is_allocated = group && ends.names && ends.topics && ends.partitions && ends.offsets;
+    if (is_allocated) {
         err = ends_find(client, bytes_unconst(group->partitions), count, &ends, reterr);
     } else {
         err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the group description");

@@ -52,9 +52,23 @@ static const struct wire_fetch_response *probe_result(const struct probes *probe
 {
     const struct client_call *call = &probes->requests[index].call;
 
-    return call->error.code == PYR_ERR_OUT_OF_RANGE && call->response.kind == WIRE_FETCH_RESPONSE
-               ? &call->response.as.fetch_response
-               : NULL;
+    bool has_status =
+        call->error.code == PYR_ERR_OUT_OF_RANGE && call->response.kind == WIRE_FETCH_RESPONSE;
+    return has_status ? &call->response.as.fetch_response : NULL;
+}
+
+/* Return the number of replicas that name @node as their leader. */
+static uint32_t count_followers(const struct probes *probes, struct node_id node)
+{
+    uint32_t count = 0;
+
+    for (uint32_t index = 0; index < probes->count; index++) {
+        const struct wire_fetch_response *status = probe_result(probes, index);
+        if (status && node_id_equal(status->leader, node)) {
+            count++;
+        }
+    }
+    return count;
 }
 
 /* Return the status that the leader reported, or NULL if no leader responded. */
@@ -66,11 +80,7 @@ static const struct wire_fetch_response *leader_find(const struct probes *probes
     for (uint32_t index = 0; index < probes->count; index++) {
         const struct wire_fetch_response *self = probe_result(probes, index);
         struct node_id node = probes->requests[index].call.node;
-        uint32_t followers = 0;
-        for (uint32_t other = 0; other < probes->count; other++) {
-            const struct wire_fetch_response *status = probe_result(probes, other);
-            followers += status && node_id_equal(status->leader, node);
-        }
+        uint32_t followers = count_followers(probes, node);
         if (self && node_id_equal(self->leader, node) && followers > most) {
             most = followers;
             leader = self;
@@ -92,13 +102,15 @@ static struct pyr_replicas *replicas_result(const struct probes *probes)
     for (uint32_t index = 0; index < probes->count; index++) {
         const struct client_call *call = &probes->requests[index].call;
         const struct wire_fetch_response *status = probe_result(probes, index);
-        /* The node has not opened its replica yet. */
-        bool has_none = call->error.code == PYR_ERR_NOT_LEADER;
+        int64_t offset_end = -1;
+        if (status) {
+            offset_end = status->offset_end;
+        } else if (call->error.code == PYR_ERR_NOT_LEADER) {
+            offset_end = 0; /* The node has not opened its replica yet. */
+        }
         rows[index] = (struct pyr_replica){.node = call->node.value,
                                            .is_leaving = index >= probes->row->replica_count,
-                                           .offset_end = status     ? status->offset_end
-                                                         : has_none ? 0
-                                                                    : -1,
+                                           .offset_end = offset_end,
                                            .lag = -1};
         if (lead && rows[index].offset_end >= 0) {
             int64_t from = MAX(rows[index].offset_end, lead->offset_start);
@@ -253,10 +265,13 @@ static const struct pyr_replica *successor_of(const struct pyr_replicas *replica
 
     for (size_t index = 0; index < replicas->replica_count; index++) {
         const struct pyr_replica *replica = &replicas->replicas[index];
-        bool is_better = node > 0 ? replica->node == node
-                                  : replica->node != replicas->leader && replica->lag >= 0 &&
-                                        !replica->is_leaving && (!best || replica->lag < best->lag);
-        best = is_better ? replica : best;
+        bool is_candidate =
+            replica->node != replicas->leader && replica->lag >= 0 && !replica->is_leaving;
+        bool has_less_lag = !best || replica->lag < best->lag;
+        bool is_better = node > 0 ? replica->node == node : is_candidate && has_less_lag;
+        if (is_better) {
+            best = replica;
+        }
     }
     return best;
 }

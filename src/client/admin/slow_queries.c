@@ -62,8 +62,12 @@ enum pyr_err pyr_sql_cluster_top(struct pyr_client *client,
     }
     for (size_t index = 0; index < cluster->node_count && err == PYR_OK; index++) {
         err = read_node(client->client, cluster->nodes[index].id, log, reterr);
-        missing += err != PYR_OK;
-        err = missing == cluster->node_count ? err : PYR_OK;
+        if (err != PYR_OK) {
+            missing++;
+        }
+        if (missing < cluster->node_count) {
+            err = PYR_OK; /* Fail only if every node has failed. */
+        }
     }
     if (err == PYR_OK) {
         query_log_top(log, ret_top);

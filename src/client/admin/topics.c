@@ -408,9 +408,9 @@ static enum pyr_err take_topic_options(struct client_topic_change *change,
         {options->table.memory_bytes, TOPIC_CONFIG_TABLE_MEMORY, is_new},
     };
 
-    if (options->cleanup_policy == PYR_CLEANUP_COMPACT &&
-        (is_retention_limit(options->retention_ms) ||
-         is_retention_limit(options->retention_bytes))) {
+    bool has_retention_limit =
+        is_retention_limit(options->retention_ms) || is_retention_limit(options->retention_bytes);
+    if (options->cleanup_policy == PYR_CLEANUP_COMPACT && has_retention_limit) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "cleanup policy 'compact' allows no retention limit; remove the limit "
                        "or use 'compact,delete'");
@@ -561,7 +561,9 @@ static enum pyr_err copy_settings(const struct wire_topic *topic,
         copy->rows[*ret_count] =
             (struct pyr_topic_setting){topic_config_info(key)->name, copy->values[key].text,
                                        setting.is_set, setting.has_effect};
-        *ret_count += !topic_config_info(key)->is_internal;
+        if (!topic_config_info(key)->is_internal) {
+            (*ret_count)++;
+        }
     }
     *ret_settings = (struct pyr_topic_setting *)copy;
     return PYR_OK;

@@ -72,8 +72,9 @@ void pyr_consumer_close(struct pyr_consumer *consumer)
 /* Return whether @source matches topic @name and @partition, which may be PYR_PARTITION_ALL. */
 static bool source_matches(const struct source *source, const char *name, int32_t partition)
 {
-    return (partition == PYR_PARTITION_ALL || source->number == (uint32_t)partition) &&
-           strcmp(client_topic_name(source->topic), name) == 0;
+    bool is_same_partition =
+        partition == PYR_PARTITION_ALL || source->number == (uint32_t)partition;
+    return is_same_partition && strcmp(client_topic_name(source->topic), name) == 0;
 }
 
 /* Return the kind of lookup needed for @place, which is not an explicit offset. */

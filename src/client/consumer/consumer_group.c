@@ -56,7 +56,9 @@ static struct client_commit_offset *rows_make(struct pyr_consumer *consumer, uin
     uint32_t count = 0;
     for (uint32_t index = 0; index < consumer->source_count && rows; index++) {
         struct source *source = &consumer->sources[index];
-        source->offset_last_commit = has_failed ? -1 : source->offset_last_commit;
+        if (has_failed) {
+            source->offset_last_commit = -1;
+        }
         if (source->assignment && source->offset_to_commit >= 0 &&
             source->offset_to_commit != source->offset_last_commit) {
             rows[count++] = (struct client_commit_offset){
@@ -141,8 +143,9 @@ static enum pyr_err commit_error_take(struct membership *membership, struct pyr_
         return PYR_OK; /* No result yet. */
     }
     enum pyr_err err = membership->commit.error.code;
-    if (err == PYR_OK || err == PYR_ERR_CONDITION || err == PYR_ERR_TIMEOUT ||
-        err == PYR_ERR_BUSY) {
+    bool is_transient = err == PYR_ERR_TIMEOUT || err == PYR_ERR_BUSY;
+    bool has_lost_assignment = err == PYR_ERR_CONDITION;
+    if (err == PYR_OK || is_transient || has_lost_assignment) {
         return PYR_OK;
     }
     if (reterr) {

@@ -166,7 +166,8 @@ static enum pyr_err position_resolve(struct client_reader *reader,
 static bool budget_charge(struct client_reader *reader, int64_t bytes)
 {
     const struct reader_budget *budget = reader->options.budget;
-    if (bytes != 0 && budget && budget->charge && !budget->charge(budget->ctx, bytes)) {
+    bool has_budget = budget && budget->charge;
+    if (bytes != 0 && has_budget && !budget->charge(budget->ctx, bytes)) {
         return false;
     }
     reader->charged_bytes += bytes;
@@ -177,7 +178,8 @@ static void decompressed_free(struct client_reader *reader)
 {
     const struct reader_budget *budget = reader->options.budget;
     size_t bytes = (size_t)reader->charged_bytes;
-    if (budget && budget->charge && reader->decompressed && bytes > MIB) {
+    bool has_budget = budget && budget->charge;
+    if (has_budget && reader->decompressed && bytes > MIB) {
         /* malloc would keep up to 32 MiB for each thread, which no budget counts. */
         io_discard_pages((struct bytes_mut){reader->decompressed, bytes});
     }
@@ -446,7 +448,9 @@ static enum pyr_err batch_next(struct client_reader *reader,
         TRY(record_iter_end(&reader->walk, reterr));
     }
     if (reader->rest.count == 0) {
-        reader->offset = reader->frame ? reader->offset_next : reader->offset;
+        if (reader->frame) {
+            reader->offset = reader->offset_next;
+        }
         TRY(batches_fill(reader, deadline_ns, reterr));
     }
     if (reader->rest.count == 0) {

@@ -234,7 +234,8 @@ static enum pyr_err assignments_encode(struct table *table,
     for (uint32_t member = 0; table->parts && member < assignments->count; member++) {
         bytes += assignment_put(table->parts, parts_of(table, member), NULL);
     }
-    uint8_t *place = assignments->texts = CLIENT_NEW(table->io, uint8_t, bytes);
+    assignments->texts = CLIENT_NEW(table->io, uint8_t, bytes);
+    uint8_t *place = assignments->texts;
     if (!assignments->rows || !table->parts || !place) {
         return no_memory(reterr);
     }

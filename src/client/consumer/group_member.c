@@ -79,16 +79,21 @@ void group_apply_verdict(struct client_group *group,
                          int32_t generation,
                          uint64_t sent_ns)
 {
+    bool is_member = verdict == WIRE_VERDICT_DONE || verdict == WIRE_VERDICT_WAIT ||
+                     verdict == WIRE_VERDICT_REJOIN;
     (void)pthread_mutex_lock(&group->lock);
     if (generation != group->generation) {
         /* The verdict is stale: the member has rejoined since. */
-    } else if (verdict == WIRE_VERDICT_DONE || verdict == WIRE_VERDICT_WAIT ||
-               verdict == WIRE_VERDICT_REJOIN) {
+    } else if (is_member) {
         group->confirmed_ns = MAX(sent_ns, group->confirmed_ns);
-        group->must_join |= verdict == WIRE_VERDICT_REJOIN;
+        if (verdict == WIRE_VERDICT_REJOIN) {
+            group->must_join = true;
+        }
     } else if (verdict <= WIRE_VERDICT_NO_GROUP) {
         group->is_lost = true;
-        group->is_fenced |= verdict == WIRE_VERDICT_FENCED;
+        if (verdict == WIRE_VERDICT_FENCED) {
+            group->is_fenced = true;
+        }
     }
     (void)pthread_mutex_unlock(&group->lock);
 }
@@ -98,8 +103,8 @@ void group_apply_verdict(struct client_group *group,
 static void heartbeat_done(struct client_call *call)
 {
     struct client_group *group = call->ctx;
-    if (call->response.kind == WIRE_GROUP_HEARTBEAT_RESPONSE &&
-        (call->error.code == PYR_OK || call->error.code == PYR_ERR_CONDITION)) {
+    bool has_verdict = call->error.code == PYR_OK || call->error.code == PYR_ERR_CONDITION;
+    if (call->response.kind == WIRE_GROUP_HEARTBEAT_RESPONSE && has_verdict) {
         group_apply_verdict(group, (enum wire_verdict)call->response.as.group_response.verdict,
                             group->heartbeat_generation, group->heartbeat_ns);
     }
@@ -123,8 +128,8 @@ static void heartbeat_run(struct client_timer *timer)
     uint64_t now_ns = io_now_mono_ns(group->io);
     (void)pthread_mutex_lock(&group->lock);
     bool is_stuck = now_ns > group->stepped_ns + group->options.rebalance_ms * NS_PER_MS;
-    bool is_due = !group->is_closing && !group->is_heartbeat_in_flight && group->generation > 0 &&
-                  !group->is_lost && !is_stuck;
+    bool is_member = group->generation > 0 && !group->is_lost;
+    bool is_due = is_member && !group->is_closing && !group->is_heartbeat_in_flight && !is_stuck;
     struct wire_message message = {.kind = WIRE_GROUP_HEARTBEAT,
                                    .as.group_request = group_identity(group)};
     if (is_due) {
@@ -222,8 +227,9 @@ static enum pyr_err check_group_options(const struct client_group_options *optio
                        CLIENT_GROUP_TOPICS_MAX, options->topic_count);
     }
     bool is_default = options->session_ms == 0;
-    if (!is_default && (options->session_ms < GROUP_SESSION_MS_MIN ||
-                        options->session_ms > GROUP_SESSION_MS_MAX)) {
+    bool is_in_range =
+        options->session_ms >= GROUP_SESSION_MS_MIN && options->session_ms <= GROUP_SESSION_MS_MAX;
+    if (!is_default && !is_in_range) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "invalid session timeout of %" PRIu32 " ms: must be %d to %d",
                        options->session_ms, GROUP_SESSION_MS_MIN, GROUP_SESSION_MS_MAX);

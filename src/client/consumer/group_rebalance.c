@@ -209,7 +209,9 @@ static enum pyr_err join_step(struct client_group *group,
      * until the join completes, because only then is the ID persisted. If the coordinator fails
      * over before that, its successor knows a restarted static member only by its old ID, and would
      * fence the new ID if the flag were clear. */
-    group->is_new = group->is_new && verdict == WIRE_VERDICT_WAIT;
+    if (verdict != WIRE_VERDICT_WAIT) {
+        group->is_new = false;
+    }
     if (verdict != WIRE_VERDICT_DONE) {
         return on_rejected(group, verdict, reterr);
     }

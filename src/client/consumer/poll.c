@@ -200,7 +200,9 @@ static enum pyr_err source_poll(struct pyr_consumer *consumer,
     int64_t offset = client_reader_offset(source->reader);
     enum pyr_err err = client_reader_next(source->reader, 0, &view, reterr);
     /* After skipping an aborted transaction, report the new end so that a group commits it. */
-    source->is_end_reported &= client_reader_offset(source->reader) == offset;
+    if (client_reader_offset(source->reader) != offset) {
+        source->is_end_reported = false;
+    }
     if (err == PYR_OK) {
         batch.records = consumer->records;
         batch.record_count = records_collect(consumer, source, &view);
@@ -239,7 +241,9 @@ static enum pyr_err sources_poll(struct pyr_consumer *consumer,
         if (source->is_paused) {
             continue;
         }
-        source->is_end_reported = source->is_end_reported && !is_end_pending;
+        if (is_end_pending) {
+            source->is_end_reported = false;
+        }
         enum pyr_err err = source_poll(consumer, source, ret_batch, reterr);
         if (err == PYR_ERR_TIMEOUT) {
             continue;

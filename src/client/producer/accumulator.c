@@ -52,13 +52,22 @@ static void batch_free(struct producer_batch *pending)
     struct pyr_producer *producer = pending->partition_queue->producer;
     ASSERT(producer->bytes >= pending->bytes);
 
-    *(pending->previous ? &pending->previous->next : &producer->first) = pending->next;
-    *(pending->next ? &pending->next->previous : &producer->last) = pending->previous;
+    if (pending->previous) {
+        pending->previous->next = pending->next;
+    } else {
+        producer->first = pending->next;
+    }
+    if (pending->next) {
+        pending->next->previous = pending->previous;
+    } else {
+        producer->last = pending->previous;
+    }
     producer->bytes -= pending->bytes;
     bool has_failed = pending->append.error.code != PYR_OK && pending->has_unreported;
     /* A batch that fails only because an earlier one did may complete before that one. */
-    if (has_failed &&
-        (producer->first_error.code == PYR_OK || pending->number < producer->first_error_number)) {
+    bool is_earliest =
+        producer->first_error.code == PYR_OK || pending->number < producer->first_error_number;
+    if (has_failed && is_earliest) {
         producer->first_error_number = pending->number;
         producer->first_error = pending->append.error;
     }
@@ -134,13 +143,18 @@ static struct producer_batch *queue_pop_ready(struct partition_queue *queue)
     struct producer_batch *pending = queue->first;
     ASSERT(!queue->first == !queue->last);
 
-    if (!pending || queue->in_flight >= producer->options.batches_max ||
-        (!pending->is_closed && pending->due_ns > now_ns_of(producer))) {
+    if (!pending || queue->in_flight >= producer->options.batches_max) {
+        return NULL;
+    }
+    bool is_lingering = !pending->is_closed && pending->due_ns > now_ns_of(producer);
+    if (is_lingering) {
         return NULL;
     }
     pending->is_closed = true;
     queue->first = pending->queue_next;
-    queue->last = queue->first ? queue->last : NULL;
+    if (!queue->first) {
+        queue->last = NULL;
+    }
     queue->in_flight++;
     bool is_sticky = producer->options.partitioner != PYR_PARTITIONER_ROUND_ROBIN;
     if (is_sticky && producer->next_partition == queue->number) {
@@ -232,7 +246,8 @@ void accumulator_on_timer(struct client_timer *timer)
         /* Restart the linger timer for a batch that is not due yet, since nothing else may trigger
          * its send. Due batches were sent above, or will be when an in-flight batch completes. */
         const struct producer_batch *last = queue->last;
-        if (last && !last->is_closed && last->due_ns > now_ns && last->due_ns < next_ns) {
+        bool is_lingering = last && !last->is_closed && last->due_ns > now_ns;
+        if (is_lingering && last->due_ns < next_ns) {
             next_ns = last->due_ns;
         }
     }
@@ -387,14 +402,17 @@ static enum pyr_err batch_add_records(struct producer_batch *pending,
     }
     producer->records_accepted += args->count;
     pending->record_last = producer->records_accepted;
-    pending->has_unreported = pending->has_unreported || !args->listener.delivered;
     if (args->listener.delivered) {
         struct listener *listener = &pending->listeners[pending->listener_count++];
         *listener = args->listener;
         listener->first = first;
         listener->end = first + (uint32_t)args->count;
+    } else {
+        pending->has_unreported = true;
     }
-    pending->due_ns = args->is_blocking ? 0 : pending->due_ns;
+    if (args->is_blocking) {
+        pending->due_ns = 0;
+    }
     pending->is_closed =
         args->needs_own_batch || first + args->count >= producer->options.batch_records;
     return PYR_OK;
@@ -440,8 +458,8 @@ enum pyr_err accumulator_append(struct pyr_producer *producer,
     struct partition_queue *queue = producer->queues[number];
     enum pyr_err err = queue_add_records(queue, append_args, reterr);
     /* Leave a lingering batch to the timer, which saves reading the clock for each record. */
-    if (append_args->is_blocking || producer->options.linger_ms == 0 ||
-        (queue->first && queue->first->is_closed)) {
+    bool has_closed_batch = queue->first && queue->first->is_closed;
+    if (append_args->is_blocking || producer->options.linger_ms == 0 || has_closed_batch) {
         queue_send_ready(queue);
     }
     return err;

@@ -347,10 +347,11 @@ enum pyr_err pyr_producer_fence(struct pyr_producer *producer,
                                 struct pyr_error *reterr)
 {
     TRY(api_check_fork(producer->client, reterr));
-    if (producer->options.token < 0 || !has_partition(producer, (int32_t)partition)) {
-        return err_set(reterr, PYR_ERR_INVALID, "%s",
-                       producer->options.token < 0 ? "cannot fence: this producer has no token"
-                                                   : "the topic has no such partition");
+    if (producer->options.token < 0) {
+        return err_set(reterr, PYR_ERR_INVALID, "cannot fence: this producer has no token");
+    }
+    if (!has_partition(producer, (int32_t)partition)) {
+        return err_set(reterr, PYR_ERR_INVALID, "the topic has no such partition");
     }
     struct client *client = producer->client->client;
     const struct client_route route = {

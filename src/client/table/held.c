@@ -127,14 +127,25 @@ void held_resolve(struct held_changes *held, const struct marker *marker)
     }
 }
 
+/* Mark the changes from @first up to, but not including, @end as seen, except for events. */
+static void mark_overwritten(struct held_change *first, const struct held_change *end)
+{
+    for (struct held_change *change = first; change && change != end;
+         change = change->next_of_key) {
+        if (change->record.key) {
+            change->is_seen = true;
+        }
+    }
+}
+
 static void mark_key_seen(struct held_change *first)
 {
     for (struct held_change *change = first; change; change = change->next_of_key) {
         change->is_seen = change->producer_id < 0 && !change->is_aborted;
         /* It overwrites the earlier changes of its key, but events overwrite nothing. */
-        for (; change->is_seen && change->record.key && first && first != change;
-             first = first->next_of_key) {
-            first->is_seen |= first->record.key != NULL;
+        if (change->is_seen && change->record.key) {
+            mark_overwritten(first, change);
+            first = change;
         }
     }
 }

@@ -151,6 +151,20 @@ static struct wire_table_query query_of(const struct served_table *table,
     return query;
 }
 
+/* Record the version of @response in the cursor of @partition, unless that is already pinned. */
+static void cursor_note_version(struct served_reader *reader,
+                                uint32_t partition,
+                                const struct wire_table_entries *response)
+{
+    struct cursor *cursor = &reader->cursors[partition];
+
+    if (!cursor->is_pinned) {
+        cursor->version = response->version_end;
+        cursor->open_span = response->open_span;
+    }
+    cursor->is_pinned = reader->is_pinned;
+}
+
 /* Send the first @count requests of @reader, which go to @partitions, and accept the responses. */
 static enum pyr_err requests_run(struct served_reader *reader,
                                  const struct read_steps *steps,
@@ -173,10 +187,7 @@ static enum pyr_err requests_run(struct served_reader *reader,
             err = err_set(reterr, PYR_ERR_CORRUPT,
                           "a node sent the wrong kind of response to a read");
         } else {
-            struct cursor *cursor = &reader->cursors[partitions[index]];
-            cursor->version = cursor->is_pinned ? cursor->version : response->version_end;
-            cursor->open_span = cursor->is_pinned ? cursor->open_span : response->open_span;
-            cursor->is_pinned = reader->is_pinned;
+            cursor_note_version(reader, partitions[index], response);
             served_observe(reader->table, partitions[index], response->version_end);
         }
         if (err == PYR_OK && steps->accept) {
@@ -185,6 +196,19 @@ static enum pyr_err requests_run(struct served_reader *reader,
         client_call_release(client, call);
     }
     return err;
+}
+
+/* Return the query for @partition, at its pinned version if it has one. */
+static struct wire_table_query cursor_query(struct served_reader *reader, uint32_t partition)
+{
+    const struct cursor *cursor = &reader->cursors[partition];
+    struct wire_table_query query = query_of(reader->table, &reader->options, partition);
+
+    query.is_pinned = cursor->is_pinned;
+    if (cursor->is_pinned) {
+        query.version_min = cursor->version;
+    }
+    return query;
 }
 
 /* Run @steps, passing them @arg, once for each partition. */
@@ -204,10 +228,7 @@ static enum pyr_err read_partitions(struct served_reader *reader,
         struct client_request *request = &reader->requests[count];
         struct wire_table_query *query = steps->prepare(reader, partition, &request->message, arg);
         if (query) {
-            *query = query_of(table, &reader->options, partition);
-            query->is_pinned = reader->cursors[partition].is_pinned;
-            query->version_min =
-                query->is_pinned ? reader->cursors[partition].version : query->version_min;
+            *query = cursor_query(reader, partition);
             TRY(served_call_init(table, partition, &request->call, reterr));
             request->call.prefers_replica = reader->options.level == PYR_LEVEL_LOCAL;
             partitions[count++] = partition;
@@ -238,8 +259,8 @@ static struct page *page_copy(struct io *io,
     size_t bytes = response->resume.count;
     for (uint32_t index = 0; index < response->row_count; index++) {
         const struct wire_table_entry *row = &response->rows[index];
-        bytes += sizeof *row + (keys ? keys[index].key : row->key).count + row->value.count +
-                 row->position.count;
+        const struct bytes key = keys ? keys[index].key : row->key;
+        bytes += sizeof *row + key.count + row->value.count + row->position.count;
     }
     struct page *page = io_alloc_raw(io, sizeof *page + bytes, _Alignof(struct page));
     if (!page) {
@@ -332,11 +353,13 @@ static void lookup_sort(struct served_reader *reader,
         cursors[index].key_end = 0;
     }
     for (size_t index = 0; index < lookup->pending; index++) {
-        cursors[served_partition(table, (struct bytes){keys[index].data, keys[index].bytes})]
-            .key_end++;
+        const struct bytes key = {keys[index].data, keys[index].bytes};
+        cursors[served_partition(table, key)].key_end++;
     }
     for (uint32_t index = 0; index < table->partition_count; index++) {
-        cursors[index].key_end += index > 0 ? cursors[index - 1].key_end : 0;
+        if (index > 0) {
+            cursors[index].key_end += cursors[index - 1].key_end;
+        }
         cursors[index].key_next = cursors[index].key_end;
     }
     for (size_t index = 0; index < lookup->pending; index++) {

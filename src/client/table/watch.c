@@ -70,9 +70,14 @@ static enum pyr_err partition_start(struct served_watch *watch,
     watch->consumer->needs_tombstones = start != PYR_READ_FIRST;
     TRY(pyr_consumer_assign(watch->consumer, client_topic_name(watch->table->topic),
                             (int32_t)partition, start, reterr));
-    state->epoch = start < state->snapshot.end ? uncompacted_epoch(watch, partition) : -1;
+    state->epoch = -1;
+    bool has_open_transactions = start < state->snapshot.end;
+    if (has_open_transactions) {
+        state->epoch = uncompacted_epoch(watch, partition);
+    }
     if (state->epoch >= 0) {
-        state->is_replaying = state->is_unfiltered = true;
+        state->is_replaying = true;
+        state->is_unfiltered = true;
         state->read_end = start;
         client_reader_set_unfiltered(reader_of(watch, partition), true, start);
     }
@@ -179,7 +184,8 @@ static void fall_back(struct served_watch *watch, uint32_t partition)
         (void)drop_held(watch, state, INT64_MAX);
         state->read_end = state->snapshot.start;
     }
-    state->is_replaying = state->is_unfiltered = false;
+    state->is_replaying = false;
+    state->is_unfiltered = false;
     state->filtered_end = state->read_end + 1;
     client_reader_set_unfiltered(reader_of(watch, partition), false, position_of(state));
     watch->returned = watch->batch.record_count;
@@ -192,12 +198,14 @@ static bool record_accept(struct served_watch *watch, const struct pyr_record *r
     uint32_t partition = watch->batch.partition;
     struct watched_partition *state = &watch->partitions[partition];
     const struct reader_batch *batch = client_reader_batch(reader_of(watch, partition));
+    bool follows_gap = record->offset > state->read_end;
+    bool awaits_marker = oldest_held(state) || state->is_replaying;
     bool is_next = false;
 
     if (!state->is_unfiltered) {
-        is_next = drop_held(watch, state, record->offset + 1) == record->offset ||
-                  record->offset >= state->read_end;
-    } else if (record->offset > state->read_end && (oldest_held(state) || state->is_replaying)) {
+        bool was_held = drop_held(watch, state, record->offset + 1) == record->offset;
+        is_next = was_held || record->offset >= state->read_end;
+    } else if (follows_gap && awaits_marker) {
         fall_back(watch, partition); /* A marker may have been in the gap. */
         return false;
     } else if (batch->is_marker) {
@@ -250,8 +258,8 @@ static const struct pyr_record *batch_next_change(struct served_watch *watch)
         struct held_change *ready = LIST_FRONT(&state->held.ready, struct held_change, link);
         if (ready) {
             change_take(watch, ready);
-            next =
-                ready->is_aborted || ready->is_seen || state->is_replaying ? NULL : &ready->record;
+            bool is_hidden = ready->is_aborted || ready->is_seen || state->is_replaying;
+            next = is_hidden ? NULL : &ready->record;
         } else if (state->is_replaying && state->read_end >= state->snapshot.end) {
             replay_finish(watch, watch->batch.partition);
         } else if (watch->returned < watch->batch.record_count) {
@@ -316,8 +324,11 @@ enum pyr_err served_watch_next(struct served_watch *watch,
 
     while (!change) {
         int64_t elapsed_ms = (int64_t)((io_now_mono_ns(io) - start_ns) / NS_PER_MS);
-        TRY(batch_poll(watch, timeout_ms > 0 ? MAX(timeout_ms - elapsed_ms, 0) : timeout_ms,
-                       reterr));
+        int64_t wait_ms = timeout_ms;
+        if (timeout_ms > 0) {
+            wait_ms = MAX(timeout_ms - elapsed_ms, 0);
+        }
+        TRY(batch_poll(watch, wait_ms, reterr));
         change = batch_next_change(watch);
     }
     *ret_change = *change;

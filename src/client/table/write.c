@@ -72,7 +72,9 @@ static enum pyr_err place_key(struct placement *placement,
                               struct bytes key,
                               struct pyr_error *reterr)
 {
-    key.data = key.count > 0 ? key.data : (const uint8_t *)"";
+    if (key.count == 0) {
+        key.data = (const uint8_t *)"";
+    }
     uint32_t partition = served_partition(placement->table, key);
     if (!placement->has_key) {
         *placement = (struct placement){placement->table, key, partition, true};
@@ -106,9 +108,15 @@ static enum pyr_err encode_changes(struct placement *placement,
                            (long long)BATCH_BYTES_MAX);
         }
         bytes += write->value_bytes;
-        uint8_t kind = write->value ? WIRE_CHANGE_PUT : WIRE_CHANGE_DELETE;
-        kind = write->is_event ? WIRE_CHANGE_EVENT : kind;
-        rows[index] = (struct wire_table_change){.kind = call->sum ? WIRE_CHANGE_ADD : kind,
+        uint8_t kind = WIRE_CHANGE_DELETE;
+        if (call->sum) {
+            kind = WIRE_CHANGE_ADD;
+        } else if (write->is_event) {
+            kind = WIRE_CHANGE_EVENT;
+        } else if (write->value) {
+            kind = WIRE_CHANGE_PUT;
+        }
+        rows[index] = (struct wire_table_change){.kind = kind,
                                                  .key = {write->key, write->key_bytes},
                                                  .value = {write->value, write->value_bytes},
                                                  .amount = call->amount,
