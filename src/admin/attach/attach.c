@@ -122,6 +122,20 @@ static bool is_newer(const char *tail, const char *other)
     return tail_number(tail, name) > tail_number(other, name);
 }
 
+/* Return the stamp of the last manifest among the first @count listed keys, or else @stamp. */
+static struct tier_stamp last_listed_stamp(const struct attach *attach,
+                                           size_t count,
+                                           struct tier_stamp stamp)
+{
+    for (size_t index = 0; index < count; index++) {
+        const struct tier_key found = tier_key_parse(attach->keys[index]);
+        if (found.kind == TIER_KEY_MANIFEST) {
+            stamp = found.stamp;
+        }
+    }
+    return stamp;
+}
+
 /* Download the manifest @stamp of @log, or its successor if a running cluster has replaced it. */
 static enum pyr_err get_manifest(struct attach *attach,
                                  const struct log_id *log,
@@ -141,10 +155,7 @@ static enum pyr_err get_manifest(struct attach *attach,
             return err;
         }
         TRY(object_store_call(attach->store, &list, reterr));
-        for (size_t index = 0; index < list.count; index++) {
-            const struct tier_key found = tier_key_parse(attach->keys[index]);
-            stamp = found.kind == TIER_KEY_MANIFEST ? found.stamp : stamp;
-        }
+        stamp = last_listed_stamp(attach, list.count, stamp);
     }
     return err_set(reterr, PYR_ERR_BUSY, "another cluster is changing %s; stop it, and try again",
                    list.key);
@@ -183,6 +194,17 @@ static enum pyr_err read_manifest(struct attach *attach,
                    get.key);
 }
 
+/* Return whether @key records the deletion of @topic. A former owner cannot delete a topic that has
+ * since been attached, so the key of an older generation does not count. */
+static bool is_deletion_key(const struct saved_topic *topic, const char *key)
+{
+    const struct log_id log = cluster_log_id(&topic->id, 0);
+    char lowest[OBJECT_KEY_BYTES];
+
+    tier_deleted_key(lowest, &log, topic->generation);
+    return strcmp(key, lowest) >= 0 && strncmp(key, lowest, strcspn(lowest, "-") + 1) == 0;
+}
+
 /* Note the next @key of the sorted listing, and advance @after past it. */
 static void add_key(struct attach *attach, const char *key, char *after)
 {
@@ -192,11 +214,8 @@ static void add_key(struct attach *attach, const char *key, char *after)
     int32_t number = -1;
 
     if (parsed.kind == TIER_KEY_OTHER) {
-        if (topic) { /* A former owner cannot delete a topic that has since been attached. */
-            const struct log_id log = cluster_log_id(&topic->id, 0);
-            tier_deleted_key(after, &log, topic->generation);
-            topic->is_deleted |=
-                strcmp(key, after) >= 0 && strncmp(key, after, strcspn(after, "-") + 1) == 0;
+        if (topic && is_deletion_key(topic, key)) {
+            topic->is_deleted = true;
         }
         memcpy(after, key, OBJECT_KEY_BYTES);
         return;
@@ -228,8 +247,9 @@ static void add_key(struct attach *attach, const char *key, char *after)
     }
     topic->listed[number] = (struct listed_partition){LISTED_MANIFEST, stamp};
     /* This command stores its copies with the serial 0, and leaders count from 1. */
-    topic->is_ours |=
-        attach->is_owner && stamp.generation == attach->generation && stamp.serial > 0;
+    if (attach->is_owner && stamp.generation == attach->generation && stamp.serial > 0) {
+        topic->is_ours = true;
+    }
     topic->generation = MAX(stamp.generation, topic->generation);
 }
 
@@ -251,7 +271,9 @@ static enum pyr_err read_tail(struct attach *attach,
         char tail[TAIL_BYTES_MAX] = "";
         struct tier_index index = {0};
         enum pyr_err err = read_manifest(attach, topic, number, &index, reterr);
-        TRY(err == PYR_ERR_CORRUPT ? PYR_OK : err);
+        if (err != PYR_OK && err != PYR_ERR_CORRUPT) {
+            return err;
+        }
         if (err != PYR_OK) {
             topic->obstacle = *reterr;
         }
@@ -337,11 +359,15 @@ static bool is_called(const struct saved_topic *topic, const char *name)
 
 static bool is_selected(const struct name_list *names, const struct saved_topic *topic)
 {
-    bool is_named = names->count == 0;
-    for (size_t index = 0; index < names->count; index++) {
-        is_named |= is_called(topic, names->names[index]);
+    if (topic->is_deleted) {
+        return false;
     }
-    return is_named && !topic->is_deleted;
+    for (size_t index = 0; index < names->count; index++) {
+        if (is_called(topic, names->names[index])) {
+            return true;
+        }
+    }
+    return names->count == 0;
 }
 
 static bool is_tiering_on(const struct saved_topic *topic)
@@ -358,14 +384,17 @@ static const char *skip_reason(const struct attach *attach, const struct saved_t
     }
     for (const struct saved_topic *other = attach->topics; other && !topic->row;
          other = other->next) {
-        if (strcmp(other->name, topic->name) == 0 && is_newer(other->tail, topic->tail) &&
-            (other->row || !other->is_ours) && is_selected(&attach->options->topics, other)) {
+        bool supersedes =
+            strcmp(other->name, topic->name) == 0 && is_newer(other->tail, topic->tail);
+        bool was_deleted_here = other->is_ours && !other->row;
+        if (supersedes && !was_deleted_here && is_selected(&attach->options->topics, other)) {
             return "a newer topic has its name; attach it with --topic=ID --as=NAME";
         }
     }
-    return is_tiering_on(topic) || topic->obstacle.code != PYR_OK
-               ? NULL
-               : "its tiered storage was turned off";
+    if (!is_tiering_on(topic) && topic->obstacle.code == PYR_OK) {
+        return "its tiered storage was turned off";
+    }
+    return NULL;
 }
 
 /* Decide whether to attach the selected @topic. If not, report why, unless @is_quiet. */
@@ -377,7 +406,9 @@ static enum pyr_err choose(const struct attach *attach, struct saved_topic *topi
 
     if (!reason) {
         err = topic->obstacle.code;
-        err = err == PYR_OK ? cluster_topic_name_check(name, &topic->obstacle) : err;
+        if (err == PYR_OK) {
+            err = cluster_topic_name_check(name, &topic->obstacle);
+        }
         if (err == PYR_OK && find_in_cluster(attach, name) != topic->row) {
             err = err_set(&topic->obstacle, PYR_ERR_EXISTS, "%s",
                           topic->row ? "this cluster already has it"
@@ -406,8 +437,12 @@ static enum pyr_err plan(struct attach *attach, bool is_quiet, struct pyr_error 
     TRY(read_topics(attach, reterr));
     for (struct saved_topic *topic = attach->topics; topic; topic = topic->next) {
         enum pyr_err found = is_selected(names, topic) ? choose(attach, topic, is_quiet) : PYR_OK;
-        err = err == PYR_OK ? found : err;
-        count += topic->target != NULL;
+        if (err == PYR_OK) {
+            err = found;
+        }
+        if (topic->target) {
+            count++;
+        }
     }
     if (err != PYR_OK) {
         return err_set(reterr, err, "some topics cannot be attached; select others with --topic");
@@ -423,10 +458,11 @@ static enum pyr_err plan(struct attach *attach, bool is_quiet, struct pyr_error 
                            attach->store->url, names->names[index]);
         }
     }
-    return count > 0
-               ? PYR_OK
-               : err_set(reterr, PYR_ERR_NOT_FOUND,
-                         "%s has no tiered topics to attach; check the URL", attach->store->url);
+    if (count == 0) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND,
+                       "%s has no tiered topics to attach; check the URL", attach->store->url);
+    }
+    return PYR_OK;
 }
 
 /* -- Transactions -- */
@@ -437,15 +473,29 @@ static int32_t count_saved_partitions(const struct saved_topic *topic)
     return (int32_t)MAX(topic->listed_count, count);
 }
 
+/* Return the newest generation below @limit among the manifests of @topic, or 0. */
+static uint32_t newest_generation_below(const struct saved_topic *topic, uint32_t limit)
+{
+    uint32_t newest = 0;
+
+    for (int32_t number = 0; number < topic->listed_count; number++) {
+        uint32_t generation = topic->listed[number].manifest.generation;
+        if (generation < limit) {
+            newest = MAX(generation, newest);
+        }
+    }
+    return newest;
+}
+
 /* Return the newest generation among the manifests that have yet to be attached, or 0. */
 static uint32_t find_lost_generation(const struct attach *attach)
 {
     uint32_t lost = 0;
 
     for (const struct saved_topic *topic = attach->topics; topic; topic = topic->next) {
-        for (int32_t number = 0; topic->target && number < topic->listed_count; number++) {
-            uint32_t generation = topic->listed[number].manifest.generation;
-            lost = generation < attach->generation ? MAX(generation, lost) : lost;
+        if (topic->target) {
+            uint32_t generation = newest_generation_below(topic, attach->generation);
+            lost = MAX(generation, lost);
         }
     }
     return lost;
@@ -458,7 +508,10 @@ static enum pyr_err add_topic_to_scan(struct attach *attach,
     for (int32_t number = 0; number < count_saved_partitions(topic); number++) {
         struct tier_index index = {0};
         enum pyr_err err = read_manifest(attach, topic, number, &index, reterr);
-        TRY(err == PYR_ERR_CORRUPT && !topic->target ? PYR_OK : err);
+        bool is_ignored = err == PYR_ERR_CORRUPT && !topic->target;
+        if (err != PYR_OK && !is_ignored) {
+            return err;
+        }
         if (err == PYR_OK) {
             attach_scan_add(&attach->scan, &index);
         }
@@ -554,7 +607,9 @@ static enum pyr_err verify(struct attach *attach,
     while (tier_index_find(&index, query, &entry)) {
         index = *manifest;
         TRY(verify_entry(attach, &manifest->log, &entry, &index, reterr));
-        query.from = entry.level > TIER_OBJECT ? query.from : entry.end;
+        if (entry.level <= TIER_OBJECT) {
+            query.from = entry.end;
+        }
     }
     return PYR_OK;
 }
@@ -667,7 +722,9 @@ static enum pyr_err attach_topic(struct attach *attach,
         ASSERT(partition);
         epoch = MAX((int32_t)partition->manifest.stamp.epoch, epoch);
         epoch = MAX(last_upload_of(&partition->manifest).epoch, epoch);
-        attach->has_transactions |= partition->summary.end > 0;
+        if (partition->summary.end > 0) {
+            attach->has_transactions = true;
+        }
         report_partition(attach, name, number, partition);
         if (creates && partition->manifest.stamp.generation < attach->generation) {
             TRY(attach_hide(&attach->scan, partition, reterr));
@@ -677,7 +734,9 @@ static enum pyr_err attach_topic(struct attach *attach,
     if (!attach->options->is_confirmed) {
         return PYR_OK;
     }
-    TRY(creates ? create_topic(attach, topic, count, epoch, reterr) : PYR_OK);
+    if (creates) {
+        TRY(create_topic(attach, topic, count, epoch, reterr));
+    }
     TRY_WRAP(await_topic(attach->client, name, reterr), reterr,
              "'%s' is not ready, or you may not describe it; run 'pyralog why' (deleting it would "
              "erase its saved records)",
@@ -723,7 +782,9 @@ static enum pyr_err skip_former_schema_ids(struct attach *attach, struct pyr_err
     enum pyr_err err = import_read_registry(attach->api, &registry, reterr);
     bool is_skipped = registry_map_next_id(&registry) >= merge.next_id_min;
     REGISTRY_MAP_FOREACH (entry, &registry) {
-        attach->has_own_schemas |= !is_skipped && key_is_of(entry.key, "schema");
+        if (!is_skipped && key_is_of(entry.key, "schema")) {
+            attach->has_own_schemas = true;
+        }
     }
     kv_map_clear(&registry); /* The merge adds no schema. */
     TRY(err);
@@ -738,8 +799,12 @@ static enum pyr_err attach_all(struct attach *attach, struct pyr_error *reterr)
     TRY(read_owners(attach, reterr));
     enum pyr_err err = plan(attach, false, reterr);
     const struct pyr_error refusal = *reterr;
-    TRY(attach->options->is_confirmed ? err : PYR_OK); /* A preview still shows the other topics. */
-    TRY(attach->options->verifies ? verify_all_objects(attach, reterr) : PYR_OK);
+    if (err != PYR_OK && attach->options->is_confirmed) {
+        return err; /* A preview goes on, to show the other topics. */
+    }
+    if (attach->options->verifies) {
+        TRY(verify_all_objects(attach, reterr));
+    }
     if (attach->options->is_confirmed && !attach->is_owner) {
         (void)snprintf(claim.key, sizeof claim.key, TIER_OWNER_KEY, attach->generation);
         TRY(put_once(attach, &claim, reterr));
@@ -756,7 +821,9 @@ static enum pyr_err attach_all(struct attach *attach, struct pyr_error *reterr)
     }
     TRY(scan_topics(attach, reterr));
     for (const struct saved_topic *topic = attach->topics; topic; topic = topic->next) {
-        TRY(topic->target ? attach_topic(attach, topic, reterr) : PYR_OK);
+        if (topic->target) {
+            TRY(attach_topic(attach, topic, reterr));
+        }
     }
     *reterr = refusal;
     return err;

@@ -107,7 +107,9 @@ static struct tier_entry *replace_child(const struct tier_index *index,
     struct tier_entry *entries = saved_index_entries(index);
 
     for (uint32_t number = 0; number < index->count; number++) {
-        entries[number] = entries[number].end == child->end ? *child : entries[number];
+        if (entries[number].end == child->end) {
+            entries[number] = *child;
+        }
     }
     return entries;
 }

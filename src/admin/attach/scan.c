@@ -120,9 +120,10 @@ enum pyr_err saved_path_load(const struct attach_scan *scan,
         }
         index = &step->index;
     }
-    return path->depth == 0
-               ? PYR_OK
-               : err_set(reterr, PYR_ERR_CORRUPT, "an index page contradicts its manifest");
+    if (path->depth != 0) {
+        return err_set(reterr, PYR_ERR_CORRUPT, "an index page contradicts its manifest");
+    }
+    return PYR_OK;
 }
 
 void saved_path_release(struct saved_path *path)
@@ -182,7 +183,9 @@ static void note_saved_batch(struct object_scan *pass,
     if (txn.marker.number > producer_map_get(pass->partition->latest, producer, 0)) {
         producer_map_set(pass->partition->latest, producer, txn.marker.number);
     }
-    pass->first_marker_ms = pass->first_marker_ms != 0 ? pass->first_marker_ms : txn.time_ms;
+    if (pass->first_marker_ms == 0) {
+        pass->first_marker_ms = txn.time_ms;
+    }
     if (txn.marker.is_commit) {
         add_txn(pass, &txn);
     }
@@ -218,8 +221,10 @@ static enum pyr_err scan_objects(struct object_scan *pass, int64_t offset, struc
         struct saved_path path = {0};
         enum pyr_err err = saved_path_load(
             pass->scan, partition, (struct tier_query){.from = offset}, true, &path, reterr);
-        const struct saved_step *object =
-            err == PYR_OK && path.depth > 0 ? &path.steps[path.depth - 1] : NULL;
+        const struct saved_step *object = NULL;
+        if (err == PYR_OK && path.depth > 0) {
+            object = &path.steps[path.depth - 1];
+        }
         /* A copy by attach_hide() has the original's stamp in its index. */
         if (object && object->index.stamp.generation == pass->scan->lost_generation) {
             scan_object(pass, object);

@@ -52,11 +52,12 @@ enum pyr_err backup_fetch(struct backup *backup,
 bool backup_is_named(const struct backup *backup, const char *name)
 {
     const struct name_list *names = &backup->options.topics;
-    bool is_selected = names->count == 0;
     for (size_t index = 0; index < names->count; index++) {
-        is_selected |= strcmp(names->names[index], name) == 0;
+        if (strcmp(names->names[index], name) == 0) {
+            return true;
+        }
     }
-    return is_selected;
+    return names->count == 0;
 }
 
 bool backup_is_selected(const struct backup *backup, const char *name)
@@ -68,10 +69,14 @@ bool backup_is_selected(const struct backup *backup, const char *name)
 
 bool backup_is_wanted(const struct backup *backup, const cJSON *topic)
 {
-    return topic && backup_is_named(backup, topic->string) &&
-           strcmp(topic->string, REGISTRY_TOPIC) != 0 &&
-           (backup->options.topics.count > 0 || backup->options.includes_deleted ||
-            !cJSON_IsTrue(manifest_get(topic, "is_deleted")));
+    if (!topic || !backup_is_named(backup, topic->string)) {
+        return false;
+    }
+    if (strcmp(topic->string, REGISTRY_TOPIC) == 0) {
+        return false;
+    }
+    bool accepts_deleted = backup->options.topics.count > 0 || backup->options.includes_deleted;
+    return accepts_deleted || !cJSON_IsTrue(manifest_get(topic, "is_deleted"));
 }
 
 void backup_advance(struct backup *backup,

@@ -69,7 +69,9 @@ enum pyr_err commits_begin(struct commit_search *search, struct pyr_error *reter
         ASSERT(ends);
         search->goals[topic->valueint] = ends;
         enum pyr_err err = read_partition_ends(backup->client, topic->string, count, ends, reterr);
-        TRY(err == PYR_ERR_NOT_FOUND ? PYR_OK : err); /* The copy reports a deleted topic. */
+        if (err != PYR_OK && err != PYR_ERR_NOT_FOUND) { /* The copy reports a deleted topic. */
+            return err;
+        }
     }
     return PYR_OK;
 }
@@ -113,7 +115,9 @@ static bool was_undecided(const struct commit_search *search, int64_t producer)
         if (row->producer == producer && txn_state_is_prepared(row->state)) {
             return false;
         }
-        is_listed |= row->producer == producer;
+        if (row->producer == producer) {
+            is_listed = true;
+        }
     }
     return is_listed;
 }
@@ -159,31 +163,40 @@ static void scan_batch(struct marker_scan *scan, const struct batch_iter *iter)
     }
 }
 
+/* In a compacted topic, skipped offsets may have had records that the scan needs. */
+static void note_gap(struct marker_scan *scan, bool skips_offsets)
+{
+    if (skips_offsets && topic_is_compacted(scan->topic)) {
+        scan->has_gaps = true;
+    }
+}
+
 static enum pyr_err scan_response(struct marker_scan *scan,
                                   const struct wire_message *message,
                                   struct pyr_error *reterr)
 {
     const struct wire_fetch_response *response = &message->as.fetch_response;
-    bool is_compacted = topic_is_compacted(scan->topic);
     struct batch_iter iter = {.rest = message->payload};
     struct batch_header last;
 
     TRY(backup_check_batches(&(struct backup_totals){0}, message->payload, &(int64_t){0}, &last,
                              reterr));
-    scan->end = scan->end < INT64_MAX ? scan->end : response->offset_committed;
+    if (scan->end == INT64_MAX) {
+        scan->end = response->offset_committed;
+    }
     while (batch_iter_next(&iter)) {
-        if (iter.header.base_offset >= scan->end && !scan->open->child) {
-            scan->has_gaps |= is_compacted && scan->offset < scan->end;
+        bool is_done = iter.header.base_offset >= scan->end && !scan->open->child;
+        if (is_done) {
+            note_gap(scan, scan->offset < scan->end);
             scan->offset = iter.header.base_offset;
             return PYR_OK;
         }
-        scan->has_gaps |=
-            is_compacted && (iter.header.base_offset > scan->offset ||
-                             iter.header.record_count <= iter.header.last_offset_delta);
+        bool lacks_records = iter.header.record_count <= iter.header.last_offset_delta;
+        note_gap(scan, iter.header.base_offset > scan->offset || lacks_records);
         scan_batch(scan, &iter);
         scan->offset = batch_offset_end(&iter.header);
     }
-    scan->has_gaps |= is_compacted && response->offset_next > scan->offset;
+    note_gap(scan, response->offset_next > scan->offset);
     scan->offset = MAX(response->offset_next, scan->offset);
     return PYR_OK;
 }
@@ -244,9 +257,12 @@ static enum pyr_err scan_run(struct marker_scan *scan, struct pyr_error *reterr)
     while (scan->offset < scan->end) {
         int64_t before = scan->offset;
         TRY(scan_fetch(scan, reterr));
-        TRY(scan->markers.count >= (size_t)backup->options.file_bytes ? scan_flush(scan, reterr)
-                                                                      : PYR_OK);
-        deadline_ns = scan->offset > before ? client_deadline_ns(backup->client, 0) : deadline_ns;
+        if (scan->markers.count >= (size_t)backup->options.file_bytes) {
+            TRY(scan_flush(scan, reterr));
+        }
+        if (scan->offset > before) {
+            deadline_ns = client_deadline_ns(backup->client, 0);
+        }
         if (io_now_mono_ns(backup->io) > deadline_ns) {
             return err_set(reterr, PYR_ERR_TIMEOUT, "timed out fetching offset %" PRId64, before);
         }
@@ -306,17 +322,25 @@ enum pyr_err commits_copy(struct commit_search *search,
 
 /* -- The cut -- */
 
-static bool has_commits(const struct commit_search *search)
+static bool topic_has_commits(const cJSON *topic)
 {
-    bool is_found = false;
-    for (size_t index = 0; index < search->copied_count; index++) {
-        const cJSON *topic = search->copied[index];
-        for (const cJSON *one = manifest_first(topic, "partitions"); one; one = one->next) {
-            const cJSON *commits = manifest_get(one, "commits");
-            is_found |= manifest_first(commits, "latest") || manifest_get(commits, "is_pending");
+    for (const cJSON *one = manifest_first(topic, "partitions"); one; one = one->next) {
+        const cJSON *commits = manifest_get(one, "commits");
+        if (manifest_first(commits, "latest") || manifest_get(commits, "is_pending")) {
+            return true;
         }
     }
-    return is_found;
+    return false;
+}
+
+static bool has_commits(const struct commit_search *search)
+{
+    for (size_t index = 0; index < search->copied_count; index++) {
+        if (topic_has_commits(search->copied[index])) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* Return the number of the last transaction of @producer that has a batch in a copy, or 0. */
@@ -441,8 +465,9 @@ static enum pyr_err find_cut(struct commit_search *search, cJSON *open, struct p
         if (err == PYR_ERR_NOT_FOUND) {
             (void)err_set(&search->obstacle, PYR_ERR_BUSY, "topic '%s' was deleted during the run",
                           topic->string);
+            continue;
         }
-        TRY_WRAP(err == PYR_ERR_NOT_FOUND ? PYR_OK : err, reterr, "topic '%s'", topic->string);
+        TRY_WRAP(err, reterr, "topic '%s'", topic->string);
     }
     cut_open_transactions(search, open);
     return PYR_OK;

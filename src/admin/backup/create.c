@@ -139,12 +139,16 @@ static enum pyr_err copy_out_of_range(struct backup *backup,
 {
     int64_t offset = copy->fetch.offset;
     if (offset >= response->offset_start) {
+        bool is_truncated = response->has_diverged || offset > response->offset_end;
+        if (is_truncated) {
+            return err_set(
+                reterr, PYR_ERR_CONDITION,
+                "the log was truncated, and lost records that the backup has below offset %" PRId64,
+                offset);
+        }
         return err_set(reterr, PYR_ERR_CONDITION,
-                       response->has_diverged || offset > response->offset_end
-                           ? "the log was truncated, and lost records that the backup has below "
-                             "offset %" PRId64
-                           : "compaction removed tombstones after offset %" PRId64
-                             " before they were backed up",
+                       "compaction removed tombstones after offset %" PRId64
+                       " before they were backed up",
                        offset);
     }
     if (offset == 0) {
@@ -185,7 +189,9 @@ static enum pyr_err copy_accept(struct copy *copy,
     struct bytes_mut *pending = &copy->pending;
     struct batch_header last = {0};
     TRY(backup_check_batches(&copy->totals, message->payload, &copy->batch_end, &last, reterr));
-    copy->has_transactions |= may_have_transactions(copy, message->payload);
+    if (may_have_transactions(copy, message->payload)) {
+        copy->has_transactions = true;
+    }
     if (message->payload.count > 0) {
         uint8_t *grown = realloc(pending->data, pending->count + message->payload.count);
         ASSERT(grown);
@@ -265,8 +271,9 @@ static enum pyr_err copy_to_stable_offset(struct creation *creation,
         if (copy->pending.count >= (size_t)backup->options.file_bytes) {
             TRY(copy_flush(creation, copy, reterr));
         }
-        deadline_ns =
-            copy->fetch.offset > before ? client_deadline_ns(backup->client, 0) : deadline_ns;
+        if (copy->fetch.offset > before) {
+            deadline_ns = client_deadline_ns(backup->client, 0);
+        }
         bool is_waiting = copy->fetch.offset == before && before < copy->log_end;
         backup_advance(backup, is_waiting ? BACKUP_WAITING : BACKUP_COPYING, copy->topic, 0);
     }
@@ -315,7 +322,9 @@ static enum pyr_err copy_partition(struct creation *creation,
         copy->batch_end = 0;
     }
     TRY(copy_to_stable_offset(creation, copy, reterr));
-    copy->goal = copy->goal >= 0 ? copy->goal : copy->log_end;
+    if (copy->goal < 0) {
+        copy->goal = copy->log_end;
+    }
     TRY(await_transactions(creation, copy, reterr));
     backup_advance(backup, BACKUP_COPYING, copy->topic, 1);
     return copy_flush(creation, copy, reterr);
@@ -348,7 +357,10 @@ static enum pyr_err topic_begin(struct backup *backup,
     struct client *client = backup->client;
     cJSON *entry = manifest_get(manifest_get(backup->manifest, "topics"), topic->name);
 
-    topic->entry = entry && !topic->replaces ? entry : topic_add(backup, topic->name, topic->row);
+    if (!entry || topic->replaces) {
+        entry = topic_add(backup, topic->name, topic->row);
+    }
+    topic->entry = entry;
     manifest_set(topic->entry, "is_partial", cJSON_CreateTrue());
     if (!manifest_has_id(topic->entry, "id", topic->row->topic)) {
         return err_set(reterr, PYR_ERR_CONDITION,
@@ -455,12 +467,15 @@ static void copy_next(struct creation *creation)
     uint32_t number = topic->started_count++;
     struct pyr_error error = creation->error;
 
-    creation->started_count += topic->started_count == topic->row->partition_count;
+    if (topic->started_count == topic->row->partition_count) {
+        creation->started_count++;
+    }
     if (topic->error.code == PYR_OK &&
         (error.code != PYR_OK || topic_copy_partition(creation, topic, number, &error) != PYR_OK)) {
         topic->error = error;
-        if (creation->error.code == PYR_OK && error.code != PYR_ERR_CONDITION &&
-            error.code != PYR_ERR_NOT_FOUND && error.code != PYR_ERR_CORRUPT) {
+        bool affects_only_topic = error.code == PYR_ERR_CONDITION ||
+                                  error.code == PYR_ERR_NOT_FOUND || error.code == PYR_ERR_CORRUPT;
+        if (creation->error.code == PYR_OK && !affects_only_topic) {
             creation->error = error;
         }
     }
@@ -499,7 +514,9 @@ static enum pyr_err copy_topics(struct creation *creation,
     struct topic_copy *queue = calloc((2 * (size_t)cluster->topic_count) + 1, sizeof *queue);
     ASSERT(queue);
     creation->queue = queue;
-    creation->queued_count = creation->started_count = creation->done_count = 0;
+    creation->queued_count = 0;
+    creation->started_count = 0;
+    creation->done_count = 0;
     for (const cJSON *topic = creation->live->child; topic; topic = topic->next) {
         const struct wire_topic *row = &cluster->topics[topic->valueint];
         if (backup_is_selected(backup, topic->string) && row->partition_count > 0 &&
@@ -531,13 +548,16 @@ static void add_group_offsets(cJSON *by_topic, const char *name, const struct py
     for (size_t index = 0; index < group->partition_count; index++) {
         const struct pyr_group_partition *row = &group->partitions[index];
         cJSON *rows = manifest_get(by_topic, row->topic);
-        if (row->offset >= 0) {
-            rows = rows ? rows : manifest_set(by_topic, row->topic, cJSON_CreateArray());
-            cJSON *entry = manifest_set(rows, NULL, cJSON_CreateObject());
-            manifest_set(entry, "group", cJSON_CreateString(name));
-            manifest_set_number(entry, "partition", row->partition);
-            manifest_set_number(entry, "offset", row->offset);
+        if (row->offset < 0) {
+            continue;
         }
+        if (!rows) {
+            rows = manifest_set(by_topic, row->topic, cJSON_CreateArray());
+        }
+        cJSON *entry = manifest_set(rows, NULL, cJSON_CreateObject());
+        manifest_set(entry, "group", cJSON_CreateString(name));
+        manifest_set_number(entry, "partition", row->partition);
+        manifest_set_number(entry, "offset", row->offset);
     }
 }
 
@@ -562,7 +582,9 @@ static enum pyr_err read_group_offsets(struct creation *creation, struct pyr_err
                               groups->groups[index].name, group);
         }
         pyr_group_free(group);
-        err = err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
+        if (err == PYR_ERR_NOT_FOUND) {
+            err = PYR_OK;
+        }
     }
     pyr_groups_free(groups);
     return err;
@@ -580,6 +602,22 @@ static int64_t find_group_offset(const cJSON *topic, const cJSON *row)
     return 0;
 }
 
+/* Lower the group offsets of @topic to those of @old (may be NULL). Return whether any moved. */
+static bool rewind_topic_offsets(const cJSON *topic, const cJSON *old)
+{
+    bool has_moved = false;
+
+    for (cJSON *row = manifest_first(topic, "groups"); row; row = row->next) {
+        int64_t offset = find_group_offset(old, row);
+        int64_t current = manifest_number(row, "offset");
+        manifest_set_number(row, "offset", MIN(offset, current));
+        if (offset < current) {
+            has_moved = true;
+        }
+    }
+    return has_moved;
+}
+
 /* Move the group offsets back to those of the previous run, whose output the backup has. */
 static void rewind_group_offsets(const struct creation *creation)
 {
@@ -590,11 +628,8 @@ static void rewind_group_offsets(const struct creation *creation)
         const cJSON *topic = creation->search.copied[index];
         const cJSON *old = manifest_get(old_topics, topic->string);
         bool is_same = cJSON_Compare(manifest_get(old, "id"), manifest_get(topic, "id"), true);
-        for (cJSON *row = manifest_first(topic, "groups"); row; row = row->next) {
-            int64_t offset = find_group_offset(is_same ? old : NULL, row);
-            int64_t current = manifest_number(row, "offset");
-            manifest_set_number(row, "offset", MIN(offset, current));
-            has_moved |= offset < current;
+        if (rewind_topic_offsets(topic, is_same ? old : NULL)) {
+            has_moved = true;
         }
     }
     if (has_moved) {
@@ -674,7 +709,9 @@ static enum pyr_err manifest_open(struct backup *backup,
     if (err == PYR_OK || err == PYR_ERR_NOT_FOUND) {
         err = manifest_load(backup, BACKUP_PARTIAL, &backup->manifest, reterr);
     }
-    TRY(err == PYR_ERR_NOT_FOUND ? PYR_OK : err);
+    if (err != PYR_OK && err != PYR_ERR_NOT_FOUND) {
+        return err;
+    }
     /* The progress of an earlier run may name files that have been removed. */
     if (*ret_previous && manifest_number(backup->manifest, "run") != last + 1) {
         cJSON_Delete(backup->manifest);
@@ -798,9 +835,12 @@ static enum pyr_err list_topics(struct backup *backup,
         char name[TOPIC_NAME_BYTES_MAX + 1];
         (void)snprintf(name, sizeof name, "%.*s", (int)row->name.count,
                        (const char *)row->name.data);
-        if (!cluster_topic_is_internal(row->name)) {
-            manifest_set_number(live, name, index);
-            backup->progress_total += backup_is_selected(backup, name) ? row->partition_count : 0;
+        if (cluster_topic_is_internal(row->name)) {
+            continue;
+        }
+        manifest_set_number(live, name, index);
+        if (backup_is_selected(backup, name)) {
+            backup->progress_total += row->partition_count;
         }
     }
     for (size_t index = 0; index < names->count; index++) {
@@ -879,7 +919,9 @@ static enum pyr_err copy_cluster(struct creation *creation, struct pyr_error *re
         backup->options.skips_schemas = !may_read_registry(creation);
     }
     TRY(manifest_open(backup, cluster->cluster, &creation->previous, reterr));
-    TRY(backup->options.may_repair ? backup_discard_damaged(backup, reterr) : PYR_OK);
+    if (backup->options.may_repair) {
+        TRY(backup_discard_damaged(backup, reterr));
+    }
     TRY(copy_group_configs(backup, reterr));
     TRY(copy_until_whole(creation, cluster, reterr));
     if (backup->options.topics.count == 0) {
@@ -902,7 +944,9 @@ static enum pyr_err lock_directory(struct io *io,
         (void)snprintf(path, sizeof path, "%s/..", dir);
         error = io_sync_dir(io, path);
         (void)snprintf(path, sizeof path, "%s/lock", dir);
-        error = error == 0 || error == EACCES ? io_lock(io, path, &holder, ret_lock) : error;
+        if (error == 0 || error == EACCES) {
+            error = io_lock(io, path, &holder, ret_lock);
+        }
     }
     if (error == EWOULDBLOCK) {
         return err_set(reterr, PYR_ERR_LOCKED,

@@ -39,8 +39,9 @@ static void note_later_batch(void *ctx, const struct batch_iter *iter)
     struct until_search *search = ctx;
     const struct batch_header *header = &iter->header;
 
-    if (header->record_count > 0 && batch_offset_end(header) > search->start) {
-        search->has_reached_time |= header->max_timestamp > search->cut->backup->options.until_ms;
+    bool has_live_records = header->record_count > 0 && batch_offset_end(header) > search->start;
+    if (has_live_records && header->max_timestamp > search->cut->backup->options.until_ms) {
+        search->has_reached_time = true;
     }
     if (search->has_reached_time && header->producer_id >= 0) {
         producer_map_lower(search->offsets, header->producer_id, header->base_offset);
@@ -87,6 +88,17 @@ static void warn_of_cut(struct backup *backup, const char *text)
     backup_warn(backup, &warning, false);
 }
 
+/* Return whether a partition of @topic has an entry in the list @name of its "commits". */
+static bool has_commit_list(const cJSON *topic, const char *name)
+{
+    for (const cJSON *one = manifest_first(topic, "partitions"); one; one = one->next) {
+        if (manifest_first(manifest_get(one, "commits"), name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 enum pyr_err cut_begin(struct backup_cut *cut, struct backup *backup, struct pyr_error *reterr)
 {
     const cJSON *first = NULL;
@@ -101,11 +113,19 @@ enum pyr_err cut_begin(struct backup_cut *cut, struct backup *backup, struct pyr
         if (!backup_is_wanted(backup, topic)) {
             continue;
         }
-        first = first ? first : topic;
-        has_other_run |= manifest_number(topic, "run") != manifest_number(first, "run");
-        has_attached |= cJSON_IsTrue(manifest_get(topic, "is_attached"));
+        if (!first) {
+            first = topic;
+        }
+        if (manifest_number(topic, "run") != manifest_number(first, "run")) {
+            has_other_run = true;
+        }
+        if (cJSON_IsTrue(manifest_get(topic, "is_attached"))) {
+            has_attached = true;
+        }
+        if (has_commit_list(topic, "latest")) {
+            has_commits = true;
+        }
         for (const cJSON *one = manifest_first(topic, "partitions"); one; one = one->next) {
-            has_commits |= manifest_first(manifest_get(one, "commits"), "latest") != NULL;
             TRY(find_split_transactions(cut, one, reterr));
         }
     }
@@ -136,9 +156,11 @@ static void note_excluded_commit(void *ctx, const struct batch_iter *iter)
     const struct offset_search *search = ctx;
     struct marker marker;
 
-    if (txn_cut_read_commit(iter, &marker) &&
-        (txn_cut_excludes(search->run_cut, marker.producer_id, marker.number) ||
-         txn_cut_excludes(search->cut->until, marker.producer_id, marker.number))) {
+    if (!txn_cut_read_commit(iter, &marker)) {
+        return;
+    }
+    if (txn_cut_excludes(search->run_cut, marker.producer_id, marker.number) ||
+        txn_cut_excludes(search->cut->until, marker.producer_id, marker.number)) {
         producer_map_lower(search->cut->offsets, marker.producer_id, marker.first.record.value);
     }
 }
@@ -165,8 +187,10 @@ bool cut_excludes(struct backup_cut *cut, const struct batch_header *header)
 {
     int64_t offset = header->base_offset;
 
-    cut->has_unknown |=
-        batch_is_transactional(header) && (offset < cut->known_first || offset >= cut->known_end);
+    bool is_known = offset >= cut->known_first && offset < cut->known_end;
+    if (batch_is_transactional(header) && !is_known) {
+        cut->has_unknown = true;
+    }
     return header->producer_id >= 0 &&
            offset >= producer_map_get(cut->offsets, header->producer_id, INT64_MAX);
 }
@@ -182,9 +206,11 @@ void cut_report(const struct backup_cut *cut)
         if (!backup_is_wanted(backup, topic)) {
             continue;
         }
-        has_groups |= manifest_first(topic, "groups") && !backup->has_original;
-        for (const cJSON *one = manifest_first(topic, "partitions"); one; one = one->next) {
-            is_compacted |= manifest_first(manifest_get(one, "commits"), "compacted") != NULL;
+        if (manifest_first(topic, "groups") && !backup->has_original) {
+            has_groups = true;
+        }
+        if (has_commit_list(topic, "compacted")) {
+            is_compacted = true;
         }
     }
     if (cut->has_unknown) {

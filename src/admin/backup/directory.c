@@ -99,12 +99,13 @@ void manifest_set_number(cJSON *object, const char *name, int64_t value)
 static bool has_valid_structure(const cJSON *manifest)
 {
     static const char *const counters[] = {"run", "keep", "next_file"};
-    bool is_valid = cJSON_IsObject(manifest_get(manifest, "topics"));
     for (size_t index = 0; index < COUNT_OF(counters); index++) {
         int64_t value = manifest_number(manifest, counters[index]);
-        is_valid &= value >= 0 && value <= EXACT_NUMBER_MAX;
+        if (value < 0 || value > EXACT_NUMBER_MAX) {
+            return false;
+        }
     }
-    return is_valid;
+    return cJSON_IsObject(manifest_get(manifest, "topics"));
 }
 
 static enum pyr_err manifest_download(const struct backup *backup,
@@ -395,14 +396,18 @@ enum pyr_err backup_discard_damaged(struct backup *backup, struct pyr_error *ret
     cJSON *topics = manifest_get(backup->manifest, "topics");
     for (cJSON *topic = topics->child, *next = NULL; topic; topic = next) {
         next = topic->next;
-        if (backup_is_selected(backup, topic->string) &&
-            read_files(backup, topic, reterr) != PYR_OK) {
-            enum pyr_err err = reterr->code;
-            TRY(err == PYR_ERR_CORRUPT || err == PYR_ERR_NOT_FOUND ? PYR_OK : err);
-            err_wrap(reterr, "discarding the copy of topic '%s'", topic->string);
-            backup_warn(backup, reterr, false);
-            cJSON_Delete(cJSON_DetachItemViaPointer(topics, topic));
+        if (!backup_is_selected(backup, topic->string) ||
+            read_files(backup, topic, reterr) == PYR_OK) {
+            continue;
         }
+        enum pyr_err err = reterr->code;
+        bool is_damaged = err == PYR_ERR_CORRUPT || err == PYR_ERR_NOT_FOUND;
+        if (!is_damaged) {
+            return err;
+        }
+        err_wrap(reterr, "discarding the copy of topic '%s'", topic->string);
+        backup_warn(backup, reterr, false);
+        cJSON_Delete(cJSON_DetachItemViaPointer(topics, topic));
     }
     return PYR_OK;
 }
@@ -433,8 +438,9 @@ enum pyr_err backup_verify_files(struct backup *backup, bool reports, struct pyr
     uint64_t damaged_count = 0;
     const cJSON *first = manifest_first(backup->manifest, "topics");
     for (const cJSON *topic = first; topic; topic = topic->next) {
-        backup->progress_total +=
-            backup_is_selected(backup, topic->string) ? count_files(topic) : 0;
+        if (backup_is_selected(backup, topic->string)) {
+            backup->progress_total += count_files(topic);
+        }
     }
     for (const cJSON *topic = first; topic; topic = topic->next) {
         uint64_t before = damaged_count;

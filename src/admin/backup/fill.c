@@ -292,8 +292,10 @@ static enum pyr_err map_batch(struct fill *fill,
     rewrite->adds_no_keys = count_copied(fill, &iter->header) == 0;
     while (offset < end) {
         bool is_full = offset_map_space(&rewrite->map) == 0;
-        if ((is_full && offset_map_grow(&rewrite->map) != PYR_OK) ||
-            segment_rewrite_map_keys(rewrite, iter->data, &offset) != PYR_OK) {
+        if (is_full && offset_map_grow(&rewrite->map) != PYR_OK) {
+            return fill_no_memory(reterr);
+        }
+        if (segment_rewrite_map_keys(rewrite, iter->data, &offset) != PYR_OK) {
             return fill_no_memory(reterr);
         }
     }

@@ -98,7 +98,8 @@ static struct bytes limit_to_time(struct restore *restore, struct bytes batches)
     for (struct batch_iter iter = {.rest = batches}; batch_iter_next(&iter);) {
         if (has_records_from(&iter.header, restore->start) &&
             iter.header.max_timestamp > restore->backup->options.until_ms) {
-            restore->has_reached_time = restore->cut.has_reached_time = true;
+            restore->has_reached_time = true;
+            restore->cut.has_reached_time = true;
             return (struct bytes){batches.data, (size_t)(iter.data.data - batches.data)};
         }
     }
@@ -183,12 +184,15 @@ static void restore_groups(struct backup *backup,
         int64_t start = manifest_number(partition, "start");
         int64_t end = manifest_number(partition, "end");
         struct pyr_error error;
+        if (partition && run.count == 0) {
+            run.first = (uint32_t)number;
+        }
         if (partition) {
-            run.first = run.count == 0 ? (uint32_t)number : run.first;
             offsets[run.count++] = offset < start ? start : MIN(end, offset);
         }
-        if (run.count == 0 || (strcmp(manifest_text(row->next, "group"), group) == 0 &&
-                               manifest_number(row->next, "partition") == (int64_t)number + 1)) {
+        bool run_continues = strcmp(manifest_text(row->next, "group"), group) == 0 &&
+                             manifest_number(row->next, "partition") == (int64_t)number + 1;
+        if (run.count == 0 || run_continues) {
             continue;
         }
         if (client_group_reset(backup->client, group, &run, &error) != PYR_OK) {
@@ -357,14 +361,18 @@ static enum pyr_err fill_topic(struct restore *restore,
     }
     /* Tiering comes first, because the records may not fit on the disks. But a topic that has
      * records may be an unrelated one, and must not change until they have been compared. */
-    TRY(end == 0 ? restore_tiering(backup, topic, reterr) : PYR_OK);
+    if (end == 0) {
+        TRY(restore_tiering(backup, topic, reterr));
+    }
     for (uint32_t number = 0; partition; number++, partition = partition->next) {
         struct client_partition *log = client_topic_partition(client, open, number);
         TRY(cut_select(&restore->cut, topic, partition, reterr));
         TRY_WRAP(restore_partition(restore, topic->string, partition, log, reterr), reterr,
                  "partition %" PRIu32, number);
     }
-    TRY(end > 0 ? restore_tiering(backup, topic, reterr) : PYR_OK);
+    if (end > 0) {
+        TRY(restore_tiering(backup, topic, reterr));
+    }
     TRY(apply_settings(client, open, topic, reterr));
     if (!backup->has_original) { /* Its groups would seem to lag on the copy. */
         restore_groups(backup, topic, open, false);
@@ -382,7 +390,9 @@ static enum pyr_err restore_topic(struct restore *restore,
     struct client_topic *open = NULL;
 
     bool is_attached = cJSON_IsTrue(manifest_get(topic, "is_attached"));
-    TRY(is_attached ? PYR_OK : create_plain(restore, topic, reterr));
+    if (!is_attached) {
+        TRY(create_plain(restore, topic, reterr));
+    }
     TRY(client_topic_open(backup->client, topic->string, 0, &open, reterr));
     enum pyr_err err = fill_topic(restore, topic, open, reterr);
     client_topic_close(backup->client, open);
@@ -400,8 +410,9 @@ static enum pyr_err check_topics(struct backup *backup,
         char name[TOPIC_NAME_BYTES_MAX + 1];
         struct bytes text = cluster->topics[index].name;
         (void)snprintf(name, sizeof name, "%.*s", (int)text.count, (const char *)text.data);
-        backup->has_original |=
-            old_name && strcmp(name, old_name) == 0 && !backup_is_selected(backup, name);
+        if (old_name && strcmp(name, old_name) == 0 && !backup_is_selected(backup, name)) {
+            backup->has_original = true;
+        }
         cJSON *topic = manifest_get(manifest_get(backup->manifest, "topics"), name);
         if (!backup_is_wanted(backup, topic)) {
             continue;
@@ -410,11 +421,17 @@ static enum pyr_err check_topics(struct backup *backup,
         bool is_attached = manifest_has_id(topic, "id", cluster->topics[index].topic) &&
                            !manifest_has_id(backup->manifest, "cluster", cluster->cluster);
         manifest_set(topic, "is_attached", cJSON_CreateBool(is_attached));
-        if (is_attached ? !backup->options.keeps_attached : !backup->options.may_resume) {
-            return err_set(reterr, PYR_ERR_EXISTS, "topic '%s' already exists; %s", name,
-                           is_attached ? "add --keep-attached to restore only its group offsets"
-                                       : "restore it under another name with --topic and --as, or "
-                                         "add --resume to continue an interrupted restore");
+        if (is_attached && !backup->options.keeps_attached) {
+            return err_set(
+                reterr, PYR_ERR_EXISTS,
+                "topic '%s' already exists; add --keep-attached to restore only its group offsets",
+                name);
+        }
+        if (!is_attached && !backup->options.may_resume) {
+            return err_set(reterr, PYR_ERR_EXISTS,
+                           "topic '%s' already exists; restore it under another name with --topic "
+                           "and --as, or add --resume to continue an interrupted restore",
+                           name);
         }
     }
     return PYR_OK;

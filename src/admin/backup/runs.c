@@ -27,6 +27,15 @@ struct object_request backup_request(enum object_verb verb,
     return request;
 }
 
+/* If @key names a file of @kind, add its number to @numbers, which must have space for it. */
+static void add_file_number(struct numbers *numbers, enum backup_file_kind kind, const char *key)
+{
+    int64_t number = strtoll(key + strlen(directories[kind]), NULL, 10);
+    if (number >= 0 && strcmp(key, backup_request(OBJECT_GET, kind, number).key) == 0) {
+        numbers->values[numbers->count++] = number;
+    }
+}
+
 /* The caller must free @numbers->values, even after an error. */
 static enum pyr_err list_files(const struct backup *backup,
                                enum backup_file_kind kind,
@@ -45,11 +54,7 @@ static enum pyr_err list_files(const struct backup *backup,
         numbers->values = grown;
         err = object_store_call(backup->store, &request, reterr);
         for (size_t index = 0; err == PYR_OK && index < request.count; index++) {
-            int64_t number = strtoll(keys[index] + strlen(request.key), NULL, 10);
-            grown[numbers->count] = number;
-            numbers->count +=
-                number >= 0 &&
-                strcmp(keys[index], backup_request(OBJECT_GET, kind, number).key) == 0;
+            add_file_number(numbers, kind, keys[index]);
         }
         memcpy(request.after, keys[OBJECT_LIST_MAX - 1], sizeof request.after);
     } while (err == PYR_OK && request.count == OBJECT_LIST_MAX);
@@ -108,10 +113,11 @@ enum pyr_err manifest_load_run(const struct backup *backup,
     }
     enum pyr_err err = manifest_load(backup, backup_request(OBJECT_GET, BACKUP_RUN, run).key,
                                      ret_manifest, reterr);
-    return err != PYR_ERR_NOT_FOUND
-               ? err
-               : err_set(reterr, PYR_ERR_OUT_OF_RANGE,
-                         "the backup has no run %" PRId64 "; see pyralog backup list", run);
+    if (err == PYR_ERR_NOT_FOUND) {
+        return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                       "the backup has no run %" PRId64 "; see pyralog backup list", run);
+    }
+    return err;
 }
 
 enum pyr_err manifest_commit(const struct backup *backup, struct pyr_error *reterr)
@@ -143,7 +149,8 @@ static void mark_files(const cJSON *owner, bool *is_used, int64_t count)
 {
     for (const cJSON *file = manifest_first(owner, "files"); file; file = file->next) {
         int64_t number = manifest_number(file, "number");
-        is_used[number >= 0 && number < count ? number : count] = true;
+        bool is_valid = number >= 0 && number < count;
+        is_used[is_valid ? number : count] = true;
     }
 }
 
@@ -170,8 +177,11 @@ static enum pyr_err list_data(const struct backup *backup,
     TRY(list_files(backup, BACKUP_DATA, files, reterr));
     for (int64_t number = 0; number < count; number++) {
         bool exists = index < files->count && files->values[index] == number;
-        index += exists;
-        missing_count += is_used[number] && !exists;
+        if (exists) {
+            index++;
+        } else if (is_used[number]) {
+            missing_count++;
+        }
     }
     if (missing_count > 0) {
         return err_set(reterr, PYR_ERR_CORRUPT,

@@ -312,10 +312,10 @@ static bool has_subject_version(const struct kv_map *registry,
     struct subject_version version;
 
     REGISTRY_MAP_FOREACH (entry, registry) {
-        if (key_is_of(entry.key, "version") &&
-            subject_version_get(entry.key, entry.value, &version) &&
-            bytes_equal(version.subject, bytes_of_text(subject)) &&
-            (with_deleted || !version.is_deleted)) {
+        bool is_of_subject = key_is_of(entry.key, "version") &&
+                             subject_version_get(entry.key, entry.value, &version) &&
+                             bytes_equal(version.subject, bytes_of_text(subject));
+        if (is_of_subject && (with_deleted || !version.is_deleted)) {
             return true;
         }
     }
@@ -361,9 +361,9 @@ static void copy_renamed_subject(const struct backup_schemas *schemas,
     const struct bytes old_name = bytes_of_text(subject.old_name);
     const struct bytes new_name = bytes_of_text(subject.new_name);
     REGISTRY_MAP_FOREACH (entry, &schemas->saved) {
-        if (key_is_of(entry.key, "version") &&
-            subject_version_get(entry.key, entry.value, &version) && !version.is_deleted &&
-            bytes_equal(version.subject, old_name)) {
+        bool is_version = key_is_of(entry.key, "version") &&
+                          subject_version_get(entry.key, entry.value, &version);
+        if (is_version && !version.is_deleted && bytes_equal(version.subject, old_name)) {
             version.subject = new_name;
             registry_map_apply(part, bytes_of_text(key_of_version(new_name, version.number).text),
                                entry.value);

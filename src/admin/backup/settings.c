@@ -52,8 +52,8 @@ static bool belongs_in_configs(const struct wire_topic *topic, enum topic_config
     }
     /* A restore may change the replication factor, so it takes the quorums from `settings`. A
      * restored topic is no longer part of a migration. */
-    if (key == TOPIC_CONFIG_WRITE_QUORUM || key == TOPIC_CONFIG_READ_QUORUM ||
-        key == TOPIC_CONFIG_MIGRATION_SOURCE || topic_config_info(key)->is_internal) {
+    bool is_quorum = key == TOPIC_CONFIG_WRITE_QUORUM || key == TOPIC_CONFIG_READ_QUORUM;
+    if (is_quorum || key == TOPIC_CONFIG_MIGRATION_SOURCE || topic_config_info(key)->is_internal) {
         return false;
     }
     const struct topic_setting setting = topic_setting_of(topic, key);
