@@ -238,10 +238,11 @@ static enum pyr_err compare_batch(struct client *client,
     enum pyr_err err =
         client_run(client, &(struct client_route){.partition = part->log}, &message, &call, reterr);
     struct bytes data = call.response.payload;
-    if (err == PYR_OK &&
-        (batch_header_read(data, &found, NULL) != PYR_OK || found.base_offset != own.base_offset ||
-         found.base_timestamp != own.base_timestamp ||
-         !bytes_equal(batch_records(data, &found), batch_records(batch, &own)))) {
+    bool is_same = err == PYR_OK && batch_header_read(data, &found, NULL) == PYR_OK &&
+                   found.base_offset == own.base_offset &&
+                   found.base_timestamp == own.base_timestamp &&
+                   bytes_equal(batch_records(data, &found), batch_records(batch, &own));
+    if (err == PYR_OK && !is_same) {
         err = fail_foreign(batch_offset_end(&own), reterr);
     }
     client_call_release(client, &call);
@@ -304,14 +305,17 @@ enum pyr_err import_batch(struct importer *importer,
 
 void import_continue(struct import_partition *part, int64_t log_end)
 {
-    part->end = part->found = part->counted_end = log_end;
+    part->end = log_end;
+    part->found = log_end;
+    part->counted_end = log_end;
 }
 
 struct import_partition *import_discard(struct importer *importer)
 {
     struct import_partition *failed = importer->failed;
 
-    importer->failed = importer->building = NULL;
+    importer->failed = NULL;
+    importer->building = NULL;
     importer->count = 0;
     importer->bytes = 0;
     return failed;

@@ -310,7 +310,8 @@ static enum pyr_err flush_writes(struct merge_attempt *attempt, struct pyr_error
     attempt->guard_version = receipt.offset_end - 1;
     attempt->merge->written_count += count;
     attempt->merge->written_bytes += attempt->write_bytes;
-    attempt->writes.count = attempt->write_bytes = 0;
+    attempt->writes.count = 0;
+    attempt->write_bytes = 0;
     return PYR_OK;
 }
 
@@ -445,7 +446,9 @@ static enum pyr_err run_merge_attempt(struct merge_attempt *attempt, struct pyr_
     outbuf_put(&attempt->unused_ids, unused_ids_of(target));
     id_ranges_put(&attempt->unused_ids, (struct id_range){old_next_id, attempt->next_id});
     TRY(queue_entries(attempt, reterr));
-    TRY(merge->reserved ? queue_reservations(attempt, reterr) : PYR_OK);
+    if (merge->reserved) {
+        TRY(queue_reservations(attempt, reterr));
+    }
     mark_source_ids_used(attempt);
 
     bool has_changes = attempt->writes.count > 0 || attempt->next_id != old_next_id ||

@@ -7,7 +7,9 @@ uint32_t import_count_nodes(const struct wire_metadata_response *cluster)
 {
     uint32_t count = 0;
     for (uint32_t index = 0; index < cluster->node_count; index++) {
-        count += !cluster->nodes[index].is_leaving;
+        if (!cluster->nodes[index].is_leaving) {
+            count++;
+        }
     }
     return count;
 }

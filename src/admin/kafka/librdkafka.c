@@ -80,9 +80,11 @@ enum pyr_err librdkafka_read_properties(const struct librdkafka *rd,
     for (int number = 1; err == PYR_OK && getline(&line, &capacity, file) >= 0; number++) {
         char *value = line;
         const char *name = trim_spaces(strsep(&value, "="));
-        if (name[0] && name[0] != '#') {
-            err = value ? librdkafka_set(rd, conf, name, trim_spaces(value), reterr)
-                        : err_set(reterr, PYR_ERR_INVALID, "expected NAME=VALUE");
+        bool is_setting = name[0] && name[0] != '#';
+        if (is_setting && value) {
+            err = librdkafka_set(rd, conf, name, trim_spaces(value), reterr);
+        } else if (is_setting) {
+            err = err_set(reterr, PYR_ERR_INVALID, "expected NAME=VALUE");
         }
         if (err != PYR_OK) {
             err_wrap(reterr, "%s:%d", path, number);

@@ -14,9 +14,16 @@ static int compare_acls(const void *left, const void *right)
     int order =
         memcmp((uint8_t[]){one->type, one->pattern, one->operation, one->permission},
                (uint8_t[]){other->type, other->pattern, other->operation, other->permission}, 4);
-    order = order ? order : kv_compare(one->user, other->user);
-    order = order ? order : kv_compare(one->name, other->name);
-    return order ? order : kv_compare(one->host, other->host);
+    if (order == 0) {
+        order = kv_compare(one->user, other->user);
+    }
+    if (order == 0) {
+        order = kv_compare(one->name, other->name);
+    }
+    if (order == 0) {
+        order = kv_compare(one->host, other->host);
+    }
+    return order;
 }
 
 static bool contains(const struct acl_list *list, const struct wire_access *acl)
@@ -81,7 +88,9 @@ void migrate_acls_convert(struct migration *migration,
     list->entries = calloc(count + 1, sizeof *list->entries);
     ASSERT(list->entries);
     for (size_t index = 0; index < count; index++) {
-        has_all_denials &= add_acl(migration, bindings[index], list);
+        if (!add_acl(migration, bindings[index], list)) {
+            has_all_denials = false;
+        }
     }
     if (!has_all_denials) {
         keep_only_denials(list);

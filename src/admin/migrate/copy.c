@@ -7,9 +7,10 @@
 #include "client/consumer/fetcher.h"
 
 enum {
-    POLL_MS = 100,
-    LOOKUPS_MAX = 256,
-    LOOKUP_MS = 2000, /* Copies without a leader hold up the others this long in each refresh. */
+    POLL_MS = 100,     /* How long to wait for the first record of a window. */
+    LOOKUPS_MAX = 256, /* Maximum number of end offsets that are looked up together. */
+    /* Timeout of such a lookup. A copy without a leader delays each refresh by this long. */
+    LOOKUP_MS = 2000,
 };
 
 /* -- Appending -- */
@@ -21,8 +22,9 @@ static enum pyr_err check_last(struct copy_partition *part,
 {
     int64_t offset = part->last_offset;
     bool is_present = !item->is_end && item->at.offset == offset;
-    if (is_present ? migrate_hash(offset, &item->at.record) == part->last_hash
-                   : part->topic->is_compacted) {
+    bool is_match = is_present && migrate_hash(offset, &item->at.record) == part->last_hash;
+    bool may_be_compacted = !is_present && part->topic->is_compacted;
+    if (is_match || may_be_compacted) {
         part->must_check_last = false;
         return PYR_OK;
     }
@@ -116,7 +118,9 @@ static enum pyr_err window_finish(struct migration *migration,
                                   enum pyr_err err,
                                   struct pyr_error *reterr)
 {
-    err = err == PYR_OK ? import_flush(migration->importer, reterr) : err;
+    if (err == PYR_OK) {
+        err = import_flush(migration->importer, reterr);
+    }
     migration->deadline_ns =
         MAX(import_totals_of(migration->importer).deadline_ns, migration->deadline_ns);
     if (err == PYR_OK) {
@@ -149,8 +153,11 @@ static enum pyr_err fill_window(struct migration *migration, struct pyr_error *r
         struct copy_partition *part =
             &((struct copy_topic *)item.topic)->partitions[item.partition];
         part->is_denied = err == PYR_ERR_DENIED;
-        TRY(err == PYR_OK ? add_item(migration, part, &item, reterr)
-                          : suspend(migration, part, 0, reterr));
+        if (err == PYR_OK) {
+            TRY(add_item(migration, part, &item, reterr));
+        } else {
+            TRY(suspend(migration, part, 0, reterr));
+        }
     }
     return PYR_OK;
 }
@@ -219,8 +226,10 @@ enum pyr_err migrate_read(struct migration *migration,
     part->is_reading =
         topic->reader &&
         source->rd.consume_start_queue(topic->reader, part->number, offset, source->records) == 0;
-    return part->is_reading ? PYR_OK
-                            : source_check(source, source->rd.last_error(), topic->name, reterr);
+    if (!part->is_reading) {
+        return source_check(source, source->rd.last_error(), topic->name, reterr);
+    }
+    return PYR_OK;
 }
 
 void migrate_stop(struct migration *migration, struct copy_partition *part)
@@ -267,15 +276,18 @@ static enum pyr_err resume_partition(struct migration *migration,
                          part->topic->name, part->number, part->copy.end, part->source_start - 1);
             TRY(trim_copy(migration, part, reterr)); /* The gap needs disk space. */
         }
-        TRY(window_finish(
-            migration, import_skip_to(migration->importer, &part->copy, part->source_start, reterr),
-            reterr));
+        enum pyr_err err =
+            import_skip_to(migration->importer, &part->copy, part->source_start, reterr);
+        TRY(window_finish(migration, err, reterr));
         TRY(migrate_find_last(migration, part, reterr));
-        TRY(migrate_read(migration, part,
-                         part->must_check_last ? part->last_offset : part->copy.end, reterr));
+        int64_t offset = part->must_check_last ? part->last_offset : part->copy.end;
+        TRY(migrate_read(migration, part, offset, reterr));
     }
     bool is_checked = !part->must_check_last || part->verified == part->copy.end;
-    return is_checked ? trim_copy(migration, part, reterr) : PYR_OK;
+    if (is_checked) {
+        TRY(trim_copy(migration, part, reterr));
+    }
+    return PYR_OK;
 }
 
 /* Look up the end offset in the target cluster of each partition that is not being copied. */
@@ -288,10 +300,14 @@ static enum pyr_err find_ends(struct migration *migration, struct pyr_error *ret
     uint32_t count = 0;
 
     COPY_FOREACH (part, migration) {
-        parts[count] = part;
-        logs[count] = part->copy.log;
-        count += !part->is_reading;
-        if (count == 0 || (count < LOOKUPS_MAX && migrate_next(migration, part))) {
+        if (!part->is_reading) {
+            parts[count] = part;
+            logs[count] = part->copy.log;
+            count++;
+        }
+        bool is_last = !migrate_next(migration, part);
+        bool must_look_up = count == LOOKUPS_MAX || (is_last && count > 0);
+        if (!must_look_up) {
             continue;
         }
         TRY(client_find_ends(migration->client, logs, count, timeout_ms, ends, reterr));
@@ -308,7 +324,9 @@ enum pyr_err migrate_resume(struct migration *migration, struct pyr_error *reter
     TRY(find_ends(migration, reterr));
     TRY(migrate_find_bounds(migration, reterr));
     COPY_FOREACH (part, migration) {
-        migration->is_refreshed &= !part->is_denied;
+        if (part->is_denied) {
+            migration->is_refreshed = false;
+        }
         if (part->source_start < part->resume_at) {
             migration->is_refreshed = false;
             continue;

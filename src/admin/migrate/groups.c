@@ -105,7 +105,9 @@ static enum pyr_err store_rows(struct migration *migration,
     struct wire_message message = {.kind = WIRE_GROUP_DESCRIBE, .as.group_request.group = group};
     struct client_call call;
 
-    TRY(migration->is_stopped ? check_stopped(&migration->source, commit, reterr) : PYR_OK);
+    if (migration->is_stopped) {
+        TRY(check_stopped(&migration->source, commit, reterr));
+    }
     enum pyr_err err = client_run(client, NULL, &message, &call, reterr);
     bool has_members = err == PYR_OK && call.response.as.group_describe_response.member_count > 0;
     bool had_members = err == PYR_OK && call.response.as.group_describe_response.generation > 0;
@@ -126,7 +128,9 @@ static enum pyr_err store_rows(struct migration *migration,
         }
         client_call_release(client, &call);
     }
-    TRY(err == PYR_ERR_NOT_FOUND ? PYR_OK : err);
+    if (err != PYR_OK && err != PYR_ERR_NOT_FOUND) {
+        return err;
+    }
     message = (struct wire_message){
         .kind = WIRE_OFFSETS_COMMIT,
         .as.offsets = {.group = group, .offsets = commit->rows, .offset_count = commit->count}};
@@ -148,8 +152,9 @@ static enum pyr_err store_offsets(struct migration *migration,
         if (topic && row->err) {
             return source_check(source, row->err, "its offsets", reterr);
         }
-        if (topic && (uint32_t)row->partition < topic->partition_count && row->offset >= 0 &&
-            topic->partitions[row->partition].copy.end >= 0) {
+        bool is_copied = topic && (uint32_t)row->partition < topic->partition_count &&
+                         topic->partitions[row->partition].copy.end >= 0;
+        if (is_copied && row->offset >= 0) {
             struct offset_key key = {0};
             TRY(kv_map_put(&migration->source_offsets,
                            format_key(&key, commit->group, row->topic, (uint32_t)row->partition),
@@ -228,9 +233,9 @@ enum pyr_err migrate_groups(struct migration *migration, struct pyr_error *reter
         migrate_progress(migration);
         err = copy_group(migration, groups[index], reterr);
         /* After a timeout, each further group would probably take as long. */
-        err = err == PYR_ERR_IO || err == PYR_ERR_TIMEOUT
-                  ? err
-                  : migrate_tolerate(migration, err, reterr);
+        if (err != PYR_ERR_IO && err != PYR_ERR_TIMEOUT) {
+            err = migrate_tolerate(migration, err, reterr);
+        }
     }
     migration->group_count = 0;
     const rd_kafka_error_t **errors = source->rd.ListConsumerGroups_result_errors(event, &count);
@@ -253,7 +258,8 @@ static enum pyr_err warn_group(struct migration *migration,
          index++) {
         const struct pyr_group_partition *row = &group->partitions[index];
         const struct copy_topic *topic = migrate_topic(migration, row->topic);
-        if (topic && topic->open && row->offset >= 0 &&
+        bool has_offset_in_copy = topic && topic->open && row->offset >= 0;
+        if (has_offset_in_copy &&
             !kv_map_get(&migration->source_offsets,
                         format_key(&key, name, row->topic, row->partition), &view)) {
             migrate_warn(migration,

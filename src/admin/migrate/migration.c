@@ -101,6 +101,16 @@ static enum pyr_err refresh(struct migration *migration, struct pyr_error *reter
     return migration->options.topics.count == 0 ? migrate_acls(migration, reterr) : PYR_OK;
 }
 
+/* Copy a window of records. After a failure, refresh at once. */
+static enum pyr_err follow_copy(struct migration *migration, struct pyr_error *reterr)
+{
+    enum pyr_err err = migrate_copy(migration, reterr);
+    if (err != PYR_OK) {
+        migration->refresh_due_ns = 0;
+    }
+    return err;
+}
+
 static enum pyr_err follow(struct migration *migration, struct pyr_error *reterr)
 {
     uint64_t previous_ms = 0;
@@ -118,8 +128,7 @@ static enum pyr_err follow(struct migration *migration, struct pyr_error *reterr
             migration->refresh_due_ns = client_deadline_ns(
                 migration->client, (uint32_t)MIN(MAX(pause_ms, REFRESH_MS_MIN), REFRESH_MS_MAX));
         } else {
-            err = migrate_copy(migration, reterr);
-            migration->refresh_due_ns = err == PYR_OK ? migration->refresh_due_ns : 0;
+            err = follow_copy(migration, reterr);
         }
         migration->deadline_ns = UINT64_MAX;
         TRY(err);

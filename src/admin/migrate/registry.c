@@ -76,7 +76,9 @@ static enum pyr_err copy_level(struct migration *migration,
     struct json_node *config = NULL;
     enum pyr_err err = remote_get(&migration->source_registry, path.text, &config, reterr);
 
-    TRY(err == PYR_ERR_NOT_FOUND ? PYR_OK : err);
+    if (err != PYR_OK && err != PYR_ERR_NOT_FOUND) {
+        return err;
+    }
     for (struct json_node *member = json_first(config), *next; member; member = next) {
         next = member->next;
         if (bytes_equal(member->name, bytes_of_text("compatibilityLevel"))) {
@@ -176,7 +178,9 @@ static enum pyr_err copy_subject(struct registry_pass *pass,
                    reterr));
     enum pyr_err err =
         remote_get(source, remote_path("/subjects/", subject, "/versions").text, &live, reterr);
-    TRY(err == PYR_ERR_NOT_FOUND ? PYR_OK : err);
+    if (err != PYR_OK && err != PYR_ERR_NOT_FOUND) {
+        return err;
+    }
     JSON_FOREACH (version, all) {
         int64_t number = 0;
         (void)json_int(version, &number);
@@ -185,12 +189,14 @@ static enum pyr_err copy_subject(struct registry_pass *pass,
             (void)err_set(&pass->refusal, err,
                           "cannot copy version %" PRId64 " of the subject '%.*s': %s", number,
                           TEXT_ARGS(subject), reterr->message);
+        } else if (err != PYR_OK) {
+            return err;
         }
-        TRY(err == PYR_ERR_INVALID ? PYR_OK : err);
     }
-    return pass->is_thorough && pass->refusal.code == PYR_OK
-               ? copy_level(pass->migration, subject, reterr)
-               : PYR_OK;
+    if (pass->is_thorough && pass->refusal.code == PYR_OK) {
+        return copy_level(pass->migration, subject, reterr);
+    }
+    return PYR_OK;
 }
 
 static enum pyr_err run_registry_pass(struct registry_pass *pass, struct pyr_error *reterr)
@@ -232,11 +238,11 @@ static enum pyr_err copy_registry(struct migration *migration, struct pyr_error 
         TRY(copy_level(migration, bytes_of_text(""), reterr));
     }
     migration->has_copied_registry = true;
-    return pass.refusal.code == PYR_OK
-               ? PYR_OK
-               : migrate_tolerate(migration,
-                                  err_set(reterr, PYR_ERR_INVALID, "%s", pass.refusal.message),
-                                  reterr);
+    if (pass.refusal.code == PYR_OK) {
+        return PYR_OK;
+    }
+    enum pyr_err err = err_set(reterr, PYR_ERR_INVALID, "%s", pass.refusal.message);
+    return migrate_tolerate(migration, err, reterr);
 }
 
 /* -- The table of a Pyralog source -- */

@@ -78,9 +78,8 @@ static bool copies_registry(const struct migration *migration)
 /* Return whether the source has, or may later have, a registry to copy. */
 static bool may_copy_registry(const struct migration *migration)
 {
-    return copies_registry(migration) ||
-           (!migration->is_registry_hidden &&
-            !name_list_matches(&migration->options.excluded, REGISTRY_TOPIC));
+    bool is_excluded = name_list_matches(&migration->options.excluded, REGISTRY_TOPIC);
+    return copies_registry(migration) || (!migration->is_registry_hidden && !is_excluded);
 }
 
 /* The source may have created its registry since its topics were listed. */
@@ -90,7 +89,10 @@ static enum pyr_err look_for_registry(struct migration *migration, struct pyr_er
 
     migration->is_registry_listed = err == PYR_OK;
     migration->is_registry_hidden = err == PYR_ERR_DENIED;
-    return err == PYR_ERR_NOT_FOUND || err == PYR_ERR_DENIED ? PYR_OK : err;
+    if (err == PYR_ERR_NOT_FOUND || err == PYR_ERR_DENIED) {
+        return PYR_OK;
+    }
+    return err;
 }
 
 /* Copy the registry, which then covers each partition up to its `next_covered_end`. */
@@ -164,7 +166,8 @@ static bool find_missing_id(const struct migration *migration,
             header = record->headers[index].value;
         }
     }
-    if (!schema_framing_parse(is_key ? record->key : record->value, header, &framing) ||
+    const struct bytes data = is_key ? record->key : record->value;
+    if (!schema_framing_parse(data, header, &framing) ||
         state_of_schema(migration, &framing.id) == SCHEMA_COPIED) {
         return false;
     }

@@ -280,9 +280,10 @@ enum pyr_err source_poll(struct source *source,
                             .key = {message->key, message->key_len},
                             .value = {message->payload, message->len}};
     rd_kafka_resp_err_t code = message->err ? message->err : read_headers(source, &record);
-    if (message->rkt && message->partition >= 0 &&
-        (code == RD_KAFKA_RESP_ERR__BAD_COMPRESSION || code == RD_KAFKA_RESP_ERR__BAD_MSG ||
-         code == RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED)) {
+    bool affects_only_partition = code == RD_KAFKA_RESP_ERR__BAD_COMPRESSION ||
+                                  code == RD_KAFKA_RESP_ERR__BAD_MSG ||
+                                  code == RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED;
+    if (message->rkt && message->partition >= 0 && affects_only_partition) {
         ret_item->topic = source->rd.topic_opaque(message->rkt);
         ret_item->partition = message->partition;
     }

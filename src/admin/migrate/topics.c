@@ -23,9 +23,11 @@ struct copy_topic *migrate_topic(struct migration *migration, const char *name)
     const struct migrate_options *options = &migration->options;
     struct copy_topic *topic = NULL;
     struct kv_view view;
-    if (cluster_topic_name_check(name, NULL) != PYR_OK ||
-        name_list_matches(&options->excluded, name) || strcmp(name, REGISTRY_TOPIC) == 0 ||
-        (options->topics.count > 0 && !name_list_matches(&options->topics, name))) {
+    if (cluster_topic_name_check(name, NULL) != PYR_OK || strcmp(name, REGISTRY_TOPIC) == 0) {
+        return NULL;
+    }
+    bool is_selected = options->topics.count == 0 || name_list_matches(&options->topics, name);
+    if (!is_selected || name_list_matches(&options->excluded, name)) {
         return NULL;
     }
     if (kv_map_get(&migration->by_name, bytes_of_text(name), &view)) {
@@ -148,9 +150,13 @@ static bool is_copied(enum topic_config key, rd_kafka_ConfigSource_t origin)
     enum topic_config_group group = topic_config_info(key)->group;
     bool decides_contents = key == TOPIC_CONFIG_CLEANUP || key == TOPIC_CONFIG_RETENTION_MS ||
                             key == TOPIC_CONFIG_RETENTION_BYTES;
-    return decides_contents || origin == RD_KAFKA_CONFIG_SOURCE_DYNAMIC_TOPIC_CONFIG ||
-           (origin != RD_KAFKA_CONFIG_SOURCE_DEFAULT_CONFIG &&
-            group != TOPIC_CONFIG_GROUP_DURABILITY && group != TOPIC_CONFIG_GROUP_NO_EFFECT);
+    if (decides_contents || origin == RD_KAFKA_CONFIG_SOURCE_DYNAMIC_TOPIC_CONFIG) {
+        return true;
+    }
+    if (origin == RD_KAFKA_CONFIG_SOURCE_DEFAULT_CONFIG) {
+        return false;
+    }
+    return group != TOPIC_CONFIG_GROUP_DURABILITY && group != TOPIC_CONFIG_GROUP_NO_EFFECT;
 }
 
 /* The settings that the source reports. A value of NULL stands for this cluster's default. */
@@ -211,12 +217,16 @@ static uint64_t plan_settings(struct migration *migration,
     const char *policy = settings.values[TOPIC_CONFIG_CLEANUP];
     topic->is_compacted = policy && strstr(policy, "compact");
     if (policy && !strstr(policy, "delete")) { /* The controller refuses limits without effect. */
-        settings.values[TOPIC_CONFIG_RETENTION_MS] = settings.values[TOPIC_CONFIG_RETENTION_BYTES] =
-            NULL;
+        settings.values[TOPIC_CONFIG_RETENTION_MS] = NULL;
+        settings.values[TOPIC_CONFIG_RETENTION_BYTES] = NULL;
     }
-    settings.is_known[TOPIC_CONFIG_REMOTE_STORAGE] &= !topic->is_tiering_refused;
-    settings.is_known[TOPIC_CONFIG_WRITE_QUORUM] &= keeps_replicas;
-    settings.is_known[TOPIC_CONFIG_READ_QUORUM] &= keeps_replicas;
+    if (topic->is_tiering_refused) {
+        settings.is_known[TOPIC_CONFIG_REMOTE_STORAGE] = false;
+    }
+    if (!keeps_replicas) {
+        settings.is_known[TOPIC_CONFIG_WRITE_QUORUM] = false;
+        settings.is_known[TOPIC_CONFIG_READ_QUORUM] = false;
+    }
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
         const char *value = settings.values[key];
         if (settings.is_known[key] && !has_setting(topic, key, value)) {
@@ -244,7 +254,10 @@ static enum pyr_err apply_change(struct migration *migration,
         topic->is_tiering_refused = true;
     }
     /* Another run was faster, or the listing came from a node that lags. */
-    return err == PYR_ERR_EXISTS && !topic->row ? err_recode(reterr, PYR_ERR_BUSY) : err;
+    if (err == PYR_ERR_EXISTS && !topic->row) {
+        return err_recode(reterr, PYR_ERR_BUSY);
+    }
+    return err;
 }
 
 static enum pyr_err update_topic(struct migration *migration,
@@ -269,7 +282,8 @@ static enum pyr_err update_topic(struct migration *migration,
                                                      listing->node_count);
     uint64_t hash =
         plan_settings(migration, topic, resource, replicas == original_replicas, &change);
-    change.partition_count = !row || count > row->partition_count ? count : 0;
+    bool needs_partitions = !row || count > row->partition_count;
+    change.partition_count = needs_partitions ? count : 0;
     if (change.partition_count > 0) {
         /* A copy grows only if the request names its source. The version keeps that from undoing
          * a concurrent cutover. */
@@ -283,7 +297,9 @@ static enum pyr_err update_topic(struct migration *migration,
     topic->change_hash = hash;
     bool is_open = row && topic->partition_count == count &&
                    memcmp(row->topic.value, topic->id.value, LOG_ID_TOPIC_BYTES) == 0;
-    TRY(is_open ? PYR_OK : open_topic(migration, topic, count, reterr));
+    if (!is_open) {
+        TRY(open_topic(migration, topic, count, reterr));
+    }
     for (uint32_t index = 0; index < count; index++) {
         const struct rd_kafka_metadata_partition *original = &topic->original->partitions[index];
         topic->partitions[(uint32_t)original->id % count].is_offline = original->leader < 0;
@@ -324,12 +340,15 @@ static enum pyr_err update_topics(struct migration *migration,
     size_t index = 0;
     for (struct copy_topic *topic = migration->topics; topic && err == PYR_OK;
          topic = topic->next) {
-        if (topic->original) {
-            err = index < count && found[index]
-                      ? update_topic(migration, listing, topic, found[index], reterr)
-                      : err_set(reterr, PYR_ERR_IO, "the source did not report its settings");
-            index++;
+        if (!topic->original) {
+            continue;
         }
+        if (index < count && found[index]) {
+            err = update_topic(migration, listing, topic, found[index], reterr);
+        } else {
+            err = err_set(reterr, PYR_ERR_IO, "the source did not report its settings");
+        }
+        index++;
         if (err != PYR_OK) {
             err_wrap(reterr, "topic '%s'", topic->name);
             err = migrate_tolerate(migration, err, reterr);
@@ -349,7 +368,9 @@ static enum pyr_err skip_foreign(struct migration *migration,
     bool has_copy = false;
     kafka_put_cluster_id(target_metadata(migration)->cluster.value, (uint8_t *)own_id);
     for (const struct copy_topic *topic = migration->topics; topic; topic = topic->next) {
-        has_copy |= has_setting(topic, TOPIC_CONFIG_MIGRATION_SOURCE, cluster_id);
+        if (has_setting(topic, TOPIC_CONFIG_MIGRATION_SOURCE, cluster_id)) {
+            has_copy = true;
+        }
     }
     if (strcmp(own_id, cluster_id) == 0) {
         return err_set(reterr, PYR_ERR_INVALID,
@@ -358,17 +379,22 @@ static enum pyr_err skip_foreign(struct migration *migration,
                        "target's address, such as localhost:9092");
     }
     for (struct copy_topic *topic = migration->topics; topic; topic = topic->next) {
-        if (topic->original && topic->row &&
-            !has_setting(topic, TOPIC_CONFIG_MIGRATION_SOURCE, cluster_id)) {
-            enum pyr_err err =
-                err_set(reterr, PYR_ERR_EXISTS,
-                        "topic '%s' already exists, and is not a copy from this source; check that "
-                        "--server names the target, and then use --exclude, or delete the target's "
-                        "topic if its records are not needed",
-                        topic->name);
-            TRY(has_copy ? migrate_tolerate(migration, err, reterr) : err);
-            topic->original = NULL;
+        bool is_taken = topic->original && topic->row &&
+                        !has_setting(topic, TOPIC_CONFIG_MIGRATION_SOURCE, cluster_id);
+        if (!is_taken) {
+            continue;
         }
+        enum pyr_err err =
+            err_set(reterr, PYR_ERR_EXISTS,
+                    "topic '%s' already exists, and is not a copy from this source; check that "
+                    "--server names the target, and then use --exclude, or delete the target's "
+                    "topic if its records are not needed",
+                    topic->name);
+        if (!has_copy) {
+            return err;
+        }
+        TRY(migrate_tolerate(migration, err, reterr));
+        topic->original = NULL;
     }
     return PYR_OK;
 }
@@ -379,7 +405,9 @@ static void choose_registry(struct migration *migration, const struct topic_list
     bool is_listed = false;
 
     for (int index = 0; index < listing->metadata->topic_cnt; index++) {
-        is_listed |= strcmp(listing->metadata->topics[index].topic, REGISTRY_TOPIC) == 0;
+        if (strcmp(listing->metadata->topics[index].topic, REGISTRY_TOPIC) == 0) {
+            is_listed = true;
+        }
     }
     migration->is_registry_listed =
         is_listed && !name_list_matches(&migration->options.excluded, REGISTRY_TOPIC);
@@ -437,9 +465,14 @@ static enum pyr_err copy_registry_first(struct migration *migration,
     bool has_copy = false;
 
     for (const struct copy_topic *topic = migration->topics; topic; topic = topic->next) {
-        has_copy |= has_setting(topic, TOPIC_CONFIG_MIGRATION_SOURCE, listing->cluster_id);
+        if (has_setting(topic, TOPIC_CONFIG_MIGRATION_SOURCE, listing->cluster_id)) {
+            has_copy = true;
+        }
     }
-    return has_copy || migration->is_cut_over ? PYR_OK : migrate_registry(migration, reterr);
+    if (has_copy || migration->is_cut_over) {
+        return PYR_OK;
+    }
+    return migrate_registry(migration, reterr);
 }
 
 enum pyr_err migrate_topics(struct migration *migration, struct pyr_error *reterr)
@@ -453,12 +486,18 @@ enum pyr_err migrate_topics(struct migration *migration, struct pyr_error *reter
         source, source->rd.metadata(source->admin, 1, NULL, &listing.metadata, source->timeout_ms),
         "the topics", reterr));
     listing.cluster_id = source->rd.clusterid(source->admin, source->timeout_ms);
-    enum pyr_err err =
-        listing.cluster_id && listing.cluster_id[0]
-            ? choose_topics(migration, &listing, reterr)
-            : err_set(reterr, PYR_ERR_IO, "the source did not report its cluster id");
-    err = err == PYR_OK ? copy_registry_first(migration, &listing, reterr) : err;
-    err = err == PYR_OK ? update_topics(migration, &listing, reterr) : err;
+    enum pyr_err err;
+    if (listing.cluster_id && listing.cluster_id[0]) {
+        err = choose_topics(migration, &listing, reterr);
+    } else {
+        err = err_set(reterr, PYR_ERR_IO, "the source did not report its cluster id");
+    }
+    if (err == PYR_OK) {
+        err = copy_registry_first(migration, &listing, reterr);
+    }
+    if (err == PYR_OK) {
+        err = update_topics(migration, &listing, reterr);
+    }
     source->rd.mem_free(source->admin, listing.cluster_id);
     source->rd.metadata_destroy(listing.metadata);
     return err;

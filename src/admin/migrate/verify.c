@@ -228,12 +228,16 @@ static enum pyr_err verify_some(struct migration *migration,
         bool must_wait =
             is_by_key && (!migration->is_stopped || compacted == COMPACTED_PARTITIONS_MAX);
         part->verified = MAX(part->verified, part->source_start);
-        if (part->verified < part->copy.end && !must_wait && *count < PARTITIONS_MAX) {
-            compacted += is_by_key;
-            part->checksum = &checksums[(*count)++];
-            checksum_init(part->checksum, migration->io, is_by_key);
-            TRY(migrate_read(migration, part, part->verified, reterr));
+        bool is_verified = part->verified >= part->copy.end;
+        if (is_verified || must_wait || *count >= PARTITIONS_MAX) {
+            continue;
         }
+        if (is_by_key) {
+            compacted++;
+        }
+        part->checksum = &checksums[(*count)++];
+        checksum_init(part->checksum, migration->io, is_by_key);
+        TRY(migrate_read(migration, part, part->verified, reterr));
     }
     return read_source(migration, *count, reterr);
 }
