@@ -67,7 +67,8 @@ static enum pyr_err expand_operations(struct wire_access acl,
                                       struct pyr_error *reterr)
 {
     for (acl.operation = ACL_ALL; acl.operation < ACL_OPERATION_END; acl.operation++) {
-        if (!(operations & BIT(acl.operation)) || (stored && !acl_is_stored(*stored, &acl))) {
+        bool is_wanted = (operations & BIT(acl.operation)) != 0;
+        if (!is_wanted || (stored && !acl_is_stored(*stored, &acl))) {
             continue;
         }
         if (has_acl(list->acls, list->count, &acl)) {

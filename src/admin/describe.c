@@ -156,21 +156,32 @@ void tally_add(struct tally *tally, const struct snapshot_partition *partition)
     bool is_short = false;
     const struct view_replica *leader = view_find_leader(partition);
     tally->partitions++;
-    tally->online += partition->leader.value > 0;
-    tally->failing += partition->is_failing;
+    if (partition->leader.value > 0) {
+        tally->online++;
+    }
+    if (partition->is_failing) {
+        tally->failing++;
+    }
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
         int64_t lag = view_lag(partition, replica);
-        is_short |= !replica->has_response || replica->status.is_joining ||
-                    replica->status.role == REPORTED_STOPPED;
+        if (!replica->has_response || replica->status.is_joining ||
+            replica->status.role == REPORTED_STOPPED) {
+            is_short = true;
+        }
         if (tally->max_lag >= 0 && (lag < 0 || lag > tally->max_lag)) {
             tally->max_lag = lag;
         }
     }
-    tally->under_replicated += is_short;
-    tally->are_sums_unknown |= !leader;
-    tally->records += leader ? leader->status.committed - leader->status.start : 0;
-    tally->bytes += leader ? leader->status.bytes : 0;
+    if (is_short) {
+        tally->under_replicated++;
+    }
+    if (leader) {
+        tally->records += leader->status.committed - leader->status.start;
+        tally->bytes += leader->status.bytes;
+    } else {
+        tally->are_sums_unknown = true;
+    }
 }
 
 struct tally tally_of_topic(const struct view *view, const struct wire_topic *topic, uint32_t first)

@@ -62,7 +62,12 @@ struct formatted format_duration(uint64_t ns)
         value /= 1000;
         unit++;
     }
-    int decimals = unit == 0 || value >= 100 ? 0 : value >= 10 ? 1 : 2;
+    int decimals = 2;
+    if (unit == 0 || value >= 100) {
+        decimals = 0;
+    } else if (value >= 10) {
+        decimals = 1;
+    }
     (void)snprintf(show.text, sizeof show.text, "%.*f %s", decimals, value, units[unit]);
     return show;
 }
@@ -172,8 +177,12 @@ void format_json_tree(struct json *json, const cJSON *root)
         bool has_name = json->depth > 0 && json->closers[json->depth - 1] == '}';
         const char *name = has_name ? item->string : NULL;
         next[json->depth] = item->next;
-        if ((cJSON_IsObject(item) || cJSON_IsArray(item)) && json->depth < JSON_DEPTH_MAX) {
-            (cJSON_IsObject(item) ? json_begin_object : json_begin_array)(json, name);
+        bool may_nest = json->depth < JSON_DEPTH_MAX;
+        if (cJSON_IsObject(item) && may_nest) {
+            json_begin_object(json, name);
+            next[json->depth] = item->child;
+        } else if (cJSON_IsArray(item) && may_nest) {
+            json_begin_array(json, name);
             next[json->depth] = item->child;
         } else if (cJSON_IsNumber(item) && isfinite(item->valuedouble)) {
             /* Print every digit of a large integer, but no rounding noise of a fraction. */

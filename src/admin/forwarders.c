@@ -127,7 +127,9 @@ static enum pyr_err read_notes(struct client *client,
     enum pyr_err err = client_call_list(client, &call, &message, reterr);
     for (uint32_t index = 0; err == PYR_OK && index < response->offset_count; index++) {
         const struct bytes text = response->offsets[index].metadata;
-        *ret_has_notes |= text.count > 0;
+        if (text.count > 0) {
+            *ret_has_notes = true;
+        }
         merge_note(status, text);
     }
     client_call_release(client, &call);

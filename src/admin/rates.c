@@ -19,7 +19,8 @@ uint64_t histogram_delta(const struct histogram *before,
     size_t cursor = 0;
     struct histogram_bucket bucket;
     while ((double)seen < wanted && histogram_next(now, &cursor, &bucket)) {
-        seen += bucket.count - (has_restarted ? 0 : before->buckets[cursor - 1]);
+        uint64_t earlier = has_restarted ? 0 : before->buckets[cursor - 1];
+        seen += bucket.count - earlier;
         ns = bucket.last;
     }
     *ret_ns = ns;

@@ -24,7 +24,10 @@ static uint64_t number_of(const cJSON *object, const char *name, uint64_t unit)
 {
     const cJSON *field = cJSON_GetObjectItemCaseSensitive(object, name);
     double value = cJSON_GetNumberValue(field) * (double)unit;
-    return value > 0 && value < (double)INT64_MAX ? (uint64_t)value : (uint64_t)cJSON_IsTrue(field);
+    if (value > 0 && value < (double)INT64_MAX) {
+        return (uint64_t)value;
+    }
+    return cJSON_IsTrue(field) ? 1 : 0;
 }
 
 /* Copy the string field @name to @ret_text; a missing field gives "". */
@@ -43,8 +46,8 @@ static void merge_histogram(const cJSON *object, const char *name, struct histog
     {
         const cJSON *last = cJSON_GetArrayItem(bucket, 0);
         const cJSON *count = cJSON_GetArrayItem(bucket, 1);
-        if (cJSON_IsNumber(last) && cJSON_IsNumber(count) && last->valuedouble >= 0 &&
-            count->valuedouble >= 1) {
+        bool has_numbers = cJSON_IsNumber(last) && cJSON_IsNumber(count);
+        if (has_numbers && last->valuedouble >= 0 && count->valuedouble >= 1) {
             histogram_record(sum, (uint64_t)last->valuedouble, (uint64_t)count->valuedouble);
         }
     }
@@ -89,8 +92,9 @@ static void merge_fields(const cJSON *json,
         void *member = (char *)object + field->offset;
         const char *key = metric_wire_key(field, section);
         /* Of the texts of a node's shards, the first that is not empty counts as the highest. */
-        if (!key ||
-            (field->storage == METRIC_CHARS && field->merge == MERGE_MAX && *(char *)member)) {
+        bool has_text =
+            field->storage == METRIC_CHARS && field->merge == MERGE_MAX && *(char *)member;
+        if (!key || has_text) {
             continue;
         }
         if (field->storage == METRIC_HISTOGRAM) {
@@ -197,13 +201,17 @@ const struct view_replica *view_voter(const struct snapshot_partition *partition
     const struct view_replica *replicas = partition->replicas;
     int32_t earlier = 0; /* The nth incoming replica replaces the nth outgoing voter. */
     for (uint32_t at = 0; at < index; at++) {
-        earlier += !replicas[at].is_voter;
+        if (!replicas[at].is_voter) {
+            earlier++;
+        }
     }
     for (uint32_t at = partition->row->replica_count; at < partition->all_replica_count; at++) {
         if (!replicas[index].is_voter && replicas[at].is_voter && earlier == 0) {
             return &replicas[at];
         }
-        earlier -= replicas[at].is_voter;
+        if (replicas[at].is_voter) {
+            earlier--;
+        }
     }
     return &replicas[index];
 }
@@ -236,19 +244,24 @@ uint32_t view_merge_status(struct view *view,
     uint32_t shards = (uint32_t)number_of(shard, "shards", 1);
     /* A shard's status is paginated; pages after the first only list more replicas. */
     bool is_later = *ret_next != '\0';
-    if (shards > 0 && shards <= DIR_SHARDS_MAX) {
-        copy_string(shard, "next", ret_next, WIRE_NAME_BYTES_MAX);
-        if (!is_later) {
-            merge_fields(shard, metric_header_table, SECTION_MAIN, &node->status);
-            merge_counters(shard, &node->counters);
-            view->is_filtered |= node->status.is_filtered;
-            parse_peers(shard, view, node);
-            parse_problems(shard, view, node);
-        }
-        parse_replicas(shard, view, node);
+    bool is_valid = shards > 0 && shards <= DIR_SHARDS_MAX;
+    if (!is_valid) {
+        cJSON_Delete(shard);
+        return 0;
     }
+    copy_string(shard, "next", ret_next, WIRE_NAME_BYTES_MAX);
+    if (!is_later) {
+        merge_fields(shard, metric_header_table, SECTION_MAIN, &node->status);
+        merge_counters(shard, &node->counters);
+        if (node->status.is_filtered) {
+            view->is_filtered = true;
+        }
+        parse_peers(shard, view, node);
+        parse_problems(shard, view, node);
+    }
+    parse_replicas(shard, view, node);
     cJSON_Delete(shard);
-    return shards <= DIR_SHARDS_MAX ? shards : 0;
+    return shards;
 }
 
 enum {
@@ -476,10 +489,13 @@ static void handle_response(struct view *view,
     }
     node->is_up = true;
     for (uint32_t shard = 1; is_first && shard < shards; shard++) {
-        node->shards_unresponsive += !add_request(next, node, shard, "");
+        if (!add_request(next, node, shard, "")) {
+            node->shards_unresponsive++;
+        }
     }
-    if (request->subject[0] != '\0') {
-        node->shards_unresponsive += !add_request(next, node, request->shard, request->subject);
+    bool has_next_page = request->subject[0] != '\0';
+    if (has_next_page && !add_request(next, node, request->shard, request->subject)) {
+        node->shards_unresponsive++;
     }
 }
 
@@ -538,7 +554,9 @@ enum pyr_err view_find_http_address(struct client *client,
     const struct wire_metadata_response *response = &asked.call.response.as.metadata_response;
     bool is_known = false;
     for (uint32_t index = 0; err == PYR_OK && index < response->node_count; index++) {
-        is_known |= node_id_equal(response->nodes[index].node, id);
+        if (node_id_equal(response->nodes[index].node, id)) {
+            is_known = true;
+        }
     }
     client_call_release(client, &asked.call);
     if (!is_known) {
@@ -580,13 +598,14 @@ static bool has_stale_leader(const struct view *view, const struct view_replica 
     const struct view_node *node = view_find_node(view, replica->node);
     const struct view_node *leader_node = view_find_node(view, replica->status.leader);
     if (leader && leader->has_response) {
-        return leader->status.role != REPORTED_LEADER &&
-               (leader->status.is_joining || leader->status.role == REPORTED_STOPPED ||
-                leader->status.epoch >= replica->status.epoch);
+        bool cannot_lead = leader->status.is_joining || leader->status.role == REPORTED_STOPPED;
+        bool is_up_to_date = leader->status.epoch >= replica->status.epoch;
+        return leader->status.role != REPORTED_LEADER && (cannot_lead || is_up_to_date);
     }
-    bool has_none =
+    bool is_replica_missing =
         leader && leader_node && leader_node->is_up && leader_node->shards_unresponsive == 0;
-    return has_none || (node && !node_sees_peer(node, replica->status.leader));
+    bool is_unreachable = node && !node_sees_peer(node, replica->status.leader);
+    return is_replica_missing || is_unreachable;
 }
 
 /* Determine the leader of @partition; the highest epoch wins. */
@@ -677,8 +696,11 @@ struct snapshot_partition *view_find_partition(const struct view *view, const ch
         if (order == 0) {
             return partition;
         }
-        first = order > 0 ? middle + 1 : first;
-        end = order < 0 ? middle : end;
+        if (order > 0) {
+            first = middle + 1;
+        } else {
+            end = middle;
+        }
     }
     return NULL;
 }
@@ -748,7 +770,9 @@ bool view_may_vote(const struct view *view, struct node_id id)
     const struct view_replica *leader = view_find_leader(view->meta);
     bool may_vote = !leader || leader->status.is_changing || node_id_equal(leader->node, id);
     for (uint32_t index = 0; index < view->voter_count; index++) {
-        may_vote |= node_id_equal(view->voters[index], id);
+        if (node_id_equal(view->voters[index], id)) {
+            may_vote = true;
+        }
     }
     return may_vote;
 }

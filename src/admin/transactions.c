@@ -242,7 +242,10 @@ static bool read_first_open(struct client *client,
 int64_t transactions_first_open(struct client *client, struct client_partition *partition)
 {
     int64_t first = -1;
-    return has_coordinators(client) && read_first_open(client, partition, &first) ? first : -1;
+    if (has_coordinators(client) && read_first_open(client, partition, &first)) {
+        return first;
+    }
+    return -1;
 }
 
 bool transactions_are_open(struct client *client, const char *name)

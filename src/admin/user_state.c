@@ -213,8 +213,12 @@ static enum pyr_err delete_items(struct pyr_client *client,
             err_wrap(reterr, "cannot delete '%.64s'", item->name);
             return err;
         }
-        item->state = err == PYR_ERR_CONDITION ? reasons[item->kind] : "deleted";
-        state->kept_count += err == PYR_ERR_CONDITION;
+        if (err == PYR_ERR_CONDITION) {
+            item->state = reasons[item->kind];
+            state->kept_count++;
+        } else {
+            item->state = "deleted";
+        }
     }
     return PYR_OK;
 }

@@ -162,7 +162,9 @@ static void put_user(struct json *json, struct access_table user)
     put_credentials(json, user, true);
     json_begin_object(json, "quotas");
     for (const struct wire_access *at = user.entries; at < user.entries + user.count; at++) {
-        acl_count += at->kind == ACCESS_ACL;
+        if (at->kind == ACCESS_ACL) {
+            acl_count++;
+        }
         if (at->kind == ACCESS_QUOTA && !access_is_client_quota(at)) {
             put_quota(json, at);
         }

@@ -338,16 +338,24 @@ static uint32_t count_missing(const struct applier *applier)
     uint32_t count = 0;
 
     for (const struct declared_schema *at = deployment->schemas; at; at = at->next) {
-        count += at->version == 0;
+        if (at->version == 0) {
+            count++;
+        }
     }
     for (const struct declared_topic *at = deployment->topics; at; at = at->next) {
-        count += !find_existing(applier, at->name);
+        if (!find_existing(applier, at->name)) {
+            count++;
+        }
     }
     for (uint32_t index = 0; index < deployment->acls.count; index++) {
-        count += !acl_is_stored(applier->access, &deployment->acls.acls[index]);
+        if (!acl_is_stored(applier->access, &deployment->acls.acls[index])) {
+            count++;
+        }
     }
     for (const struct declared_user *at = deployment->users; at; at = at->next) {
-        count += !has_password(applier, at);
+        if (!has_password(applier, at)) {
+            count++;
+        }
     }
     return count;
 }

@@ -72,7 +72,9 @@ static enum pyr_err put_declared_references(struct deployment_reader *reader,
                                             struct outbuf *out,
                                             struct pyr_error *reterr)
 {
-    TRY(references ? reader_check_object(reader, references, NULL, reterr) : PYR_OK);
+    if (references) {
+        TRY(reader_check_object(reader, references, NULL, reterr));
+    }
     outbuf_put_text(out, ",\"references\":[");
     JSON_FOREACH (reference, references) {
         if (!deployment_find_schema(reader->deployment, json_text(reference))) {

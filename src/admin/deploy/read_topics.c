@@ -60,7 +60,9 @@ static enum pyr_err parse_count(const char *text,
 {
     int64_t number = 0;
 
-    TRY(text && text[0] ? parse_number(text, range, &number, reterr) : PYR_OK);
+    if (text && text[0]) {
+        TRY(parse_number(text, range, &number, reterr));
+    }
     *count = (uint32_t)number;
     return PYR_OK;
 }
@@ -86,7 +88,9 @@ static enum pyr_err read_configs(struct deployment_reader *reader,
                                  struct declared_topic *topic,
                                  struct pyr_error *reterr)
 {
-    TRY(configs ? reader_check_object(reader, configs, NULL, reterr) : PYR_OK);
+    if (configs) {
+        TRY(reader_check_object(reader, configs, NULL, reterr));
+    }
     JSON_FOREACH (member, configs) {
         enum topic_config key = topic_config_find(member->name);
         if (key == TOPIC_CONFIG_COUNT || topic_config_info(key)->is_internal) {

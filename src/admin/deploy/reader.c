@@ -199,7 +199,9 @@ static enum pyr_err read_section(struct deployment_reader *reader, struct pyr_er
     struct bytes text = reader->sources->config_text;
 
     reader->file_name = reader->sources->config_name;
-    TRY(text.count > 0 ? parse_text(reader, text, reterr) : PYR_OK);
+    if (text.count > 0) {
+        TRY(parse_text(reader, text, reterr));
+    }
     if (own_file[0]) {
         if (json_get(reader->root, CONFIG_DEPLOYMENT)) {
             return READER_REFUSE(reader, json_get(reader->root, CONFIG_DEPLOYMENT), reterr,
@@ -261,8 +263,11 @@ static void read_variable(struct deployment_reader *reader)
     char *rest = reader_keep(reader, bytes_of_text(reader->sources->create_topics));
     struct pyr_error error;
 
+    if (!separator || !separator[0]) {
+        separator = ",";
+    }
     while (rest) {
-        char *item = take_kafka_item(&rest, separator && separator[0] ? separator : ",");
+        char *item = take_kafka_item(&rest, separator);
         if (declare_kafka_topic(reader, item, &error) != PYR_OK) {
             note_problem(reader, &error);
         }
@@ -295,8 +300,9 @@ enum pyr_err deployment_load(const struct deployment_sources *sources,
     free(reader.scan);
 
     const struct config_node *node = &sources->config->node;
-    if (!deployment->topics && !deployment->users && deployment->acls.count == 0 &&
-        !deployment->schemas) {
+    bool is_empty = !deployment->topics && !deployment->users && deployment->acls.count == 0 &&
+                    !deployment->schemas;
+    if (is_empty) {
         deployment_free(deployment);
         deployment = NULL;
     } else if (node->auth_enabled && !node->admin_password_file[0]) {

@@ -36,6 +36,16 @@ static const struct view_replica *held_leader(const struct diagnosis *diagnosis,
     return leader && leader->status.txn_age_ms >= LONG_MS ? leader : NULL;
 }
 
+static bool contains_producer(const int64_t *producers, uint32_t count, int64_t producer)
+{
+    for (uint32_t index = 0; index < count; index++) {
+        if (producers[index] == producer) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Return the leader with the oldest long transaction, or NULL. Skip @count @producers. */
 static const struct view_replica *find_oldest(const struct diagnosis *diagnosis,
                                               const int64_t *producers,
@@ -44,10 +54,10 @@ static const struct view_replica *find_oldest(const struct diagnosis *diagnosis,
     const struct view_replica *oldest = NULL;
     for (uint32_t index = 0; index < diagnosis->count; index++) {
         const struct view_replica *leader = held_leader(diagnosis, index);
-        for (uint32_t other = 0; leader && other < count; other++) {
-            leader = leader->status.txn_producer == producers[other] ? NULL : leader;
+        if (!leader || contains_producer(producers, count, leader->status.txn_producer)) {
+            continue;
         }
-        if (leader && (!oldest || leader->status.txn_age_ms > oldest->status.txn_age_ms)) {
+        if (!oldest || leader->status.txn_age_ms > oldest->status.txn_age_ms) {
             oldest = leader;
         }
     }
@@ -73,7 +83,9 @@ static void put_effect(const struct diagnosis *diagnosis,
     }
     for (uint32_t index = 0; index < diagnosis->count; index++) {
         const struct view_replica *other = held_leader(diagnosis, index);
-        count += other && other != leader && other->status.txn_producer == status->txn_producer;
+        if (other && other != leader && other->status.txn_producer == status->txn_producer) {
+            count++;
+        }
     }
     if (count > 0) {
         phrase_add(phrase, " It also holds back %s.", plural(count, "other partition").text);

@@ -87,9 +87,15 @@ struct finding *finding_add(struct findings *findings,
     /* Warnings must not crowd out problems. */
     uint32_t count_max = rule->severity == SEVERITY_WARNING ? FINDINGS_MAX / 4 : FINDINGS_MAX;
 
-    findings->problem_count += rule->severity <= SEVERITY_TRANSIENT;
-    findings->advice_count += rule->severity == SEVERITY_ADVICE;
-    findings->is_certain |= rule->severity == SEVERITY_PROBLEM;
+    if (rule->severity <= SEVERITY_TRANSIENT) {
+        findings->problem_count++;
+    }
+    if (rule->severity == SEVERITY_ADVICE) {
+        findings->advice_count++;
+    }
+    if (rule->severity == SEVERITY_PROBLEM) {
+        findings->is_certain = true;
+    }
     if (rule->severity != SEVERITY_ADVICE &&
         findings->count - findings->advice_count >= count_max) {
         findings->omitted++;

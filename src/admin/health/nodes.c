@@ -34,7 +34,8 @@ static uint64_t silent_ms(const struct view *view, struct node_id node)
     uint64_t least_ms = 0;
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct reported_peer *peer = node_find_peer(&view->nodes[index], node);
-        if (peer && peer->silent_ms > 0 && (least_ms == 0 || peer->silent_ms < least_ms)) {
+        bool has_heard = peer && peer->silent_ms > 0;
+        if (has_heard && (least_ms == 0 || peer->silent_ms < least_ms)) {
             least_ms = peer->silent_ms;
         }
     }
@@ -118,7 +119,8 @@ static void report_slow_links(const struct diagnosis *diagnosis, const struct vi
         const struct reported_peer *there = node_find_peer(node, other->row->node);
         const struct reported_peer *back = node_find_peer(other, node->row->node);
         bool is_reported = other < node && back && back->round_trip_ns >= ROUND_TRIP_NS;
-        if (!there || !there->is_live || there->round_trip_ns < ROUND_TRIP_NS || is_reported) {
+        bool is_slow = there && there->is_live && there->round_trip_ns >= ROUND_TRIP_NS;
+        if (!is_slow || is_reported) {
             continue;
         }
         REPORT(diagnosis, RULE_LINK_SLOW, node->row->node,
@@ -236,8 +238,13 @@ static uint32_t count_clocks(const struct view *view, uint64_t wall_ms, uint32_t
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct view_node *node = &view->nodes[index];
         bool has_clock = node->is_up && node->status.wall_ms > 0;
-        count += has_clock;
-        *ret_earlier += has_clock && node->status.wall_ms < wall_ms;
+        if (!has_clock) {
+            continue;
+        }
+        count++;
+        if (node->status.wall_ms < wall_ms) {
+            (*ret_earlier)++;
+        }
     }
     return count;
 }
@@ -302,7 +309,9 @@ static void add_lag(const struct diagnosis *diagnosis,
     }
     const struct view_replica *replica_then = then ? view_replica(then, replica->node) : NULL;
     int64_t lag_then = replica_then ? view_lag(then, replica_then) : 0;
-    total_lag->before += lag_then > 0 ? (uint64_t)lag_then : 0;
+    if (lag_then > 0) {
+        total_lag->before += (uint64_t)lag_then;
+    }
 }
 
 static void report_lag(const struct diagnosis *diagnosis, const struct view_node *node)
@@ -338,8 +347,8 @@ static bool is_missing(const struct diagnosis *diagnosis, const struct view_repl
 {
     const struct snapshot_partition *then = partition_before(diagnosis, replica->partition);
     const struct view_replica *before = then ? view_replica(then, replica->node) : NULL;
-    return !replica->has_response && !replica->partition->row->is_moving && before &&
-           before->is_up && !before->has_response;
+    bool was_missing = before && before->is_up && !before->has_response;
+    return was_missing && !replica->has_response && !replica->partition->row->is_moving;
 }
 
 /* Return whether @replica has committed records that the majority of its partition lacks. */
@@ -473,7 +482,9 @@ static bool is_explained(const struct view *view, const struct view_problem *pro
 
     for (uint32_t index = 0; index < partition->all_replica_count; index++) {
         const struct view_node *node = view_find_node(view, partition->replicas[index].node);
-        has_full_disk |= node && node->counters.storage.full_ns > 0;
+        if (node && node->counters.storage.full_ns > 0) {
+            has_full_disk = true;
+        }
     }
     return partition_lacks_quorum(view, partition) ||
            (has_full_disk && problem->status.cause == CAUSE_DISK_FULL);
@@ -487,14 +498,16 @@ static bool problem_matters(const struct diagnosis *diagnosis,
     const struct snapshot_partition *partition = problem->partition;
     if (!partition) {
         const struct view_replica *leader = view_find_leader(first);
-        return warning_of(problem) || diagnosis->count > diagnosis->now->partition_count ||
-               (leader && leader->status.is_tiered && problem->status.cause == CAUSE_REMOTE_READ);
+        bool is_whole_cluster = diagnosis->count > diagnosis->now->partition_count;
+        bool affects_reads =
+            leader && leader->status.is_tiered && problem->status.cause == CAUSE_REMOTE_READ;
+        return warning_of(problem) || is_whole_cluster || affects_reads;
     }
     if (problem->status.is_request && is_explained(diagnosis->now, problem)) {
         return false;
     }
-    return node->status.omits_problems ||
-           (partition >= first && partition < first + diagnosis->count);
+    bool is_selected = partition >= first && partition < first + diagnosis->count;
+    return node->status.omits_problems || is_selected;
 }
 
 /* Report @problem, which @other_count more partitions on @node have too. */
@@ -530,10 +543,15 @@ static void report_activity(const struct diagnosis *diagnosis,
     uint32_t other_count = 0;
     for (uint32_t index = 0; is_first && index < node->problem_count; index++) {
         const struct view_problem *other = &node->problems[index];
-        if (strcmp(other->status.activity, problem->status.activity) == 0 &&
-            other->status.cause != CAUSE_LOSS && problem_matters(diagnosis, node, other)) {
-            is_first = other >= problem;
-            other_count += other->partition != problem->partition;
+        bool is_related = strcmp(other->status.activity, problem->status.activity) == 0 &&
+                          other->status.cause != CAUSE_LOSS &&
+                          problem_matters(diagnosis, node, other);
+        if (!is_related) {
+            continue;
+        }
+        is_first = other >= problem;
+        if (other->partition != problem->partition) {
+            other_count++;
         }
     }
     const struct rule *warning = warning_of(problem);
@@ -566,8 +584,8 @@ static void report_refusing_leaders(const struct diagnosis *diagnosis, const str
         const struct snapshot_partition *partition =
             &diagnosis->now->partitions[diagnosis->first + index];
         const struct view_replica *leader = view_find_leader(partition);
-        if (leader && leader->status.is_refusing && node_id_equal(leader->node, node->row->node) &&
-            partition_before(diagnosis, partition)) {
+        bool is_led_here = leader && node_id_equal(leader->node, node->row->node);
+        if (is_led_here && leader->status.is_refusing && partition_before(diagnosis, partition)) {
             affected_add(&refusing, partition);
         }
     }
@@ -599,7 +617,9 @@ static void report_blocked_removal(const struct diagnosis *diagnosis, const stru
     const struct view *view = diagnosis->now;
     uint32_t staying = 0;
     for (uint32_t index = 0; index < view->response->node_count; index++) {
-        staying += !view->nodes[index].row->is_leaving;
+        if (!view->nodes[index].row->is_leaving) {
+            staying++;
+        }
     }
     for (uint32_t index = 0; node->is_leaving && index < diagnosis->count; index++) {
         const struct snapshot_partition *one = &view->partitions[diagnosis->first + index];
@@ -646,9 +666,10 @@ void diagnose_nodes(const struct diagnosis *diagnosis)
         report_slow_links(diagnosis, node);
         report_problems(diagnosis, node, false);
         /* Report replication lag only if no other problem already explains it. */
-        if (!has_unreachable_peer && !node_reports_cause(node, CAUSE_BATCHES_REJECTED) &&
-            node->counters.storage.full_ns == 0 &&
-            node->counters.storage.waiting_ns < VIEW_HANG_NS) {
+        bool has_disk_problem = node->counters.storage.full_ns != 0 ||
+                                node->counters.storage.waiting_ns >= VIEW_HANG_NS;
+        if (!has_unreachable_peer && !has_disk_problem &&
+            !node_reports_cause(node, CAUSE_BATCHES_REJECTED)) {
             report_lag(diagnosis, node);
         }
     }
@@ -658,13 +679,14 @@ void diagnose_nodes(const struct diagnosis *diagnosis)
 
 static bool node_leads(const struct diagnosis *diagnosis, const struct view_node *node)
 {
-    bool leads = false;
     for (uint32_t index = 0; index < diagnosis->count; index++) {
         const struct snapshot_partition *one =
             &diagnosis->now->partitions[diagnosis->first + index];
-        leads |= node_id_equal(one->leader, node->row->node);
+        if (node_id_equal(one->leader, node->row->node)) {
+            return true;
+        }
     }
-    return leads;
+    return false;
 }
 
 struct append_latency diagnosis_latency(const struct diagnosis *diagnosis)
@@ -675,7 +697,8 @@ struct append_latency diagnosis_latency(const struct diagnosis *diagnosis)
         const struct view_node *node = &view->nodes[index];
         const struct view_node *before = view_same_node(diagnosis->before, node);
         uint64_t p50_ns = 0;
-        if (!node->is_up || !before || !before->is_up || !node_leads(diagnosis, node)) {
+        bool has_both_samples = node->is_up && before && before->is_up;
+        if (!has_both_samples || !node_leads(diagnosis, node)) {
             continue;
         }
         const struct histogram *then = &before->counters.requests[STATS_REQUEST_PRODUCE].latency_ns;

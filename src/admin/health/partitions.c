@@ -55,11 +55,12 @@ static uint32_t copies_needed(const struct snapshot_partition *partition)
 
 bool node_is_seen_by_peers(const struct view *view, struct node_id node)
 {
-    bool is_heard = false;
     for (uint32_t index = 0; index < view->response->node_count; index++) {
-        is_heard |= node_sees_peer(&view->nodes[index], node);
+        if (node_sees_peer(&view->nodes[index], node)) {
+            return true;
+        }
     }
-    return is_heard;
+    return false;
 }
 
 bool replica_serves(const struct view *view, const struct view_replica *replica)
@@ -89,9 +90,9 @@ bool replica_is_in_sync(const struct diagnosis *diagnosis, const struct view_rep
 {
     const struct view_replica *leader = leader_before(diagnosis, replica->partition);
     /* A new leader's log can be shorter than that of the previous one. */
-    return replica->has_response && !replica->cannot_write &&
-           (!leader || replica->status.end >= leader->status.end ||
-            view_lag(replica->partition, replica) == 0);
+    bool has_caught_up = !leader || replica->status.end >= leader->status.end ||
+                         view_lag(replica->partition, replica) == 0;
+    return replica->has_response && !replica->cannot_write && has_caught_up;
 }
 
 uint32_t partition_election_quorum(const struct snapshot_partition *partition)
@@ -114,10 +115,16 @@ enum stop_impact stop_impact_of(const struct diagnosis *diagnosis,
         const struct view_replica *replica = view_voter(partition, index);
         bool serves = !node_id_equal(replica->node, gone) && !replica->status.is_joining &&
                       replica_serves(diagnosis->now, replica);
-        is_changing |= serves && replica->status.is_changing;
-        serving += serves;
-        in_sync +=
-            serves && !replica->status.is_recovering && replica_is_in_sync(diagnosis, replica);
+        if (!serves) {
+            continue;
+        }
+        serving++;
+        if (replica->status.is_changing) {
+            is_changing = true;
+        }
+        if (!replica->status.is_recovering && replica_is_in_sync(diagnosis, replica)) {
+            in_sync++;
+        }
     }
     if (serving < partition_election_quorum(partition)) {
         return IMPACT_NO_LEADER;
@@ -152,7 +159,9 @@ static bool has_lost_replica(const struct view_replica *replica)
     /* If no leader has written to any replica, a missing one is probably still being created. */
     bool has_begun = false;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        has_begun |= partition->replicas[index].status.is_written;
+        if (partition->replicas[index].status.is_written) {
+            has_begun = true;
+        }
     }
     bool is_missing = has_begun && replica->is_up && !replica->has_response;
     return (replica->status.is_joining || is_missing) && partition->leader.value == 0 &&
@@ -168,7 +177,9 @@ static uint32_t available_count(const struct view *view, const struct snapshot_p
 {
     uint32_t count = 0;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        count += is_available(view, view_voter(partition, index));
+        if (is_available(view, view_voter(partition, index))) {
+            count++;
+        }
     }
     return count;
 }
@@ -211,12 +222,13 @@ bool partition_lacks_quorum(const struct view *view, const struct snapshot_parti
 
 static bool has_stopped_voter(const struct snapshot_partition *partition)
 {
-    bool has_stopped = false;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = view_voter(partition, index);
-        has_stopped |= replica->has_response && replica->status.role == REPORTED_STOPPED;
+        if (replica->has_response && replica->status.role == REPORTED_STOPPED) {
+            return true;
+        }
     }
-    return has_stopped;
+    return false;
 }
 
 /* Return a node that a recovering replica of @partition is waiting for, preferring an unavailable
@@ -226,14 +238,17 @@ static int32_t awaited_node(const struct view *view, const struct snapshot_parti
     int32_t node = 0;
     for (uint32_t index = 0; index < partition->all_replica_count; index++) {
         struct node_id awaited = partition->replicas[index].status.awaited;
-        const struct view_replica *its =
-            awaited.value > 0 ? view_replica(partition, awaited) : NULL;
-        if (its && its->has_response && !its->status.is_joining && is_available(view, its)) {
-            /* The awaited node is available. Remember it, but keep looking: an awaited node that is
-             * unavailable takes priority. */
-            node = node > 0 ? node : awaited.value;
-        } else if (awaited.value > 0) {
+        if (awaited.value <= 0) {
+            continue;
+        }
+        const struct view_replica *replica = view_replica(partition, awaited);
+        bool is_reporting = replica && replica->has_response && !replica->status.is_joining;
+        if (!is_reporting || !is_available(view, replica)) {
             return awaited.value;
+        }
+        /* Keep looking, because an awaited node that is unavailable takes priority. */
+        if (node == 0) {
+            node = awaited.value;
         }
     }
     return node;
@@ -305,12 +320,19 @@ static void put_nodes(const struct view *view,
     uint32_t count = 0;
     uint32_t put = 0;
     for (uint32_t index = 0; index < view->response->node_count; index++) {
-        count += hosts_replica(view, partition, &view->nodes[index], serves);
+        if (hosts_replica(view, partition, &view->nodes[index], serves)) {
+            count++;
+        }
     }
-    phrase_add(phrase, "%s", count == 1 ? "node " : count == 0 ? "no node" : "nodes ");
+    if (count == 0) {
+        phrase_add(phrase, "no node");
+    } else {
+        phrase_add(phrase, "%s", count == 1 ? "node " : "nodes ");
+    }
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         if (hosts_replica(view, partition, &view->nodes[index], serves)) {
-            const char *comma = put == 0 ? "" : put + 1 == count ? " and " : ", ";
+            const char *separator = put + 1 == count ? " and " : ", ";
+            const char *comma = put == 0 ? "" : separator;
             phrase_add(phrase, "%s%" PRId32, comma, view->nodes[index].row->node.value);
             put++;
         }
@@ -506,7 +528,9 @@ bool partition_majority_has_diverged(const struct snapshot_partition *partition)
 {
     uint32_t count = 0;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        count += view_voter(partition, index)->status.cause == CAUSE_LEADER_LACKS_DATA;
+        if (view_voter(partition, index)->status.cause == CAUSE_LEADER_LACKS_DATA) {
+            count++;
+        }
     }
     return 2 * count > partition->row->replica_count;
 }
@@ -520,8 +544,8 @@ static void report_failed_replicas(const struct diagnosis *diagnosis,
 
     for (uint32_t index = 0; index < partition->all_replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
-        if (replica->has_response && replica->status.role == REPORTED_STOPPED &&
-            (replica->status.cause == CAUSE_UNKNOWN || has_diverged)) {
+        bool has_stopped = replica->has_response && replica->status.role == REPORTED_STOPPED;
+        if (has_stopped && (replica->status.cause == CAUSE_UNKNOWN || has_diverged)) {
             REPORT(diagnosis, is_replaceable ? RULE_REPLICA_FAILED : RULE_NEEDED_REPLICA_FAILED,
                    replica->node, partition->name, replica->status.error);
         }
@@ -567,11 +591,12 @@ static bool backlog_fills_node(const struct view *view, const struct view_node *
 
 bool backlog_fills_disk(const struct view *view)
 {
-    bool fills_disk = false;
     for (uint32_t index = 0; index < view->response->node_count; index++) {
-        fills_disk |= backlog_fills_node(view, &view->nodes[index]);
+        if (backlog_fills_node(view, &view->nodes[index])) {
+            return true;
+        }
     }
-    return fills_disk;
+    return false;
 }
 
 static enum rule_id rule_of_uploads(const struct view_node *node, bool fills_disk)
@@ -597,14 +622,17 @@ static void report_uploads(const struct diagnosis *diagnosis,
     uint64_t left_ms = node->counters.disk_time_left_ns / NS_PER_MS;
     for (uint32_t index = diagnosis->first; index < diagnosis->first + diagnosis->count; index++) {
         const struct view_replica *leader = view_find_leader(&diagnosis->now->partitions[index]);
-        if (leader && leader->status.is_upload_delayed &&
-            node_id_equal(leader->node, node->row->node)) {
-            const struct view_replica *before = leader_before(diagnosis, leader->partition);
-            is_growing |= before && before->status.end < leader->status.end;
-            group_add(&group, leader->partition);
-            bytes += leader->status.backlog_bytes;
-            age_ms = MAX(age_ms, leader->status.backlog_ms);
+        bool is_led_here = leader && node_id_equal(leader->node, node->row->node);
+        if (!is_led_here || !leader->status.is_upload_delayed) {
+            continue;
         }
+        const struct view_replica *before = leader_before(diagnosis, leader->partition);
+        if (before && before->status.end < leader->status.end) {
+            is_growing = true;
+        }
+        group_add(&group, leader->partition);
+        bytes += leader->status.backlog_bytes;
+        age_ms = MAX(age_ms, leader->status.backlog_ms);
     }
     if (group.count == 0) {
         return;
@@ -645,7 +673,9 @@ static void report_single_replicas(const struct diagnosis *diagnosis)
     uint32_t node_count = 0;
 
     for (uint32_t index = 0; index < view->response->node_count; index++) {
-        node_count += !view->response->nodes[index].is_leaving;
+        if (!view->response->nodes[index].is_leaving) {
+            node_count++;
+        }
     }
     for (uint32_t index = diagnosis->first; index < diagnosis->first + diagnosis->count; index++) {
         const struct snapshot_partition *partition = &view->partitions[index];

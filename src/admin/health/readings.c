@@ -74,9 +74,12 @@ static enum pyr_err read_json(struct node_readings *node, const char *path, FILE
         } else if (cJSON_IsString(item) && strcmp(item->string, "store_error") == 0) {
             (void)snprintf(node->store_error, sizeof node->store_error, "%s", item->valuestring);
         }
-        node->store_id = strcmp(item->string, "store_id") == 0 ? item->valueint : node->store_id;
-        node->id.value =
-            strcmp(item->string, "node.node_id") == 0 ? item->valueint : node->id.value;
+        if (strcmp(item->string, "store_id") == 0) {
+            node->store_id = item->valueint;
+        }
+        if (strcmp(item->string, "node.node_id") == 0) {
+            node->id.value = item->valueint;
+        }
     }
     cJSON_Delete(root);
     return PYR_OK;
@@ -226,11 +229,14 @@ static bool add_series(struct outcome *outcome,
     name[name_bytes] = '\0';
     for (const char *at = strstr(outcome->node->after, name); at; at = strstr(at + 1, name)) {
         (void)snprintf(series, sizeof series, "%.*s ", (int)strcspn(at, " "), at);
-        if ((series[name_bytes] != '{' && series[name_bytes] != ' ') || !strstr(series, labels)) {
+        bool is_same_name = series[name_bytes] == '{' || series[name_bytes] == ' ';
+        if (!is_same_name || !strstr(series, labels)) {
             continue;
         }
         double value = value_of(at, series);
-        value -= operand->is_delta ? value_of(outcome->node->before, series) : 0;
+        if (operand->is_delta) {
+            value -= value_of(outcome->node->before, series);
+        }
         if (!operand->is_top) {
             *total += is_negative ? -value : value;
         } else if (value > *total) {
@@ -297,9 +303,12 @@ static void apply_rule(const struct rule *rule,
     for (size_t at = 0; at < RULE_MEASURES_MAX && rule->measures[at].unit != UNIT_NONE; at++) {
         const struct rule_measure *measure = &rule->measures[at];
         double value = evaluate(&outcome, &measure->operands[0]);
-        value /= measure->operands[1].series ? evaluate(&outcome, &measure->operands[1]) : 1;
+        if (measure->operands[1].series) {
+            value /= evaluate(&outcome, &measure->operands[1]);
+        }
         bool is_condition = isfinite(measure->min) || isfinite(measure->max);
-        if (is_condition && (!isfinite(value) || value < measure->min || value > measure->max)) {
+        bool is_out_of_range = !isfinite(value) || value < measure->min || value > measure->max;
+        if (is_condition && is_out_of_range) {
             return;
         }
         texts[at] =

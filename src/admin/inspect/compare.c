@@ -97,9 +97,16 @@ static int64_t records_compare(struct side *one, struct side *two)
         if (left.offset == right.offset && !is_same) {
             return left.offset;
         }
-        int64_t offset = left.offset;
-        has_both = offset > right.offset || record_iter_next(&walks[0], &left);
-        has_both = has_both && (right.offset > offset || record_iter_next(&walks[1], &right));
+
+        /* Advance the side that is behind, or both if they are at the same offset. */
+        bool advances_left = left.offset <= right.offset;
+        bool advances_right = right.offset <= left.offset;
+        if (advances_left) {
+            has_both = record_iter_next(&walks[0], &left);
+        }
+        if (has_both && advances_right) {
+            has_both = record_iter_next(&walks[1], &right);
+        }
     }
     return -1;
 }

@@ -80,7 +80,9 @@ static enum pyr_err keys_collect(struct cursor *cursor,
         }
         next = batch.end;
     }
-    replica->removed_end = cursor->offset > next ? cursor->offset : replica->removed_end;
+    if (cursor->offset > next) {
+        replica->removed_end = cursor->offset;
+    }
     return PYR_OK;
 }
 

@@ -90,7 +90,9 @@ static bool segment_advance(struct cursor *cursor)
                                    &info, NULL) == PYR_OK &&
                      (info.start.kind & DIGEST_ENTRY_START);
     cursor->is_cleaned = info.is_cleaned;
-    cursor->was_cleaned |= info.is_cleaned;
+    if (info.is_cleaned) {
+        cursor->was_cleaned = true;
+    }
     cursor->has_digest = has_start && !info.is_cleaned;
     cursor->digest = info.start.digest;
     cursor->position = 0;
@@ -103,10 +105,10 @@ static bool segment_advance(struct cursor *cursor)
 /* Read the next batch of the current segment. Returns false at the segment's end. */
 static bool segment_next(struct cursor *cursor, struct cursor_batch *ret_batch)
 {
-    if (!is_in_wal(cursor->log, cursor->offset) &&
-        batch_decode(cursor, cursor->file.data, cursor->position, ret_batch) &&
-        (ret_batch->offset == cursor->offset ||
-         (cursor->is_cleaned && ret_batch->offset > cursor->offset))) {
+    bool is_decoded = !is_in_wal(cursor->log, cursor->offset) &&
+                      batch_decode(cursor, cursor->file.data, cursor->position, ret_batch);
+    bool follows_gap = is_decoded && cursor->is_cleaned && ret_batch->offset > cursor->offset;
+    if (is_decoded && (ret_batch->offset == cursor->offset || follows_gap)) {
         cursor->position += ret_batch->data.count;
         return true;
     }

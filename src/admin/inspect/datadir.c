@@ -302,8 +302,8 @@ static bool find_missing_batches(struct offline *offline)
     for (size_t index = 0; index < offline->log_count; index++) {
         const struct offline_log *log = &offline->logs[index];
         struct offline_missing *missing = &offline->wals[log->shard].missing;
-        if (log->missing_sequence != 0 &&
-            (missing->sequence == 0 || log->missing_sequence < missing->sequence)) {
+        bool is_earliest = missing->sequence == 0 || log->missing_sequence < missing->sequence;
+        if (log->missing_sequence != 0 && is_earliest) {
             is_found = true;
             missing->sequence = log->missing_sequence;
             (void)snprintf(missing->reason, sizeof missing->reason,
@@ -425,11 +425,11 @@ enum pyr_err offline_log_verify(const struct offline *offline,
                                 struct segment_verify_result *ret_result,
                                 struct pyr_error *reterr)
 {
-    const struct recovery_point expected = {
-        .offset_start = log->has_row || log->offset_start > 0 ? log->offset_start : -1,
-        .offset_end = log->offset_segments,
-        .has_end_digest = true,
-        .digest = log->digest};
+    bool knows_start = log->has_row || log->offset_start > 0;
+    const struct recovery_point expected = {.offset_start = knows_start ? log->offset_start : -1,
+                                            .offset_end = log->offset_segments,
+                                            .has_end_digest = true,
+                                            .digest = log->digest};
     char dir[PATH_BYTES_MAX];
     dir_path(&offline->dir, log->name, dir);
     return segment_verify_dir(offline->io, dir, &expected, ret_result, reterr);

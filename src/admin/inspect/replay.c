@@ -38,7 +38,9 @@ static enum pyr_err epoch_add(struct offline_log *log,
     if (last && last->epoch == epoch && internal_count == 0) {
         return PYR_OK;
     }
-    internal_count += last ? last->internal_count : 0;
+    if (last) {
+        internal_count += last->internal_count;
+    }
     if (!IO_RESERVE(log->io, &log->epochs, &log->epoch_capacity, log->epoch_count + 1)) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a log's epoch history");
     }
@@ -92,7 +94,9 @@ static enum pyr_err apply_batch(struct offline_log *log,
     log->offset_end = batch_offset_end(header);
     log->epoch = header->epoch;
     log->wal_batches++;
-    log->wal_records += batch_is_control(header) ? 0 : (uint64_t)header->record_count;
+    if (!batch_is_control(header)) {
+        log->wal_records += (uint64_t)header->record_count;
+    }
     log->wal_bytes += header->bytes;
     if (log->is_replicated) {
         TRY(epoch_add(log, header->epoch, header->base_offset, batch_kind(header) == BATCH_INTERNAL,
@@ -114,7 +118,9 @@ static enum pyr_err apply_batches(struct offline_log *log,
         const struct offline_batch place = {.position = position + iter.position};
         TRY(apply_batch(log, &iter.header, place, reterr));
     }
-    log->has_gap |= iter.position < batches.count;
+    if (iter.position < batches.count) {
+        log->has_gap = true;
+    }
     return PYR_OK;
 }
 
@@ -223,7 +229,8 @@ static enum pyr_err apply_indirect(const struct offline *offline,
     } else if (err == PYR_OK) {
         err = apply_batches(log, read.batches, reterr);
     }
-    log->missing_sequence = read.is_complete || is_torn ? 0 : sequence;
+    bool is_missing = !read.is_complete && !is_torn;
+    log->missing_sequence = is_missing ? sequence : 0;
     log->missing_segment = entry->segment.segment_base;
     io_free(offline->io, read.memory);
     return err;
@@ -236,7 +243,9 @@ enum pyr_err offline_log_apply(const struct offline *offline,
                                struct pyr_error *reterr)
 {
     const struct wal_entry *entry = &view->entry;
-    log->has_gap |= entry->number > log->entry_number + 1;
+    if (entry->number > log->entry_number + 1) {
+        log->has_gap = true;
+    }
     log->entry_number = MAX(entry->number, log->entry_number);
     struct replay_log state = {.offset_end = log->offset_end,
                                .offset_committed = log->offset_committed,
@@ -247,7 +256,9 @@ enum pyr_err offline_log_apply(const struct offline *offline,
     enum replay_action action = replay_decide(&state, entry);
     log->is_replicated = state.is_replicated;
     log->offset_committed = state.offset_committed;
-    log->missing_sequence = state.is_bypass_missing ? log->missing_sequence : 0;
+    if (!state.is_bypass_missing) {
+        log->missing_sequence = 0;
+    }
     switch (action) {
     case REPLAY_IGNORE:
     case REPLAY_KEEP:

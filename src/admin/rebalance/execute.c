@@ -112,7 +112,8 @@ static bool row_step(struct client *client,
         }
         return !row->is_done;
     }
-    if (may_begin && (row->error.code == PYR_OK || (is_busy && !is_late))) {
+    bool may_retry = is_busy && !is_late;
+    if (may_begin && (row->error.code == PYR_OK || may_retry)) {
         request_reassignment(client, row, partition);
     }
     return row->is_requested;
@@ -121,8 +122,9 @@ static bool row_step(struct client *client,
 static bool row_is_finished(const struct plan_row *row, bool is_late)
 {
     bool is_busy = row->error.code == PYR_ERR_BUSY || row->error.code == PYR_ERR_TIMEOUT;
-    return row->is_done ||
-           (!row->is_requested && row->error.code != PYR_OK && (!is_busy || is_late));
+    bool may_retry = is_busy && !is_late;
+    bool has_failed = !row->is_requested && row->error.code != PYR_OK && !may_retry;
+    return row->is_done || has_failed;
 }
 
 /* Poll the reassignments of @plan in the metadata @cluster, and start new ones, up to @concurrency.
@@ -136,11 +138,15 @@ static struct plan_counts plan_step(struct client *client,
     struct plan_counts counts = {0};
     for (uint32_t index = 0; index < plan->count; index++) {
         struct plan_row *row = &plan->rows[index];
-        if (!row_is_finished(row, is_late)) {
-            counts.moving +=
-                row_step(client, row, row_find(cluster, row), counts.moving < concurrency, is_late);
+        bool may_begin = counts.moving < concurrency;
+        bool is_moving = !row_is_finished(row, is_late) &&
+                         row_step(client, row, row_find(cluster, row), may_begin, is_late);
+        if (is_moving) {
+            counts.moving++;
         }
-        counts.finished += row_is_finished(row, is_late);
+        if (row_is_finished(row, is_late)) {
+            counts.finished++;
+        }
     }
     return counts;
 }
@@ -172,7 +178,8 @@ static int64_t moves_allowed(const struct plan *plan,
         }
     }
     uint64_t rate = (uint64_t)options->bytes_per_s;
-    return rate > 0 && bytes / rate > elapsed_ns / NS_PER_S ? 0 : options->concurrency;
+    bool is_over_rate = rate > 0 && bytes / rate > elapsed_ns / NS_PER_S;
+    return is_over_rate ? 0 : options->concurrency;
 }
 
 enum pyr_err rebalance_execute(struct client *client,

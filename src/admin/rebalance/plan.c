@@ -66,8 +66,10 @@ static int64_t in_rack(const struct planner *planner,
     const struct bytes rack = planner->loads[slot_of(node)].rack;
     int64_t count = 0;
     for (uint32_t place = 0; place < row->count && rack.count > 0; place++) {
-        count +=
-            place != excluded && bytes_equal(planner->loads[slot_of(row->nodes[place])].rack, rack);
+        if (place != excluded &&
+            bytes_equal(planner->loads[slot_of(row->nodes[place])].rack, rack)) {
+            count++;
+        }
     }
     return count;
 }
@@ -154,8 +156,8 @@ static void consider_moves(struct planner *planner,
                          in_rack(planner, row, node, place);
         }
         bool helps_totals = for_totals && move.total > weight / 2 && move.topic >= -weight / 4;
-        if (!(move.racks > 0 || move.topic > weight / 2 || helps_totals) ||
-            !is_better(&move, best)) {
+        bool helps = move.racks > 0 || move.topic > weight / 2 || helps_totals;
+        if (!helps || !is_better(&move, best)) {
             continue;
         }
         if (!has_replica && (to->is_full || bytes_to_copy(row, node) > to->spare_bytes)) {
@@ -246,11 +248,15 @@ static bool improve_topic(struct planner *planner, bool for_totals)
         count_row(planner, row, 1, 0);
     }
     for (struct plan_row *row = planner->first; row < planner->end; row++) {
-        has_moved |= !row->partition->row->is_moving && improve_row(planner, row, for_totals);
+        if (!row->partition->row->is_moving && improve_row(planner, row, for_totals)) {
+            has_moved = true;
+        }
     }
     bool needs_chains = planner->is_leaders && !has_moved && !for_totals;
     for (uint32_t index = 0; needs_chains && index < planner->view->response->node_count; index++) {
-        has_moved |= shift_leaders(planner, planner->view->nodes[index].row->node);
+        if (shift_leaders(planner, planner->view->nodes[index].row->node)) {
+            has_moved = true;
+        }
     }
     for (struct plan_row *row = planner->first; row < planner->end; row++) {
         count_row(planner, row, -1, 0);
@@ -296,6 +302,29 @@ static void balance(struct planner *planner, bool is_leaders)
     improve_topics(planner, true);
 }
 
+/* Count the current replicas that are missing from @row. A new replica replaces each of them. */
+static uint32_t count_replaced(const struct plan_row *row)
+{
+    uint32_t count = 0;
+
+    for (uint32_t place = 0; place < row->count; place++) {
+        if (index_of(row, row->partition->row->replicas[place].node) == row->count) {
+            count++;
+        }
+    }
+    return count;
+}
+
+static bool has_only_eligible_nodes(const struct planner *planner, const struct plan_row *row)
+{
+    for (uint32_t place = 0; place < row->count; place++) {
+        if (!planner->loads[slot_of(row->nodes[place])].is_eligible) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* Keep in @plan the partitions that change, and those that are already moving to eligible nodes,
  * so that they count toward the limits of the rebalance. */
 static void drop_unchanged_rows(struct planner *planner, struct plan *plan)
@@ -303,20 +332,20 @@ static void drop_unchanged_rows(struct planner *planner, struct plan *plan)
     for (uint32_t index = 0; index < planner->view->partition_count; index++) {
         struct plan_row *row = &planner->rows[index];
         const struct wire_partition *now = row->partition->row;
-        bool can_finish = true;
-        for (uint32_t place = 0; place < row->count; place++) {
-            /* If a current replica is missing from the plan, a new one replaces it. */
-            row->new_replicas += index_of(row, now->replicas[place].node) == row->count;
-            can_finish &= planner->loads[slot_of(row->nodes[place])].is_eligible;
-        }
+        bool can_finish = has_only_eligible_nodes(planner, row);
+        row->new_replicas += count_replaced(row);
         const struct node_load *leader = &planner->loads[slot_of(row->nodes[0])];
         row->can_lead = leader->is_eligible && !leader->is_full;
-        plan->omitted += now->is_moving && !can_finish;
+        if (now->is_moving && !can_finish) {
+            plan->omitted++;
+        }
         if (now->is_moving && can_finish) {
             row->new_replicas = now->leaving_count;
         }
+        if (row->new_replicas > 0) {
+            plan->copies++;
+        }
         if (row->new_replicas > 0 || !node_id_equal(row->nodes[0], now->replicas[0].node)) {
-            plan->copies += row->new_replicas > 0;
             plan->bytes += row->new_replicas * row->bytes;
             plan->rows[plan->count++] = *row;
         }
@@ -387,10 +416,13 @@ static bool revert_row(const struct view *view, struct plan_row *row)
         const struct view_node *voter = view_find_node(view, view_voter(partition, place)->node);
         row->nodes[place] = partition->replicas[place].node;
         /* The controller would restart the moves of a decommission at once. */
-        if (voter && !voter->row->is_leaving) {
-            is_changed |= !node_id_equal(row->nodes[place], voter->row->node);
-            row->nodes[place] = voter->row->node;
+        if (!voter || voter->row->is_leaving) {
+            continue;
         }
+        if (!node_id_equal(row->nodes[place], voter->row->node)) {
+            is_changed = true;
+        }
+        row->nodes[place] = voter->row->node;
     }
     return is_changed;
 }
@@ -404,8 +436,8 @@ void plan_cancel(const struct view *view, struct plan *ret_plan)
         struct plan_row row = {.partition = partition, .count = partition->row->replica_count};
         if (revert_row(view, &row)) {
             plan.rows[plan.count++] = row;
-        } else {
-            plan.omitted += partition->row->is_moving;
+        } else if (partition->row->is_moving) {
+            plan.omitted++;
         }
     }
     *ret_plan = plan;

@@ -47,7 +47,8 @@ static void move_add(const struct view *view,
 {
     struct node_id to = {(int32_t)options->to};
     bool is_selected = options->from == 0 || options->from == partition->leader.value;
-    if (!is_selected || (to.value > 0 && node_id_equal(partition->leader, to))) {
+    bool is_already_there = to.value > 0 && node_id_equal(partition->leader, to);
+    if (!is_selected || is_already_there) {
         return;
     }
     struct leader_move *move = &moves->rows[moves->count++];
@@ -115,11 +116,14 @@ static bool poll_transfers(struct client *client,
         }
         uint64_t now_ns = io_now_mono_ns(client_io(client));
         move->is_done = partition && node_id_equal(partition->leader, move->to);
-        if (!move->is_done &&
-            (move->requested_ns == 0 || now_ns >= move->requested_ns + CLIENT_TRANSFER_RETRY_NS)) {
+        bool is_due =
+            move->requested_ns == 0 || now_ns >= move->requested_ns + CLIENT_TRANSFER_RETRY_NS;
+        if (!move->is_done && is_due) {
             request_transfer(client, view, move);
         }
-        are_done = are_done && (move->is_done || move->error.code != PYR_OK);
+        if (!move->is_done && move->error.code == PYR_OK) {
+            are_done = false;
+        }
     }
     return are_done;
 }

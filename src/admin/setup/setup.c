@@ -56,7 +56,9 @@ size_t setup_place(const struct setup *setup, size_t index)
     const char *host = setup->hosts[index];
     size_t count = 0;
     for (size_t other = 0; other < index; other++) {
-        count += setup_is_local(host) || strcmp(setup->hosts[other], host) == 0;
+        if (setup_is_local(host) || strcmp(setup->hosts[other], host) == 0) {
+            count++;
+        }
     }
     return count;
 }
