@@ -35,11 +35,13 @@ struct pyr_client {
     pthread_mutex_t lock; /* Innermost lock. Guards the fields below. */
     struct list callback_threads;
     size_t session_count;
-    struct table_session sessions[TABLE_SESSIONS_MAX]; /* Idle; least recently used first. */
+    /* The idle sessions, least recently used first. */
+    struct table_session sessions[TABLE_SESSIONS_MAX];
 };
 
 struct api_client_setup {
-    struct io *io; /* Must outlive the client. NULL: the client creates its own. */
+    /* The I/O interface, which must outlive the client. NULL: the client creates its own. */
+    struct io *io;
     const char *addresses;
     const struct client_login *login;
     struct tls_context *tls;

@@ -51,23 +51,27 @@ struct client_link;
 struct client_login {
     const char *user;
     const char *password;
-    const char *mechanism; /* "SCRAM-SHA-256", which NULL selects, or "SCRAM-SHA-512". */
-    const char *token;     /* Needs TLS. */
-    const char *caller;    /* Only for a node: the "host:port" of the HTTP client that it serves. */
-    int relay; /* If not 0, the socket of a relay (relay.h) that connects and logs in instead. */
+    /* The SASL mechanism: "SCRAM-SHA-256" (also if NULL) or "SCRAM-SHA-512". */
+    const char *mechanism;
+    const char *token; /* A token to log in with instead of a password. It needs TLS. */
+    /* The "host:port" of the HTTP client on whose behalf a node logs in. Only nodes set it. */
+    const char *caller;
+    /* The socket of a relay (relay.h) that connects and logs in for the client; 0: none. */
+    int relay;
 };
 
 /* Zero selects the default from client_limits.h. */
 struct client_options {
     struct io *io;             /* Allocator, clock and randomness. Must outlive the client. */
     const char *addresses;     /* Bootstrap nodes: "host:port,host:port". Copied. */
-    const char *name;          /* Shown in the nodes' logs; NULL: "client". Copied. */
+    const char *name;          /* The client's name in the nodes' logs; NULL: "client". Copied. */
     uint32_t connections;      /* Connections per node; see client_call.lane. */
     uint32_t timeout_ms;       /* Default timeout of calls. */
-    uint64_t memory_bytes_max; /* Limit for in-flight frames. */
+    uint64_t memory_bytes_max; /* The memory limit for in-flight frames. */
     enum transport_backend backend;
-    struct tls_context *tls;   /* NULL: plaintext. The client takes its own reference. */
-    struct client_login login; /* Copied. */
+    /* The TLS context; NULL: plaintext. The client takes its own reference. */
+    struct tls_context *tls;
+    struct client_login login; /* The credentials. Copied. */
 };
 
 /**
@@ -204,8 +208,8 @@ enum client_target {
 /* One request. The caller owns the memory and must not touch it between the start and `done`. */
 struct client_call {
     enum client_target target;
-    struct client_partition *partition; /* For CLIENT_LEADER. */
-    struct node_id node;                /* For CLIENT_NODE; with CLIENT_ANY, a node to prefer. */
+    struct client_partition *partition; /* With CLIENT_LEADER: the partition to send the call to. */
+    struct node_id node; /* The node to send to with CLIENT_NODE, or to prefer with CLIENT_ANY. */
     /* For METADATA: wait for the controller. Otherwise another node answers if it is
      * unreachable. */
     bool needs_controller;
@@ -214,11 +218,13 @@ struct client_call {
     /* Chooses among the connections to a node: the index is this value modulo their count. */
     uint32_t lane;
     bool is_idempotent; /* Safe to execute twice. */
-    bool is_read_only;  /* Its error stands even if an earlier attempt got no response. */
+    /* The call changes nothing, so its error is definite even if an earlier attempt got no
+     * response. */
+    bool is_read_only;
     /* With CLIENT_LEADER: any replica can serve the call, so only retries need the leader. */
     bool prefers_replica;
     bool is_one_way;      /* No response is expected; completes once sent. */
-    uint64_t deadline_ns; /* Monotonic time. */
+    uint64_t deadline_ns; /* When the call times out, on the monotonic clock. */
 
     /** Completion callback. Never called from within client_call_start. */
     void (*done)(struct client_call *call);
@@ -226,7 +232,8 @@ struct client_call {
 
     /* The result, valid until client_call_release. */
     struct pyr_error error;
-    /* The kind is WIRE_NO_KIND if no response arrived. Points into the next two fields. */
+    /* The response, which points into the next two fields. Its kind is WIRE_NO_KIND if none
+     * arrived. */
     struct wire_message response;
     struct transport_buffer *response_frame;
     void *response_rows;
@@ -308,9 +315,10 @@ MUST_CHECK enum pyr_err client_call_list(struct client *client,
 
 /* What client_run cannot learn from the request itself. */
 struct client_route {
-    struct client_partition *partition; /* Required for an operation on a partition's leader. */
+    /* The partition whose leader gets the request, if the operation is for a leader. */
+    struct client_partition *partition;
     struct node_id node; /* If set, send the request to this node, and never resend it. */
-    uint32_t timeout_ms; /* 0: the client's timeout. */
+    uint32_t timeout_ms; /* The request's timeout; 0: the client's timeout. */
 };
 
 /**
@@ -377,7 +385,7 @@ struct client_timer {
     /* Runs on the client's background thread; must not block. */
     void (*run)(struct client_timer *timer);
     void *ctx;
-    uint64_t due_ns; /* This and the following fields are private. */
+    uint64_t due_ns; /* When the timer fires. This and the following fields are private. */
     bool is_running;
     struct list_node node;
 };

@@ -60,7 +60,7 @@
 #define CLIENT_HEARTBEAT_MS_MAX     3000
 #define CLIENT_STEP_MS_MORE         2000
 
-/* Subscribed topics, per member and per group. */
+/* Maximum number of subscribed topics, per member and per group. */
 #define CLIENT_GROUP_TOPICS_MAX 1024
 
 /* How long a request to describe a consumer group waits for the controller and for log end offsets.
@@ -94,7 +94,7 @@
 /* Retry interval for a producer that waits for other users of the client to free memory. */
 #define PRODUCER_SPACE_NS UINT64_C(2000000)
 
-/* Records returned by one consumer poll. */
+/* Default and maximum number of records that one consumer poll returns. */
 #define CONSUMER_RECORDS_DEFAULT 500
 #define CONSUMER_RECORDS_MAX     100000
 

@@ -30,22 +30,22 @@ enum call_state {
 
 /* One connection to a node. */
 struct client_link {
-    uint64_t connection;         /* 0: not connected. */
+    uint64_t connection;         /* The transport's connection ID; 0: not connected. */
     uint64_t retry_ns;           /* Earliest time of the next connection attempt. */
     uint32_t failures;           /* Consecutive failures. */
-    enum client_refusal refusal; /* Of the last attempt that has ended. */
+    enum client_refusal refusal; /* Why the last completed attempt to connect was refused. */
     bool is_wanted;
     bool is_unresponsive;      /* A ping is overdue; prefer other nodes. */
     uint64_t last_response_ns; /* Time of the last response. */
     uint64_t ping_ns;          /* When the outstanding ping was sent; 0: there is none. */
-    uint64_t resume_ns;        /* The node has said that it reads nothing until then. */
-    struct scram *login;       /* NULL unless the connection is still logging in. */
-    uint64_t login_ns;         /* When to give up on that login. */
+    uint64_t resume_ns;  /* The time until which the node has said that it reads no requests. */
+    struct scram *login; /* The state of the login in progress; NULL if there is none. */
+    uint64_t login_ns;   /* When that login times out. */
 };
 
 /* A node, or a bootstrap address whose node ID is not known yet. */
 struct client_node {
-    int32_t id;                 /* 0: unknown. */
+    int32_t id;                 /* The node's ID; 0: unknown. */
     uint32_t version;           /* Negotiated protocol version; 0: no handshake yet. */
     bool is_bootstrap;          /* The address came from client_options. */
     bool has_dropped_handshake; /* The node closed a connection before any handshake completed. */
@@ -60,12 +60,13 @@ struct client_partition {
     uint32_t number;
     uint32_t key;         /* Shard key for the frame header. */
     uint32_t round_robin; /* Next replica to try while the leader is unknown. */
-    int32_t leader;       /* 0: unknown. */
+    int32_t leader;       /* The leader's node ID; 0: unknown. */
     int32_t epoch;        /* The highest leader epoch that metadata has reported. */
     int32_t replicas[WIRE_REPLICAS_MAX];
     uint32_t replica_count;
-    uint32_t preferred;    /* Random; selects the replica for calls with prefers_replica. */
-    uint64_t preferred_ns; /* Until this time, such calls go to the leader. */
+    /* A random number that selects the replica for calls with prefers_replica. */
+    uint32_t preferred;
+    uint64_t preferred_ns; /* The time until which such calls go to the leader instead. */
 };
 
 struct client_topic {
@@ -77,8 +78,9 @@ struct client_topic {
     /* Send time of the latest metadata request for this topic that the controller answered. */
     uint64_t confirmed_ns;
     uint32_t partition_count;
-    uint32_t capacity;                              /* Capacity of `partitions`. */
-    _Atomic enum pyr_table_partitioner partitioner; /* Read without the lock. */
+    uint32_t capacity; /* Capacity of `partitions`. */
+    /* How a table maps keys to partitions. Read without the lock. */
+    _Atomic enum pyr_table_partitioner partitioner;
     struct client_partition **partitions;
     char name[TOPIC_NAME_BYTES_MAX + 1];
 };
@@ -101,7 +103,7 @@ struct client {
     pthread_cond_t progress; /* Broadcast after a metadata refresh or a timer callback. */
     pthread_t housekeeper;
     bool has_work;
-    bool is_aborted; /* See client_abort. */
+    bool is_aborted; /* client_abort was called. */
     bool fails_on_full_disk;
     bool is_closing;
     bool is_used;     /* A request was sent since the client's background thread last slept. */
@@ -119,7 +121,7 @@ struct client {
     struct client_node *nodes[CLIENT_NODES_MAX];
     uint32_t node_count;
     uint32_t round_robin; /* Next node to try when any node will do. */
-    int32_t controller;   /* 0: unknown. */
+    int32_t controller;   /* The controller's node ID; 0: unknown. */
 
     struct client_topic *topics;
     bool is_stale;            /* Metadata needs a refresh. */
@@ -130,18 +132,20 @@ struct client {
     uint64_t refused_ns;      /* When a refresh last failed because the client could not log in. */
     struct client_call refresh;
 
-    struct pyr_error last_error;  /* Why the last attempt to connect failed. */
-    bool was_rejected;            /* A node has closed a connection with an error frame. */
-    struct tls_context *tls;      /* NULL: plaintext. The transport holds the reference. */
+    struct pyr_error last_error; /* Why the last attempt to connect failed. */
+    bool was_rejected;           /* A node has closed a connection with an error frame. */
+    /* The TLS context; NULL: plaintext. The transport holds the reference. */
+    struct tls_context *tls;
     struct pyr_error setup_error; /* A failure that no retry corrects, such as one of TLS. */
 
-    int relay;                       /* See struct client_login. */
-    enum credential_type login_type; /* 0: the client does not log in. */
+    int relay;                       /* The relay's socket, or 0; see struct client_login. */
+    enum credential_type login_type; /* The kind of credential; 0: the client does not log in. */
     char user[WIRE_USER_BYTES_MAX + 1];
     char secret[SECRET_BYTES_MAX]; /* The password or the token. */
     char caller[WIRE_CALLER_BYTES_MAX + 1];
-    _Atomic uint64_t logins_ns; /* The time that successful logins took. Overlaps count once. */
-    uint64_t logged_in_ns;      /* When the latest one ended. */
+    /* The total time that successful logins took. Overlaps count once. */
+    _Atomic uint64_t logins_ns;
+    uint64_t logged_in_ns; /* When the latest successful login ended. */
 };
 
 /** Lock @client. */

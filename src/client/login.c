@@ -7,7 +7,8 @@
 #include "client/internal.h"
 #include "security/scram.h"
 
-/* A node delays its answer to a failed login, so this must be well above that delay. */
+/* The timeout of a login. A node delays its response to a failed login, so this must be well above
+ * that delay. */
 #define LOGIN_NS_MAX (3 * NS_PER_S)
 
 enum pyr_err login_configure(struct client *client,

@@ -29,7 +29,7 @@ static const char *const key_names[KEY_COUNT] = {"servers",       "user",       
                                                  "cert_file",     "key_file"};
 
 struct parser {
-    char *at; /* In the file's text, whose strings are decoded in place. */
+    char *at; /* The current position in the file's text, whose strings are decoded in place. */
     const char *values[KEY_COUNT];
 };
 

@@ -34,8 +34,8 @@ struct tunnel {
     _Atomic bool has_ended;
     char address[TRANSPORT_ADDRESS_BYTES_MAX];
 
-    int inner; /* To the confined client. */
-    int outer; /* To the node, or -1. */
+    int inner; /* The socket to the confined client. */
+    int outer; /* The socket to the node, or -1. */
     struct tls_session *tls;
     _Atomic bool is_logged_in;
     struct scram scram;

@@ -113,7 +113,7 @@ struct named_call {
     struct client_topic *topic;
     struct client_route route;
     struct client_call call;
-    max_align_t rows[512]; /* The arrays of `message`. */
+    max_align_t rows[512]; /* Storage for the arrays of `message`. */
 };
 
 /* Open the partition that the argument "log=TOPIC-NUMBER" names. */

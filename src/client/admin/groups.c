@@ -49,7 +49,7 @@ static enum pyr_err pages_fetch(struct client *client,
 /* The groups of the whole cluster. */
 struct group_listing {
     struct group_page *pages;
-    struct wire_group_row *rows; /* Sorted by name. Their texts point into the pages. */
+    struct wire_group_row *rows; /* The groups, sorted by name. Their texts point into the pages. */
     size_t count;
 };
 
@@ -377,9 +377,9 @@ enum pyr_err pyr_group_delete(struct pyr_client *client,
 struct row {
     const struct wire_topic *topic;
     uint32_t number;
-    int64_t offset;         /* -1: not committed. */
+    int64_t offset;         /* The committed offset; -1 if there is none. */
     uint32_t finished;      /* Records after `offset` that a share group has finished. */
-    uint32_t member_number; /* From 1; 0: unassigned. */
+    uint32_t member_number; /* The assigned member's index plus one; 0 if unassigned. */
     uint32_t assignee_count;
 };
 
@@ -391,7 +391,7 @@ struct description {
     const struct wire_metadata_response *cluster;
     struct row *rows;
     uint32_t row_count;
-    uint32_t *assignees; /* Those of all rows, in order. */
+    uint32_t *assignees; /* The assignees of all rows, in the order of the rows. */
     uint32_t assignee_count;
     struct bytes name;
 };

@@ -18,7 +18,7 @@ struct client_group_offsets {
     uint32_t first;
     uint32_t count;
     const int64_t *offsets;
-    bool is_share; /* A group that does not exist becomes a share group. */
+    bool is_share; /* If the group does not exist, create it as a share group. */
 };
 
 /** Atomically reset the committed offsets of group @name to @targets. Errors are those of

@@ -12,12 +12,14 @@
 struct client_topic_change {
     const char *name;
     uint32_t partition_count;
-    uint32_t replication_factor; /* Changing it resets the quorums, unless `configs` names them. */
-    bool unclean_election;       /* Only for a new topic. */
-    uint64_t version;            /* The version that the altered topic must have, or 0. */
-    bool may_exist;              /* Creating an existing topic succeeds, and changes nothing. */
+    /* The number of replicas. Changing it resets the quorums, unless `configs` names them. */
+    uint32_t replication_factor;
+    bool unclean_election; /* Allow unclean leader elections. Applies only to a new topic. */
+    uint64_t version;      /* The version that the altered topic must have, or 0. */
+    bool may_exist;        /* Creating an existing topic succeeds, and changes nothing. */
 
-    /* The functions below fill these. The struct must not be copied afterward. */
+    /* The settings to change, filled in by the functions below. The struct must not be copied
+     * afterward. */
     struct wire_config_change configs[TOPIC_CONFIG_COUNT];
     uint32_t config_count;
     char numbers[TOPIC_CONFIG_COUNT][sizeof "-9223372036854775808."];

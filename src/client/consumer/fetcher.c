@@ -12,7 +12,7 @@
 struct client_reader {
     struct client *client;
     struct client_reader_options options;
-    int64_t offset;      /* Next record to return. */
+    int64_t offset;      /* The offset of the next record to return. */
     int64_t offset_next; /* End of the current response, where the next fetch starts. */
     int64_t committed;
     int64_t start;

@@ -37,27 +37,31 @@ struct client_reader_options {
     /* Leader epoch of the record before `offset`, or 0 if it is unknown. With it, the first fetch
      * detects whether the log was truncated since a group committed that offset. */
     int32_t epoch;
-    /* Even at the log start, the caller may know keys already, and must not miss their deletion. */
+    /* Fail if compaction has purged an unread tombstone, even when reading from the log start. The
+     * caller may know keys already, and must not miss their deletion. */
     bool needs_tombstones;
-    bool reads_uncommitted; /* As in struct pyr_consumer_options. */
+    bool reads_uncommitted; /* Read up to the high watermark, as in struct pyr_consumer_options. */
     enum pyr_level level;
-    uint32_t lane;      /* See client_call.lane. */
+    uint32_t lane;      /* Chooses the connection to a node; see client_call.lane. */
     uint32_t bytes_max; /* Response size limit, unless one batch is larger; 0: the default. */
     /* Called on an I/O thread when a response arrives. Must not block or call the reader. May be
      * NULL. */
     void (*on_response)(void *ctx);
     void *on_response_ctx;
-    const struct reader_budget *budget; /* May be NULL. Must outlive the reader. */
+    /* The memory budget, or NULL. It must outlive the reader. */
+    const struct reader_budget *budget;
 };
 
 /* A log position to look up. */
 enum client_position {
-    CLIENT_POSITION_START,          /* The log start offset. */
-    CLIENT_POSITION_END,            /* The leader's last stable offset. */
-    CLIENT_POSITION_TIME,           /* The first record at or after a timestamp. */
-    CLIENT_POSITION_TIME_END,       /* Only later timestamps follow; INT64_MAX means ask again. */
-    CLIENT_POSITION_END_LOCAL,      /* One replica's last stable offset; works without a leader. */
-    CLIENT_POSITION_DISK_START = 6, /* Older records are only in the object store. */
+    CLIENT_POSITION_START, /* The log start offset. */
+    CLIENT_POSITION_END,   /* The leader's last stable offset. */
+    CLIENT_POSITION_TIME,  /* The first record at or after a timestamp. */
+    /* The offset from which only later timestamps follow; a result of INT64_MAX means ask again. */
+    CLIENT_POSITION_TIME_END,
+    CLIENT_POSITION_END_LOCAL, /* One replica's last stable offset; works without a leader. */
+    /* The first offset on disk. Older records are only in the object store. */
+    CLIENT_POSITION_DISK_START = 6,
     /* A flag that makes a lookup go up to the high watermark instead of the last stable offset. */
     CLIENT_POSITION_UNCOMMITTED = 8,
 };
@@ -129,7 +133,7 @@ MUST_CHECK enum pyr_err client_reader_batches(struct client_reader *reader,
 /* The origin of a batch, and its role in a Kafka transaction. */
 struct reader_batch {
     int32_t epoch;       /* The leader epoch in which the batch was appended. */
-    int64_t producer_id; /* -1 unless the batch is transactional. */
+    int64_t producer_id; /* The id of the batch's producer; -1 unless the batch is transactional. */
     bool is_marker;
     struct marker marker;
 };

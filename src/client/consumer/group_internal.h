@@ -26,7 +26,8 @@ struct group_topic {
 struct client_group {
     struct client *client;
     struct io *io;
-    struct client_group_options options; /* Strings point into `texts`. */
+    /* A copy of the options, whose strings point into `texts`. */
+    struct client_group_options options;
     struct client_coordinator coordinator;
     struct group_topic *topics;
     char *texts;
@@ -43,15 +44,17 @@ struct client_group {
     /* The JoinGroup call. It is kept because `computed` points to member IDs in its response. */
     struct client_call join;
     struct group_assignments computed;
-    struct client_assignment *assignments; /* Sorted by topic and partition. */
+    /* The assigned partitions, sorted by topic and number. */
+    struct client_assignment *assignments;
     uint32_t assignment_count;
-    struct subscription_part *owned; /* Kept after revocation, for the sticky assignor. */
+    /* The partitions last assigned. They are kept after revocation, for the sticky assignor. */
+    struct subscription_part *owned;
     uint32_t owned_count;
     int32_t owned_generation;
 
     pthread_mutex_t lock; /* Guards the fields below. */
     pthread_cond_t idle;  /* Broadcast when a heartbeat or commit completes. */
-    int32_t generation;   /* 0: not joined. */
+    int32_t generation;   /* The group generation that this member has joined; 0: none. */
     bool must_join;       /* The coordinator has started a rebalance. */
     bool is_lost;         /* The member's partitions may have been reassigned. */
     bool is_fenced;       /* Another member has taken this member's instance ID. */
@@ -59,7 +62,7 @@ struct client_group {
     bool is_heartbeat_in_flight;
     bool is_committing;
     uint32_t callbacks_running; /* Commit callbacks that are running. */
-    uint64_t stepped_ns;        /* Last call of client_group_step. */
+    uint64_t stepped_ns;        /* When client_group_step was last called. */
     uint64_t confirmed_ns;      /* When the coordinator last confirmed the session. */
     struct client_call heartbeat;
     uint64_t heartbeat_ns; /* Send time of the heartbeat. */

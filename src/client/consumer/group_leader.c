@@ -24,7 +24,7 @@ struct table {
     struct io *io;
     struct wire_group_member *rows; /* Members, sorted by ID. */
     struct assign assign;
-    struct assign_topic *topics;     /* Sorted by name. */
+    struct assign_topic *topics;     /* The subscribed topics, sorted by name. */
     bool *subscribes;                /* Subscription matrix: member by topic. */
     struct claim *claims;            /* The previous owner of each partition. */
     struct subscription_part *parts; /* Scratch space for the partitions of one member. */

@@ -15,7 +15,8 @@
 
 /* The assignments for a GROUP_SYNC request. */
 struct group_assignments {
-    struct wire_group_assignment *rows; /* One per member. The IDs point into the join response. */
+    /* The assignment of each member. The IDs point into the join response. */
+    struct wire_group_assignment *rows;
     uint32_t count;
     uint8_t *texts;
 };

@@ -48,7 +48,7 @@ struct client_assignment {
 /* Zero selects the default from client_limits.h. */
 struct client_group_options {
     const char *name;          /* Group name. All strings are copied. */
-    const char *const *topics; /* Must exist. */
+    const char *const *topics; /* The topics to subscribe to, which must exist. */
     uint32_t topic_count;
     /* Static membership ID: a member that restarts within session_ms keeps its partitions. If NULL,
      * the member is dynamic and leaves the group on close. */
@@ -58,7 +58,7 @@ struct client_group_options {
     bool only_commits;
     enum pyr_assignor assignor; /* Preferred strategy. */
     uint32_t session_ms;        /* Session timeout. */
-    uint32_t rebalance_ms;      /* Maximum time between steps. */
+    uint32_t rebalance_ms;      /* Maximum time between two calls of client_group_step. */
 
     /** Called with a new assignment, which stays valid until it is revoked. */
     void (*on_assigned)(void *ctx, const struct client_assignment *assignments, uint32_t count);
@@ -111,9 +111,10 @@ struct client_commit_offset {
 
 /* An asynchronous offset commit. This struct must stay valid until its `done` callback runs. */
 struct client_commit {
-    void (*done)(struct client_commit *commit); /* Runs on an I/O thread; must not block. */
+    /* Completion callback. It runs on an I/O thread, and must not block. */
+    void (*done)(struct client_commit *commit);
     void *ctx;
-    uint32_t timeout_ms;        /* 0: the client's timeout. */
+    uint32_t timeout_ms;        /* The commit's timeout; 0: the client's timeout. */
     struct pyr_error error;     /* The result; see client_group_commit. */
     struct client_group *group; /* This and the following fields are private. */
     uint64_t sent_ns;

@@ -29,7 +29,8 @@ struct source {
     /* True once the start offset has been looked up and, if required, committed. */
     bool is_started;
     bool is_paused;
-    const struct client_assignment *assignment; /* NULL unless the group assigned the partition. */
+    /* The group's assignment of this partition; NULL if the application assigned it. */
+    const struct client_assignment *assignment;
     int64_t offset_returned;    /* Offset after the last returned record; -1: none. */
     int64_t offset_processed;   /* Offset after the last processed record; -1: none. */
     int64_t offset_to_commit;   /* Offset for the next commit; -1: none. */
@@ -45,14 +46,16 @@ struct pyr_consumer {
     uint32_t source_count;
     uint32_t source_capacity;
     uint32_t next_source; /* Index of the assigned partition that the next poll tries first. */
-    struct membership *membership; /* NULL: not in a group. */
+    struct membership *membership; /* The consumer's state in its group; NULL if it is in none. */
     /* The last poll result had is_end set (all partitions were read to the end). */
     bool is_end_reported;
-    bool needs_tombstones;       /* For the next assignment; see struct client_reader_options. */
-    struct reader_budget budget; /* May be set before the first poll. */
+    /* Passed to the readers of later assignments; see struct client_reader_options. */
+    bool needs_tombstones;
+    /* The readers' memory budget. It may be set before the first poll. */
+    struct reader_budget budget;
 
     /* Storage for the last poll's result. */
-    struct pyr_record *records; /* Allocated by the first poll. */
+    struct pyr_record *records; /* The records, allocated by the first poll. */
     struct pyr_header *headers;
     size_t header_capacity;
 

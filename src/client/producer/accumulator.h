@@ -86,7 +86,7 @@ struct pyr_producer {
 
     pthread_mutex_t lock;            /* Guards the fields below. */
     pthread_cond_t ended;            /* Broadcast when a batch completes or a send finishes. */
-    struct partition_queue **queues; /* Created on first use. */
+    struct partition_queue **queues; /* The queue of each partition, created on first use. */
     uint32_t queue_count;            /* Array size: the highest partition count seen. */
     uint32_t next_partition;         /* Partition for the next record without a key. */
     uint32_t senders;                /* Threads that are currently sending. */

@@ -18,7 +18,7 @@ struct client_producer {
     struct client *client;
     struct client_producer_options options;
     int64_t token;
-    bool owns_id; /* False if the ID came from the options, and so cannot be renewed. */
+    bool owns_id; /* The producer requested its own ID. An ID from the options cannot be renewed. */
 
     pthread_mutex_t lock; /* Taken before the client's lock. Guards the fields below. */
     struct client_stream stream;

@@ -43,13 +43,13 @@ struct client_producer_options {
     /* Producer ID (copied), or NULL to request one. If set, starting an append never blocks. */
     const struct client_producer_id *number;
     const int64_t *token; /* Fencing token (see RAISE_TOKEN), or NULL. Copied. */
-    uint32_t lane;        /* See client_call.lane. */
-    uint32_t timeout_ms;  /* Per append; 0: the client's timeout. */
+    uint32_t lane;        /* Chooses the connection to a node; see client_call.lane. */
+    uint32_t timeout_ms;  /* The timeout of each append; 0: the client's timeout. */
 };
 
 /* A batch being built. */
 struct client_batch {
-    struct builder builder; /* For builder_add. */
+    struct builder builder; /* Builds the batch; add records with builder_add. */
     struct transport_buffer *frame;
     struct bytes_mut compressed; /* The compressed batch, after client_batch_compress. */
     enum batch_codec codec;      /* The codec of `compressed`. */
@@ -57,9 +57,10 @@ struct client_batch {
 
 /* An asynchronous append. The caller's memory must stay valid until `done`. */
 struct client_append {
-    void (*done)(struct client_append *append); /* Runs on an I/O thread; must not block. */
+    /* Completion callback. It runs on an I/O thread, and must not block. */
+    void (*done)(struct client_append *append);
     void *ctx;
-    uint64_t deadline_ns;        /* 0: now plus the producer's timeout. */
+    uint64_t deadline_ns; /* When the append times out; 0: now plus the producer's timeout. */
     const int64_t *expected_end; /* Append only if the log ends here; NULL: unconditional. */
     struct pyr_error error;      /* The result; see client/client.h. */
     struct pyr_receipt receipt;

@@ -16,21 +16,22 @@
 struct held_change {
     struct pyr_record record;
     size_t bytes;
-    int64_t producer_id; /* -1 unless the change waits for a marker. */
+    int64_t producer_id; /* The producer whose transaction marker the change waits for, or -1. */
     bool is_aborted;
     bool is_seen;    /* The caller's snapshot has this change, or a later one of its key. */
     bool is_blocked; /* It waits for an earlier change of its key. */
     struct list_node order_link;
-    /* In `ready` or, for the last waiting change of a key, in a bucket. */
+    /* Links the change into `ready` or, if it is the last waiting change of its key, into a
+     * bucket. */
     struct list_node link;
     struct held_change *next_of_key;
-    struct pyr_header headers[]; /* Followed by the data of the record. */
+    struct pyr_header headers[]; /* The record's headers, followed by its data. */
 };
 
 /* A zeroed struct is empty. */
 struct held_changes {
     struct list order;    /* All changes, by offset. */
-    struct list ready;    /* Those that no longer wait, including aborted ones. */
+    struct list ready;    /* The changes that no longer wait, including aborted ones. */
     struct list *buckets; /* A hash table by key, allocated on first use. */
 };
 

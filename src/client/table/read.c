@@ -11,14 +11,17 @@
 #include "kv/entry.h"
 
 enum {
-    CONCURRENT_MAX = 16,        /* Partitions that a reader asks at the same time. */
-    REQUEST_KEYS_MAX = 256,     /* This many keys of the maximum size fit in one request. */
-    LOOKUP_BYTES_MAX = 1 << 28, /* The result of one multi-get. */
-    /* A scan starts with small pages, in case the caller stops early, and doubles their size. */
+    CONCURRENT_MAX = 16,    /* Maximum partitions that a reader asks at the same time. */
+    REQUEST_KEYS_MAX = 256, /* Maximum keys in one request. This many of the largest size fit. */
+    LOOKUP_BYTES_MAX = 1 << 28, /* Maximum size of the result of one multi-get. */
+    /* The rows in a scan's first page. It is small in case the caller stops early, and each further
+     * page doubles. */
     PAGE_ROWS_FIRST = 128,
-    SCAN_BYTES_MAX = 4 << 20, /* The pages of all partitions together, unless entries are larger. */
-    FOLLOWER_WAIT_MS = 50,    /* How long a local read waits for a follower that is behind. */
-    RELEASE_WAIT_MS = 500,    /* How long pyr_kv_events_done waits for followers. */
+    /* Maximum size of a scan's pages of all partitions together, unless single entries are
+     * larger. */
+    SCAN_BYTES_MAX = 4 << 20,
+    FOLLOWER_WAIT_MS = 50, /* How long a local read waits for a follower that is behind. */
+    RELEASE_WAIT_MS = 500, /* How long pyr_kv_events_done waits for followers. */
 };
 
 /* The entries of one response, followed by the bytes that they point to. */
@@ -32,7 +35,9 @@ struct page {
 
 /* The progress of a reader in one partition. */
 struct cursor {
-    size_t key_next; /* The keys that a multi-get has yet to look up, as indexes into its arrays. */
+    /* The range, up to key_end, of the keys that a multi-get has yet to look up. Both are indexes
+     * into its arrays. */
+    size_t key_next;
     size_t key_end;
     struct page *page; /* The scan's current page, or NULL. */
     uint32_t row_next;
@@ -40,7 +45,7 @@ struct cursor {
     bool has_more;
     bool is_pinned;
     int64_t version;   /* The version of the last response or, with is_pinned, of the first one. */
-    int64_t open_span; /* From the same response. */
+    int64_t open_span; /* The `open_span` of the response that `version` came from. */
 };
 
 struct served_reader {

@@ -82,16 +82,18 @@ MUST_CHECK enum pyr_err served_check_key(size_t bytes, struct pyr_error *reterr)
 struct kv_read_set {
     struct wire_table_seen_key *keys;
     size_t key_count;
-    struct wire_table_seen_range *ranges; /* None is empty, and each lies in one partition. */
+    /* The key ranges that were read. None is empty, and each lies in one partition. */
+    struct wire_table_seen_range *ranges;
     size_t range_count;
 };
 
 /* The arguments of one atomic write, to a served or an embedded table. */
 struct kv_write_call {
-    const struct kv_read_set *reads; /* May be NULL. */
+    const struct kv_read_set *reads; /* What a transaction has read, or NULL. */
     const struct pyr_kv_write *writes;
     size_t count;
-    /* Unless this is NULL, the only change adds `amount` to a counter, and the result goes here. */
+    /* Receives a counter's new value. If it is not NULL, the only change adds `amount` to that
+     * counter. */
     int64_t *sum;
     int64_t amount;
 };

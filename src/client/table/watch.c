@@ -23,23 +23,23 @@
 #include "io/io.h"
 
 struct watched_partition {
-    struct held_changes held;
-    int64_t read_end;     /* Each change below this offset is returned, aborted or held. */
-    int64_t filtered_end; /* Read committed data at least up to this offset. */
-    bool is_unfiltered;
-    bool is_replaying;
-    struct served_snapshot snapshot;
+    struct held_changes held; /* The changes that wait for a transaction to end. */
+    int64_t read_end;         /* The offset below which each change is returned, aborted or held. */
+    int64_t filtered_end;     /* The earliest offset at which unfiltered reading may start again. */
+    bool is_unfiltered;       /* The reader also returns uncommitted records and markers. */
+    bool is_replaying;        /* The watch is replaying the snapshot's open transactions. */
+    struct served_snapshot snapshot; /* The position at which the watch started. */
     int32_t epoch; /* The leader epoch when the replay began, or -1 without a replay. */
 };
 
 struct served_watch {
     struct served_table *table;
     struct pyr_consumer *consumer;
-    int64_t *positions;
-    struct pyr_batch batch;     /* The result of the last poll. */
-    size_t returned;            /* Records of `batch` that have been processed. */
+    int64_t *positions;     /* The caller's array of resume positions, one for each partition. */
+    struct pyr_batch batch; /* The result of the last poll. */
+    size_t returned;        /* The number of records of `batch` that have been processed. */
     struct held_change *change; /* The held change that was removed last. */
-    size_t held_bytes_left;
+    size_t held_bytes_left;     /* The memory that further held changes may use. */
     struct watched_partition partitions[];
 };
 

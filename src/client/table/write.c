@@ -63,7 +63,7 @@ static void session_return(struct pyr_client *client, const struct table_session
 struct placement {
     const struct served_table *table;
     struct bytes first_key; /* The key that chose the partition. */
-    uint32_t partition;     /* A write that has only events goes to partition 0. */
+    uint32_t partition;     /* The chosen partition; 0 for a write that has only events. */
     bool has_key;
 };
 
