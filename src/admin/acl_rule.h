@@ -13,7 +13,7 @@
 #include "security/access.h"
 
 struct acl_rule {
-    struct name_list names[ACL_RESOURCE_END]; /* For each type of resource. */
+    struct name_list names[ACL_RESOURCE_END]; /* The resource names, indexed by resource type. */
     uint32_t operations;                      /* One bit for each enum acl_operation. */
     const char *host;
     bool is_prefix;

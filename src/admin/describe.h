@@ -38,7 +38,8 @@ struct tally {
     uint32_t failing;          /* Partitions for which requests or background work keep failing. */
     int64_t max_lag;           /* Largest lag of any replica; -1 if the lag of one is unknown. */
     uint32_t under_replicated; /* Partitions with a replica that is down, joining or failed. */
-    bool are_sums_unknown;     /* A leader is missing from the next two sums. */
+    /* A partition's leader did not report, so `records` and `bytes` are incomplete. */
+    bool are_sums_unknown;
     int64_t records;
     uint64_t bytes; /* Size of the leaders' segments. */
 };

@@ -22,10 +22,10 @@ enum notice_kind {
 struct reporter {
     void *ctx;
     void (*on_notice)(void *ctx, enum notice_kind kind, const struct pyr_error *notice);
-    /* Called often, so the receiver must limit how often it prints. */
+    /* Receives progress reports. It is called often, so it must limit how often it prints. */
     void (*on_progress)(void *ctx, const void *progress);
     void (*on_result)(void *ctx, const void *result);
-    /* Polled by work that has no natural end. It must not block. */
+    /* Returns whether to stop. Work that has no natural end polls it. It must not block. */
     bool (*is_interrupted)(void *ctx);
 };
 

@@ -10,8 +10,8 @@
 #include "base/json.h"
 #include "client/api.h"
 
-/* The name of a forwarder follows these prefixes: in that of its group at the site, and in that of
- * its transactional id and its group of receipts at the center. */
+/* Prefixes that a forwarder's name is appended to. The first gives its consumer group at the site.
+ * The second gives its transactional id and its group of receipts at the center. */
 #define FORWARDER_GROUP_PREFIX    "forward."
 #define FORWARDER_RECEIPTS_PREFIX "pyralog-forward."
 
@@ -19,8 +19,8 @@ enum { FORWARD_NOTE_BYTES = WIRE_METADATA_BYTES_MAX };
 
 /* All fields are 0 or empty for an offset without a note, such as one that was reset. */
 struct forward_note {
-    uint32_t target_hash;     /* Of the options --to and --prefix; 0 if nothing was sent yet. */
-    uint32_t center_hash;     /* Of the center's cluster id; 0 if nothing was sent yet. */
+    uint32_t target_hash; /* A hash of the options --to and --prefix; 0 if nothing was sent yet. */
+    uint32_t center_hash; /* A hash of the center's cluster id; 0 if nothing was sent yet. */
     int32_t center_partition; /* The partition that receives the records. */
 
     /* A transaction whose outcome is unknown, if `receipt` is not 0. If it has committed, the
@@ -34,9 +34,9 @@ struct forward_note {
 
     /* Only one note of a forwarder has these. */
     char outage[PYR_ERROR_MESSAGE_MAX]; /* Why the forwarder is waiting. */
-    char
-        loss[PYR_ERROR_MESSAGE_MAX]; /* The last records that were deleted before they were sent. */
-    int64_t loss_ms;                 /* When that loss was found, in milliseconds since 1970. */
+    /* Describes the last records that were deleted before they were sent. */
+    char loss[PYR_ERROR_MESSAGE_MAX];
+    int64_t loss_ms; /* When that loss was found, in milliseconds since 1970. */
 };
 
 /** Append @note to @text, which has FORWARD_NOTE_BYTES. */
@@ -49,7 +49,7 @@ struct forwarder_status {
     char name[GROUP_NAME_BYTES_MAX + 1];
     bool is_running;
     int64_t lag;    /* The backlog in records. */
-    int64_t lag_ms; /* The age of its oldest record. */
+    int64_t lag_ms; /* The age of the oldest record in the backlog. */
     uint32_t stopped_count;
     struct forward_note
         notes; /* The first problem, the outage and the last loss among its notes. */

@@ -13,12 +13,12 @@ void http_auth_format(struct client_login login, char ret_value[HTTP_AUTHORIZATI
 /* The HTTP port of a node, and how to log in there. */
 struct http_port {
     char address[ADDRESS_BYTES_MAX + 1];
-    struct tls_context *tls; /* NULL: plaintext. */
+    struct tls_context *tls; /* The TLS context for connecting; NULL: plaintext. */
     char authorization[HTTP_AUTHORIZATION_BYTES];
 };
 
 struct http_page {
-    char *text; /* NUL-terminated. The caller must free it. */
+    char *text; /* The response body, NUL-terminated. The caller must free it. */
     size_t bytes;
 };
 

@@ -23,15 +23,19 @@ enum cell_type {
 
 /* A table of columns ends with a zeroed row. */
 struct listing_column {
-    const char *key;     /* NULL leaves the column out of JSON. */
-    const char *heading; /* NULL leaves it out of text. A leading space widens the gap before it. */
-    int width;           /* Negative to align left. */
+    const char *key; /* The column's key in JSON; NULL leaves the column out of JSON. */
+    /* The column's heading in text; NULL leaves the column out. A leading space widens the gap
+     * before it. */
+    const char *heading;
+    int width; /* The width in characters; negative to align left. */
     enum cell_type type;
 };
 
 struct listing_cell {
     int64_t number;
-    const char *text;   /* For a number or a flag: what the text form shows instead, if set. */
+    /* The cell's text. In a cell with a number or a flag, it replaces the value in text output,
+     * unless it is NULL. */
+    const char *text;
     struct bytes bytes; /* The text, if `text` is NULL. */
 };
 

@@ -14,8 +14,9 @@
 
 enum {
     FETCH_BYTES = 64 * KIB,
-    POLL_RECORDS = 100,            /* The position is committed after each poll. */
-    PENDING_BYTES_MAX = 256 * KIB, /* Of records that are sent, but not acknowledged. */
+    POLL_RECORDS = 100, /* Maximum records in one poll. The position is committed after each. */
+    /* Maximum size of the records that are sent, but not acknowledged. */
+    PENDING_BYTES_MAX = 256 * KIB,
     NUMBER_BYTES = 24,
 };
 
@@ -28,10 +29,11 @@ struct redrive {
     struct client_topic *dlq;
     struct client_topic *topic;
     struct topic_id_text topic_id;
-    struct pyr_group *positions; /* NULL if nothing has been sent back before. */
+    /* The offsets that earlier redrives have committed; NULL if there are none. */
+    struct pyr_group *positions;
     struct pyr_consumer *dead_letters;
     struct pyr_consumer *originals;
-    struct pyr_batch batch; /* The latest of `originals`. */
+    struct pyr_batch batch; /* The batch that `originals` returned last. */
     struct pyr_producer *producer;
     size_t pending_bytes;
 };

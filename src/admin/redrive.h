@@ -24,13 +24,13 @@ struct redrive_options {
     const char *group;
     const char *topic;
     uint64_t deadline_ns;               /* When to stop early, or UINT64_MAX. */
-    const struct reader_budget *budget; /* For the fetched batches; may be NULL. */
+    const struct reader_budget *budget; /* The memory budget for fetched batches; may be NULL. */
 };
 
 struct redrive_result {
     uint64_t sent;
     uint64_t missing; /* Dead letters without a copy, whose record or topic has been deleted. */
-    bool has_more;    /* The deadline has passed. */
+    bool has_more;    /* The redrive stopped at its deadline, so dead letters may remain. */
 };
 
 /** Send back the dead letters that exist now and have not been sent back yet. Blocks. */

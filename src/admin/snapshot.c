@@ -422,7 +422,8 @@ static bool build_view(struct view *view)
 struct request {
     struct view_node *node;
     uint32_t shard;
-    char subject[WIRE_NAME_BYTES_MAX]; /* Page cursor. */
+    /* The cursor of the page to request; empty for the first page. */
+    char subject[WIRE_NAME_BYTES_MAX];
 };
 
 /* A set of status requests that are sent to the nodes together. */

@@ -25,7 +25,8 @@
 #define VIEW_HANG_NS NS_PER_S
 
 struct view_problem {
-    const struct snapshot_partition *partition; /* NULL if the problem concerns the whole node. */
+    /* The affected partition; NULL if the problem concerns the whole node. */
+    const struct snapshot_partition *partition;
     struct reported_problem status;
 };
 
@@ -40,7 +41,7 @@ struct view_node {
     /* The node's address from `cluster add` or `set-address`, if a peer fails to reach it there. */
     char listed_address[ADDRESS_BYTES_MAX + 1];
     char trouble[160];            /* The error, if the node did not respond. */
-    enum client_refusal refusal;  /* Why it did not, if that is known. */
+    enum client_refusal refusal;  /* Why the node did not respond, if that is known. */
     uint32_t shards_unresponsive; /* Shards that did not respond. */
     uint32_t leads;               /* Partitions in this snapshot that the node leads. */
     uint32_t replicas;            /* Partitions listed in this status report that the node hosts. */
@@ -55,13 +56,13 @@ struct view_replica {
     bool has_response; /* The response listed this replica; false while it is being created. */
     bool is_voter; /* Known to vote, even if down. Set for the metadata log and during a move. */
     bool cannot_write;              /* The disk of its node is hung or full. */
-    struct reported_replica status; /* All zero without a response. */
+    struct reported_replica status; /* What the replica reports; all zero without a response. */
 };
 
 struct snapshot_partition {
     const struct wire_topic *topic;
     const struct wire_partition *row;
-    char name[LOG_NAME_BYTES_MAX]; /* "orders-0" */
+    char name[LOG_NAME_BYTES_MAX]; /* The partition's name, such as "orders-0". */
     struct node_id leader;         /* The partition's leader, or node 0 if it has none. */
     int32_t epoch;
     uint64_t voters_rank; /* How up to date the replica is that reported the voters. */
@@ -69,7 +70,8 @@ struct snapshot_partition {
     /* First the row->replica_count replicas that the partition is assigned to, then any that a
      * reassignment is removing. For the metadata log: first the voters, then all other nodes. */
     struct view_replica *replicas;
-    /* Includes outgoing replicas, one of which may still be the leader. */
+    /* The length of `replicas`. It includes outgoing replicas, one of which may still be the
+     * leader. */
     uint32_t all_replica_count;
 };
 
@@ -80,12 +82,12 @@ struct view {
     bool has_controller;     /* The metadata came from the controller. */
     bool is_filtered;        /* The user may not describe the cluster, so topics may be missing. */
     uint64_t time_ns;        /* Local time of the snapshot. */
-    struct view_node *nodes; /* Has response->node_count entries. */
+    struct view_node *nodes; /* The nodes, as many as response->node_count. */
     struct snapshot_partition *partitions;
-    uint32_t partition_count;        /* Excludes the metadata log. */
+    uint32_t partition_count;        /* The number of partitions, without the metadata log. */
     struct snapshot_partition *meta; /* The metadata log. */
     struct view_replica *replicas;
-    uint32_t replica_count; /* Total over all partitions. */
+    uint32_t replica_count; /* The number of replicas of all partitions. */
     uint32_t *by_name; /* Indexes into @partitions, sorted by name; includes the metadata log. */
 
     /* Entries for the metadata log, built locally because METADATA responses do not list it. */

@@ -14,16 +14,17 @@
 struct transaction_query {
     struct wire_txn_list filter;
     size_t count_max;
-    uint32_t timeout_ms; /* For each request; 0 for the client's timeout. */
+    uint32_t timeout_ms; /* The timeout of each request; 0 for the client's timeout. */
     bool allows_partial; /* Skip the coordinators that are unavailable, unless all are. */
 };
 
 struct transaction_list {
-    struct wire_txn_row **rows; /* Oldest first, and then by id. They list no partitions. */
+    /* The transactions, oldest first and then by id, without their partitions. */
+    struct wire_txn_row **rows;
     size_t count;
     size_t capacity;
     bool is_truncated;          /* More ids match than the query's count_max. */
-    uint32_t unavailable_count; /* The coordinators that did not respond. */
+    uint32_t unavailable_count; /* The number of coordinators that did not respond. */
 };
 
 /** Fill the zeroed @list with the ids that match @query. The caller must call transactions_release,

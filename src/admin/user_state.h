@@ -22,23 +22,25 @@ enum owned_kind {
     OWNED_GROUP,
     OWNED_GROUP_CONFIG,
     OWNED_TOPIC,
-    OWNED_SCHEMA, /* Only cli/access/user_schemas.h adds these, after any purge. */
+    OWNED_SCHEMA, /* A schema. Only cli/access/user_schemas.h adds these, after any purge. */
     OWNED_KIND_COUNT
 };
 
 struct owned_item {
     struct owned_item *next;
     enum owned_kind kind;
-    const char *state; /* A constant: what the item is doing, or what user_state_purge has done. */
+    /* A string constant that says what the item is doing, or what user_state_purge did with it. */
+    const char *state;
     size_t name_bytes;
-    char name[]; /* Ends with a NUL. A transactional id may contain more. */
+    char name[]; /* The item's name, NUL-terminated. A transactional id may also contain NULs. */
 };
 
 struct user_state {
-    struct owned_item *first; /* Ordered by kind. */
+    struct owned_item *first; /* The list of items, ordered by kind. */
     struct owned_item *last;
     size_t counts[OWNED_KIND_COUNT];
-    size_t kept_count;      /* The items that user_state_purge has left, because they are in use. */
+    /* The number of items that user_state_purge has left, because they are in use. */
+    size_t kept_count;
     bool has_hidden_owners; /* The cluster has items whose owner the caller may not see. */
 };
 

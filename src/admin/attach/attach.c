@@ -24,21 +24,21 @@ enum { SCHEMA_IDS_PER_OWNER = 1000000, SCHEMA_ID_RANGES_MAX = 1000 };
 /* What the listing of the store has shown of a partition. */
 struct listed_partition {
     enum { LISTED_NOTHING, LISTED_ONLY_OBJECTS, LISTED_MANIFEST } content;
-    struct tier_stamp manifest; /* The newest one, or zero. */
+    struct tier_stamp manifest; /* The stamp of the newest manifest, or zero. */
 };
 
 struct saved_topic {
     struct saved_topic *next;
     struct topic_id id;
-    struct listed_partition *listed; /* By partition number. */
+    struct listed_partition *listed; /* What the store's listing has, by partition number. */
     int32_t listed_count;
-    uint32_t generation; /* The highest of their manifests. */
-    uint32_t phase;      /* The highest in the manifests of that generation. */
+    uint32_t generation; /* The highest generation among its partitions' manifests. */
+    uint32_t phase;      /* The highest phase among the manifests of that generation. */
     bool is_deleted;
     bool is_ours;                 /* A leader of this cluster has written a manifest. */
     const struct wire_topic *row; /* The topic with this id in the cluster, or NULL. */
     char id_text[ID_BYTES + 1];
-    char name[TOPIC_NAME_BYTES_MAX + 1]; /* Empty if no manifest is intact. */
+    char name[TOPIC_NAME_BYTES_MAX + 1]; /* The topic's name; empty if no manifest is intact. */
     const char *target;                  /* The name to attach it under, or NULL to leave it out. */
     struct pyr_error obstacle;
     char tail[TAIL_BYTES_MAX]; /* The newest name=value lines, each ended by a NUL. */
@@ -48,16 +48,16 @@ struct attach {
     struct pyr_client *api;
     struct client *client;
     struct io *io;
-    const struct view *view; /* Of this cluster, before any topic was attached. */
+    const struct view *view; /* A snapshot of this cluster, before any topic was attached. */
     struct reporter reporter;
     const struct attach_options *options;
     struct object_store *store;
-    uint32_t generation; /* Of this cluster's claim, which may not exist yet. */
+    uint32_t generation; /* The generation of this cluster's claim, which may not exist yet. */
     bool is_owner;
     struct saved_topic *topics;
     struct attach_scan scan;
-    bool has_transactions; /* In a topic to attach. */
-    bool has_own_schemas;  /* These two are for struct attach_outcome. */
+    bool has_transactions; /* A topic to attach has transactions. */
+    bool has_own_schemas;  /* This field and the next are copied to struct attach_outcome. */
     struct pyr_error schema_error;
     char id[ID_BYTES + 1];
     char keys[OBJECT_LIST_MAX][OBJECT_KEY_BYTES];

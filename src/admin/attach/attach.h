@@ -22,8 +22,8 @@
 
 struct attach_options {
     struct object_store_options store;
-    struct name_list topics; /* Names or ids; empty for all topics. */
-    const char *new_name;    /* For the only one of `topics`, or NULL. */
+    struct name_list topics; /* The names or ids of the topics to attach; empty for all topics. */
+    const char *new_name;    /* A new name for the topic, if `topics` has only one; or NULL. */
     bool verifies;           /* First check that no object is missing or truncated. */
     bool is_confirmed;       /* If false, only report what would be attached. */
 };
@@ -31,7 +31,7 @@ struct attach_options {
 struct attach_result {
     enum { ATTACH_RESULT_SKIPPED, ATTACH_RESULT_PARTITION } kind;
 
-    const char *topic; /* Empty if the topic is skipped because no manifest is intact. */
+    const char *topic; /* The topic's name; empty if it is skipped because no manifest is intact. */
 
     union {
         struct attach_skipped {
@@ -41,10 +41,11 @@ struct attach_result {
 
         struct attach_partition {
             int32_t number;
-            int64_t start; /* The saved offsets. */
+            int64_t start; /* The first offset that the object store has. */
             int64_t end;
-            int64_t timestamp_ms;  /* The highest of the last upload, or -1 if there is none. */
-            uint64_t hidden_count; /* Committed transactions that are left out. */
+            /* The highest timestamp in the last upload, or -1 if there is none. */
+            int64_t timestamp_ms;
+            uint64_t hidden_count; /* The number of committed transactions that are left out. */
             int64_t hidden_first;  /* The offset at which the first of them starts. */
             const char *doubt;     /* Why transactions may be recovered in part, or NULL. */
         } partition;
@@ -52,10 +53,12 @@ struct attach_result {
 };
 
 struct attach_outcome {
-    bool has_transactions; /* In a topic to attach. */
+    bool has_transactions; /* A topic to attach has transactions. */
     bool has_broken_ring;  /* A transaction also wrote to a partition whose markers are unknown. */
-    bool has_own_schemas;  /* The cluster had schemas before, whose ids the records may have. */
-    struct pyr_error schema_error; /* Why the former owners' ids were not skipped, or PYR_OK. */
+    /* The cluster already had schemas, whose ids may clash with those in the attached records. */
+    bool has_own_schemas;
+    /* Why the schema ids of the store's former owners were not skipped, or PYR_OK. */
+    struct pyr_error schema_error;
 };
 
 /** Attach the selected topics to the cluster of @api, of which @view is a snapshot. Blocks. */

@@ -11,7 +11,9 @@
 enum {
     /* How far apart the times of one transaction's markers may be, including the clocks' errors. */
     MARKER_SKEW_MS = 60000,
-    STEP_DOWNLOADS_MAX = 2, /* The download may have been garbled, and not the object. */
+    /* Maximum downloads of one page or object. A second one shows whether only the first download
+     * was corrupt. */
+    STEP_DOWNLOADS_MAX = 2,
 };
 
 /* One pass over the recent objects of a partition. */
@@ -20,7 +22,7 @@ struct object_scan {
     struct saved_partition *partition;
     cJSON *open_offsets; /* Where each transaction without a marker starts. */
     cJSON *open_raw_offsets;
-    int64_t first_marker_ms; /* 0 until there is a marker. */
+    int64_t first_marker_ms; /* The time of the first marker found; 0 until there is one. */
 };
 
 /* -- Manifests and objects -- */

@@ -24,20 +24,21 @@ enum { SAVED_PATH_DEPTH_MAX = 64 };
 
 /* A committed transaction in one partition. */
 struct saved_txn {
-    struct marker marker; /* If it is not saved, only the producer id and `first` are set. */
+    /* The transaction's marker. If the store lacks it, only the producer id and `first` are set. */
+    struct marker marker;
     bool has_marker;
     struct offset_pair last; /* The marker's position, or the end of the saved records. */
     int64_t time_ms;
 };
 
 struct saved_partition {
-    struct tier_index manifest; /* Points into `encoded`. */
+    struct tier_index manifest; /* The decoded manifest, which points into `encoded`. */
     struct bytes_mut encoded;
     struct tier_txn_summary summary;
-    bool is_readable;     /* Its saved markers are known. */
+    bool is_readable;     /* The partition's transaction markers in the store are known. */
     const char *doubt;    /* Why some of its transactions may be recovered in part, or NULL. */
     int64_t scanned_ms;   /* The scan has read the objects that are newer than this. */
-    int64_t checkable_ms; /* The markers since this time are in `latest`, if they were saved. */
+    int64_t checkable_ms; /* The time from which `latest` covers all markers that the store has. */
     cJSON *latest;        /* The latest transaction number of each producer. */
     struct saved_txn *txns;
     size_t txn_count;
@@ -48,8 +49,10 @@ struct saved_partition {
 struct attach_scan {
     struct io *io;
     struct object_store *store;
-    uint32_t generation;      /* Of this cluster's claim on the store. */
-    uint32_t lost_generation; /* Of the lost cluster. Other clusters had the same producer ids. */
+    uint32_t generation; /* The generation of this cluster's claim on the store. */
+    /* The generation of the lost cluster. Only its objects are scanned, because other clusters used
+     * the same producer ids. */
+    uint32_t lost_generation;
 
     struct saved_partition *partitions;
     size_t count;

@@ -18,26 +18,30 @@ enum { BACKUP_THREADS_MAX = 64 };
 /* The strings must outlive the backup. */
 struct backup_options {
     struct object_store_options store;
-    struct name_list topics; /* Empty for all topics. */
-    bool skips_schemas;      /* The schema registry does not go with the topics. */
+    struct name_list topics; /* The topics to process; empty for all topics. */
+    bool skips_schemas;      /* Leave out the schema registry. */
     int64_t run;             /* The run to verify or restore. 0: the last one. */
 
     /* For backup_create. */
     int64_t file_bytes;
     int64_t thread_count;
     int64_t txn_wait_ns;
-    int64_t keep_count; /* 0: as in the previous run. */
+    int64_t keep_count; /* The number of runs to keep; 0: as in the previous run. */
     bool may_replace;
     bool may_repair;
 
     /* For backup_restore. */
-    const char *new_name; /* For the only one of `topics`, or NULL. */
-    int64_t replicas;     /* 0: as in the backup, but at most the number of nodes. */
-    int64_t until_ms;     /* Each partition ends before its first newer batch. May be INT64_MAX. */
+    const char *new_name; /* A new name for the topic, if `topics` has only one; or NULL. */
+    /* The replication factor; 0: as in the backup, but at most the number of nodes. */
+    int64_t replicas;
+    /* The time to restore to: each partition ends before its first newer batch. INT64_MAX restores
+     * everything. */
+    int64_t until_ms;
     bool may_resume;
     bool keeps_attached;
     bool includes_deleted;
-    bool may_reuse_schema_ids; /* Of schemas that the cluster has deleted permanently. */
+    /* Allow restoring a schema under an id that the cluster has deleted permanently. */
+    bool may_reuse_schema_ids;
 
     /* For backup_fill. */
     bool accepts_loss; /* Drop the damaged records that the backup lacks. */
@@ -45,7 +49,7 @@ struct backup_options {
 
 enum backup_activity {
     BACKUP_COPYING,
-    BACKUP_WAITING, /* For records that are not committed yet. */
+    BACKUP_WAITING, /* Waiting for records that are not committed yet. */
     BACKUP_VERIFYING,
     BACKUP_RESTORING,
 };
@@ -53,8 +57,8 @@ enum backup_activity {
 struct backup_progress {
     enum backup_activity activity;
     const char *topic;
-    uint64_t bytes; /* Since the last result. */
-    uint64_t done;  /* In the same unit as `total`. */
+    uint64_t bytes; /* The bytes processed since the last result. */
+    uint64_t done;  /* The work done so far, in the same unit as `total`. */
     uint64_t total;
 };
 
@@ -67,8 +71,9 @@ enum backup_action {
     BACKUP_COPIED,
     BACKUP_VERIFIED,
     BACKUP_RESTORED,
-    BACKUP_RESUMED,          /* The totals leave out what an earlier restore had written. */
-    BACKUP_RESTORED_OFFSETS, /* Only the group offsets, because the topic was attached. */
+    BACKUP_RESUMED, /* An interrupted restore was completed. The totals omit what it had written. */
+    /* Only the group offsets were restored, because the topic was attached. */
+    BACKUP_RESTORED_OFFSETS,
     BACKUP_LISTED,
     BACKUP_FILLED,
 };

@@ -17,14 +17,14 @@ struct marker_scan {
     const struct wire_topic *topic;
     struct client_partition *partition;
     cJSON *entry;
-    cJSON *commits; /* The field of `entry`. */
+    cJSON *commits; /* The member "commits" of `entry`. */
     int64_t copy_end;
     int64_t offset;
-    int64_t end; /* Batches from here on do not count, except for markers. */
+    int64_t end; /* The offset from which the scan looks only at markers. */
     bool has_gaps;
     cJSON *writers;           /* The producers that have a batch beyond the copy. */
-    cJSON *open;              /* Those of them whose marker has not been seen, and may matter. */
-    struct bytes_mut markers; /* Not in a file yet. */
+    cJSON *open;              /* The producers in `writers` whose marker is still awaited. */
+    struct bytes_mut markers; /* The markers that have not been written to a file yet. */
 };
 
 /* -- The start of a run -- */

@@ -24,15 +24,17 @@ struct commit_search {
     struct backup *backup;
     const struct wire_metadata_response *cluster;
     const cJSON *live; /* Maps the names of topics to their indexes in `cluster`. */
-    /* For each topic of `cluster`, NULL or the high watermarks that its copies must reach. */
+    /* The high watermarks that the copies must reach, by index in `cluster` and then by partition.
+     * A topic's element may be NULL. */
     int64_t **goals;
-    cJSON **copied; /* The caller adds the manifest's entry of each topic that it has copied. */
+    cJSON **copied; /* The manifest entries of the topics copied so far. The caller adds them. */
     size_t copied_count;
-    struct transaction_list ids; /* As of the end of the copying; it may lack any id. */
-    uint64_t deadline_ns;        /* For open transactions. */
+    /* The transactional ids when the copying ended. The list may be incomplete. */
+    struct transaction_list ids;
+    uint64_t deadline_ns; /* When to stop waiting for open transactions. */
     cJSON *cut;
     bool offsets_may_be_ahead; /* The restored output of a job may end before its group offsets. */
-    struct pyr_error obstacle; /* If set, the run must copy more before it can complete. */
+    struct pyr_error obstacle; /* Why the run must copy more before it can complete, or PYR_OK. */
 };
 
 /** Read the goals of @search, in which only the first three fields are set. The caller must call

@@ -28,8 +28,10 @@
 enum {
     READ_BYTES_MAX = 4 << 20,
     TXN_POLL_MS = 50,
-    PASSES_MAX = 5,            /* Each pass copies only what was written during the previous one. */
-    SAVE_INTERVAL_FACTOR = 10, /* Spend at most a tenth of the time on saving the manifest. */
+    /* Maximum passes over the topics. Each copies only what was written during the previous one. */
+    PASSES_MAX = 5,
+    /* The interval between saves of the manifest, as a multiple of the time that a save takes. */
+    SAVE_INTERVAL_FACTOR = 10,
 };
 
 /* The progress of copying one topic. */
@@ -38,12 +40,13 @@ struct topic_copy {
     const struct wire_topic *row;
     struct client_topic *open;
     cJSON *entry;
-    cJSON *last_started; /* The entry of a partition. */
+    cJSON *last_started; /* The manifest entry of the partition that was started last. */
     uint32_t started_count;
     uint32_t done_count;
     struct backup_totals totals;
     bool replaces; /* Discard the topic's old copy. */
-    /* CONDITION: the topic does not continue the entry. NOT_FOUND: it was just deleted. */
+    /* Why the copy failed. PYR_ERR_CONDITION: the topic does not continue its old copy.
+     * PYR_ERR_NOT_FOUND: the topic was just deleted. */
     struct pyr_error error;
 };
 
@@ -52,17 +55,18 @@ struct creation {
     struct pyr_client *api;
     struct client_call metadata; /* Holds the cluster's topics for the whole run. */
     cJSON *group_offsets;        /* Maps each topic to the rows for its field "groups". */
-    cJSON *share_offsets;        /* The same for "share_groups". */
+    cJSON *share_offsets;        /* Maps each topic to the rows for its field "share_groups". */
     cJSON *live;                 /* Maps each topic of the cluster to its index in the metadata. */
     cJSON *previous;             /* The manifest of the last complete run, or NULL. */
     struct commit_search search;
     uint64_t save_due_ns;
     uint64_t txn_deadline_ns; /* No partition waits for an open transaction after this time. */
-    struct topic_copy *queue; /* Has space for each topic twice, because of --replace. */
+    /* The topics to copy, with space for each topic twice, because of --replace. */
+    struct topic_copy *queue;
     uint32_t queued_count;
-    uint32_t started_count; /* Topics whose partitions have all been started. */
+    uint32_t started_count; /* The number of topics whose partitions have all been started. */
     uint32_t done_count;
-    struct pyr_error error; /* Stops all threads. */
+    struct pyr_error error; /* The first error that stops all threads, or PYR_OK. */
 };
 
 /* The progress of copying one partition. */
@@ -72,7 +76,7 @@ struct copy {
     struct client_partition *partition;
     cJSON *entry;
     bool is_compacted;
-    bool has_transactions;   /* This run has copied a batch that may belong to one. */
+    bool has_transactions;   /* This run has copied a batch that may belong to a transaction. */
     int64_t goal;            /* The high watermark after the group offsets were read, or -1. */
     struct wire_fetch fetch; /* The next fetch. */
     int64_t batch_end;       /* No new batch may start below this offset. */

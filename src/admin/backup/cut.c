@@ -31,7 +31,7 @@ struct until_search {
     struct backup_cut *cut;
     int64_t start;
     bool has_reached_time;
-    cJSON *offsets; /* Of each producer's first batch that is not restored. */
+    cJSON *offsets; /* Maps each producer to the offset of its first batch that is not restored. */
 };
 
 static void note_later_batch(void *ctx, const struct batch_iter *iter)

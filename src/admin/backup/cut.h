@@ -12,9 +12,10 @@ struct backup_cut {
     struct backup *backup;
     cJSON *until;   /* The transactions that --until splits. */
     cJSON *offsets; /* In the current partition, where each producer's excluded batches start. */
-    int64_t known_first, known_end; /* The range of that partition whose markers were saved. */
-    bool has_unknown;               /* A restored transaction is outside that range. */
-    bool has_reached_time;          /* --until has ended a partition. */
+    /* The offsets of the current partition for which the backup has the markers. */
+    int64_t known_first, known_end;
+    bool has_unknown;      /* A restored transaction is outside that range. */
+    bool has_reached_time; /* --until has ended a partition. */
 };
 
 /** Find the transactions that --until splits, and warn if the topics to restore were saved at

@@ -27,18 +27,18 @@ enum {
 
 struct fill {
     struct backup *backup;
-    const cJSON *topic;     /* In the manifest. */
-    const cJSON *partition; /* In the manifest. */
+    const cJSON *topic;     /* The topic's entry in the manifest. */
+    const cJSON *partition; /* The partition's entry in the manifest. */
     struct client_route route;
     bool has_requested_check;
 
     /* The backup's copies of the batches that are damaged in one segment. */
     int64_t sent_bytes;
-    uint8_t *copies; /* Those for the next request. */
+    uint8_t *copies; /* The batches for the next request. */
     size_t copies_bytes;
     size_t copies_capacity;
-    int64_t copied_count; /* How many damaged records they replace. */
-    int64_t lost_count;   /* How many they do not replace. */
+    int64_t copied_count; /* The number of damaged records that the copies replace. */
+    int64_t lost_count;   /* The number of damaged records that the backup lacks. */
     /* The damage of that segment, and what compacts the copies if the segment is compacted. */
     const struct wire_fill_loss_response *damage;
     struct segment_rewrite rewrite;

@@ -38,19 +38,21 @@ struct backup {
     struct backup_options options;
     struct reporter reporter;
     struct io *io;
-    struct client *client; /* NULL while listing or verifying. */
+    struct client *client; /* The cluster's client; NULL while listing or verifying. */
     struct object_store *store;
     bool is_s3;
-    bool is_superuser; /* Set by backup_access_copy. ACLs may hide topics from other users. */
+    /* The user is a superuser, so ACLs hide no topics. Set by backup_access_copy. */
+    bool is_superuser;
     pthread_mutex_t lock;
     cJSON *manifest;
     bool has_original; /* With --as: the cluster also has the topic under its old name. */
-    /* For each data file below `file_count`: a newer run has it too, and has been verified. */
+    /* Whether each data file, by number below `file_count`, was verified as part of a newer run. */
     const bool *is_verified;
     uint64_t file_count;
-    struct backup_schemas *schemas; /* Set while a restore verifies the records, or else NULL. */
+    /* Collects schema ids while a restore verifies the records; otherwise NULL. */
+    struct backup_schemas *schemas;
 
-    struct backup_totals totals; /* Processed since the last backup_report. */
+    struct backup_totals totals; /* The amounts processed since the last backup_report. */
     uint64_t progress_done;      /* The work done so far, in any unit. */
     uint64_t progress_total;
 };

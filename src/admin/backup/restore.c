@@ -24,7 +24,8 @@
 #include "metadata/topics.h"
 
 enum {
-    CONFIGS_MAX = 2 * TOPIC_CONFIG_COUNT, /* A newer version may have more settings. */
+    /* Maximum settings of a topic in a backup. A newer version may have more than this one. */
+    CONFIGS_MAX = 2 * TOPIC_CONFIG_COUNT,
     RETRY_PAUSE_MS = 20,
 };
 

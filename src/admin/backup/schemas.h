@@ -22,15 +22,16 @@ struct backup_schemas {
     struct name_list topics;     /* What --topic names, before --as has renamed it. */
     struct kv_map saved;         /* The backup's registry. */
     struct kv_map own;           /* The cluster's registry. */
-    struct pyr_error own_error;  /* Why that could not be read, or PYR_OK. */
+    struct pyr_error own_error;  /* Why the cluster's registry could not be read, or PYR_OK. */
     struct kv_map wanted;        /* Has the key "schema/ID" of each schema to restore. */
     struct kv_map reserved;      /* With --without-schemas: the ids in the records. */
     struct pyr_error read_error; /* With --without-schemas: why some ids are unknown, or PYR_OK. */
     int32_t reserved_id_max; /* With --without-schemas: the highest plausible id in the records. */
-    int32_t last_id;         /* The id that was noted last. */
-    int32_t foreign_id;      /* An id in the records that may be another schema here, or 0. */
-    int32_t unknown_id;      /* The highest plausible id that neither registry has, or 0. */
-    uint8_t *decompressed;   /* Holds the records of one batch. */
+    int32_t last_id;         /* The schema id that was most recently found in a record. */
+    /* A schema id in the records that may mean a different schema in this cluster, or 0. */
+    int32_t foreign_id;
+    int32_t unknown_id;    /* The highest plausible id that neither registry has, or 0. */
+    uint8_t *decompressed; /* Holds the records of one batch. */
 };
 
 /** Read both registries into @schemas. The caller must call backup_schemas_release, even after an

@@ -26,9 +26,10 @@ struct declared_topic {
     struct declared_topic *next;
     const char *place;
     const char *name;
-    uint32_t partition_count;                /* 0 selects the default. */
-    uint32_t replication_factor;             /* Likewise. */
-    const char *configs[TOPIC_CONFIG_COUNT]; /* NULL if a setting is not declared. */
+    uint32_t partition_count;    /* The number of partitions; 0 selects the default. */
+    uint32_t replication_factor; /* The number of replicas; 0 selects the default. */
+    /* The value of each setting; NULL if it is not declared. */
+    const char *configs[TOPIC_CONFIG_COUNT];
 };
 
 struct declared_user {
@@ -42,23 +43,25 @@ struct declared_schema {
     struct declared_schema *next;
     const char *place;
     const char *subject;
-    struct json_node *request; /* As the REST API takes it, but without versions of references. */
-    int64_t version;           /* The version that the registry has for it; 0 if there is none. */
+    /* The body of the REST request that registers the schema, without the versions of its
+     * references. */
+    struct json_node *request;
+    int64_t version; /* The version that the registry has for it; 0 if there is none. */
 };
 
 struct deployment {
-    struct region region; /* Holds everything below. */
+    struct region region; /* Owns the memory of all the lists below. */
     struct declared_topic *topics;
     struct declared_user *users;
     struct acl_list acls;
-    struct declared_schema *schemas; /* Each refers only to earlier ones. */
+    struct declared_schema *schemas; /* The schemas, in order: each refers only to earlier ones. */
 };
 
 struct deployment_sources {
-    const struct config *config; /* Validated. */
+    const struct config *config; /* The node's configuration, already validated. */
     struct topic_defaults defaults;
     const char *config_name;  /* The configuration file, or "". */
-    struct bytes config_text; /* Its contents. */
+    struct bytes config_text; /* The contents of the configuration file. */
     /* KAFKA_CREATE_TOPICS, or NULL: items of the form NAME:PARTITIONS:REPLICAS[:POLICY]. */
     const char *create_topics;
     const char *separator; /* The characters that end such an item. NULL: a comma. */
@@ -83,8 +86,9 @@ struct declared_schema *deployment_find_schema(const struct deployment *deployme
                                                struct bytes subject);
 
 struct deployment_target {
-    struct pyr_client *client; /* It must be allowed to do everything. */
-    const char *registry_url;  /* NULL: the one that the cluster advertises. */
+    struct pyr_client *client; /* A client that is allowed to do everything. */
+    /* The schema registry's URL; NULL: the one that the cluster advertises. */
+    const char *registry_url;
     /** Open a client that logs in with @login. NULL if the cluster has no logins. */
     enum pyr_err (*open_client)(void *ctx,
                                 const struct client_login *login,

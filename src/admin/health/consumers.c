@@ -17,15 +17,16 @@
 
 enum {
     REPORTED_MAX = 3,
-    /* An older transaction gets a warning. It is no problem yet, because some stream processors
-     * commit only every few minutes. */
+    /* The age at which an open transaction gets a warning. It is no problem yet, because some
+     * stream processors commit only every few minutes. */
     LONG_MS = 5000,
     /* A transaction is a problem once it has outlived its timeout by this much. */
     OVERDUE_MS = 30000,
     /* A group gets a warning once an unread record has used up this much of its retention. */
     RETENTION_WARNING_PERCENT = 75,
     FORWARDER_BEHIND_MS = 300000,
-    FORWARDER_LOSS_MS = 7 * 24 * 3600 * 1000, /* A loss is reported for this long. */
+    /* How long a forwarder's loss of records is reported. */
+    FORWARDER_LOSS_MS = 7 * 24 * 3600 * 1000,
 };
 
 /* Return the leader of the selected partition @index if it has a long transaction, or else NULL. */

@@ -26,13 +26,15 @@
 
 /* The state of a cluster at two moments, to show what is changing. Starts zeroed. */
 struct diagnosis {
-    struct view *before; /* Both snapshots are NULL if only readings are examined. */
+    /* The earlier snapshot. Both snapshots are NULL if only readings are examined. */
+    struct view *before;
     struct view *now;
-    uint32_t first; /* The range of partitions to examine. */
+    uint32_t first; /* The index of the first partition to examine. */
     uint32_t count;
-    struct readings *readings;        /* NULL unless the diagnosis is deep. */
-    struct findings *findings;        /* Set by diagnose. */
-    struct forwarder_list forwarders; /* Set by diagnose_forwarders. */
+    /* The nodes' metrics and settings; NULL unless the diagnosis is deep. */
+    struct readings *readings;
+    struct findings *findings;        /* The results, set by diagnose. */
+    struct forwarder_list forwarders; /* The forwarders' states, set by diagnose_forwarders. */
 };
 
 /* The pause between two polls that is long enough to measure rates. */

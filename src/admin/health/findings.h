@@ -21,9 +21,9 @@ enum rule_id {
 
 enum severity {
     SEVERITY_PROBLEM,   /* The cluster is unhealthy. */
-    SEVERITY_TRANSIENT, /* The same, but only if the finding lasts for a few seconds. */
+    SEVERITY_TRANSIENT, /* The cluster is unhealthy if the finding lasts for a few seconds. */
     SEVERITY_WARNING,   /* Clients are served, so the finding does not change the verdict. */
-    SEVERITY_ADVICE,    /* A recommendation of a deep diagnosis. It does not change it either. */
+    SEVERITY_ADVICE,    /* A recommendation of a deep diagnosis. It does not change the verdict. */
 };
 
 /*
@@ -33,8 +33,8 @@ enum severity {
  */
 struct rule_operand {
     const char *series;
-    bool is_delta; /* The change between the readings, instead of the latest value. */
-    bool is_rate;  /* The change per second. */
+    bool is_delta; /* Use the change between the readings instead of the latest value. */
+    bool is_rate;  /* Use the change per second. */
     bool is_top;
 };
 
@@ -52,7 +52,8 @@ struct rule_measure {
     double min;
     double max;
     enum rule_unit unit;
-    struct rule_operand operands[2]; /* The second one, if set, divides the first. */
+    /* The value is the first operand, divided by the second if that is set. */
+    struct rule_operand operands[2];
 };
 
 enum { RULE_MEASURES_MAX = 6 };
@@ -78,7 +79,8 @@ enum { FINDINGS_MAX = 64, FINDING_BYTES = 640 };
 /* A rule that applies, with its texts filled in. */
 struct finding {
     const struct rule *rule;
-    struct node_id node; /* 0 if the finding is not about one known node. */
+    /* The node that the finding is about; 0 if it is not about one known node. */
+    struct node_id node;
     const char *address; /* For advice: the node's HTTP address. */
     char what[FINDING_BYTES];
     char why[FINDING_BYTES];

@@ -13,8 +13,8 @@
 #define FLUSH_NS       UINT64_C(50000000) /* A median fsync this long is slow. */
 #define ROUND_TRIP_NS  UINT64_C(50000000) /* A heartbeat round trip this long is slow. */
 #define FLUSHES_MIN    20 /* Minimum number of fsyncs needed to judge their median latency. */
-#define CACHE_PERCENT  90
-#define LARGEST_TOPICS 3 /* How many topics a finding about disk space names. */
+#define CACHE_PERCENT  90 /* Report a cache that is this full. */
+#define LARGEST_TOPICS 3  /* How many topics a finding about disk space names. */
 /* Report a node whose clock is this far from the median of all nodes' clocks. */
 #define CLOCK_MS UINT64_C(60000)
 
@@ -282,8 +282,8 @@ static void report_clock_skew(const struct diagnosis *diagnosis, const struct vi
 
 /* A node's total lag over the selected partitions. */
 struct total_lag {
-    uint64_t records; /* In the current snapshot. */
-    uint64_t before;  /* In the earlier snapshot. */
+    uint64_t records; /* The lag in records, in the current snapshot. */
+    uint64_t before;  /* The lag in records, in the earlier snapshot. */
     uint32_t partitions;
     const struct snapshot_partition *worst;
     uint64_t worst_records;

@@ -143,7 +143,7 @@ enum stop_impact stop_impact_of(const struct diagnosis *diagnosis,
 /* Partitions that have the same problem. */
 struct group {
     const struct snapshot_partition *first;
-    char names[4 * LOG_NAME_BYTES_MAX]; /* "orders-0, orders-1" */
+    char names[4 * LOG_NAME_BYTES_MAX]; /* The partitions' names, such as "orders-0, orders-1". */
     uint32_t count;
     uint64_t since_ms; /* Longest time that any of these partitions has been leaderless. */
     uint32_t failed_elections;

@@ -22,7 +22,7 @@ enum { TEXT_BYTES = 512, READING_BYTES_MAX = 32 << 20 };
 /* The evaluation of one rule on one node. */
 struct outcome {
     const struct node_readings *node;
-    struct formatted top_label; /* Of the series that a TOP operand has selected. */
+    struct formatted top_label; /* The first label of the series that a TOP operand has selected. */
 };
 
 /* -- Readings -- */

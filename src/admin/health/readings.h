@@ -21,13 +21,15 @@
 enum { READINGS_SECONDS = 5, READINGS_SECONDS_MAX = 60, READINGS_TIMEOUT_MS = 10000 };
 
 struct node_readings {
-    struct node_id id;      /* 0 if unknown. */
-    struct http_port port;  /* The node holds a reference to the TLS context. */
+    struct node_id id; /* The node's id; 0 if unknown. */
+    /* The node's HTTP port. This struct holds a reference to its TLS context. */
+    struct http_port port;
     struct pyr_error error; /* Why the node cannot be read; PYR_OK if it can. */
     char *before;
     char *after;
     char store_url[CONFIG_TEXT_BYTES_MAX];
-    int32_t store_id;                        /* Equal on nodes that share a store; 0 if unknown. */
+    /* Identifies the object store, and is equal on nodes that share one; 0 if unknown. */
+    int32_t store_id;
     char store_error[PYR_ERROR_MESSAGE_MAX]; /* Why the node cannot use its object store. */
 };
 

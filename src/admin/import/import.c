@@ -11,7 +11,8 @@
 
 enum {
     WIRE_ACKS_RESTORE = 3,
-    IMPORT_BATCH_BYTES = 256 << 10, /* Only a batch with a single record is built larger. */
+    /* Maximum size of a batch that the importer builds, unless it has a single record. */
+    IMPORT_BATCH_BYTES = 256 << 10,
     IMPORT_BATCH_OFFSETS_MAX = 1 << 20,
     WINDOW_BATCHES_MAX = 512,
     WINDOW_BYTES = 8 << 20,
@@ -21,7 +22,7 @@ struct importer {
     struct client *client;
     enum batch_codec codec;
     struct import_totals totals;
-    struct import_partition *failed; /* See import_discard. */
+    struct import_partition *failed; /* The partition whose append failed; see import_discard. */
 
     /* The batch that import_record is building, behind the window's data. */
     struct import_partition *building; /* Its partition, or NULL. */
@@ -34,7 +35,8 @@ struct importer {
     size_t bytes;
     struct client_request requests[WINDOW_BATCHES_MAX];
     struct import_partition *parts[WINDOW_BATCHES_MAX];
-    uint8_t data[WINDOW_BYTES + 2 * BATCH_BYTES_MAX]; /* A batch is compressed behind itself. */
+    /* The window's batches, followed by space to build one more batch and to compress it. */
+    uint8_t data[WINDOW_BYTES + 2 * BATCH_BYTES_MAX];
     _Alignas(COMPRESS_WORKSPACE_ALIGNMENT) uint8_t workspace[];
 };
 

@@ -26,9 +26,10 @@
 /* To start, set `log` and zero the rest. Only the importer changes the other fields. */
 struct import_partition {
     struct client_partition *log;
-    int64_t end;         /* Of what the source has supplied, which may not be appended yet. */
-    int64_t found;       /* The log's end at the last lookup. */
-    int64_t counted_end; /* The batches below are in the totals, or are not from this importer. */
+    int64_t end; /* The end offset of the records supplied so far, which may not be appended yet. */
+    int64_t found; /* The log's end at the last lookup. */
+    /* The offset below which batches are already in the totals, or are not from this importer. */
+    int64_t counted_end;
     struct client_stream stream;
 };
 
@@ -36,7 +37,8 @@ struct import_partition {
 struct import_totals {
     uint64_t records;
     uint64_t bytes;
-    uint64_t deadline_ns; /* The client's timeout after the latest append, or 0. */
+    /* The time of the latest append plus the client's timeout; 0 before the first append. */
+    uint64_t deadline_ns;
 };
 
 struct importer;

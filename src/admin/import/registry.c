@@ -27,7 +27,7 @@ struct merge_attempt {
     struct pyr_kv *kv;
     struct outbuf writes; /* An array of struct pyr_kv_write, which point into the maps. */
     size_t write_bytes;
-    int64_t guard_version; /* Of NEXT_ID_KEY, or -1 if it is missing. */
+    int64_t guard_version; /* The version of the key NEXT_ID_KEY, or -1 if it is missing. */
     int32_t next_id;
     struct outbuf unused_ids;
 };

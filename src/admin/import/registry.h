@@ -25,15 +25,18 @@ struct registry_merge {
     const struct kv_map *source;
     /* `source` is a whole registry, so the ids of its deleted schemas become used here too. */
     bool is_whole;
-    bool may_reuse_ids;  /* Of the schemas that were deleted permanently here. */
-    int32_t next_id_min; /* This cluster must not give out a lower id. */
-    const struct kv_map
-        *reserved; /* From registry_map_reserve, all below `next_id_min`; or NULL. */
+    /* Allow copying a schema to an id that this cluster has deleted permanently. */
+    bool may_reuse_ids;
+    int32_t next_id_min; /* The lowest schema id that this cluster may assign after the merge. */
+    /* The ids to reserve, from registry_map_reserve, or NULL. All are below `next_id_min`. */
+    const struct kv_map *reserved;
     /* The id of the source's cluster if it is still running, or NULL. The registry then stays in
      * the mode IMPORT, and later merges also copy the source's changes and deletions. */
     const char *followed;
 
-    uint64_t written_count; /* The merge adds the entries that it writes, and their size. */
+    /* Output: the merge adds the number of entries that it writes to this field, and their size to
+     * the next. */
+    uint64_t written_count;
     uint64_t written_bytes;
 };
 

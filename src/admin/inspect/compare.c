@@ -21,7 +21,7 @@ struct comparison {
     const struct offline *replicas;
     struct reporter reporter;
     struct side sides[COMPARE_SIDES];
-    struct compare_result result; /* For the current log. */
+    struct compare_result result; /* The result for the current log. */
     struct segment_verify_result verdict;
     struct compare_totals totals;
 };

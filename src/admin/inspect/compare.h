@@ -44,7 +44,7 @@ struct compare_result {
 struct compare_totals {
     uint64_t logs;
     uint64_t different;
-    uint64_t alone; /* Logs present in only one directory. */
+    uint64_t alone; /* The number of logs that only one directory has. */
 };
 
 /** Compare the two @directories, which must come from offline_open_batches. Differences and damage

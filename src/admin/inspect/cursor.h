@@ -21,7 +21,7 @@ struct cursor_batch {
     int32_t epoch;
     uint32_t crc;
     bool is_damaged;   /* The checksum does not match. */
-    struct bytes data; /* Valid until the next batch is read. */
+    struct bytes data; /* The batch's bytes, valid until the next batch is read. */
     const char *path;  /* The file that holds the batch. Valid as long as data. */
     size_t position;   /* Byte position in the file `path`. */
 };
@@ -36,8 +36,8 @@ struct cursor {
     const struct offline *offline;
     const struct offline_log *log;
     char directory[PATH_BYTES_MAX];
-    size_t base_next;  /* Index into log->bases. */
-    size_t batch_next; /* Index into log->batches. */
+    size_t base_next;  /* The index in log->bases of the next segment to read. */
+    size_t batch_next; /* The index in log->batches of the next batch to read. */
     bool is_past_segments;
     struct cursor_file file;
     size_t position;  /* Byte position in the current segment. */

@@ -65,7 +65,8 @@ struct offline_log {
     /* The checkpoint covers this log's WAL entries up to this sequence number. */
     uint64_t entry_checkpointed;
     bool has_gap; /* Some of the log's WAL entries are missing. */
-    /* Unless 0, the WAL flush that refers to a missing batch at `offset_end`, and its segment. */
+    /* The WAL flush that refers to a missing batch at `offset_end`, or 0 if none is missing. The
+     * next field is that batch's segment. */
     uint64_t missing_sequence;
     int64_t missing_segment;
     bool is_replicated;
@@ -79,7 +80,7 @@ struct offline_log {
 
     /* If true, replay fills `batches` and `copied_batches`; otherwise they stay empty. */
     bool keeps_batches;
-    struct offline_batch *batches; /* In offset order. */
+    struct offline_batch *batches; /* Where the replayed batches are, in offset order. */
     size_t batch_count;
     size_t batch_capacity;
     /* A copy of this log's batches that are in the checkpoint or bypassed the WAL. */
@@ -89,7 +90,8 @@ struct offline_log {
 
 /* The result of reading one shard's WAL. */
 struct offline_wal {
-    struct wal_inspect *inspect; /* NULL if the checkpoint is lost. Only `end` and `dir` are set. */
+    /* The WAL's reader. If the checkpoint is lost, it is NULL, and only `end` and `dir` are set. */
+    struct wal_inspect *inspect;
     struct wal_inspect_info info;
     struct wal_inspect_end end;
     char dir[PATH_BYTES_MAX];
@@ -103,15 +105,15 @@ struct offline_wal {
 struct offline {
     struct io *io;
     bool owns_io;
-    bool keeps_batches; /* See offline_open_batches. */
+    bool keeps_batches; /* The logs keep their replayed batches; see offline_open_batches. */
     struct io_loop *loop;
     struct dir dir;
-    struct offline_wal *wals; /* One per shard, each read to its end. */
+    struct offline_wal *wals; /* The WAL of each shard, read to its end. */
     uint32_t wal_count;
-    struct offline_log *logs; /* Sorted by name. */
+    struct offline_log *logs; /* All logs, sorted by name. */
     size_t log_count;
     size_t log_capacity;
-    uint64_t quarantined; /* Entries of quarantine/. */
+    uint64_t quarantined; /* The number of entries in the directory quarantine/. */
 };
 
 /**

@@ -15,7 +15,8 @@
 
 struct verification {
     const struct offline *offline;
-    struct segment_verify_result *verdict; /* For the current log; too large for the stack. */
+    /* The result for the current log. It is too large for the stack. */
+    struct segment_verify_result *verdict;
     struct reporter reporter;
     struct verify_totals *totals;
 };

@@ -16,10 +16,10 @@
 struct verify_result {
     enum {
         VERIFY_RESULT_FINDING,
-        VERIFY_RESULT_LOG, /* Follows the findings in that log's segments. */
+        VERIFY_RESULT_LOG, /* The summary of a log, which follows the findings in its segments. */
     } kind;
 
-    const char *log; /* NULL for a finding in a WAL. */
+    const char *log; /* The log's name; NULL for a finding in a WAL. */
 
     union {
         const char *finding;

@@ -13,7 +13,9 @@ enum { COMMIT_ROWS_MAX = 64 }; /* With the longest metadata, these take 256 KiB.
 /* Some offsets of a group in the source. */
 struct commit {
     const char *group;
-    bool is_simple; /* Its consumers never join it, so they may have moved here unnoticed. */
+    /* The group's consumers commit without joining it, so they may have moved to this cluster
+     * unnoticed. */
+    bool is_simple;
     rd_kafka_consumer_group_state_t state;
     struct wire_group_offset rows[COMMIT_ROWS_MAX];
     uint32_t count;

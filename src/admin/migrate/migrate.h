@@ -21,13 +21,15 @@ struct migrate_options {
     const char *from;             /* The addresses of the source's brokers. */
     const char *from_config;      /* The path of a file of librdkafka properties, or NULL. */
     const char *registry_url;     /* The source's schema registry, or NULL. */
-    const char *registry_ca_file; /* May be NULL. */
-    bool may_reuse_schema_ids;    /* Of schemas that this cluster has deleted permanently. */
-    struct name_list topics;      /* Shell patterns; empty for all topics. */
+    const char *registry_ca_file; /* The CA certificate file for that registry, or NULL. */
+    /* Allow copying a schema to an id that this cluster has deleted permanently. */
+    bool may_reuse_schema_ids;
+    struct name_list topics; /* Shell patterns of the topics to copy; empty for all topics. */
     struct name_list excluded;
-    uint32_t replicas; /* 0: as in the source, but at most the number of nodes. */
+    /* The replication factor; 0: as in the source, but at most the number of nodes. */
+    uint32_t replicas;
     enum batch_codec codec;
-    uint32_t timeout_ms;  /* For requests to the source. */
+    uint32_t timeout_ms;  /* The timeout of requests to the source. */
     uint32_t progress_ms; /* The time between two reports of progress. */
     /* The migration will end with a cutover, so a topic, partition or group that cannot be copied
      * is an error. Otherwise it is a warning, and the others are still copied. */
@@ -41,15 +43,18 @@ struct migrate_progress {
     uint64_t bytes;
     uint64_t verified_records;
     uint64_t copied_group_count;
-    uint64_t group_count; /* 0 unless the offsets of groups are being copied. */
+    /* The number of groups to copy; 0 unless their offsets are being copied. */
+    uint64_t group_count;
     uint64_t lag;
     bool is_lag_known;
 };
 
 struct migrate_result {
     const char *topic;
-    bool is_verified;  /* False after a promotion. The other fields are then unset. */
-    bool is_compacted; /* `records` counts keys. */
+    /* The copy was compared with the source. After a promotion this is false, and the other fields
+     * are unset. */
+    bool is_verified;
+    bool is_compacted; /* The topic is compacted, so `records` counts keys. */
     uint64_t records;
     uint64_t checksum;
 };

@@ -10,10 +10,14 @@
 enum {
     REFRESH_MS_MIN = 1000,
     REFRESH_MS_MAX = 30000,
-    REFRESH_FACTOR = 10, /* Within these limits, spend a tenth of the time on refreshing. */
+    /* The pause between refreshes, as a multiple of the time that one takes. The two limits above
+     * apply. */
+    REFRESH_FACTOR = 10,
     RETRY_MS = 500,
-    RETRY_FULL_MS = 2000, /* Each attempt on a full disk fetches from the source again. */
-    QUIET_MS = 1000,      /* The cutover watches the source's ends for at least this long. */
+    /* The retry delay after a full disk. It is longer because each attempt fetches from the source
+     * again. */
+    RETRY_FULL_MS = 2000,
+    QUIET_MS = 1000, /* The cutover watches the source's ends for at least this long. */
     WARNINGS_BYTES_MAX = 16 << 20,
 };
 

@@ -35,25 +35,31 @@
 struct copy_partition {
     struct copy_topic *topic;
     int32_t number;
-    struct import_partition copy; /* Its `end` is -1 if the lookup has failed. */
+    /* The partition in this cluster. Its `end` is -1 if the lookup has failed. */
+    struct import_partition copy;
     bool is_reading;
-    bool is_offline; /* It has no leader in the source. */
+    bool is_offline; /* The partition has no leader in the source. */
     bool is_denied;  /* The source's ACLs denied the last fetch, so the lag is unknown. */
     int64_t source_start;
-    int64_t source_end; /* The high watermark. */
-    int64_t start;      /* This run has trimmed the copy up to here. */
-    int64_t resume_at;  /* After a failure, it is skipped until the source starts here. */
+    int64_t source_end; /* The source's high watermark. */
+    int64_t start;      /* The offset up to which this run has trimmed the copy. */
+    /* After a failure, the log start offset that the source must reach before copying resumes. */
+    int64_t resume_at;
 
-    int64_t covered_end;      /* The records below are older than the last copy of the registry. */
-    int64_t next_covered_end; /* The same for the copy of the registry that is running. */
+    /* The offset below which all records are older than the last copy of the registry. */
+    int64_t covered_end;
+    /* The value that `covered_end` gets when the running copy of the registry completes. */
+    int64_t next_covered_end;
 
-    /* The source has yet to agree with the record that was the copy's last when reading began. */
+    /* The last record of the copy, given by the next two fields, has yet to be compared with the
+     * source. */
     bool must_check_last;
     int64_t last_offset;
     uint64_t last_hash;
 
-    int64_t verified;          /* The checksums match below this offset. */
-    struct checksum *checksum; /* Of the source, while it is read for verification. */
+    int64_t verified; /* The offset below which the checksums of the source and the copy match. */
+    /* The checksum of the source's records, while they are read for verification. */
+    struct checksum *checksum;
 };
 
 struct copy_topic {
@@ -61,9 +67,10 @@ struct copy_topic {
     struct copy_topic *next;
     bool is_tiering_refused;
     bool is_compacted;
-    bool has_schema_ids;  /* A value has been seen to start with one. */
+    bool has_schema_ids;  /* A record's value has been seen to start with a schema id. */
     bool has_foreign_ids; /* A record has had the id of one of the target's own schemas. */
-    /* Of the last change of settings. A reset may leave a default behind, and is not repeated. */
+    /* A hash of the last change of settings, so that the change is not repeated. A reset can leave
+     * a default behind that still differs from the source. */
     uint64_t change_hash;
 
     /* Its metadata in this cluster and in the source, or NULL. Valid only inside topics.c. */
@@ -96,27 +103,28 @@ struct migration {
     struct migrate_options options;
     struct reporter reporter;
     struct pyr_client *api;
-    struct client *client; /* That of `api`. */
+    struct client *client; /* The internal client of `api`. */
     struct io *io;
     struct client_call metadata; /* The response has this cluster's nodes and topics. */
     struct source source;
     struct copy_topic *topics; /* Every selected topic that was ever seen on either side. */
     struct kv_map by_name;
-    bool is_cut_over; /* There are former copies, and no active ones. */
+    bool is_cut_over; /* The cutover is done: there are former copies, and no active ones. */
     struct acl_list acls;
     struct kv_map source_offsets; /* The set of group offsets that the last refresh saw. */
     struct remote source_registry;
     struct remote own_registry;
-    struct kv_map copied_versions; /* Of schemas. */
+    struct kv_map copied_versions; /* The schema versions that have been copied. */
     bool has_copied_registry;
     char source_cluster[128]; /* The source's cluster id. */
     bool is_registry_listed;  /* The source has the table REGISTRY_TOPIC, and it is not excluded. */
     bool is_registry_hidden;  /* The source's ACLs hide whether it has that table. */
-    int64_t registry_end;     /* That table has been copied up to this offset. */
-    uint64_t registry_due_ns; /* No record causes a copy of the registry before this time. */
+    int64_t registry_end;     /* The offset up to which the table REGISTRY_TOPIC has been copied. */
+    /* The earliest time at which a record may trigger another copy of the registry. */
+    uint64_t registry_due_ns;
     struct kv_map schema_states; /* An enum schema_state for each id and each GUID. */
     struct kv_map own_schemas;   /* This cluster's registry, read only if a record needs it. */
-    uint64_t own_schemas_due_ns; /* From this time on, `own_schemas` must be read again. */
+    uint64_t own_schemas_due_ns; /* When `own_schemas` expires, and must be read again. */
     struct importer *importer;
     struct kv_map warnings;
     bool is_refreshed; /* The last refresh has skipped nothing. */
@@ -124,8 +132,8 @@ struct migration {
 
     uint64_t verified_records;
     uint64_t copied_group_count;
-    uint64_t group_count; /* 0 outside migrate_groups. */
-    uint64_t deadline_ns; /* When the cutover gives up. Progress extends it. */
+    uint64_t group_count; /* The number of groups to copy; 0 outside migrate_groups. */
+    uint64_t deadline_ns; /* When the cutover stops retrying and fails. Progress extends it. */
     uint64_t refresh_due_ns;
     uint64_t progress_due_ns;
 };

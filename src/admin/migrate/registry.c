@@ -24,7 +24,9 @@ struct registry_pass {
     struct migration *migration;
     bool is_thorough; /* Also read the settings, and the versions that were copied before. */
     size_t changed_count;
-    struct pyr_error refusal; /* The last one. Another pass may find what a schema refers to. */
+    /* Why the last schema was refused, or PYR_OK. Another pass may succeed, once the schemas that
+     * it refers to have been copied. */
+    struct pyr_error refusal;
 };
 
 /* What `copied_versions` has for each version. */

@@ -17,7 +17,9 @@
 #include "io/io.h"
 
 enum {
-    WALK_PAUSE_FACTOR = 4, /* Records cause walks over a REST API for a fifth of the time. */
+    /* The pause after a record has triggered a copy of the registry over REST, as a multiple of the
+     * time that the copy took. */
+    WALK_PAUSE_FACTOR = 4,
     OWN_SCHEMAS_AGE_MS = 30000,
 };
 

@@ -13,22 +13,24 @@ struct source {
     struct librdkafka rd;
     int timeout_ms;
     rd_kafka_conf_t *conf;
-    /* A separate client sees past open transactions, and does not wait behind fetches. */
+    /* The client for admin requests. It is separate, so that it sees past open transactions, and
+     * does not wait behind fetches. */
     rd_kafka_t *admin;
     rd_kafka_queue_t *responses;
-    rd_kafka_t *offsets; /* See source_open_offsets. */
+    rd_kafka_t *offsets; /* The client that reads group offsets; see source_open_offsets. */
     rd_kafka_queue_t *offset_responses;
     rd_kafka_t *reader;
     rd_kafka_queue_t *records;
-    rd_kafka_message_t *message; /* The one that source_poll returned last. */
+    rd_kafka_message_t *message; /* The message that source_poll returned last. */
     struct record_header *headers;
     size_t header_capacity;
-    size_t polled_bytes; /* Since the fetchers were last woken. */
+    size_t polled_bytes; /* The bytes polled since the fetchers were last woken. */
 
     /* From librdkafka's log. */
     rd_kafka_queue_t *logs;
     char last_failure[200];
-    uint32_t unknown_resources; /* Bit N: an ACL had the resource type N, which it lacks. */
+    /* Bit N is set if an ACL had the resource type N, which librdkafka does not know. */
+    uint32_t unknown_resources;
 };
 
 /* A record, or the end of the committed records of a partition. */
@@ -36,7 +38,7 @@ struct source_item {
     void *topic; /* The opaque pointer of the topic's handle; NULL if nothing has arrived. */
     int32_t partition;
     bool is_end;
-    struct import_record at; /* At the end, only its offset counts. */
+    struct import_record at; /* The record. At the end of a partition, only its offset is valid. */
 };
 
 /** Connect @source, in which only `timeout_ms` is set, to @addresses. @path names a

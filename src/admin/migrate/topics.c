@@ -15,7 +15,7 @@ enum { RELEASE_POLL_MS = 10 };
 struct topic_listing {
     char *cluster_id;
     const struct rd_kafka_metadata *metadata;
-    uint32_t node_count; /* Of this cluster. */
+    uint32_t node_count; /* The number of nodes in this cluster, except those that are leaving. */
 };
 
 struct copy_topic *migrate_topic(struct migration *migration, const char *name)

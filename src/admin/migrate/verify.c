@@ -14,7 +14,7 @@
 #include "kv/replay.h"
 
 enum {
-    PARTITIONS_MAX = 256, /* Read together from the source. */
+    PARTITIONS_MAX = 256, /* Maximum partitions that are read from the source together. */
     COMPACTED_PARTITIONS_MAX = 8,
     FETCH_BYTES = 4 << 20,
     LAST_RECORD_OFFSETS = 64, /* How far from the end of a copy to look for its last record. */
@@ -23,7 +23,7 @@ enum {
 
 struct checksum {
     bool is_by_key;
-    struct kv_map latest; /* Maps the hash of a key to that of its record. */
+    struct kv_map latest; /* Maps the hash of each key to the hash of its latest record. */
     uint64_t records;
     uint64_t sum;
     int64_t last_offset;

@@ -14,8 +14,8 @@
 #include "admin/rebalance/plan.h"
 
 struct rebalance_options {
-    int64_t concurrency; /* The most reassignments in progress. */
-    int64_t bytes_per_s; /* For all copies together, or 0 for no limit. */
+    int64_t concurrency; /* Maximum number of reassignments in progress. */
+    int64_t bytes_per_s; /* The rate limit for all copies together, or 0 for no limit. */
 };
 
 struct rebalance_progress {

@@ -29,7 +29,7 @@ struct planner {
     struct plan_row *end;
     struct node_id short_node;
     bool is_leaders;                     /* Balance preferred leaders instead of bytes. */
-    struct node_load loads[EPOCH_NODES]; /* By node id. */
+    struct node_load loads[EPOCH_NODES]; /* The load of each node, by node id. */
 };
 
 /* A possible move. The first three fields say how much it improves, in order of importance. */

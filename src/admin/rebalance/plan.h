@@ -18,12 +18,12 @@ struct plan_row {
     const struct snapshot_partition *partition;
     uint32_t count;
     struct node_id nodes[REPLICATION_FACTOR_MAX]; /* Target replicas, preferred leader first. */
-    uint32_t new_replicas;                        /* Nodes that have to copy the partition. */
-    uint64_t bytes;                               /* The size of its largest replica. */
-    bool can_lead;                                /* The preferred leader is able to take over. */
+    uint32_t new_replicas; /* The number of nodes that have to copy the partition. */
+    uint64_t bytes;        /* The size of its largest replica. */
+    bool can_lead;         /* The preferred leader is able to take over. */
 
     /* Execution state. */
-    uint64_t bytes_per_s; /* The limit for each new replica, or 0. */
+    uint64_t bytes_per_s; /* The rate limit for each new replica, or 0 for no limit. */
     uint64_t transfer_ns; /* When to request the leadership transfer again. */
     uint32_t transfers;
     uint32_t moves; /* The partition's number of reassignments, including this one. */
@@ -36,7 +36,7 @@ struct plan {
     struct plan_row *rows;
     uint32_t count;
     uint32_t copies;           /* Number of rows with new replicas. */
-    uint64_t bytes;            /* The total to copy. */
+    uint64_t bytes;            /* The total number of bytes to copy. */
     uint32_t omitted;          /* Moves in progress that the plan can neither finish nor cancel. */
     struct node_id short_node; /* A node that lacks the disk space for its share, or 0. */
 };

@@ -11,8 +11,8 @@
 #include "admin/snapshot.h"
 
 struct transfer_options {
-    const char *scope; /* A topic or a partition, or NULL for all. */
-    int64_t from;      /* Only the partitions that this node leads, or 0 for any node. */
+    const char *scope; /* The topic or partition whose leaders move, or NULL for all. */
+    int64_t from;      /* The node whose leaderships move, or 0 for any node. */
     int64_t to;        /* The new leader, or 0 to choose one for each partition. */
 };
 
