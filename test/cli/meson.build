@@ -13,6 +13,6 @@ test('seeds', executable('test_seeds', 'test_sim_sweep.c', link_with: program_li
 foreach name, cases : {
   'docs': ['Docs.test_getting_started', 'Docs.test_tiered_storage'],
   'options': ['Options.test_delimiters', 'Options.test_offsets', 'Options.test_tombstone']}
-  test(name, python, args: [python_runner, name], depends: programs + completions,
+  test(name, python, args: [python_runner, name], depends: programs + completions + [pyralog_shared],
     env: in_memory + {'PYRALOG_SHORT_CASES': ' '.join(cases)}, suite: 'cluster', kwargs: cluster_test)
 endforeach

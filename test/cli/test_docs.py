@@ -178,6 +178,21 @@ class Docs(unittest.TestCase):
                 status, output = page.type(command)
                 self.assertEqual(status, 0, f"$ {command}\n{output}")
 
+    def test_readme_blocks(self):
+        """docs: the README's C code appends a record, and its configuration is valid"""
+        text = (harness.ROOT / "README.md").read_text()
+        code = re.search(r"^```c\n(.*?)^```$", text, re.S | re.M).group(1)
+        library = harness.program().parent.parent / "lib"
+        with tempfile.TemporaryDirectory() as directory, contextlib.closing(Page(Path(directory))) as page:
+            code = code.replace(str(FIRST_PORT), str(page.port))
+            Path(directory, "readme.c").write_text(f"#include <pyralog.h>\n#include <stdio.h>\nint main(void) {{\n{code}}}\n")
+            Path(directory, "node.json").write_text(JSON.search(text).group(1))
+            for command in ("pyralog config check node.json", "pyralog dev", "pyralog topic create orders",
+                            f"cc -Wall -Werror readme.c -I{harness.ROOT}/include -L{library} -Wl,-rpath,{library} -lpyralog", "./a.out"):
+                status, output = page.type(command)
+                self.assertEqual(status, 0, f"$ {command}\n{output}")
+            self.assertRegex(output, r"^on the disks of [23] nodes\n$")
+
     def test_a_wrong_page(self):
         """docs: mismatched output is detected"""
         lines = ["topic orders", "…", "  copies …"]
