@@ -41,10 +41,17 @@ jobs:
     runs-on: ubuntu-24.04
     permissions:
       contents: write
+      id-token: write
+      attestations: write
     steps:
       - uses: actions/download-artifact@v4
         with:
           name: dist
+      # Users check a file with: gh attestation verify FILE --repo OWNER/REPOSITORY
+      - name: Sign the packages
+        uses: actions/attest-build-provenance@v2
+        with:
+          subject-checksums: SHA256SUMS
       - name: Create the draft release
         env:
           GH_TOKEN: ${{ github.token }}
