@@ -343,6 +343,10 @@ class Forward(ForwardCase):
         self.await_no_lag(self.enterContext(Migration(self.site.command("forward", f"--config={path}", "--prefix=line."))), 10)
         self.assertEqual(self.values("line.configured"), numbered(0, 10))
 
+        self.create("alarms", numbered(0, 10))
+        example = harness.ROOT / "configs" / "forward" / "forward.json"
+        self.await_no_lag(self.enterContext(Migration(self.site.command("forward", f"--config={example}", f"--to={self.to}"))), 10)
+
 
 class Outages(ForwardCase):
     @classmethod
