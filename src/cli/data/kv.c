@@ -176,7 +176,9 @@ static enum pyr_err get_keys(struct kv_cli *cli, struct pyr_error *reterr)
     const struct pyr_receipt write = {.partition =
                                           pyr_kv_partition(cli->kv, keys[0].data, keys[0].bytes),
                                       .offset_end = cli->options.min_version + 1};
-    const struct pyr_kv_read_options read = {(enum pyr_level)cli->options.level, &write, 1, NULL};
+    const struct pyr_kv_read_options read = {.level = (enum pyr_level)cli->options.level,
+                                             .min_versions = &write,
+                                             .min_version_count = 1};
     pyr_kv_reader_set_options(cli->reader, &read);
     TRY(pyr_kv_get_many(cli->reader, keys, cli->operand_count, entries, reterr));
     for (size_t index = 0; index < cli->operand_count; index++) {

@@ -23,9 +23,12 @@ static void batch_report(struct producer_batch *pending)
     struct pyr_producer *producer = queue->producer;
     const struct pyr_receipt *whole = &pending->append.receipt;
     struct pyr_receipt receipt = *whole;
-    const struct pyr_delivery delivery = {receipt, pending->append.error,
-                                          (uint64_t)pending->batch.builder.record_count,
-                                          pending->record_first, pending->record_last};
+    const struct pyr_delivery delivery = {.receipt = receipt,
+                                          .error = pending->append.error,
+                                          .record_count =
+                                              (uint64_t)pending->batch.builder.record_count,
+                                          .record_first = pending->record_first,
+                                          .record_last = pending->record_last};
     struct callback_thread self = {0};
     ASSERT(!pending->batch.frame);
 

@@ -176,7 +176,9 @@ static enum pyr_err get_key(struct http_request *request, struct pyr_error *rete
     struct table_request *table = request->state;
     struct pyr_kv_key key = decode_key(request->args[1], table->is_hex, reterr);
     struct pyr_receipt seen = {.partition = pyr_kv_partition(table->kv, key.data, key.bytes)};
-    struct pyr_kv_read_options options = {table->level, &seen, 1, NULL};
+    struct pyr_kv_read_options options = {.level = table->level,
+                                          .min_versions = &seen,
+                                          .min_version_count = 1};
     struct pyr_kv_entry entry;
     TRY(reterr->code);
     TRY(http_query_int(request, "offset_end", 0, INT64_MAX, &seen.offset_end, reterr));
