@@ -22,6 +22,14 @@
  * any field. The library never prints and never exits the process. Unless the application starts
  * the CPU profiler, it installs no signal handlers and keeps no global state. A failed internal
  * assertion aborts the process.
+ *
+ * Errors, records, the embedded log, tables, opening a client, the producer and the consumer are
+ * stable. A program that uses only these runs with every later libpyralog.so.1, without being
+ * recompiled. Later versions can add functions, fields and enum values, including error codes.
+ *
+ * The administration of topics, replicas and groups, SQL and profiling are unstable, and their
+ * headers say so. They can change in any minor release. The loader refuses to start a program that
+ * uses them with the library of another minor release; recompile the program, or link statically.
  */
 #ifndef PYRALOG_H
 #define PYRALOG_H

@@ -30,7 +30,7 @@ mkdir -p "$bin" "$lib"
 for name in "${programs[@]}"; do
     ln -sfn "../src/cli/$name" "$bin/$name"
 done
-for name in libpyralog.so libpyralog.so.0 libpyralog.a; do
+for name in libpyralog.so libpyralog.so.1 libpyralog.a; do
     ln -sfn "../src/lib/$name" "$lib/$name"
 done
 

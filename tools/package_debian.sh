@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# Build the Debian packages in build/deb: pyralog (programs and systemd unit), libpyralog0 and
+# Build the Debian packages in build/deb: pyralog (programs and systemd unit), libpyralog1 and
 # libpyralog-dev. See docs/guides/install.md.
 #
 # The code is compiled in build/package, with the options of the release build. Root is needed only

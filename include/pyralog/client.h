@@ -93,6 +93,8 @@ PYR_API void pyr_client_close(struct pyr_client *client);
 /*
  * -- Topics --
  *
+ * Unstable: the rest of this header can change in any minor release. See pyralog.h.
+ *
  * A topic's options say how its records are stored: on how many nodes, and how many of them must
  * have a record before it is acknowledged. Options left at their defaults come from the nodes'
  * configuration.

@@ -16,6 +16,8 @@ struct pyr_client;
 /*
  * -- Groups --
  *
+ * Unstable: the rest of this header can change in any minor release. See pyralog.h.
+ *
  * These calls list consumer groups, describe their members and lag, reset their offsets and delete
  * them. To become a member, use pyr_consumer_join.
  *

@@ -15,6 +15,8 @@ extern "C" {
 /*
  * -- CPU profiles --
  *
+ * Unstable: the rest of this header can change in any minor release. See pyralog.h.
+ *
  * A profiler samples the call stacks of all threads of the process while they use the CPU. Build
  * the application with -fno-omit-frame-pointer, and do not strip it.
  *

@@ -15,6 +15,8 @@ extern "C" {
 /*
  * -- SQL --
  *
+ * Unstable: the rest of this header can change in any minor release. See pyralog.h.
+ *
  * Each table and topic is an SQL table of the same name, whose columns are the key and the fields
  * of its JSON values. See docs/guides/sql.md. Only one thread at a time may use a session.
  *

@@ -16,10 +16,11 @@ if dep_snappy.found()
   library_flags += '-lsnappy'
 endif
 
+# The soname changes only if programs that use the stable API must be recompiled (README.md).
 pyralog_shared = shared_library('pyralog', link_whole: library_modules,
   dependencies: library_requires + [dep_threads, dep_snappy, dep_math],
   link_args: '-Wl,--version-script=' + meson.current_source_dir() / 'pyralog.map',
-  link_depends: 'pyralog.map', version: meson.project_version(), soversion: '0', install: true)
+  link_depends: 'pyralog.map', soversion: '1', install: true)
 
 # A plain archive would expose every internal symbol to the application. For cross builds, the cross file provides
 # objcopy and ar.

@@ -13,7 +13,7 @@ import socket
 from chroot import Chroot, Network, Server, package, run
 from shared import ROOT, Case
 
-NAMES = ["pyralog", "libpyralog0", "libpyralog-dev"]
+NAMES = ["pyralog", "libpyralog1", "libpyralog-dev"]
 UNIT = "lib/systemd/system/pyralog.service"
 
 

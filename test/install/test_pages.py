@@ -81,7 +81,9 @@ class Libraries(Case):
         self.assertEqual(self.names_of(["-g", path]), functions())
 
     def test_soname_has_the_abi_version(self):
-        """libraries: the soname is libpyralog.so.0 and the symbol version is PYRALOG_0"""
+        """libraries: the soname is libpyralog.so.1, and unstable functions have their own symbol version"""
         path = BUILD / "src" / "lib" / "libpyralog.so"
-        self.assertIn("[libpyralog.so.0]", self.run_program(["readelf", "-d", path]))
-        self.assertIn("pyr_log_open@@PYRALOG_0", self.run_program(["nm", "-D", path]))
+        self.assertIn("[libpyralog.so.1]", self.run_program(["readelf", "-d", path]))
+        symbols = self.run_program(["nm", "-D", path])
+        self.assertIn("pyr_log_open@@PYRALOG_0.4", symbols)
+        self.assertIn("pyr_sql_open@@PYRALOG_UNSTABLE_", symbols)

@@ -59,7 +59,7 @@ class Tree(Case):
             for path in (f"bin/{name}", f"share/man/man1/{name}.1",
                          f"share/bash-completion/completions/{name}", f"share/zsh/site-functions/_{name}"):
                 self.assertTrue((self.prefix / path).exists(), path)
-        for name in ("libpyralog.so", "libpyralog.so.0", "libpyralog.a", "pkgconfig/pyralog.pc"):
+        for name in ("libpyralog.so", "libpyralog.so.1", "libpyralog.a", "pkgconfig/pyralog.pc"):
             self.assertTrue((self.library / name).exists(), name)
         for name in functions():
             self.assertTrue((self.prefix / f"share/man/man3/{name}.3").exists(), name)
@@ -81,7 +81,7 @@ class Tree(Case):
         """installed: an example builds and runs against the shared library, in C and in C++"""
         self.check_programs(self.shared())
         program = self.directory / "append"
-        self.assertIn("[libpyralog.so.0]", self.run_program(["readelf", "-d", program]))
+        self.assertIn("[libpyralog.so.1]", self.run_program(["readelf", "-d", program]))
 
     def test_programs_use_the_static_library(self):
         """installed: an example builds and runs against the static library, in C and in C++"""
