@@ -66,6 +66,8 @@ struct pyr_client_options {
     /* Path of a client profile: a JSON file with the addresses, the TLS files and the login. It
      * supplies those of them that are NULL. See docs/reference/client-profile.md. */
     const char *profile;
+    /* Space for future fields. Must be zero. */
+    uint64_t reserved[16];
 };
 
 struct pyr_client;

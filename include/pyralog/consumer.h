@@ -70,6 +70,8 @@ struct pyr_consumer_options {
     /* Also return the records of open and aborted Kafka transactions. Without this, a partition
      * ends at its last stable offset, where its oldest open transaction begins. */
     bool reads_uncommitted;
+    /* Space for future fields. Must be zero. */
+    uint64_t reserved[16];
 };
 
 /* The result of a poll, from one partition. Valid until the next call on the consumer. */
@@ -89,6 +91,8 @@ struct pyr_batch {
     /* If set, this batch has no records and reports why a range of offsets is missing. */
     enum pyr_gap gap;
     int64_t gap_first; /* First missing offset. The gap ends before offset_next. */
+    /* Space for future fields. */
+    uint64_t reserved[4];
 };
 
 struct pyr_consumer;
@@ -227,6 +231,8 @@ struct pyr_group_options {
     pyr_assigned_fn *on_assigned; /* May be NULL. */
     pyr_revoked_fn *on_revoked;   /* May be NULL. */
     void *ctx;                    /* Passed to both callbacks. */
+    /* Space for future fields. Must be zero. */
+    uint64_t reserved[16];
 };
 
 /** Set @options to the defaults: start at the beginning, and commit every five seconds. */

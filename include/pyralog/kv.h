@@ -90,6 +90,8 @@ struct pyr_kv_options {
     /* When full, keep all keys but only the most frequently read values in memory. A read of
      * another value waits for the log, and can fail. Served tables always work this way. */
     bool is_larger_than_memory;
+    /* Space for future fields. Must be zero. */
+    uint64_t reserved[16];
 };
 
 /* A key and its value. The pointers refer to the table's memory; see pyr_kv_get for how long they
@@ -143,6 +145,8 @@ struct pyr_kv_range {
     const char *index;
     uint64_t limit;    /* Stop after this many entries; 0 means no limit. */
     bool is_keys_only; /* Return every value as empty, which saves reading and sending it. */
+    /* Space for future fields. Must be zero. */
+    uint64_t reserved[4];
 };
 
 /* How a reader reads a served table; see pyr_kv_reader_set_options. */
@@ -153,6 +157,8 @@ struct pyr_kv_read_options {
     const struct pyr_receipt *min_versions;
     size_t min_version_count;
     const char *label; /* Identifies the reads in the nodes' slow log, or NULL. */
+    /* Space for future fields. Must be zero. */
+    uint64_t reserved[4];
 };
 
 /* The definition of a table. The pointers are valid until the table is closed. */
@@ -162,6 +168,8 @@ struct pyr_kv_info {
     uint32_t partitions; /* An embedded table has one partition. */
     const struct pyr_kv_index *indexes;
     size_t index_count;
+    /* Space for future fields. */
+    uint64_t reserved[8];
 };
 
 /* Statistics of a table. */
@@ -193,6 +201,8 @@ struct pyr_kv_stat {
     uint64_t values_on_disk;  /* Values that are not in memory now. */
     uint64_t values_evicted;  /* Values that were removed from memory to make space. */
     uint64_t values_admitted; /* Values that were kept in memory after a miss. */
+    /* Space for future fields. */
+    uint64_t reserved[16];
 };
 
 struct pyr_kv;

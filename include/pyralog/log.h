@@ -70,6 +70,8 @@ struct pyr_store_options {
      * (1 for a new store). Any other number reshards the store; see pyr_store_open. */
     uint32_t shards;
     uint32_t slow_request_ms; /* Threshold of the slow log; 0 disables it. The default is 100. */
+    /* Space for future fields. Must be zero. */
+    uint64_t reserved[16];
 };
 
 /* Options for opening a log. Call pyr_log_options_init before setting any field. */
@@ -88,6 +90,8 @@ struct pyr_log_options {
     uint64_t retention_bytes; /* Delete the oldest segments above this total size; 0: never. */
     struct pyr_compaction compaction;      /* Applies if is_compacted is set. */
     const struct pyr_store_options *store; /* Store options for pyr_log_open, or NULL. */
+    /* Space for future fields. Must be zero. */
+    uint64_t reserved[16];
 };
 
 /* A position in a log: the base offset of a segment, and the offset of a record in it. */
@@ -109,6 +113,8 @@ struct pyr_recovery {
     uint64_t duration_us;
     bool was_clean;            /* The previous shutdown was clean. */
     char truncate_reason[160]; /* Why data was truncated; empty if none was. */
+    /* Space for future fields. */
+    uint64_t reserved[8];
 };
 
 /* Statistics of a log. */
@@ -134,6 +140,8 @@ struct pyr_log_stat {
     /* Bytes stored for compress_input_bytes, including batches that were left uncompressed. */
     uint64_t compress_output_bytes;
     uint64_t compress_ns; /* CPU time spent compressing. */
+    /* Space for future fields. */
+    uint64_t reserved[16];
 };
 
 /* Statistics of a store, since it was opened. */
@@ -149,12 +157,16 @@ struct pyr_store_stat {
     /* Log, file, position and offset of the first corruption or read error that the scrub found;
      * empty if none. */
     char scrub_first_error[320];
+    /* Space for future fields. */
+    uint64_t reserved[16];
 };
 
 /* Options for pyr_log_repair. A zeroed struct selects the defaults. */
 struct pyr_repair_options {
     const char *backup; /* The directory of a backup from pyr_log_backup, or NULL. */
     bool accept_loss;   /* Drop the damaged records of which there is no copy. */
+    /* Space for future fields. Must be zero. */
+    uint64_t reserved[8];
 };
 
 /* The result of pyr_log_repair. */
@@ -163,6 +175,8 @@ struct pyr_repair {
     int64_t records_lost;   /* Damaged records that were dropped. */
     int64_t offset_first;   /* The first dropped record, if there is one. */
     int64_t offset_end;     /* The offset after the last dropped record. */
+    /* Space for future fields. */
+    uint64_t reserved[8];
 };
 
 struct pyr_store;

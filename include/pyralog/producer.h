@@ -86,6 +86,8 @@ struct pyr_producer_options {
     uint64_t memory_bytes_max; /* Limit on memory for open and in-flight batches. */
     uint32_t timeout_ms;       /* Delivery timeout, from the call; 0: the client's timeout. */
     int64_t token;             /* Fencing token (see pyr_producer_fence); -1: none. */
+    /* Space for future fields. Must be zero. */
+    uint64_t reserved[16];
 };
 
 struct pyr_producer;
@@ -196,6 +198,8 @@ struct pyr_delivery {
     uint64_t record_count;
     uint64_t record_first; /* The number of the batch's first record. */
     uint64_t record_last;  /* Records in between may have gone to other partitions. */
+    /* Space for future fields. */
+    uint64_t reserved[4];
 };
 
 /** Called once for each batch, under the same rules as pyr_delivered. If it returns false, the

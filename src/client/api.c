@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/reserved.h"
 #include "base/time_units.h"
 #include "client/profile.h"
 #include "io/fork_guard.h"
@@ -115,6 +116,7 @@ enum pyr_err pyr_client_open(const char *addresses,
     struct pyr_client_options given;
     pyr_client_options_init(&given);
     given = options ? *options : given;
+    TRY(RESERVED_CHECK(&given, reterr));
     struct client_profile profile = {
         .path = given.profile,
         .addresses = addresses,

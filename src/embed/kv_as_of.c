@@ -13,6 +13,7 @@
  */
 #include <inttypes.h>
 
+#include "base/reserved.h"
 #include "client/consumer/fetcher.h"
 #include "embed/kv.h"
 #include "kv/pending.h"
@@ -280,6 +281,7 @@ enum pyr_err pyr_kv_partition_open_as_of(struct pyr_kv *kv,
     struct pyr_kv_options defaults;
     pyr_kv_options_init(&defaults);
     const struct pyr_kv_options *effective = options ? options : &defaults;
+    TRY(RESERVED_CHECK(effective, reterr));
     struct kv_table_options table_options = {.io = io,
                                              .seed = io_random_seed(io),
                                              .bytes_max = effective->memory_max_size,

@@ -4,6 +4,7 @@
  */
 #include <inttypes.h>
 
+#include "base/reserved.h"
 #include "embed/kv.h"
 
 void pyr_kv_options_init(struct pyr_kv_options *options)
@@ -110,6 +111,7 @@ enum pyr_err pyr_kv_open(struct pyr_store *store,
     struct pyr_kv_options defaults;
     pyr_kv_options_init(&defaults);
     const struct pyr_kv_options *effective = options ? options : &defaults;
+    TRY(RESERVED_CHECK(effective, reterr));
     if (effective->is_cache && (effective->index_count > 0 || effective->is_larger_than_memory)) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "table '%s': a cache cannot have secondary indexes or be larger than memory",
@@ -166,6 +168,9 @@ enum pyr_err pyr_kv_connect(struct pyr_client *client,
                             struct pyr_kv **ret_kv,
                             struct pyr_error *reterr)
 {
+    if (options) {
+        TRY(RESERVED_CHECK(options, reterr));
+    }
     struct served_table *served = NULL;
     TRY(served_connect(client, name, options ? options->level : PYR_LEVEL_LEADER, &served, reterr));
     struct pyr_kv *kv = io_alloc(client->io, sizeof *kv, _Alignof(struct pyr_kv));

@@ -11,6 +11,7 @@
 #include <time.h>
 
 #include "base/assert.h"
+#include "base/reserved.h"
 #include "base/time_units.h"
 #include "config/config_limits.h"
 #include "embed/log.h"
@@ -45,6 +46,7 @@ void pyr_log_options_init(struct pyr_log_options *options)
 static enum pyr_err store_options_check(const struct pyr_store_options *options,
                                         struct pyr_error *reterr)
 {
+    TRY(RESERVED_CHECK(options, reterr));
     if (options->backend > PYR_BACKEND_URING) {
         return err_set(reterr, PYR_ERR_INVALID, "backend: %d is not a valid enum pyr_backend value",
                        (int)options->backend);
@@ -98,6 +100,7 @@ static enum pyr_err log_options_check(const struct pyr_store *store,
                                       const struct pyr_log_options *options,
                                       struct pyr_error *reterr)
 {
+    TRY(RESERVED_CHECK(options, reterr));
     if (options->sync > PYR_SYNC_OS) {
         return err_set(reterr, PYR_ERR_INVALID, "sync: %d is not a valid sync policy for a log",
                        (int)options->sync);

@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/reserved.h"
 #include "embed/log.h"
 #include "io/grow.h"
 #include "partition/log/loss_scan.h"
@@ -276,6 +277,7 @@ enum pyr_err pyr_log_repair(struct pyr_log *log,
     struct repair repair = {.log = log};
     TRY(store_check_fork(log->store, reterr));
     if (options) {
+        TRY(RESERVED_CHECK(options, reterr));
         repair.options = *options;
     }
 

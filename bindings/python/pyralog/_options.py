@@ -29,6 +29,7 @@ def make_options(name: str, values: Mapping[str, Option], keep: list[object]) ->
 def _fill(struct: Any, values: Mapping[str, Option], keep: list[object]) -> None:
     # A count belongs to an array, and the library would read past the array if the caller could set it.
     fields = {name: field.type for name, field in ffi.typeof(struct).fields if not name.endswith("_count")}
+    fields.pop("reserved", None)
     for name, value in values.items():
         if name not in fields:
             raise TypeError(f"unknown option {name!r}; see {ffi.typeof(struct).cname} in the C headers")

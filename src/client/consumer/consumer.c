@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/reserved.h"
 #include "client/consumer/internal.h"
 
 void pyr_consumer_options_init(struct pyr_consumer_options *options)
@@ -26,6 +27,7 @@ enum pyr_err pyr_consumer_open(struct pyr_client *client,
     pyr_consumer_options_init(&defaults);
     const struct pyr_consumer_options *given = options ? options : &defaults;
     TRY(api_check_fork(client, reterr));
+    TRY(RESERVED_CHECK(given, reterr));
     if ((uint32_t)given->level > PYR_LEVEL_QUORUM || given->records_max == 0 ||
         given->records_max > CONSUMER_RECORDS_MAX) {
         return err_set(reterr, PYR_ERR_INVALID,

@@ -14,6 +14,7 @@
 #include <time.h>
 
 #include "base/assert.h"
+#include "base/reserved.h"
 #include "base/time_units.h"
 #include "client/consumer/internal.h"
 #include "io/io.h"
@@ -332,6 +333,7 @@ enum pyr_err pyr_consumer_join(struct pyr_consumer *consumer,
                                struct pyr_error *reterr)
 {
     TRY(api_check_fork(consumer->client, reterr));
+    TRY(RESERVED_CHECK(options, reterr));
 
     if (consumer->membership || !group || options->topic_count == 0 ||
         (uint32_t)options->assignor > PYR_ASSIGNOR_ROUND_ROBIN ||

@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/reserved.h"
 #include "client/producer/accumulator.h"
 #include "record/public_record.h"
 
@@ -25,6 +26,7 @@ void pyr_producer_options_init(struct pyr_producer_options *options)
 static enum pyr_err options_check(const struct pyr_producer_options *options,
                                   struct pyr_error *reterr)
 {
+    TRY(RESERVED_CHECK(options, reterr));
     if ((uint32_t)options->acks > PYR_ACKS_NONE ||
         (uint32_t)options->compression > PYR_COMPRESSION_AUTO ||
         (uint32_t)options->partitioner > PYR_PARTITIONER_ROUND_ROBIN) {
