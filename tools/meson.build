@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # The checks that the scripts in this directory run, and the tests of those scripts.
-foreach name : ['bench', 'commit_check', 'hunt', 'long', 'model', 'run', 'setup', 'suite', 'tidy']
+foreach name : ['abi', 'bench', 'commit_check', 'hunt', 'long', 'model', 'run', 'setup', 'suite', 'tidy']
   test('tools_' + name, python, args: [python_runner, name], depends: program_fail_always,
     protocol: 'tap', suite: ['tools', 'slow'])
 endforeach
@@ -11,6 +11,7 @@ test('regressions', python, args: [files('hunt.py'), '--regressions'], depends: 
 test('manual', python, args: [python_runner, 'manual'], depends: programs, protocol: 'tap', suite: 'manual')
 
 test('tidy', python, args: [files('tidy.py'), '--tap'], protocol: 'tap', suite: 'lint')
+test('abi', python, args: [files('abi.py'), 'check'], protocol: 'tap', suite: 'lint')
 foreach check : ['clang-tidy', 'cppcheck', 'format', 'headers', 'symbols']
   test(check, python, args: [files('lint.py'), check], depends: [programs, pyralog_shared, pyralog_static, sql_extension],
     protocol: 'tap', suite: 'lint')

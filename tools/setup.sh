@@ -45,7 +45,7 @@ packages_test=(
     binutils mold libcmocka-dev kcat sqlite3 mandoc e2fsprogs mount util-linux procps
     curl iproute2 python3-dev python3-cffi python3-setuptools python3-pytest libtcmalloc-minimal4 valgrind
 )
-packages_ci=(ccache clang clang-format clang-tidy llvm libclang-rt-dev cppcheck spin chromium prometheus)
+packages_ci=(abigail-tools ccache clang clang-format clang-tidy llvm libclang-rt-dev cppcheck spin chromium prometheus)
 packages_clients=(ca-certificates make patch dpkg-dev python3-venv faketime)
 packages_site=(mkdocs mkdocs-material python3-pymdownx)
 packages_peers=(librocksdb-dev liblmdb-dev etcd-server redis-server)
@@ -74,7 +74,7 @@ libc_version_min=2.36
 
 # How to recognize a package without dpkg. The default is a program with the package's name.
 declare -A provides=(
-    [gcc]="program cc" [ninja-build]="program ninja" [binutils]="program objdump"
+    [gcc]="program cc" [abigail-tools]="program abidiff" [ninja-build]="program ninja" [binutils]="program objdump"
     [e2fsprogs]="program chattr" [util-linux]="program setpriv" [procps]="program pgrep" [iproute2]="program ip"
     [libc6-dev]="header stdio.h" [liburing-dev]="header liburing.h" [liblz4-dev]="header lz4.h"
     [libcjson-dev]="header cjson/cJSON.h" [libnng-dev]="header nng/nng.h" [libisal-dev]="header isa-l/crc.h"
