@@ -16,3 +16,7 @@ test('installed', python, args: [python_runner, 'tree'],
   depends: [man_pages, completions, pyralog_shared, pyralog_static, sql_extension, programs], suite: ['cluster', 'slow'], kwargs: cluster_test)
 test('python', python, args: [python_runner, 'python'], depends: [pyralog_static, programs],
   suite: ['cluster', 'slow'], kwargs: cluster_test)
+# The test compiles this program for the baseline of the API. It is a target only so that the linters check it.
+executable('old_program', 'old_program.c', dependencies: pyralog_dep, build_by_default: false)
+test('growth', python, args: [python_runner, 'growth'], depends: [pyralog_shared, programs],
+  suite: ['cluster', 'slow'], kwargs: cluster_test)

@@ -1,0 +1,185 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Uses every struct that can grow, and checks that the library writes nothing beyond any of them.
+ * test_growth.py runs it with two libraries.
+ *
+ *     old_program DIRECTORY ADDRESS
+ *
+ * For each struct that the library fills, it prints whether the reserved space is in use.
+ */
+#include <pyralog.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define POISON      0xa5
+#define GUARD_BYTES 64
+
+/* Declare @name as a struct @type that is followed by guard bytes. Poison both. */
+#define GUARDED(type, name)               \
+    struct guarded_##name {               \
+        struct type value;                \
+        unsigned char guard[GUARD_BYTES]; \
+    };                                    \
+    struct guarded_##name name;           \
+    memset(&(name), POISON, sizeof(name))
+#define REPORT(name)     report(#name, (name).value.reserved, (name).guard)
+#define CHECK(condition) check(condition, #condition)
+
+static void check(bool holds, const char *condition)
+{
+    if (!holds) {
+        printf("failed: %s\n", condition);
+        abort();
+    }
+}
+
+static void report(const char *name, const uint64_t *reserved, const unsigned char *guard)
+{
+    for (size_t index = 0; index < GUARD_BYTES; index++) {
+        check(guard[index] == POISON, name);
+    }
+    printf("%s: %s\n", name, reserved[0] == 0 ? "unused" : "used");
+}
+
+static void use_log(struct pyr_store *store)
+{
+    const struct pyr_record record = {.value = "hello", .value_bytes = 5};
+    const struct pyr_repair_options repair_options = {.accept_loss = true};
+    struct pyr_log *log = NULL;
+    GUARDED(pyr_log_options, log_options);
+    GUARDED(pyr_log_stat, log_stat);
+    GUARDED(pyr_repair, repair);
+
+    pyr_log_options_init(&log_options.value);
+    REPORT(log_options);
+    CHECK(pyr_store_log(store, "events", 0, &log_options.value, &log, NULL) == PYR_OK);
+    CHECK(pyr_log_append(log, &record, NULL, NULL) == PYR_OK);
+    pyr_log_stat(log, &log_stat.value);
+    CHECK(log_stat.value.offset_end == 1);
+    REPORT(log_stat);
+    CHECK(pyr_log_repair(log, &repair_options, &repair.value, NULL) == PYR_OK);
+    CHECK(repair.value.records_lost == 0);
+    REPORT(repair);
+    pyr_log_close(log);
+}
+
+static void use_table(struct pyr_store *store)
+{
+    const struct pyr_kv_range range = {.is_backward = true};
+    const struct pyr_kv_read_options read_options = {.label = "old"};
+    struct pyr_kv *kv = NULL;
+    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv_entry entry;
+    GUARDED(pyr_kv_options, kv_options);
+    GUARDED(pyr_kv_info, kv_info);
+    GUARDED(pyr_kv_stat, kv_stat);
+
+    pyr_kv_options_init(&kv_options.value);
+    kv_options.value.is_ordered = true;
+    REPORT(kv_options);
+    CHECK(pyr_kv_open(store, "users", &kv_options.value, &kv, NULL) == PYR_OK);
+    CHECK(pyr_kv_put(kv, "a", 1, "1", 1, NULL) == PYR_OK);
+    CHECK(pyr_kv_put(kv, "b", 1, "2", 1, NULL) == PYR_OK);
+    CHECK(pyr_kv_reader_open(kv, &reader, NULL) == PYR_OK);
+    pyr_kv_reader_set_options(reader, &read_options);
+    CHECK(pyr_kv_scan(reader, &range, NULL) == PYR_OK);
+    CHECK(pyr_kv_next(reader, &entry) && memcmp(entry.key, "b", 1) == 0);
+    pyr_kv_reader_close(reader);
+    pyr_kv_describe(kv, &kv_info.value);
+    CHECK(kv_info.value.is_ordered);
+    REPORT(kv_info);
+    pyr_kv_stat(kv, &kv_stat.value);
+    CHECK(kv_stat.value.keys == 2);
+    REPORT(kv_stat);
+    pyr_kv_close(kv);
+}
+
+static void use_store(const char *path)
+{
+    struct pyr_store *store = NULL;
+    GUARDED(pyr_store_options, store_options);
+    GUARDED(pyr_recovery, recovery);
+    GUARDED(pyr_store_stat, store_stat);
+
+    pyr_store_options_init(&store_options.value);
+    store_options.value.shards = 2;
+    REPORT(store_options);
+    struct pyr_store_options unknown = store_options.value;
+    unknown.reserved[1] = 1;
+    CHECK(pyr_store_open(path, &unknown, &store, NULL) == PYR_ERR_INVALID);
+    CHECK(pyr_store_open(path, &store_options.value, &store, NULL) == PYR_OK);
+    pyr_store_recovery(store, &recovery.value);
+    REPORT(recovery);
+    use_log(store);
+    use_table(store);
+    pyr_store_stat(store, &store_stat.value);
+    CHECK(store_stat.value.shards == 2);
+    REPORT(store_stat);
+    pyr_store_close(store);
+}
+
+static bool observe(void *ctx, const struct pyr_delivery *delivery)
+{
+    *(struct pyr_delivery *)ctx = *delivery;
+    return true;
+}
+
+static void use_producer(struct pyr_client *client)
+{
+    const struct pyr_record record = {.value = "hello", .value_bytes = 5};
+    struct pyr_producer *producer = NULL;
+    GUARDED(pyr_producer_options, producer_options);
+    GUARDED(pyr_delivery, delivery);
+
+    pyr_producer_options_init(&producer_options.value);
+    REPORT(producer_options);
+    CHECK(pyr_producer_open(client, "orders", &producer_options.value, &producer, NULL) == PYR_OK);
+    pyr_producer_observe(producer, observe, &delivery.value);
+    CHECK(pyr_producer_append(producer, 0, &record, NULL, NULL) == PYR_OK);
+    pyr_producer_close(producer);
+    CHECK(delivery.value.record_count == 1);
+    REPORT(delivery);
+}
+
+static void use_consumer(struct pyr_client *client)
+{
+    const char *const topics[] = {"orders"};
+    struct pyr_consumer *consumer = NULL;
+    GUARDED(pyr_consumer_options, consumer_options);
+    GUARDED(pyr_group_options, group_options);
+    GUARDED(pyr_batch, batch);
+
+    pyr_consumer_options_init(&consumer_options.value);
+    REPORT(consumer_options);
+    pyr_group_options_init(&group_options.value);
+    group_options.value.topics = topics;
+    group_options.value.topic_count = 1;
+    group_options.value.commit_ms = 0;
+    REPORT(group_options);
+    CHECK(pyr_consumer_open(client, &consumer_options.value, &consumer, NULL) == PYR_OK);
+    CHECK(pyr_consumer_join(consumer, "billing", &group_options.value, NULL) == PYR_OK);
+    do {
+        CHECK(pyr_consumer_poll(consumer, -1, &batch.value, NULL) == PYR_OK);
+    } while (batch.value.record_count == 0);
+    CHECK(memcmp(batch.value.records[0].value, "hello", 5) == 0);
+    REPORT(batch);
+    pyr_consumer_close(consumer);
+}
+
+int main(int argc, char **argv)
+{
+    struct pyr_client *client = NULL;
+    GUARDED(pyr_client_options, client_options);
+
+    CHECK(setvbuf(stdout, NULL, _IOLBF, 0) == 0);
+    CHECK(argc == 3);
+    use_store(argv[1]);
+    pyr_client_options_init(&client_options.value);
+    REPORT(client_options);
+    CHECK(pyr_client_open(argv[2], &client_options.value, &client, NULL) == PYR_OK);
+    use_producer(client);
+    use_consumer(client);
+    pyr_client_close(client);
+    return 0;
+}
