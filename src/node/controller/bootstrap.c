@@ -129,7 +129,9 @@ static void cluster_propose(struct bootstrap *bootstrap)
     for (uint32_t voter = 0; voter < identity.initial_voter_count; voter++) {
         const struct peer *peer = broker_find_peer(broker, node->seeds[voter].node);
         bool is_self = node_id_equal(node->seeds[voter].node, node->self.node);
-        missing += !is_self && !peer;
+        if (!is_self && !peer) {
+            missing++;
+        }
         identity.initial_voters[voter] = is_self || !peer ? node->self : peer->member;
     }
     if (missing > 0) {
@@ -230,7 +232,9 @@ static void await_first_peers(struct bootstrap *bootstrap)
     uint32_t missing = node->seed_count - 1;
     for (uint32_t seed = 0; seed < node->seed_count; seed++) {
         const struct peer *peer = broker_find_peer(broker, node->seeds[seed].node);
-        missing -= peer && peer_is_alive(peer);
+        if (peer && peer_is_alive(peer)) {
+            missing--;
+        }
     }
     if (missing > 0 && missing != bootstrap->logged_missing) {
         broker_log(broker, "bootstrap_waiting",
@@ -250,8 +254,8 @@ void bootstrap_update_identity(struct bootstrap *bootstrap)
     bool has_peers =
         had_peers || replica_status(broker->manager->log->replica).voters->member_count > 1;
 
-    if ((has_peers != had_peers || bootstrap->has_unsaved_level) &&
-        bootstrap->next_ns <= broker->now_ns) {
+    bool needs_save = has_peers != had_peers || bootstrap->has_unsaved_level;
+    if (needs_save && bootstrap->next_ns <= broker->now_ns) {
         bootstrap->next_ns = broker->now_ns + REPEAT_NS;
         save_identity(broker, has_peers);
     }
@@ -304,8 +308,9 @@ bool bootstrap_step(struct bootstrap *bootstrap)
     const struct identity *identity = node->identity;
 
     if (bootstrap->awaits_peers) { /* FRM-4 */
-        bootstrap->next_ns =
-            bootstrap->next_ns > 0 ? bootstrap->next_ns : broker->now_ns + AWAIT_PEERS_NS;
+        if (bootstrap->next_ns == 0) {
+            bootstrap->next_ns = broker->now_ns + AWAIT_PEERS_NS;
+        }
         bootstrap->awaits_peers = bootstrap->next_ns > broker->now_ns;
     }
     if (!bootstrap_is_pending(bootstrap)) {
@@ -382,8 +387,11 @@ static enum pyr_err form_check(const struct broker_shard *broker,
     bool has_self = false;
     for (uint32_t voter = 0; is_same && voter < form->founder_count; voter++) {
         is_same = node_id_equal(form->founders[voter].node, node->seeds[voter].node);
-        has_self |= node_id_equal(form->founders[voter].node, node->self.node) &&
-                    storage_id_equal(&form->founders[voter].storage, &node->self.storage);
+        bool is_self = node_id_equal(form->founders[voter].node, node->self.node) &&
+                       storage_id_equal(&form->founders[voter].storage, &node->self.storage);
+        if (is_self) {
+            has_self = true;
+        }
     }
     if (!is_same || !has_self) {
         return err_set(reterr, PYR_ERR_INVALID,
@@ -473,13 +481,17 @@ static bool may_join(const struct broker_shard *broker, const struct wire_messag
         form->founder_count > CLUSTER_FOUNDERS_MAX) {
         return false; /* NID-1 */
     }
-    bool may_join = identity->state == IDENTITY_BLANK ||
-                    storage_id_equal(&identity->proposer, &broker->node->self.storage);
+    if (identity->state == IDENTITY_BLANK ||
+        storage_id_equal(&identity->proposer, &broker->node->self.storage)) {
+        return true;
+    }
     const struct replica_id sender = {message->sender.node, message->sender.storage};
     for (uint32_t voter = 0; voter < identity->initial_voter_count; voter++) {
-        may_join = may_join || replica_id_equal(&identity->initial_voters[voter], &sender);
+        if (replica_id_equal(&identity->initial_voters[voter], &sender)) {
+            return true;
+        }
     }
-    return may_join;
+    return false;
 }
 
 static void cluster_join(struct broker_shard *broker, const struct wire_message *message)

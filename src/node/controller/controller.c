@@ -273,14 +273,17 @@ static enum pyr_err register_node(struct metadata_manager *manager,
     const struct peer *peer = broker_find_peer(broker, entry->id);
     struct cluster_node node = {.id = entry->id};
     bool is_self = node_id_equal(entry->id, self->self.node);
+    if (!is_self && !peer) {
+        return PYR_OK;
+    }
     /* Once the node list has records, a new node needs one too: other nodes may not have it in
      * their configurations. It must also acknowledge the current list, because the handshake may be
      * that of a removed node which had the same id. */
     uint64_t version = manager->node_list.version;
-    bool is_unconfirmed = peer && version > 0 &&
-                          (entry->version == 0 || peer->node_list_version != version) &&
-                          !metadata_image_node(ctx->meta, entry->id, &(struct cluster_node){0});
-    if ((!is_self && !peer) || is_unconfirmed) {
+    bool lacks_confirmation =
+        peer && version > 0 && (entry->version == 0 || peer->node_list_version != version);
+    if (lacks_confirmation &&
+        !metadata_image_node(ctx->meta, entry->id, &(struct cluster_node){0})) {
         return PYR_OK;
     }
     node.storage = is_self ? self->self.storage : peer->member.storage;
@@ -558,8 +561,8 @@ static bool run_periodic_task(struct metadata_manager *manager)
     /* A new controller gets here before it has applied its election, so its first append fails. */
     bool is_starting = has_task && (manager_controller(manager).value == 0 ||
                                     metadata_image_counts(manager->meta).nodes == 0);
-    manager->periodic_ns =
-        broker->now_ns + (manager->has_pending_change || is_starting ? 0 : PERIODIC_NS);
+    bool runs_again_at_once = manager->has_pending_change || is_starting;
+    manager->periodic_ns = broker->now_ns + (runs_again_at_once ? 0 : PERIODIC_NS);
     return manager->has_pending_change;
 }
 

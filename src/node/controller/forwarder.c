@@ -148,7 +148,9 @@ static bool is_electing(const struct metadata_view *view, const struct view_part
     int alive = 0;
 
     for (int index = 0; index < partition->replica_count; index++) {
-        alive += view_node_is_alive(view, partition->replicas[index]);
+        if (view_node_is_alive(view, partition->replicas[index])) {
+            alive++;
+        }
     }
     return view_leader(partition).node.value == 0 && 2 * alive > partition->replica_count;
 }
@@ -163,8 +165,8 @@ static bool awaits_leaders(struct broker_shard *broker, struct topic_op *topic)
     bool has_new = op->kind == OP_TOPIC_CREATE ||
                    (op->kind == OP_TOPIC_ALTER && topic->args.partition_count > 0);
     bool exists = op->status == STATUS_OK || op->status == STATUS_ALREADY_EXISTS;
-    if (!has_new || !exists || topic->args.is_dry_run ||
-        broker->now_ns >= op->deadline_ns - (op->deadline_ns - op->since_ns) / 4) {
+    uint64_t wait_end_ns = op->deadline_ns - (op->deadline_ns - op->since_ns) / 4;
+    if (!has_new || !exists || topic->args.is_dry_run || broker->now_ns >= wait_end_ns) {
         return false;
     }
     const struct view_topic *found = view_topic_by_name(view, topic->args.name);
@@ -182,7 +184,9 @@ bool forwarder_step(struct broker_shard *broker, int64_t view_end)
     struct op *next = NULL;
     int count = 0;
 
-    forwarder->sweep_ns = is_sweep ? broker->now_ns + SWEEP_NS : forwarder->sweep_ns;
+    if (is_sweep) {
+        forwarder->sweep_ns = broker->now_ns + SWEEP_NS;
+    }
     for (struct op *op = forwarder->unanswered.first; op && (is_sweep || count < WINDOW_OPS);
          op = next) {
         next = op->next;
@@ -190,9 +194,13 @@ bool forwarder_step(struct broker_shard *broker, int64_t view_end)
             give_up(broker, op,
                     "timed out waiting for the controller, and the change may still be made; "
                     "check that a majority of the nodes is up");
-        } else if (count++ < WINDOW_OPS && !((struct topic_op *)op)->call) {
-            start_call(broker, (struct topic_op *)op);
+            continue;
         }
+        struct topic_op *topic = (struct topic_op *)op;
+        if (count < WINDOW_OPS && !topic->call) {
+            start_call(broker, topic);
+        }
+        count++;
     }
     count = 0;
     for (struct op *op = forwarder->answered.first; op && (is_sweep || count < WINDOW_OPS);

@@ -37,7 +37,9 @@ static void apply_metadata_batches(void *ctx, struct bytes batches)
     struct pyr_error error;
     if (metadata_image_apply_batches(manager->meta, batches, &error) != PYR_OK) { /* OFC-1 */
         applier_fail(&manager->applier, &error);
-        manager->has_partial_change |= error.code == PYR_ERR_NO_MEMORY;
+        if (error.code == PYR_ERR_NO_MEMORY) {
+            manager->has_partial_change = true;
+        }
     }
     /* Opening that many replicas fills the memory so fast that the kernel may kill the node before
      * an allocation fails. */
@@ -146,7 +148,9 @@ static struct quorum_config first_config(const struct cluster_topic *topic,
     }
     memcpy(config.voters, first, sizeof partition->replicas);
     for (int32_t index = 0; index < config.rules.voter_count; index++) {
-        is_first |= replica_id_equal(&first[index], self);
+        if (replica_id_equal(&first[index], self)) {
+            is_first = true;
+        }
     }
     int32_t held = partition->replica_count + partition->removed_count;
     for (int32_t index = 0; index < held && others.rules.voter_count < REPLICATION_FACTOR_MAX;
@@ -295,9 +299,11 @@ static struct shard_msg *make_partition_msg(struct metadata_manager *manager,
     bool is_alive = topic->state == CLUSTER_TOPIC_ACTIVE;
     bool is_here = holder && storage_id_same_disk(&holder->storage, &self->storage);
 
-    if (!holder || (!is_here && (is_alive || is_over))) { /* NOD-4 */
-        /* The partition is not assigned to this node, or only to a disk that it no longer has. */
-        return NULL;
+    if (!holder) {
+        return NULL; /* The partition is not assigned to this node. */
+    }
+    if (!is_here && (is_alive || is_over)) { /* NOD-4 */
+        return NULL; /* It is assigned only to a disk that this node no longer has. */
     }
     bool is_start = is_alive && !is_over;
     size_t bytes = is_start ? sizeof(struct start_replica_msg) : sizeof(struct shard_msg);
@@ -319,10 +325,14 @@ static struct shard_msg *make_partition_msg(struct metadata_manager *manager,
     /* The assignment epoch increases each time the partition is reassigned. If the partition has
      * moved off this node, @msg stops the local replica only if that replica's assignment epoch is
      * at most the value set here. */
-    msg->options.assignment_epoch =
-        is_over   ? partition->reassignments
-        : is_here ? storage_id_assignment_epoch(&holder->storage, &self->storage)
-                  : 0;
+    if (is_over) {
+        msg->options.assignment_epoch = partition->reassignments;
+    } else if (is_here) {
+        msg->options.assignment_epoch =
+            storage_id_assignment_epoch(&holder->storage, &self->storage);
+    } else {
+        msg->options.assignment_epoch = 0;
+    }
     msg->has_moved = is_over;
     msg->is_gone = is_over;
     return msg;
@@ -506,8 +516,10 @@ static bool has_left(const struct metadata_manager *manager,
     struct cluster_partition partition;
     bool is_over = false;
 
-    if (!manager->log || !manager->is_current || !image_is_durable(manager) ||
-        !metadata_image_partition_by_log(manager->meta, id, &partition) ||
+    if (!manager->log || !manager->is_current || !image_is_durable(manager)) {
+        return false;
+    }
+    if (!metadata_image_partition_by_log(manager->meta, id, &partition) ||
         partition.reassignments == 0) {
         return false;
     }
@@ -525,11 +537,11 @@ void manager_on_stray_check(struct metadata_manager *manager, struct shard_msg *
     const struct topic_id id = cluster_log_topic(&msg->log, &number);
     /* Treat the log as gone only if the metadata says that its topic was deleted and its data may
      * be removed. A topic that is missing from this node's metadata may have just been created. */
-    bool is_gone =
+    bool is_purged =
         metadata_image_topic(manager->meta, &id, &topic) && topic.state == CLUSTER_TOPIC_PURGED;
     uint32_t from = msg->from;
-    msg->has_moved = !is_gone && has_left(manager, &msg->log, &msg->options.assignment_epoch);
-    is_gone = is_gone || msg->has_moved;
+    msg->has_moved = !is_purged && has_left(manager, &msg->log, &msg->options.assignment_epoch);
+    bool is_gone = is_purged || msg->has_moved;
     msg->kind = SHARD_MSG_STOP_REPLICA;
     msg->is_gone = true;
     if (is_gone && from == broker->index) {
@@ -638,9 +650,9 @@ static void read_view_status(struct broker_shard *broker, struct view_status *re
     ret_status->received_end = manager->log ? replica_status(manager->log->replica).end : 0;
     ret_status->applied_end = metadata_image_end(manager->meta);
     ret_status->controller = manager_controller(manager);
+    bool has_controller = !reason && ret_status->controller.value != 0;
     ret_status->is_current =
-        !reason && ret_status->controller.value != 0 &&
-        (service_metadata(broker)->is_current || manager_is_caught_up(manager));
+        has_controller && (service_metadata(broker)->is_current || manager_is_caught_up(manager));
     memcpy(ret_status->alive, leaders_live_peers(broker), sizeof ret_status->alive);
     ret_status->alive[node->self.node.value / 8] |= (uint8_t)(1U << node->self.node.value % 8);
     memcpy(ret_status->listed, leaders_listed_peers(broker), sizeof ret_status->listed);
@@ -732,7 +744,9 @@ bool manager_step(struct metadata_manager *manager)
     }
     producer_ids_step(manager);
     listeners_step(manager);
-    has_more |= forwarder_step(manager->broker, end >= manager->known_end ? end : 0);
+    if (forwarder_step(manager->broker, end >= manager->known_end ? end : 0)) {
+        has_more = true;
+    }
     controller_step(manager);
     return has_more || manager->has_pending_change || manager->admin_requests.first;
 }

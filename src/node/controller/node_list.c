@@ -21,7 +21,9 @@ static void count_nodes(struct metadata_manager *manager)
     uint32_t count = 1;
 
     for (int32_t id = 1; id < EPOCH_NODES; id++) {
-        count += list->nodes[id].address[0] && id != self->self.node.value;
+        if (list->nodes[id].address[0] && id != self->self.node.value) {
+            count++;
+        }
     }
     self->identity->node_count = count;
 }
@@ -131,9 +133,12 @@ static enum pyr_err save_node_list(struct broker_shard *broker,
     for (uint32_t index = 0; index < message->as.added_nodes.node_count; index++) {
         struct node_id node = message->as.added_nodes.nodes[index].node;
         const char *address = address_of(broker, node);
-        if (!node_id_equal(node, broker->node->self.node)) {
-            enum pyr_err one = broker->env.peer_set(broker->env.ctx, node, address, reterr);
-            err = err == PYR_OK ? one : err;
+        if (node_id_equal(node, broker->node->self.node)) {
+            continue;
+        }
+        enum pyr_err peer_err = broker->env.peer_set(broker->env.ctx, node, address, reterr);
+        if (err == PYR_OK) {
+            err = peer_err;
         }
     }
     TRY(err);
@@ -361,10 +366,12 @@ enum pyr_err node_list_add(struct metadata_manager *manager,
     }
     /* The list already has the node if this is a retry, which can arrive after the node has joined,
      * or if this node's configuration was written before the addition. */
-    bool is_retry = entry->address[0] &&
-                    bytes_equal(args->address, bytes_of_text(entry->address)) &&
-                    (!has_joined || (entry->version > 0 && !node.is_decommissioning));
-    if (!is_retry && !args->is_existing && (has_joined || entry->address[0])) {
+    bool is_listed = entry->address[0] != '\0';
+    bool has_same_address = is_listed && bytes_equal(args->address, bytes_of_text(entry->address));
+    bool is_retry =
+        has_same_address && (!has_joined || (entry->version > 0 && !node.is_decommissioning));
+    bool is_id_taken = has_joined || is_listed;
+    if (is_id_taken && !is_retry && !args->is_existing) {
         return err_set(reterr, PYR_ERR_EXISTS,
                        "node %" PRId32 " is already in the cluster, at '%s'; choose another id, or "
                        "use pyralog cluster set-address",
@@ -387,7 +394,9 @@ static bool is_drained(const struct metadata_manager *manager, struct node_id id
                      node_id_equal(id, manager->broker->node->self.node);
 
     for (int32_t index = 0; index < voters->member_count; index++) {
-        is_needed |= node_id_equal(voters->members[index].node, id);
+        if (node_id_equal(voters->members[index].node, id)) {
+            is_needed = true;
+        }
     }
     /* The replicas of deleted topics cannot move. They are replaced if the topic is restored. */
     struct cluster_partition hosted = {0};
@@ -437,9 +446,12 @@ void reassignment_update_metadata_log(struct metadata_manager *manager)
         if (!has_joined && entry->address[0] && manager->node_list.version == 0) {
             return; /* A configured node has not registered yet. */
         }
-        if (has_joined && node.is_decommissioning == is_second_pass) {
-            members[count++] = (struct replica_id){node.id, node.storage};
-            staying += !node.is_decommissioning;
+        if (!has_joined || node.is_decommissioning != is_second_pass) {
+            continue;
+        }
+        members[count++] = (struct replica_id){node.id, node.storage};
+        if (!node.is_decommissioning) {
+            staying++;
         }
     }
     if (staying == 0) {
