@@ -122,7 +122,9 @@ static struct disk_outlook forecast_resource(const struct disk_space *space,
         if ((uint64_t)left_ms < outlook.time_left_ns / NS_PER_MS) {
             outlook.time_left_ns = (uint64_t)left_ms * NS_PER_MS;
         }
-        outlook.is_running_out |= is_near;
+        if (is_near) {
+            outlook.is_running_out = true;
+        }
     }
     return outlook;
 }
@@ -138,7 +140,9 @@ struct disk_outlook disk_monitor_outlook(struct broker_shard *broker)
     if (monitor->low_since_ns > 0) {
         bool is_freeing = disk_policy_deletes(broker) &&
                           broker->now_ns - monitor->low_since_ns < 2 * DISK_FREEING_NS;
-        outlook.is_running_out |= !is_freeing;
+        if (!is_freeing) {
+            outlook.is_running_out = true;
+        }
     }
     return outlook;
 }

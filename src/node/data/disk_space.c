@@ -232,7 +232,11 @@ void disk_space_step(struct broker_shard *broker)
         use.is_failing != broker->disk_use.is_failing) {
         space->appended_bytes += appended;
         space->flushed_bytes += flushed;
-        space->failing_count += (int32_t)use.is_failing - (int32_t)broker->disk_use.is_failing;
+        if (use.is_failing && !broker->disk_use.is_failing) {
+            space->failing_count++;
+        } else if (!use.is_failing && broker->disk_use.is_failing) {
+            space->failing_count--;
+        }
         broker->disk_use = use;
     }
     shard_set_space(broker->shard, space->total_bytes,

@@ -169,8 +169,12 @@ static void survey_merge(struct disk_survey *sum, const struct disk_survey *part
     sum->trimmable_bytes += part->trimmable_bytes;
     sum->uploaded_bytes += part->uploaded_bytes;
     sum->snapshot_bytes = MAX(sum->snapshot_bytes, part->snapshot_bytes);
-    sum->is_changing |= part->is_changing;
-    sum->is_listed |= part->is_listed;
+    if (part->is_changing) {
+        sum->is_changing = true;
+    }
+    if (part->is_listed) {
+        sum->is_listed = true;
+    }
     sum->log_count += part->log_count;
     for (enum disk_resource resource = 0; resource < DISK_RESOURCES; resource++) {
         sum->bounded[resource] += part->bounded[resource];

@@ -46,7 +46,9 @@ static struct trimmable_topic sum_first_topic(struct trimmable_log *logs, uint32
     while (topic.log_count < count && logs[topic.log_count].topic == logs[0].topic) {
         struct trimmable_log *log = &logs[topic.log_count++];
         topic.bytes += log->bytes;
-        topic.has_segments |= log->oldest_bytes > 0;
+        if (log->oldest_bytes > 0) {
+            topic.has_segments = true;
+        }
         if (!topic.oldest && log->oldest_bytes > 0 && !log->is_chosen) {
             topic.oldest = log;
         }

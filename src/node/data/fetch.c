@@ -203,8 +203,10 @@ void fetch_budget_take(struct fetch_op *fetch, size_t wanted)
         } while (!atomic_compare_exchange_weak(&budget->bytes_left, &left, left - granted));
     }
     fetch->bytes_granted = (size_t)granted;
-    fetch->may_exceed =
-        fetch->may_exceed || !budget || !atomic_exchange(&budget->has_records, true);
+    if (!fetch->may_exceed) {
+        /* Of the fetches that share a budget, only the first with records may exceed it. */
+        fetch->may_exceed = !budget || !atomic_exchange(&budget->has_records, true);
+    }
 }
 
 void fetch_budget_settle(const struct fetch_op *fetch)
@@ -298,7 +300,9 @@ static bool keep_settled_batches(struct segment_run *run, int64_t end)
             run->record_next = 0; /* The result then ends with its last batch. */
             break;
         }
-        has_records |= kind != BATCH_INTERNAL;
+        if (kind != BATCH_INTERNAL) {
+            has_records = true;
+        }
     }
     return has_records;
 }
@@ -500,8 +504,10 @@ static void view_isolate(struct hosted_partition *hosted,
                          int64_t raw)
 {
     bool is_cached = view->kind == PARTITION_VIEW_CACHE;
-    if (fetch->isolation == ISOLATION_UNCOMMITTED || view->kind == PARTITION_VIEW_NONE ||
-        (is_cached && !replica_may_have_transactions(hosted->replica))) {
+    if (fetch->isolation == ISOLATION_UNCOMMITTED || view->kind == PARTITION_VIEW_NONE) {
+        return;
+    }
+    if (is_cached && !replica_may_have_transactions(hosted->replica)) {
         return;
     }
     const struct offset_pair stable = stable_offset(hosted);
@@ -547,9 +553,10 @@ static enum fetch_progress fetch_read(struct hosted_partition *hosted,
     size_t bytes_min = MIN(fetch->bytes_min, FETCH_BYTES_MAX);
     size_t bytes_max = MIN(MIN(fetch->bytes_max, FETCH_BYTES_MAX), space);
     size_t cached = is_cached ? fetch_cached_bytes(view, MAX(bytes_min, bytes_max)) : 0;
+    bool awaits_more_bytes = is_cached && cached < bytes_min && !is_late;
     enum fetch_progress progress = FETCH_DONE;
 
-    if (view->kind == PARTITION_VIEW_NONE || (is_cached && cached < bytes_min && !is_late)) {
+    if (view->kind == PARTITION_VIEW_NONE || awaits_more_bytes) {
         progress = FETCH_SLEEPS;
     } else if (space == 0 || (!is_cached && broker->reads.count >= SEGMENT_READS_MAX)) {
         broker->fetch_memory.has_waiting = true;
@@ -596,18 +603,28 @@ static bool watch_read(struct hosted_partition *hosted, struct fetch_op *watch)
     return fetch_read(hosted, watch, &view, raw, true) == FETCH_DONE;
 }
 
+/* Return whether the offsets that @watch last saw are still current. The partition has @bounds. */
+static bool watch_is_current(struct hosted_partition *hosted,
+                             const struct fetch_op *watch,
+                             struct record_bounds bounds)
+{
+    if (bounds.start.value != watch->bounds.start.value ||
+        bounds.committed.value != watch->bounds.committed.value) {
+        return false;
+    }
+    return watch->isolation == ISOLATION_UNCOMMITTED ||
+           stable_offset(hosted).record.value == watch->stable.value;
+}
+
 /* Complete @watch if its partition has changed or its time is up. */
 static enum fetch_progress watch_try(struct hosted_partition *hosted, struct fetch_op *watch)
 {
     struct record_bounds bounds = hosted_bounds(hosted);
 
     watch->check.is_allowed = true; /* As in a long poll, the first read has checked the lease. */
-    if (bounds.start.value == watch->bounds.start.value &&
-        bounds.committed.value == watch->bounds.committed.value &&
-        (watch->isolation == ISOLATION_UNCOMMITTED ||
-         stable_offset(hosted).record.value == watch->stable.value) &&
-        (watch->level != READ_LEADER || replica_leads(hosted->replica, NULL)) &&
-        fetch_deadline_ns(hosted, watch) > hosted->broker->now_ns) {
+    bool is_unchanged = watch_is_current(hosted, watch, bounds) &&
+                        (watch->level != READ_LEADER || replica_leads(hosted->replica, NULL));
+    if (is_unchanged && fetch_deadline_ns(hosted, watch) > hosted->broker->now_ns) {
         return FETCH_SLEEPS;
     }
     if (!watch_read(hosted, watch)) {
@@ -720,7 +737,9 @@ bool fetch_poll(struct hosted_partition *hosted)
         struct op *op = queue_pop(&hosted->fetching);
         is_last = op == last;
         enum fetch_progress progress = fetch_run(hosted, (struct fetch_op *)op);
-        needs_poll = needs_poll || progress == FETCH_RETRIES;
+        if (progress == FETCH_RETRIES) {
+            needs_poll = true;
+        }
         if (progress == FETCH_DONE && !is_last && backlog_slice_is_over(hosted->broker)) {
             return true;
         }

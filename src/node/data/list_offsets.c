@@ -91,11 +91,23 @@ static void complete_with_epoch_end(struct hosted_partition *hosted, struct find
         find->epoch = -1;
         find->offset.value = -1;
     } else {
-        find->epoch = end.epoch != EPOCH_NONE ? end.epoch : find->epoch;
+        if (end.epoch != EPOCH_NONE) {
+            find->epoch = end.epoch;
+        }
         find->offset = record_offset_max(end.offset, start);
     }
     find->timestamp_ms = -1;
     op_complete(hosted->broker, &find->op, STATUS_OK);
+}
+
+/* Return whether the answer to @find may change when the log's last entries are committed. */
+static bool depends_on_last_commits(const struct hosted_partition *hosted,
+                                    const struct find_offset_op *find)
+{
+    if (!ignores_end(find)) {
+        return true;
+    }
+    return find->query != OFFSET_EPOCH_END && replica_has_pending_trim(hosted->replica);
 }
 
 /* Check that the replica @hosted is the leader and can answer the offset lookup @find. If not, fail
@@ -113,9 +125,8 @@ static bool reject_unless_leader(struct broker_shard *broker,
     const struct replica_status status = replica_status(hosted->replica);
     /* A new leader's high watermark may be below records, or a deletion of records, that its
      * predecessor committed. */
-    if (status.committed <= status.epoch_start &&
-        (!ignores_end(find) ||
-         (find->query != OFFSET_EPOCH_END && replica_has_pending_trim(hosted->replica)))) {
+    bool is_new_leader = status.committed <= status.epoch_start;
+    if (is_new_leader && depends_on_last_commits(hosted, find)) {
         find->op.leader = hosted_leader(hosted);
         op_complete(broker, &find->op, STATUS_OFFSET_NOT_AVAILABLE);
         return true;
@@ -295,8 +306,11 @@ static struct record_offset bound_of(const struct hosted_partition *hosted, enum
     if (query == OFFSET_LOCAL_START) {
         return record_offset_max(bounds.start, partition_record_bounds(hosted->partition).start);
     }
-    return (struct record_offset){
-        mark && mark->end > mark->start ? mark->end - (query == OFFSET_LAST_UPLOADED) : -1};
+    bool has_uploads = mark && mark->end > mark->start;
+    if (!has_uploads) {
+        return (struct record_offset){-1};
+    }
+    return (struct record_offset){query == OFFSET_LAST_UPLOADED ? mark->end - 1 : mark->end};
 }
 
 void list_offsets_resume(struct hosted_partition *hosted, struct op *op)
@@ -310,7 +324,9 @@ void list_offsets_resume(struct hosted_partition *hosted, struct op *op)
     if ((find->needs_leader || !is_bound) && reject_unless_leader(broker, hosted, find)) {
         return;
     }
-    if (start == LOG_START_ATTACHING || (start == LOG_START_UNKNOWN && find->query != OFFSET_END)) {
+    bool must_await_start =
+        start == LOG_START_ATTACHING || (start == LOG_START_UNKNOWN && find->query != OFFSET_END);
+    if (must_await_start) {
         broker->remote_log->await_start(hosted, find);
     } else if (is_bound) {
         find->epoch = -1; /* The epoch of a remote offset is not worth waiting for the store. */

@@ -8,7 +8,9 @@ const struct tier_mark *hosted_remote_mark(const struct hosted_partition *hosted
 {
     const struct tier_mark *mark = replica_tier_mark(hosted->replica);
 
-    return mark && tier_mode_of(mark->phase) == TIER_ON && hosted->broker->remote_log ? mark : NULL;
+    bool has_remote_log =
+        mark && tier_mode_of(mark->phase) == TIER_ON && hosted->broker->remote_log;
+    return has_remote_log ? mark : NULL;
 }
 
 enum log_start_state hosted_start_state(const struct hosted_partition *hosted)
@@ -33,8 +35,7 @@ struct record_bounds hosted_bounds(const struct hosted_partition *hosted)
     bounds.start = replica_local_start(hosted->replica);
     if (hosted_start_state(hosted) != LOG_START_KNOWN) {
         bounds.start.value = 0;
-    } else if (mark && (mark->start > bounds.start.value ||
-                        (tier_mode_of(mark->phase) == TIER_ON && hosted->broker->remote_log))) {
+    } else if (mark && (mark->start > bounds.start.value || hosted_remote_mark(hosted))) {
         bounds.start.value = mark->start;
     }
     return bounds;

@@ -83,12 +83,22 @@ static enum pyr_err validate(struct io *io,
 
 enum status validator_status(enum pyr_err err)
 {
-    return err == PYR_ERR_CORRUPT        ? STATUS_CORRUPT_BATCH
-           : err == PYR_ERR_INVALID      ? STATUS_INVALID_RECORD
-           : err == PYR_ERR_TOO_LARGE    ? STATUS_BATCH_TOO_LARGE
-           : err == PYR_ERR_OUT_OF_RANGE ? STATUS_INVALID_TIMESTAMP
-           : err == PYR_ERR_UNSUPPORTED  ? STATUS_UNSUPPORTED_CODEC
-                                         : status_of(err);
+    if (err == PYR_ERR_CORRUPT) {
+        return STATUS_CORRUPT_BATCH;
+    }
+    if (err == PYR_ERR_INVALID) {
+        return STATUS_INVALID_RECORD;
+    }
+    if (err == PYR_ERR_TOO_LARGE) {
+        return STATUS_BATCH_TOO_LARGE;
+    }
+    if (err == PYR_ERR_OUT_OF_RANGE) {
+        return STATUS_INVALID_TIMESTAMP;
+    }
+    if (err == PYR_ERR_UNSUPPORTED) {
+        return STATUS_UNSUPPORTED_CODEC;
+    }
+    return status_of(err);
 }
 
 enum pyr_err validator_check(struct broker_shard *broker,
