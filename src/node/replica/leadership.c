@@ -124,8 +124,11 @@ bool hosted_can_hand_over(const struct hosted_partition *hosted)
 {
     bool is_voter = voter_find(hosted, hosted->broker->node->self.node) != QUORUM_NO_MEMBER;
 
-    return replica_status(hosted->replica).voters->member_count - is_voter >=
-           hosted_write_quorum(hosted);
+    int32_t other_voters = replica_status(hosted->replica).voters->member_count;
+    if (is_voter) {
+        other_voters--;
+    }
+    return other_voters >= hosted_write_quorum(hosted);
 }
 
 void hosted_transfer_leadership(struct hosted_partition *hosted)
@@ -137,7 +140,9 @@ void hosted_transfer_leadership(struct hosted_partition *hosted)
     for (int32_t number = 0; number < status.voters->member_count; number++) {
         bool is_better = best == QUORUM_NO_MEMBER || replica_peer(hosted->replica, number).match >
                                                          replica_peer(hosted->replica, best).match;
-        best = !replica_peer(hosted->replica, number).is_self && is_better ? number : best;
+        if (!replica_peer(hosted->replica, number).is_self && is_better) {
+            best = number;
+        }
     }
     if (hosted_can_hand_over(hosted)) {
         replica_transfer_leadership(hosted->replica, &status.voters->members[best]);
@@ -219,12 +224,13 @@ static bool transfer_from_full_disk(struct hosted_partition *hosted)
 static void check_full_disk(struct broker_shard *broker)
 {
     bool is_full = disk_space_state(broker, broker->node->self.node) == DISK_FULL;
-    struct hosted_partition *one = is_full || broker->leadership.was_disk_full ? broker->all : NULL;
+    bool needs_scan = is_full || broker->leadership.was_disk_full;
+    struct hosted_partition *one = needs_scan ? broker->all : NULL;
     for (size_t count = 0; one && count < LEADERSHIP_ROWS_MAX; one = one->all_next) {
-        if (is_full) {
-            count += transfer_from_full_disk(one);
-        } else {
+        if (!is_full) {
             one->leadership.full_disk_ns = 0;
+        } else if (transfer_from_full_disk(one)) {
+            count++;
         }
     }
     broker->leadership.was_disk_full = is_full;
@@ -283,7 +289,9 @@ void leadership_step(struct broker_shard *broker)
         service_setting(broker, CLUSTER_CONFIG_BALANCE_LEADERS) ? LEADERSHIP_ROWS_MAX : 0;
     for (struct hosted_partition *one = broker->all; one && count < count_max;
          one = one->all_next) {
-        count += get_balance_candidate(one, &rows[count]);
+        if (get_balance_candidate(one, &rows[count])) {
+            count++;
+        }
     }
     if (count > 0 && is_overloaded(broker)) {
         count = 0; /* The transfer would time out, and cost the partition a second election. */

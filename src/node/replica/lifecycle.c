@@ -21,9 +21,11 @@ static void report_elections(struct hosted_partition *hosted)
     struct stats_counters *numbers = hosted->broker->counters;
     enum consensus_role role = replica_status(hosted->replica).role;
 
-    if (numbers && role != hosted->logged.role) {
-        numbers->elections_started += role == CONSENSUS_CANDIDATE;
-        numbers->elections_won += role == CONSENSUS_LEADER;
+    bool counts_change = numbers && role != hosted->logged.role;
+    if (counts_change && role == CONSENSUS_CANDIDATE) {
+        numbers->elections_started++;
+    } else if (counts_change && role == CONSENSUS_LEADER) {
+        numbers->elections_won++;
     }
     if ((role == CONSENSUS_LEADER) != (hosted->logged.role == CONSENSUS_LEADER)) {
         leader_changes_add(hosted);
@@ -270,7 +272,7 @@ bool hosted_poll(struct hosted_partition *hosted)
     rpc_retry_deferred(hosted);
     bool has_appends = produce_poll(hosted);
     bool has_fetches = fetch_poll(hosted);
-    has_fetches |= list_offsets_poll(hosted);
+    bool has_lookups = list_offsets_poll(hosted);
     bool has_work = features_poll(hosted);
     int32_t leader = hosted_leader(hosted).value;
     if (leader != hosted->last_leader) {
@@ -278,5 +280,6 @@ bool hosted_poll(struct hosted_partition *hosted)
         hosted->leader_ns = hosted->broker->now_ns;
     }
     bool has_reported = in_sync_report(hosted);
-    return has_appends || has_fetches || has_work || hosted->deferred.first || !has_reported;
+    return has_appends || has_fetches || has_lookups || has_work || hosted->deferred.first ||
+           !has_reported;
 }

@@ -21,8 +21,10 @@ void reassignment_set_target(struct hosted_partition *hosted,
 {
     hosted->preferred = wanted->voters[0].node;
     hosted->reassignment.wanted = *wanted;
-    hosted->reassignment.reported_ns =
-        move == 0 || move == hosted->reassignment.move ? hosted->reassignment.reported_ns : 0;
+    bool is_new_move = move != 0 && move != hosted->reassignment.move;
+    if (is_new_move) {
+        hosted->reassignment.reported_ns = 0;
+    }
     hosted->reassignment.move = move;
     if (!hosted->reassignment.has_target &&
         (move > 0 || !replica_has_config(hosted->replica, wanted))) {
@@ -42,12 +44,12 @@ void reassignment_cancel(struct hosted_partition *hosted)
 
 static bool is_wanted_here(const struct hosted_partition *hosted)
 {
-    bool is_wanted = false;
-
     for (int32_t index = 0; index < hosted->reassignment.wanted.rules.voter_count; index++) {
-        is_wanted |= replica_id_equal(&hosted->reassignment.wanted.voters[index], &hosted->self);
+        if (replica_id_equal(&hosted->reassignment.wanted.voters[index], &hosted->self)) {
+            return true;
+        }
     }
-    return is_wanted;
+    return false;
 }
 
 /* Report the finished reassignment to the controller periodically, until the metadata records
@@ -67,8 +69,9 @@ static void report_completion(struct hosted_partition *hosted)
         reassignment_cancel(hosted);
         return;
     }
-    if (!is_led ||
-        (!is_first && broker->now_ns < hosted->reassignment.reported_ns + REPORT_INTERVAL_NS)) {
+    bool is_due =
+        is_first || broker->now_ns >= hosted->reassignment.reported_ns + REPORT_INTERVAL_NS;
+    if (!is_led || !is_due) {
         return;
     }
     hosted->reassignment.reported_ns = broker->now_ns;
@@ -96,7 +99,9 @@ static bool transfer_if_removed(struct hosted_partition *hosted)
         int32_t number = quorum_set_find(status.voters, voter);
         bool is_caught_up = number != QUORUM_NO_MEMBER && peer && peer_is_alive(peer) &&
                             replica_peer(hosted->replica, number).is_caught_up;
-        best = is_caught_up ? number : best;
+        if (is_caught_up) {
+            best = number;
+        }
     }
     if (best == QUORUM_NO_MEMBER) {
         return false;
@@ -147,8 +152,9 @@ void reassignment_step(struct broker_shard *broker)
             /* Only the controller updates the target of this log, so it would go stale. */
             reassignment_cancel(one);
         }
-        if (one->reassignment.has_target && (changes < CHANGES_MAX || one->is_metadata)) {
-            changes += advance_reassignment(one);
+        bool may_advance = changes < CHANGES_MAX || one->is_metadata;
+        if (one->reassignment.has_target && may_advance && advance_reassignment(one)) {
+            changes++;
         }
     }
 }

@@ -110,12 +110,9 @@ static enum pyr_err prepare_assignment(struct broker_shard *broker,
     const struct partition *partition = shard_partition_find(broker->shard, msg->name);
     bool is_there = partition && log_id_equal(&partition->id, &msg->log);
 
-    *ret_is_due =
-        msg->creation || msg->is_current ||
-        (is_there && partition->assignment_epoch == msg->options.assignment_epoch); /* OFC-3 */
-    if (is_there && partition->assignment_epoch > msg->options.assignment_epoch) {
-        *ret_is_due = false;
-    }
+    bool has_same_epoch = is_there && partition->assignment_epoch == msg->options.assignment_epoch;
+    bool is_outdated = is_there && partition->assignment_epoch > msg->options.assignment_epoch;
+    *ret_is_due = !is_outdated && (msg->creation || msg->is_current || has_same_epoch); /* OFC-3 */
     if (!*ret_is_due || msg->creation) {
         return PYR_OK;
     }
@@ -238,6 +235,34 @@ static enum pyr_err try_op(struct broker_shard *broker, struct shard_msg *msg)
     return err;
 }
 
+/* The work that one call of run_ops() has done, or has found to be in progress. */
+struct op_tally {
+    int done;            /* Operations that have finished, or that have a background job. */
+    int busy_starts;     /* Starts that were tried and must be retried, and have no job. */
+    int busy_stops;      /* Stops that were tried and must be retried. */
+    uint64_t read_bytes; /* Memory for the reads of the replicas that are opening. */
+};
+
+/* Add @msg, which stays in the queue, to @tally. */
+static void tally_unfinished_op(struct op_tally *tally, const struct shard_msg *msg, bool was_tried)
+{
+    bool is_start = msg->kind == SHARD_MSG_START_REPLICA;
+    bool has_job = msg->creation || msg->opening;
+
+    if (msg->opening) {
+        tally->read_bytes += replica_open_read_bytes(msg->opening->opening);
+    }
+    if (has_job) {
+        tally->done++;
+    }
+    if (was_tried && is_start && !has_job) {
+        tally->busy_starts++;
+    }
+    if (was_tried && !is_start) {
+        tally->busy_stops++;
+    }
+}
+
 /* Run queued operations in order. Deleting a large topic takes a long time, so once enough stops
  * are busy, skip the other stops and continue with the starts that are queued behind them. A
  * replica reads its log while it opens, so the memory budget limits how many do that at once. */
@@ -248,34 +273,34 @@ static void run_ops(struct broker_shard *broker)
     uint64_t end_ns = io_now_mono_ns(broker->io) + STEP_BUDGET_NS;
     uint64_t read_bytes_max =
         budget_fraction(broker->io, FRACTION_BATCH) / broker->node->dir->shards;
-    uint64_t read_bytes = 0;
-    int busy_starts = 0;
-    int busy_stops = 0;
-    for (int done = 0; *place && done < OPS_PER_STEP && busy_starts < BUSY_OPS_PER_STEP;) {
-        if (read_bytes >= read_bytes_max) {
+    struct op_tally tally = {0};
+    while (*place && tally.done < OPS_PER_STEP && tally.busy_starts < BUSY_OPS_PER_STEP) {
+        if (tally.read_bytes >= read_bytes_max) {
             return;
         }
         struct shard_msg *msg = *place;
         bool is_start = msg->kind == SHARD_MSG_START_REPLICA;
-        bool is_skipped = !is_start && busy_stops == BUSY_OPS_PER_STEP;
-        if (is_skipped ? broker->replicas.start_count == 0 : io_now_mono_ns(broker->io) >= end_ns) {
+        bool is_skipped = !is_start && tally.busy_stops == BUSY_OPS_PER_STEP;
+        bool must_stop =
+            is_skipped ? broker->replicas.start_count == 0 : io_now_mono_ns(broker->io) >= end_ns;
+        if (must_stop) {
             return;
         }
         bool is_due = !is_skipped && msg->retry_ns <= broker->now_ns;
         if (!is_due || try_op(broker, msg) == PYR_ERR_BUSY) {
-            bool has_job = msg->creation || msg->opening;
-            read_bytes += msg->opening ? replica_open_read_bytes(msg->opening->opening) : 0;
-            done += has_job;
-            busy_starts += is_due && is_start && !has_job;
-            busy_stops += is_due && !is_start;
+            tally_unfinished_op(&tally, msg, is_due);
             place = &msg->next;
             before = msg;
             continue;
         }
-        done++;
-        broker->replicas.start_count -= is_start;
+        tally.done++;
+        if (is_start) {
+            broker->replicas.start_count--;
+        }
         *place = msg->next;
-        broker->replicas.last = msg->next ? broker->replicas.last : before;
+        if (!msg->next) {
+            broker->replicas.last = before;
+        }
         shard_msg_free(broker, msg);
     }
 }
@@ -323,9 +348,14 @@ static void strays_step(struct broker_shard *broker)
         has_space = deleted->is_expired || index < broker->replicas.stray_at ||
                     send_stray_check(broker, &deleted->id, deleted->name);
     }
-    broker->replicas.stray_at = has_space ? 0 : index - 1;
-    broker->replicas.stray_round += has_space ? 1 : 0;
-    broker->replicas.stray_ns = broker->now_ns + (has_space ? STRAYS_NS : STRAYS_WAIT_NS);
+    if (has_space) { /* The round is complete. */
+        broker->replicas.stray_at = 0;
+        broker->replicas.stray_round++;
+        broker->replicas.stray_ns = broker->now_ns + STRAYS_NS;
+    } else {
+        broker->replicas.stray_at = index - 1;
+        broker->replicas.stray_ns = broker->now_ns + STRAYS_WAIT_NS;
+    }
 }
 
 void replica_manager_enqueue(struct broker_shard *broker, struct shard_msg *msg)
@@ -333,9 +363,15 @@ void replica_manager_enqueue(struct broker_shard *broker, struct shard_msg *msg)
     ASSERT(msg->kind == SHARD_MSG_START_REPLICA || msg->kind == SHARD_MSG_STOP_REPLICA);
 
     msg->next = NULL;
-    *(broker->replicas.first ? &broker->replicas.last->next : &broker->replicas.first) = msg;
+    if (broker->replicas.first) {
+        broker->replicas.last->next = msg;
+    } else {
+        broker->replicas.first = msg;
+    }
     broker->replicas.last = msg;
-    broker->replicas.start_count += msg->kind == SHARD_MSG_START_REPLICA;
+    if (msg->kind == SHARD_MSG_START_REPLICA) {
+        broker->replicas.start_count++;
+    }
 }
 
 /* -- Loading at startup -- */
@@ -413,8 +449,9 @@ static bool close_replicas(struct broker_shard *broker, bool is_late)
 
     for (struct hosted_partition *one = broker->all; one; one = next) {
         next = one->all_next;
-        if (is_late || (!is_transferring(one) && !is_needed_for_clients(one))) {
-            has_busy |= hosted_close(one) != PYR_OK;
+        bool should_close = is_late || (!is_transferring(one) && !is_needed_for_clients(one));
+        if (should_close && hosted_close(one) != PYR_OK) {
+            has_busy = true;
         }
     }
     return has_busy;
@@ -423,8 +460,10 @@ static bool close_replicas(struct broker_shard *broker, bool is_late)
 void replica_manager_step(struct broker_shard *broker)
 {
     if (broker->is_stopping) {
-        broker->needs_poll |=
-            close_replicas(broker, broker->now_ns - broker->shutdown.since_ns > STOP_NS);
+        bool is_overdue = broker->now_ns - broker->shutdown.since_ns > STOP_NS;
+        if (close_replicas(broker, is_overdue)) {
+            broker->needs_poll = true;
+        }
         return;
     }
     run_ops(broker);

@@ -78,10 +78,11 @@ static bool gather(struct broker_shard *broker,
     }
     uint32_t shard = message->shard % peer->shard_count;
     struct open_bundle *bundle = open->rows;
-    while (bundle < open->rows + open->count &&
-           !(node_id_equal(bundle->to, to) && bundle->shard == shard &&
-             bundle->priority == priority)) {
-        bundle++;
+    for (; bundle < open->rows + open->count; bundle++) {
+        if (node_id_equal(bundle->to, to) && bundle->shard == shard &&
+            bundle->priority == priority) {
+            break;
+        }
     }
     if (bundle == open->rows + open->count) {
         if (open->count < OPEN_BUNDLES_MAX) {
@@ -182,7 +183,11 @@ static void defer_msg(struct hosted_partition *hosted, struct arrival *arrival)
     arrival->held->frame = *arrival->frame;
     arrival->held->msg_count++;
     *msg = (struct deferred_msg){.held = arrival->held, .bundled = arrival->bundled};
-    *(hosted->deferred.last ? &hosted->deferred.last->next : &hosted->deferred.first) = msg;
+    if (hosted->deferred.last) {
+        hosted->deferred.last->next = msg;
+    } else {
+        hosted->deferred.first = msg;
+    }
     hosted->deferred.last = msg;
     hosted->deferred.count++;
     hosted_wake(hosted);
@@ -195,7 +200,9 @@ static void release_first_deferred(struct hosted_partition *hosted)
     ASSERT(hosted->deferred.count > 0);
 
     hosted->deferred.first = msg->next;
-    hosted->deferred.last = msg->next ? hosted->deferred.last : NULL;
+    if (!msg->next) {
+        hosted->deferred.last = NULL;
+    }
     hosted->deferred.count--;
     if (--msg->held->msg_count == 0) {
         broker->env.frame_release(broker->env.ctx, msg->held->frame.handle); /* NOD-1 */
