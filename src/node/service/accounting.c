@@ -16,18 +16,36 @@ static bool is_probe(const struct op *op)
 
 /* -- Statistics -- */
 
+/* Add the records and bytes of the completed @produce to @count. */
+static void count_produce(const struct produce_op *produce, struct stats_response *count)
+{
+    /* A failed condition is an ordinary result of a write to a table. */
+    if (produce->op.kind != OP_PRODUCE && produce->op.status == STATUS_CONFLICT) {
+        count->is_failed = false;
+    }
+    if (count->is_failed) {
+        return;
+    }
+    if (produce->offset_end.value > produce->offset.value) {
+        count->records = (uint64_t)(produce->offset_end.value - produce->offset.value);
+    }
+    count->bytes = produce->batch.count;
+}
+
 void broker_count_op(struct broker_shard *broker, struct op *op)
 {
     const struct op_handler *handler = op_handler_of(broker, op);
-    const struct produce_op *produce = (const struct produce_op *)op;
     const struct fetch_op *fetch = (const struct fetch_op *)op;
     struct stats_response count = {.is_failed = status_error(op->status) != PYR_OK};
     enum stats_request category = STATS_REQUEST_ADMIN;
 
+    if (!broker->counters || is_probe(op)) {
+        return;
+    }
     /* Do not count canceled fetches that returned nothing. One Kafka request can start a fetch on
      * each of many partitions, and cancel all but one. A watch is not a request either. */
-    if (!broker->counters || is_probe(op) ||
-        (op_is_fetch(op) && (op->is_canceled || fetch->is_watch) && fetch->bytes == 0)) {
+    bool is_empty_fetch = op_is_fetch(op) && fetch->bytes == 0;
+    if (is_empty_fetch && (op->is_canceled || fetch->is_watch)) {
         return;
     }
     if (handler->query_result) {
@@ -35,12 +53,7 @@ void broker_count_op(struct broker_shard *broker, struct op *op)
         count.bytes = handler->query_result(op).bytes;
     } else if (op_has_records(op)) {
         category = STATS_REQUEST_PRODUCE;
-        /* A failed condition is an ordinary result of a write to a table. */
-        count.is_failed &= op->kind == OP_PRODUCE || op->status != STATUS_CONFLICT;
-        bool has_offsets = !count.is_failed && produce->offset_end.value > produce->offset.value;
-        count.records =
-            has_offsets ? (uint64_t)(produce->offset_end.value - produce->offset.value) : 0;
-        count.bytes = count.is_failed ? 0 : produce->batch.count;
+        count_produce((const struct produce_op *)op, &count);
     } else if (op_is_fetch(op)) {
         category = STATS_REQUEST_FETCH;
         count.bytes = fetch->bytes;
@@ -68,9 +81,9 @@ static bool is_delay_expected(struct broker_shard *broker, const struct op *op)
     const struct hosted_partition *hosted = hosted_find(broker, log_of(broker, op));
 
     /* Failed logins are slowed down, and changes to the cluster wait for earlier ones. */
-    return op->is_delay_expected || is_probe(op) ||
-           (op_handler_of(broker, op)->start_on && !hosted) || op->kind == OP_LOGIN ||
-           rule->operation == ACL_ALTER;
+    bool is_slow_by_design = op->kind == OP_LOGIN || rule->operation == ACL_ALTER;
+    bool lacks_replica = op_handler_of(broker, op)->start_on && !hosted;
+    return op->is_delay_expected || is_probe(op) || lacks_replica || is_slow_by_design;
 }
 
 /* Return whether a client that this node rejects as "not the leader" has nowhere else to go. */
@@ -160,8 +173,9 @@ void health_find_stalled_ops(struct broker_shard *broker)
         if (++count > CHECKED_OPS_MAX || op->since_ns + NS_PER_S > broker->now_ns) {
             return;
         }
-        if (due_ns + NS_PER_S <= broker->now_ns && op->kind != OP_GROUP_JOIN &&
-            op->kind != OP_GROUP_SYNC && !is_delay_expected(broker, op)) {
+        bool is_overdue = due_ns + NS_PER_S <= broker->now_ns;
+        bool waits_for_group = op->kind == OP_GROUP_JOIN || op->kind == OP_GROUP_SYNC;
+        if (is_overdue && !waits_for_group && !is_delay_expected(broker, op)) {
             health_record_failure(broker, log_of(broker, op), rule->name, FAILURE_STALL,
                                   CAUSE_UNKNOWN, "requests are waiting, and none completes");
         }

@@ -86,12 +86,13 @@ bool session_may(const struct session *session,
     /* A node's HTTP server keeps the registry. Other writers would get around the subjects'
      * ACLs. */
     bool is_registry = bytes_equal(action.name, bytes_of_text(REGISTRY_TOPIC));
-    if (action.resource == ACL_TOPIC && session->is_node && !session->caller &&
-        (is_registry || !action.name.data)) {
+    bool is_node_itself = session->is_node && !session->caller;
+    if (action.resource == ACL_TOPIC && is_node_itself && (is_registry || !action.name.data)) {
         return true;
     }
-    if (action.resource == ACL_TOPIC && is_registry && action.operation != ACL_READ &&
-        action.operation != ACL_DESCRIBE && action.operation != ACL_DESCRIBE_CONFIGS) {
+    bool is_read_only = action.operation == ACL_READ || action.operation == ACL_DESCRIBE ||
+                        action.operation == ACL_DESCRIBE_CONFIGS;
+    if (action.resource == ACL_TOPIC && is_registry && !is_read_only) {
         action = ON_CLUSTER(ACL_ALTER);
     }
     if (reveals_owners(session, broker, action)) {
@@ -157,10 +158,16 @@ static enum status deny(const struct session *session,
     if (reterr) {
         *reterr = error;
     }
-    return resource == ACL_TOPIC              ? STATUS_TOPIC_DENIED
-           : resource == ACL_GROUP            ? STATUS_GROUP_DENIED
-           : resource == ACL_TRANSACTIONAL_ID ? STATUS_TXN_DENIED
-                                              : STATUS_CLUSTER_DENIED;
+    if (resource == ACL_TOPIC) {
+        return STATUS_TOPIC_DENIED;
+    }
+    if (resource == ACL_GROUP) {
+        return STATUS_GROUP_DENIED;
+    }
+    if (resource == ACL_TRANSACTIONAL_ID) {
+        return STATUS_TXN_DENIED;
+    }
+    return STATUS_CLUSTER_DENIED;
 }
 
 enum status session_check(const struct session *session,
@@ -179,11 +186,14 @@ enum status session_check(const struct session *session,
     char data[PYR_ERROR_MESSAGE_MAX];
     struct strbuf needed = strbuf_of(data, sizeof data);
     action = client_action(session, action);
+    const char *article = "";
+    if (action.resource == ACL_CLUSTER) {
+        article = "the ";
+    } else if (!action.name.data) {
+        article = "some ";
+    }
     strbuf_format(&needed, "an ACL that allows '%s' on %s%s", acl_operation_names[action.operation],
-                  action.resource == ACL_CLUSTER ? "the "
-                  : action.name.data             ? ""
-                                                 : "some ",
-                  acl_resource_names[action.resource]);
+                  article, acl_resource_names[action.resource]);
     if (action.name.data) {
         strbuf_format(&needed, " '%.*s'", (int)action.name.count, (const char *)action.name.data);
     }
@@ -205,7 +215,9 @@ static uint32_t operations_on(const struct session *session,
 
     for (enum acl_operation operation = ACL_READ; operation < ACL_OPERATION_END; operation++) {
         const struct acl_action action = {operation, resource, name};
-        allowed |= (uint32_t)session_may(session, broker, action) << operation;
+        if (session_may(session, broker, action)) {
+            allowed |= UINT32_C(1) << operation;
+        }
     }
     return allowed & defined[resource];
 }
@@ -320,13 +332,15 @@ enum status op_check_acl(const struct op *op, struct acl_action action, struct p
  * alter_replicas in metadata/topics.c. */
 static bool resizes(const struct topic_op *alter, const struct view_topic *topic)
 {
-    bool differs = alter->args.replication_factor != topic->topic.rules.voter_count;
-
-    for (int32_t index = 0; index < topic->topic.partition_count; index++) {
-        differs |=
-            (int32_t)topic->partitions[index].replica_count != alter->args.replication_factor;
+    if (alter->args.replication_factor != topic->topic.rules.voter_count) {
+        return true;
     }
-    return differs;
+    for (int32_t index = 0; index < topic->topic.partition_count; index++) {
+        if ((int32_t)topic->partitions[index].replica_count != alter->args.replication_factor) {
+            return true;
+        }
+    }
+    return false;
 }
 
 static enum status check_alter(const struct topic_op *alter,
@@ -461,7 +475,8 @@ enum status op_authorize(const struct op *op, struct pyr_error *reterr)
         return STATUS_UNAUTHENTICATED;
     }
     bool is_dry_run = is_topic_op(op) && ((const struct topic_op *)op)->args.is_dry_run;
-    if (rule->is_audited && !is_dry_run && !session->is_internal &&
+    bool needs_audit = rule->is_audited && !is_dry_run && !session->is_internal;
+    if (needs_audit &&
         audit_admit_change(session->broker->node->access, session->is_trusted, reterr) != PYR_OK) {
         return STATUS_BUSY;
     }
@@ -601,8 +616,9 @@ static void audit_access_changes(const struct topic_op *op, const char *note)
             access_format(entry, &text);
         }
         strbuf_put(&text, note);
-        if (line.count > 0 && (op->args.change_count <= SINGLE_LINES_MAX ||
-                               line.count + strlen("; ") + text.count >= LINE_BYTES)) {
+        bool needs_new_line = op->args.change_count <= SINGLE_LINES_MAX ||
+                              line.count + strlen("; ") + text.count >= LINE_BYTES;
+        if (line.count > 0 && needs_new_line) {
             session_audit(op->op.session, AUDIT_ACCESS_CHANGE, line_data);
             line = strbuf_of(line_data, sizeof line_data);
         }
@@ -621,8 +637,9 @@ void op_audit(const struct op *op)
     char data[2 * PYR_ERROR_MESSAGE_MAX];
     struct strbuf text = strbuf_of(data, sizeof data);
 
-    if ((op->status != STATUS_OK && !is_unsure) ||
-        (op_rules_of(op)->is_forwardable && admin->args.is_dry_run)) {
+    bool has_failed = op->status != STATUS_OK && !is_unsure;
+    bool is_dry_run = op_rules_of(op)->is_forwardable && admin->args.is_dry_run;
+    if (has_failed || is_dry_run) {
         return;
     }
     /* Any user may create a coordinator's topic, and could fill the log by repeating that. */

@@ -18,7 +18,9 @@ bool backlog_slice_is_over(struct broker_shard *broker)
         backlog->slice_end_ns = broker->now_ns + READ_SLICE_NS;
     }
     bool is_over = io_now_mono_ns(broker->io) > backlog->slice_end_ns;
-    backlog->is_behind = backlog->is_behind || is_over;
+    if (is_over) {
+        backlog->is_behind = true;
+    }
     return is_over;
 }
 
@@ -26,8 +28,9 @@ void backlog_admit(struct broker_shard *broker, struct op *op)
 {
     struct backlog *backlog = &broker->backlog;
 
-    if (!op_rules_of(op)->is_read || broker->is_halted ||
-        (backlog->count == 0 && !backlog_slice_is_over(broker))) {
+    bool may_wait = op_rules_of(op)->is_read && !broker->is_halted;
+    bool must_wait = may_wait && (backlog->count != 0 || backlog_slice_is_over(broker));
+    if (!must_wait) {
         op_dispatch(broker, op);
         return;
     }

@@ -301,7 +301,9 @@ static bool pack_source(struct packer *packer, const struct source *source)
         if (internal_count == 0) { /* OFS-2 */
             pack_batch(packer, source, (struct bytes){batch, bytes});
         }
-        packer->internal_count += MUTANT(export_forgets_internal) ? 0 : internal_count;
+        if (!MUTANT(export_forgets_internal)) {
+            packer->internal_count += internal_count;
+        }
         position += bytes;
     }
     return true;

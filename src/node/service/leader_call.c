@@ -129,7 +129,9 @@ static void on_nested_response(struct broker_shard *broker,
            !bytes_equal(body->status, bytes_of_text(status_names[status]))) {
         status++;
     }
-    status = status < STATUS_COUNT ? status : status_of(response.as.outcome.error);
+    if (status == STATUS_COUNT) { /* This version does not know the name. */
+        status = status_of(response.as.outcome.error);
+    }
     on_call_response(broker, &body->request, status, response);
 }
 
@@ -433,16 +435,22 @@ void leader_calls_step(struct broker_shard *broker)
         struct call *call = (struct call *)op;
         if (list_is_linked(&call->entry.link)) {
             advance_call(broker, call);
-        } else {
-            op->message = op->message ? op->message : status_text(op->status);
-            op->done(op);
-            leader_call_cancel(call->is_kept ? NULL : &call->base);
+            continue;
+        }
+        if (!op->message) {
+            op->message = status_text(op->status);
+        }
+        op->done(op);
+        if (!call->is_kept) {
+            leader_call_cancel(&call->base);
         }
     }
     if (broker->now_ns >= calls->sweep_ns) { /* This comes last, so that new calls go in order. */
         sweep(broker);
     }
-    broker->service.needs_step |= calls->due.first != NULL;
+    if (calls->due.first) {
+        broker->service.needs_step = true;
+    }
 }
 
 void leader_calls_open(struct broker_shard *broker)

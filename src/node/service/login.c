@@ -33,8 +33,11 @@ const char *const *session_mechanisms(const struct session *session)
     if (session->listener) {
         return session->listener->mechanisms;
     }
+    if (!access->has_tls) {
+        return &mechanisms[SCRAM_256];
+    }
     bool has_oauth = access->verify_token && session->can_reauthenticate;
-    return &mechanisms[!access->has_tls ? SCRAM_256 : has_oauth ? OAUTHBEARER : TOKEN];
+    return &mechanisms[has_oauth ? OAUTHBEARER : TOKEN];
 }
 
 ASSERT_STATIC(sizeof(struct account_label) <= WIRE_OWNER_BYTES_MAX,
@@ -108,7 +111,10 @@ bool access_is_superuser(const struct access_control *access, const char *user)
         if (bytes_equal((struct bytes){(const uint8_t *)at, count}, bytes_of_text(user))) {
             return true;
         }
-        at += count + (at[count] == ';');
+        at += count;
+        if (*at == ';') {
+            at++;
+        }
     }
     return false;
 }
@@ -123,7 +129,9 @@ static bool set_user(struct session *session, const char *user, const char *meth
     }
     memcpy(session->user, user, strlen(user) + 1);
     session_update_account(session);
-    session->is_trusted = session->is_trusted || access_is_superuser(access, user);
+    if (!session->is_trusted && access_is_superuser(access, user)) {
+        session->is_trusted = true;
+    }
     session_audit(session, AUDIT_LOGIN, method);
     /* A client must not escape its quota by reconnecting. */
     session_charge(session, QUOTA_REQUESTS, 0);
@@ -200,7 +208,9 @@ static bool is_guessing(const struct session *session)
     uint32_t count = 0;
     for (const struct op *other = login_bucket_of(session)->failed.first; other;
          other = other->next) {
-        count += bytes_equal(session_host(other->session), session_host(session));
+        if (bytes_equal(session_host(other->session), session_host(session))) {
+            count++;
+        }
     }
     return count >= FAILURES_MAX;
 }
@@ -262,7 +272,9 @@ static void finish_login(struct login_op *login, bool is_verified, const char *m
     uint32_t limit_ms =
         session->can_reauthenticate ? session->broker->node->access->reauthenticate_ms : 0;
     uint32_t token_ms = login->verdict.lifetime_ms;
-    uint64_t life_ms = limit_ms && token_ms ? MIN(limit_ms, token_ms) : MAX(limit_ms, token_ms);
+    /* The shorter of the two limits applies. A limit of 0 means none. */
+    bool has_both = limit_ms > 0 && token_ms > 0;
+    uint64_t life_ms = has_both ? MIN(limit_ms, token_ms) : MAX(limit_ms, token_ms);
     session->expires_ns = life_ms ? io_now_mono_ns(session->broker->io) + life_ms * NS_PER_MS : 0;
     session->is_revocable = session->has_found_credential;
     memcpy(session->key_start, exchange->credential.stored_key, sizeof session->key_start);
@@ -309,10 +321,10 @@ static bool find_password(struct session *session, enum credential_type type)
         credential_for_unknown(type ? type : CREDENTIAL_SHA_256, shared_secret(view), user);
     for (uint32_t index = 0; index < own.count && !session->has_found_credential; index++) {
         const struct wire_access *entry = &own.entries[index];
-        session->has_found_credential =
-            entry->kind == ACCESS_CREDENTIAL &&
-            (type ? entry->type == type : entry->type < CREDENTIAL_TOKEN) &&
-            credential_from_entry(entry, &exchange->credential);
+        bool has_wanted_type = type ? entry->type == type : entry->type < CREDENTIAL_TOKEN;
+        if (entry->kind == ACCESS_CREDENTIAL && has_wanted_type) {
+            session->has_found_credential = credential_from_entry(entry, &exchange->credential);
+        }
     }
     return view_is_ready(view);
 }
@@ -423,8 +435,8 @@ static void begin_plain(struct login_op *login)
             parts[2] = (struct bytes){end + 1, parts[2].count - parts[index].count - 1};
         }
     }
-    if (!is_valid || parts[1].count > WIRE_USER_BYTES_MAX ||
-        (parts[0].count > 0 && !bytes_equal(parts[0], parts[1]))) {
+    bool acts_as_other = parts[0].count > 0 && !bytes_equal(parts[0], parts[1]);
+    if (!is_valid || parts[1].count > WIRE_USER_BYTES_MAX || acts_as_other) {
         fail(login, "malformed PLAIN message");
         return;
     }
@@ -496,8 +508,9 @@ static const char *check_token_user(const char *user, struct bytes header)
                                       .type = CREDENTIAL_SHA_256,
                                       .is_deletion = true,
                                       .user = bytes_of_text(user)};
-    if (access_check(&entry, NULL) != PYR_OK || strcmp(user, ACCESS_ANY) == 0 ||
-        strcmp(user, ACCESS_ADMIN) == 0 || strcmp(user, ACCESS_ANONYMOUS) == 0) {
+    bool is_reserved = strcmp(user, ACCESS_ANY) == 0 || strcmp(user, ACCESS_ADMIN) == 0 ||
+                       strcmp(user, ACCESS_ANONYMOUS) == 0;
+    if (access_check(&entry, NULL) != PYR_OK || is_reserved) {
         return "the token's user name is invalid or reserved";
     }
     char own[WIRE_USER_BYTES_MAX + sizeof "n,a=,"];

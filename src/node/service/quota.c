@@ -112,9 +112,15 @@ static struct quota quota_of(const struct session *session, enum quota_type type
     if (!entry && has_defaults) {
         entry = access_find_quota(table, ACCESS_ANY, id, type);
     }
-    entry = entry ? entry : access_find_quota(table, "", id, type);
-    if (!entry || (!has_defaults && entry->user.count == 0 &&
-                   bytes_equal(entry->name, bytes_of_text(ACCESS_ANY)))) {
+    if (!entry) {
+        entry = access_find_quota(table, "", id, type);
+    }
+    if (!entry) {
+        return (struct quota){0};
+    }
+    bool is_client_default =
+        entry->user.count == 0 && bytes_equal(entry->name, bytes_of_text(ACCESS_ANY));
+    if (is_client_default && !has_defaults) {
         return (struct quota){0};
     }
     uint64_t account = entry->user.count > 0 ? session_account(session) : ACCOUNT_NODE;

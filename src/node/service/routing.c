@@ -22,7 +22,11 @@ enum {
 static void mail_push(struct mail_queue *queue, struct op_mail *mail)
 {
     mail->next = NULL;
-    *(queue->first ? &queue->last->next : &queue->first) = mail;
+    if (queue->first) {
+        queue->last->next = mail;
+    } else {
+        queue->first = mail;
+    }
     queue->last = mail;
 }
 
@@ -63,7 +67,9 @@ static void outboxes_post(struct broker_shard *broker)
     bool is_blocked = false;
 
     for (uint32_t shard = 0; service->has_mail && shard < broker->node->dir->shards; shard++) {
-        is_blocked |= service->outboxes[shard].first && !outbox_post(broker, shard);
+        if (service->outboxes[shard].first && !outbox_post(broker, shard)) {
+            is_blocked = true;
+        }
     }
     service->has_mail = is_blocked;
     service->is_mail_blocked = is_blocked;
@@ -199,11 +205,16 @@ static void charge_expansion(struct session *session, struct bytes batch)
     enum { RATIO_MAX = 8, FREE_BYTES = 128 << 10 };
     struct batch_header header;
     size_t bytes = 0;
-    if (batch_header_read(batch, &header, NULL) != PYR_OK ||
-        batch_codec(&header) == BATCH_CODEC_NONE || batch_codec(&header) == BATCH_CODEC_LZ4 ||
-        compress_decoded_bytes_max(batch_codec(&header), batch_records(batch, &header), &bytes,
-                                   NULL) != PYR_OK ||
-        bytes <= FREE_BYTES + RATIO_MAX * batch.count) {
+    if (batch_header_read(batch, &header, NULL) != PYR_OK) {
+        return;
+    }
+    enum batch_codec codec = batch_codec(&header);
+    if (codec == BATCH_CODEC_NONE || codec == BATCH_CODEC_LZ4) {
+        return;
+    }
+    enum pyr_err err =
+        compress_decoded_bytes_max(codec, batch_records(batch, &header), &bytes, NULL);
+    if (err != PYR_OK || bytes <= FREE_BYTES + RATIO_MAX * batch.count) {
         return;
     }
     session_charge(session, QUOTA_PRODUCE_BYTES, (bytes - FREE_BYTES) / RATIO_MAX - batch.count);
@@ -235,14 +246,18 @@ void service_submit(struct session *session, struct op *op)
 
     op_attach(broker, op);
     broker->now_ns = io_now_mono_ns(broker->io);
-    op->timer.start_ns = op->timer.start_ns > 0 ? op->timer.start_ns : broker->now_ns;
+    if (op->timer.start_ns == 0) {
+        op->timer.start_ns = broker->now_ns;
+    }
     trace_enter(&op->timer, TRACE_QUEUE, broker->now_ns);
     op->session = session;
     op->account = session_account(session);
     struct pyr_error error;
     enum status verdict = op_admit(broker, op, &error);
     op->shard = rule->needs_shard_0 ? 0 : op->shard_key % broker->node->dir->shards;
-    op->shard = verdict != STATUS_OK || op->kind == OP_LOGIN ? broker->index : op->shard;
+    if (verdict != STATUS_OK || op->kind == OP_LOGIN) {
+        op->shard = broker->index;
+    }
     if (op->kind == OP_PRODUCE) {
         charge_expansion(session, ((const struct produce_op *)op)->batch);
     }
@@ -305,9 +320,11 @@ static struct fetch_result **fetch_memory_of(struct op *op)
     if (op_is_fetch(op)) {
         return &((struct fetch_op *)op)->result;
     }
-    const struct op_handler *handler =
-        op->origin && !op->is_outgoing ? op_handler_of(op->origin, op) : NULL;
-    return handler && handler->query_result ? handler->query_result(op).charge : NULL;
+    if (!op->origin || op->is_outgoing) {
+        return NULL;
+    }
+    const struct op_handler *handler = op_handler_of(op->origin, op);
+    return handler->query_result ? handler->query_result(op).charge : NULL;
 }
 
 size_t service_result_bytes(struct op *op)
@@ -389,7 +406,9 @@ static void overrule(struct op *op, enum status status, const char *message)
 {
     op->status = status;
     op_set_message(op, message);
-    op->message = op->message ? op->message : status_text(status);
+    if (!op->message) {
+        op->message = status_text(status);
+    }
 }
 
 bool op_is_still_allowed(struct op *op)
@@ -440,6 +459,19 @@ static void account_for(struct op *op)
     }
 }
 
+/* Hand the completed @op back to its submitter. */
+static void deliver_completed(struct service *service, struct op *op)
+{
+    list_remove(&op->session_link);
+    if (op->is_long_poll) {
+        service->long_poll_count--;
+        op->session->long_poll_count--;
+    }
+    service->pending_count--;
+    account_for(op);
+    op->done(op); /* SVC-1 */
+}
+
 void routing_step(struct broker_shard *broker)
 {
     struct service *service = &broker->service;
@@ -450,12 +482,7 @@ void routing_step(struct broker_shard *broker)
         while (mail) {
             struct op *op = container_of(mail, struct op, mail);
             mail = mail->next;
-            list_remove(&op->session_link);
-            service->long_poll_count -= op->is_long_poll;
-            op->session->long_poll_count -= op->is_long_poll;
-            service->pending_count--;
-            account_for(op);
-            op->done(op); /* SVC-1 */
+            deliver_completed(service, op);
         }
     }
     outboxes_post(broker);
@@ -465,8 +492,8 @@ uint64_t routing_deadline_ns(const struct broker_shard *broker)
 {
     const struct service *service = &broker->service;
 
-    if (service->needs_step || service->completed.first ||
-        (service->has_mail && !service->is_mail_blocked)) {
+    bool can_post_mail = service->has_mail && !service->is_mail_blocked;
+    if (service->needs_step || service->completed.first || can_post_mail) {
         return broker->now_ns;
     }
     return service->has_mail ? broker->now_ns + MAIL_RETRY_NS : UINT64_MAX;

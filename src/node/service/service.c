@@ -146,8 +146,9 @@ static enum pyr_err check_available(const struct hosted_partition *hosted,
 {
     const struct replica_status status = replica_status(hosted->replica);
 
-    if (op->kind == OP_FORCE_RECONFIGURE ||
-        (op->kind == OP_FETCH && ((const struct fetch_op *)op)->level == READ_LOCAL)) {
+    bool is_local_fetch =
+        op->kind == OP_FETCH && ((const struct fetch_op *)op)->level == READ_LOCAL;
+    if (op->kind == OP_FORCE_RECONFIGURE || is_local_fetch) {
         return PYR_OK;
     }
     if (status.role == CONSENSUS_STOPPED) {
@@ -174,9 +175,13 @@ enum status op_check_epoch(const struct hosted_partition *hosted, const struct o
 {
     int32_t epoch = op->has_leader_epoch ? hosted_leader_epoch(hosted) : op->leader_epoch;
 
-    return op->leader_epoch == epoch  ? STATUS_OK
-           : op->leader_epoch < epoch ? STATUS_FENCED_LEADER_EPOCH
-                                      : STATUS_UNKNOWN_LEADER_EPOCH;
+    if (op->leader_epoch < epoch) {
+        return STATUS_FENCED_LEADER_EPOCH;
+    }
+    if (op->leader_epoch > epoch) {
+        return STATUS_UNKNOWN_LEADER_EPOCH;
+    }
+    return STATUS_OK;
 }
 
 /* Return whether this node knows for certain that the topic of @log no longer exists. */
@@ -202,8 +207,8 @@ size_t op_results_bytes_max(const struct io *io)
  * memory instead, and a write has no large results. */
 static void limit_results(struct broker_shard *broker, struct op *op)
 {
-    if (!op->session->is_internal && !op_rules_of(op)->is_write && !op_is_fetch(op) &&
-        !op_handler_of(broker, op)->query_result) {
+    bool waits_for_memory = op_is_fetch(op) || op_handler_of(broker, op)->query_result;
+    if (!op->session->is_internal && !op_rules_of(op)->is_write && !waits_for_memory) {
         op->results.bytes_max = session_request_limit(broker->io, op->session, op->results.bytes,
                                                       op->results.bytes_max);
     }
@@ -313,7 +318,9 @@ void op_complete(struct broker_shard *broker, struct op *op, enum status status)
         op->current_epoch = hosted_leader_epoch(hosted);
     }
     op->status = status;
-    op->message = op->message ? op->message : status_text(status);
+    if (!op->message) {
+        op->message = status_text(status);
+    }
     tracing_on_complete(broker, op);
     broker_count_op(broker, op);
     health_on_op(broker, op);
@@ -346,7 +353,11 @@ void queue_push(struct op_queue *queue, struct op *op)
     op->queue = queue;
     op->next = NULL;
     op->previous = queue->last;
-    *(queue->last ? &queue->last->next : &queue->first) = op;
+    if (queue->last) {
+        queue->last->next = op;
+    } else {
+        queue->first = op;
+    }
     queue->last = op;
 }
 
@@ -357,14 +368,26 @@ void queue_push_front(struct op_queue *queue, struct op *op)
     op->queue = queue;
     op->next = queue->first;
     op->previous = NULL;
-    *(queue->first ? &queue->first->previous : &queue->last) = op;
+    if (queue->first) {
+        queue->first->previous = op;
+    } else {
+        queue->last = op;
+    }
     queue->first = op;
 }
 
 static void queue_unlink(struct op_queue *queue, struct op *op)
 {
-    *(op->previous ? &op->previous->next : &queue->first) = op->next;
-    *(op->next ? &op->next->previous : &queue->last) = op->previous;
+    if (op->previous) {
+        op->previous->next = op->next;
+    } else {
+        queue->first = op->next;
+    }
+    if (op->next) {
+        op->next->previous = op->previous;
+    } else {
+        queue->last = op->previous;
+    }
     op->queue = NULL;
 }
 

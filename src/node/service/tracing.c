@@ -16,10 +16,10 @@ bool tracing_find_parent(void *ctx, const struct record_view *record)
     struct record_header header;
     struct trace_context found;
 
+    bool has_parent = record_header_find(record, bytes_of_text("traceparent"), &header) &&
+                      trace_parse_parent(header.value, &found);
     /* A batch continues one trace: the first sampled one, or else the first. */
-    if (record_header_find(record, bytes_of_text("traceparent"), &header) &&
-        trace_parse_parent(header.value, &found) &&
-        (found.is_requested || op->trace.parent_id == 0)) {
+    if (has_parent && (found.is_requested || op->trace.parent_id == 0)) {
         op->trace = found;
     }
     return !op->trace.is_requested;
