@@ -204,7 +204,9 @@ void broker_step(struct broker_shard *broker)
     validator_step(broker);
     io_turn_end_phase("serving partitions, groups and tables");
     broker->needs_poll = broker->leaders && leaders_step(broker);
-    broker->needs_poll |= broker->manager && manager_step(broker->manager);
+    if (broker->manager && manager_step(broker->manager)) {
+        broker->needs_poll = true;
+    }
     io_turn_end_phase("updating the cluster metadata");
     leadership_step(broker);
     reassignment_step(broker);

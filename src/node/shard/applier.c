@@ -54,7 +54,9 @@ void applier_step(struct applier *applier)
     while (has_more) {
         int64_t offset = applier->end(applier->ctx);
         struct partition_view view;
-        applier->cleaned_to = offset == 0 ? INT64_MAX : applier->cleaned_to;
+        if (offset == 0) {
+            applier->cleaned_to = INT64_MAX;
+        }
         enum pyr_err err = partition_view_continue(partition, offset, &applier->cursor,
                                                    &applier->cleaned_to, &view, &error);
         if (err == PYR_ERR_OUT_OF_RANGE &&

@@ -67,8 +67,8 @@ void health_record_failure(struct broker_shard *broker,
     series->awaits_retry = false;
     series->cause = cause;
     series->last_ns = broker->now_ns;
-    series->expiry_ns =
-        broker->now_ns + (kind == FAILURE_JOB && retry_ns > QUIET_NS ? retry_ns : QUIET_NS);
+    uint64_t quiet_ns = kind == FAILURE_JOB ? MAX(retry_ns, QUIET_NS) : QUIET_NS;
+    series->expiry_ns = broker->now_ns + quiet_ns;
     string_copy(bytes_of_text(error), series->error, sizeof series->error);
 }
 
@@ -310,7 +310,9 @@ uint32_t health_problem_count(const struct broker_shard *broker, bool of_request
 
     for (uint32_t index = 0; index < broker->health.count; index++) {
         const struct failure_series *series = &broker->health.series[index];
-        count += is_problem(broker, series) && is_of_requests(series) == of_requests;
+        if (is_problem(broker, series) && is_of_requests(series) == of_requests) {
+            count++;
+        }
     }
     return count;
 }
@@ -321,8 +323,8 @@ void health_put_json(struct broker_shard *broker, struct json *json)
     for (uint32_t index = 0; index < broker->health.count; index++) {
         const struct failure_series *series = &broker->health.series[index];
         const struct hosted_partition *hosted = hosted_find(broker, &series->log);
-        if ((!is_problem(broker, series) && series->kind != FAILURE_WARNING) ||
-            has_ended(broker, series)) {
+        bool is_listed = is_problem(broker, series) || series->kind == FAILURE_WARNING;
+        if (!is_listed || has_ended(broker, series)) {
             continue;
         }
         struct reported_problem problem = {.is_request = is_of_requests(series),

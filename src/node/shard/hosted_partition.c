@@ -120,7 +120,9 @@ void hosted_poll_active(struct broker_shard *broker, bool (*poll)(struct hosted_
 
     for (int failures = 0; failures < FAILURES_MAX && (hosted = first_unblocked(broker, count));) {
         leave_blocked(hosted);
-        failures += poll_or_block(hosted, poll, count);
+        if (poll_or_block(hosted, poll, count)) {
+            failures++;
+        }
     }
     hosted = broker->hosted_table.active;
     broker->hosted_table.active = NULL;
@@ -269,8 +271,8 @@ int32_t hosted_leader_epoch(const struct hosted_partition *hosted)
     /* The promised epoch also rises in elections that nobody wins. Report it
      * only while there is a leader, or a client could wait for a leader that never existed. */
     const struct replica_status status = replica_status(hosted->replica);
-    return status.role == CONSENSUS_LEADER || status.leader ? status.epoch
-                                                            : epochs_position(status.epochs).epoch;
+    bool has_leader = status.role == CONSENSUS_LEADER || status.leader;
+    return has_leader ? status.epoch : epochs_position(status.epochs).epoch;
 }
 
 uint64_t hosted_deadline_ns(const struct hosted_partition *hosted, const struct op *op)
@@ -377,7 +379,11 @@ enum pyr_err hosted_read(struct hosted_partition *hosted,
         return PYR_OK;
     }
     broker->reads.count++;
-    *(broker->reads.first ? &broker->reads.last->next : &broker->reads.first) = read;
+    if (broker->reads.first) {
+        broker->reads.last->next = read;
+    } else {
+        broker->reads.first = read;
+    }
     broker->reads.last = read;
     start_read_jobs(broker);
     return PYR_OK;

@@ -212,7 +212,9 @@ enum pyr_err identity_start(struct dir *dir,
     identity.incarnation++; /* NID-2 */
     /* A single-node cluster that is being expanded must first reach all of its new peers
      * (FRM-3). In that case, bootstrap_step() sets has_peers later, once they are all up. */
-    identity.has_peers |= nodes > 1 && identity.state != IDENTITY_FORMED;
+    if (nodes > 1 && identity.state != IDENTITY_FORMED) {
+        identity.has_peers = true;
+    }
     enum pyr_err err = identity_save(dir, &identity, reterr);
     if (err == PYR_ERR_DISK_FULL) {
         ballast_shrink(dir);

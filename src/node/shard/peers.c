@@ -49,7 +49,9 @@ void broker_set_sender(const struct broker_shard *broker,
     const struct storage_id as = message->sender.storage;
     message->version = peer ? peer->version : WIRE_VERSION_MIN;
     message->sender = sender_of(broker->node);
-    message->sender.storage = storage_id_is_set(&as) ? as : message->sender.storage;
+    if (storage_id_is_set(&as)) {
+        message->sender.storage = as;
+    }
 }
 
 void broker_send(struct broker_shard *broker,
