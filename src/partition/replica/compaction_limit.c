@@ -49,7 +49,9 @@ static int64_t slowest_follower_end(const struct replica *replica, int64_t limit
 
     for (int32_t peer = 0; peer < consensus->peer_count; peer++) {
         int64_t end = MAX(consensus->matches[peer], 0);
-        limit = end < limit && is_follower_up(replica, peer) ? end : limit;
+        if (end < limit && is_follower_up(replica, peer)) {
+            limit = end;
+        }
     }
     return limit;
 }
@@ -68,7 +70,10 @@ static int64_t leader_limit(struct replica *replica, int64_t wanted)
         replica->compaction_waits_ns = now_ns;
     }
     uint64_t wait_ns = replica->options.start_wait_ns;
-    wait_ns = (wait_ns > 0 ? wait_ns : START_WAIT_NS) << replica->compaction_waits_expired;
+    if (wait_ns == 0) {
+        wait_ns = START_WAIT_NS;
+    }
+    wait_ns <<= replica->compaction_waits_expired;
     if (now_ns - replica->compaction_waits_ns <= wait_ns) {
         return limit;
     }
@@ -97,7 +102,9 @@ int64_t replica_compaction_limit(struct replica *replica, int64_t wanted)
         !MUTANT(compaction_passes_follower)) {
         limit = leader_limit(replica, limit);
     }
-    partition->shard->needs_check |= limit < wanted;
+    if (limit < wanted) {
+        partition->shard->needs_check = true;
+    }
     return limit;
 }
 

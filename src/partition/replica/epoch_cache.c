@@ -88,7 +88,9 @@ static uint32_t chunk_epochs(const struct cache_chunk *chunk)
     int32_t epoch = -1;
     struct batch_iter iter = {.rest = {chunk->data, chunk->bytes_used}};
     while (batch_iter_next(&iter)) {
-        count += iter.header.epoch != epoch;
+        if (iter.header.epoch != epoch) {
+            count++;
+        }
         epoch = iter.header.epoch;
     }
     return count;

@@ -331,11 +331,13 @@ void install_free(struct replica *replica)
 static const struct replica_id *source_of(const struct replica_install *install)
 {
     const struct consensus *consensus = &install->replica->consensus;
-    uint32_t number = install->source % ((uint32_t)consensus->peer_count + !install->is_repair);
+    uint32_t peer_count = (uint32_t)consensus->peer_count;
 
-    return !install->is_repair && number == 0
-               ? &install->leader
-               : consensus_peer(consensus, (int32_t)(number - !install->is_repair));
+    if (install->is_repair) {
+        return consensus_peer(consensus, (int32_t)(install->source % peer_count));
+    }
+    uint32_t turn = install->source % (peer_count + 1);
+    return turn == 0 ? &install->leader : consensus_peer(consensus, (int32_t)(turn - 1));
 }
 
 static void request_send(struct replica_install *install)
@@ -517,8 +519,13 @@ static bool is_useful(const struct replica_install *install, const struct segmen
 {
     const struct digest_entry *end = &install->files.manifest.end;
 
-    return !install->is_repair && end->offset <= offered->end.offset &&
-           end->offset > offered->offset_start && install->offset >= offered->offset_start &&
+    if (install->is_repair) {
+        return false;
+    }
+    bool is_range_offered = end->offset <= offered->end.offset &&
+                            end->offset > offered->offset_start &&
+                            install->offset >= offered->offset_start;
+    return is_range_offered &&
            epoch_range_has(segment_manifest_epochs(offered, end->offset - 1), end->epoch) &&
            log_lacks(install->replica, end);
 }
@@ -545,7 +552,9 @@ bool install_on_offer(struct replica *replica, struct peer_msg *msg)
         return false;
     }
     install->leader = msg->envelope.from;
-    install->is_canceled |= !is_useful(install, &offered);
+    if (!is_useful(install, &offered)) {
+        install->is_canceled = true;
+    }
     /* A segment cannot be replaced while repair.c is using it. */
     if (install->is_canceled || install->state != INSTALL_STAGED || replica->repair ||
         replica->partition->shard->checkpoint.count < install->checkpoints) {

@@ -85,8 +85,8 @@ enum pyr_err install_snapshot_check(const struct replica *replica,
         !manifest_take(&payload, &manifest) ||
         (manifest.end.offset == head->position.end && manifest.end.epoch == head->position.epoch);
     enum pyr_err err = partition_state_inspect(payload, &replica->partition->id, &info);
-    if (err == PYR_OK && is_matching && info.position.end >= head->position.end &&
-        head->internal_count >= 0 && head->internal_count <= head->position.end) {
+    bool is_count_valid = head->internal_count >= 0 && head->internal_count <= head->position.end;
+    if (err == PYR_OK && is_matching && info.position.end >= head->position.end && is_count_valid) {
         return PYR_OK;
     }
     return err_set(reterr, err == PYR_OK ? PYR_ERR_INVALID : err,
@@ -130,9 +130,8 @@ static enum pyr_err reset_check(struct replica *replica,
     replica_unreserve(replica);
     TRY(partition_reset_check(partition, reterr));
     /* PAR-8: installed segments bypass the WAL, so the promised epoch must be durable first. */
-    bool is_busy = !replica_snapshot_is_idle(replica) || install_is_committing(replica) ||
-                   (has_segments && partition->epoch_durable < partition->epoch);
-    if (is_busy) {
+    bool awaits_epoch = has_segments && partition->epoch_durable < partition->epoch;
+    if (!replica_snapshot_is_idle(replica) || install_is_committing(replica) || awaits_epoch) {
         return err_set(reterr, PYR_ERR_BUSY,
                        "log '%s': cannot install a snapshot until pending writes finish; retry",
                        partition->name);

@@ -69,8 +69,13 @@ int64_t replica_start_limit(struct replica *replica, int64_t wanted)
     }
     uint64_t now_ns = io_now_mono_ns(partition->shard->io);
     uint64_t wait_ns = replica->options.start_wait_ns;
-    replica->start_waits_ns = replica->start_waits_ns > 0 ? replica->start_waits_ns : now_ns;
-    bool has_timed_out = now_ns - replica->start_waits_ns > (wait_ns > 0 ? wait_ns : START_WAIT_NS);
+    if (wait_ns == 0) {
+        wait_ns = START_WAIT_NS;
+    }
+    if (replica->start_waits_ns == 0) {
+        replica->start_waits_ns = now_ns;
+    }
+    bool has_timed_out = now_ns - replica->start_waits_ns > wait_ns;
     return has_timed_out || partition->shard->is_space_low ? wanted : slowest;
 }
 

@@ -47,14 +47,18 @@ static void mirror_check_done(struct io_job *job)
     mirror->next_ns = replica_now_ns(replica) + (has_failed ? MIRROR_RETRY_NS : MIRROR_PAUSE_NS);
     shard_report_job(partition->shard, partition, "checking segment files",
                      has_failed ? error.message : NULL);
-    partition->has_restored_file |= files->has_repaired;
+    if (files->has_repaired) {
+        partition->has_restored_file = true;
+    }
     if (files->has_replaced_files) {
         replica->repair_ns = 0;
     }
     if (files->is_intact) {
         repair_on_intact_segment(replica, &files->info, files->has_repaired);
     }
-    mirror->has_checked_damage &= replica->damage >= 0;
+    if (replica->damage < 0) {
+        mirror->has_checked_damage = false;
+    }
     /* No removal could start during the job. */
     partition->has_removal = true;
     partition->shard->retention.has_removals = true;

@@ -194,9 +194,10 @@ enum replica_commit_status replica_commit_status(const struct replica *replica,
         return COMMIT_STATUS_COMMITTED;
     }
     bool is_own = proposal->epoch == replica->consensus.promised_epoch;
-    return is_own && propose_acknowledged_end(replica) >= proposal->offset_end
-               ? COMMIT_STATUS_ACKNOWLEDGED
-               : COMMIT_STATUS_PENDING;
+    if (is_own && propose_acknowledged_end(replica) >= proposal->offset_end) {
+        return COMMIT_STATUS_ACKNOWLEDGED;
+    }
+    return COMMIT_STATUS_PENDING;
 }
 
 enum pyr_err replica_receipt(const struct replica *replica,
@@ -219,12 +220,33 @@ enum pyr_err replica_receipt(const struct replica *replica,
     }
     struct replica_receipt receipt = {.epoch = proposal->epoch, .offset = proposal->offset};
     for (int32_t number = 0; number < consensus->set.member_count; number++) {
-        receipt.copies +=
-            consensus_voter_buffered_offset(consensus, number) >= proposal->offset_end;
-        receipt.replicas_durable += consensus->matches[number] >= proposal->offset_end;
+        if (consensus_voter_buffered_offset(consensus, number) >= proposal->offset_end) {
+            receipt.copies++;
+        }
+        if (consensus->matches[number] >= proposal->offset_end) {
+            receipt.replicas_durable++;
+        }
     }
     *ret_receipt = receipt;
     return PYR_OK;
+}
+
+/* Return how many voters of @half have the log up to @offset_end: on disk, if @needs_sync. */
+static int32_t count_copies(const struct consensus *consensus,
+                            const struct quorum_half *half,
+                            int64_t offset_end,
+                            bool needs_sync)
+{
+    int32_t copies = 0;
+    for (int32_t voter = 0; voter < half->voter_count; voter++) {
+        int32_t number = half->members[voter];
+        int64_t end = needs_sync ? consensus->matches[number]
+                                 : consensus_voter_buffered_offset(consensus, number);
+        if (end >= offset_end) {
+            copies++;
+        }
+    }
+    return copies;
 }
 
 bool replica_has_copies(const struct replica *replica, int64_t offset_end, int32_t count)
@@ -235,13 +257,7 @@ bool replica_has_copies(const struct replica *replica, int64_t offset_end, int32
 
     for (int32_t index = 0; has_copies && index < consensus->set.half_count; index++) {
         const struct quorum_half *half = &consensus->set.halves[index];
-        int32_t copies = 0;
-        for (int32_t voter = 0; voter < half->voter_count; voter++) {
-            int32_t number = half->members[voter];
-            int64_t end = needs_sync ? consensus->matches[number]
-                                     : consensus_voter_buffered_offset(consensus, number);
-            copies += end >= offset_end;
-        }
+        int32_t copies = count_copies(consensus, half, offset_end, needs_sync);
         has_copies = copies >= count || copies == half->voter_count;
     }
     return has_copies;

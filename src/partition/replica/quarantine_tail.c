@@ -22,7 +22,9 @@ static uint64_t count_data_records(struct bytes batches)
 {
     uint64_t records = 0;
     for (struct batch_iter iter = {.rest = batches}; batch_iter_next(&iter);) {
-        records += batch_is_control(&iter.header) ? 0 : (uint64_t)iter.header.record_count;
+        if (!batch_is_control(&iter.header)) {
+            records += (uint64_t)iter.header.record_count;
+        }
     }
     return records;
 }

@@ -52,8 +52,9 @@ static uint32_t read_pending_voters(const struct replica *replica, const struct 
 {
     uint32_t voters = 0;
     for (int32_t number = 0; number < replica->consensus.set.member_count; number++) {
-        voters |= (uint32_t)quorum_read_needs_response(&read->inner, &replica->consensus, number)
-                  << number;
+        if (quorum_read_needs_response(&read->inner, &replica->consensus, number)) {
+            voters |= UINT32_C(1) << number;
+        }
     }
     return voters;
 }
@@ -127,7 +128,10 @@ enum quorum_read_state replica_read_step(struct replica *replica, struct replica
     } else if (state == QUORUM_READ_ASKING && is_late) {
         read_send_requests(replica, read, 0);
     }
-    return state == QUORUM_READ_DONE && !log_is_caught_up(replica) ? QUORUM_READ_WAITING : state;
+    if (state == QUORUM_READ_DONE && !log_is_caught_up(replica)) {
+        return QUORUM_READ_WAITING;
+    }
+    return state;
 }
 
 void replica_read_end(struct replica *replica, struct replica_read *read)

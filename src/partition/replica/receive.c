@@ -84,9 +84,10 @@ static bool msg_needs_step(const struct replica *replica,
     const struct consensus *consensus = &replica->consensus;
     const struct partition *partition = replica->partition;
 
-    if (!replica_accepts_events(replica) || replica_has_turn(replica) ||
-        consensus->promised_epoch != before->epoch || consensus->role != before->role ||
-        consensus->leader != before->leader) {
+    bool has_leadership_changed = consensus->promised_epoch != before->epoch ||
+                                  consensus->role != before->role ||
+                                  consensus->leader != before->leader;
+    if (!replica_accepts_events(replica) || replica_has_turn(replica) || has_leadership_changed) {
         return true;
     }
     if (consensus->role == CONSENSUS_LEADER) { /* The replicator schedules its own sends. */
@@ -148,8 +149,8 @@ static enum pyr_err msg_route(struct replica *replica,
 {
     bool is_our_log = log_id_equal(&msg->envelope.log, &replica->partition->id);
     enum consensus_message_kind kind = is_our_log ? msg->message.kind : CONSENSUS_MESSAGE_NONE;
-    if ((kind == CONSENSUS_REPAIR || kind == CONSENSUS_REPAIR_RESPONSE) &&
-        msg->message.as.repair.offset == REPAIR_PROGRESS_OFFSET) {
+    bool is_repair = kind == CONSENSUS_REPAIR || kind == CONSENSUS_REPAIR_RESPONSE;
+    if (is_repair && msg->message.as.repair.offset == REPAIR_PROGRESS_OFFSET) {
         compaction_on_progress(replica, msg);
         return PYR_OK;
     }
@@ -159,8 +160,9 @@ static enum pyr_err msg_route(struct replica *replica,
         repair_on_response(replica, msg);
     }
     if (replica->is_config_unknown) {
-        bool leads = kind == CONSENSUS_APPEND;
-        replica->presumed_leader = leads ? msg->envelope.from : replica->presumed_leader;
+        if (kind == CONSENSUS_APPEND) {
+            replica->presumed_leader = msg->envelope.from;
+        }
         replica_schedule(replica);
         return PYR_OK; /* The sender will retry. */
     }

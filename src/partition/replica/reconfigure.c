@@ -115,13 +115,17 @@ static const struct config_history_row *unsettled_joint_config(const struct repl
     if (row == replica->membership.rows || row->is_joint || !joint->is_joint) {
         return NULL;
     }
-    bool stays = false;
+    bool leader_stays = false;
     for (int32_t voter = 0; voter < row->config.rules.voter_count; voter++) {
-        stays |=
-            node_id_equal(row->config.voters[voter].node, epoch_node(consensus->promised_epoch));
+        if (node_id_equal(row->config.voters[voter].node, epoch_node(consensus->promised_epoch))) {
+            leader_stays = true;
+        }
     }
-    bool is_over = stays && consensus->committed >= row->offset_end;
-    return is_over || MUTANT(rollback_check_skips_leavers) ? NULL : joint;
+    bool is_settled = leader_stays && consensus->committed >= row->offset_end;
+    if (is_settled || MUTANT(rollback_check_skips_leavers)) {
+        return NULL;
+    }
+    return joint;
 }
 
 /* Return whether @config lists the data directory of @self (identified by its storage id) under a
@@ -129,16 +133,16 @@ static const struct config_history_row *unsettled_joint_config(const struct repl
 static bool assigns_storage_to_other(const struct quorum_config *config,
                                      const struct replica_id *self)
 {
-    bool names = false;
-
     for (int32_t index = 0; index < config->rules.voter_count + config->learner_count; index++) {
         int32_t learner = index - config->rules.voter_count;
         const struct replica_id *one =
             learner < 0 ? &config->voters[index] : &config->learners[learner];
-        names |= storage_id_equal(&one->storage, &self->storage) &&
-                 !node_id_equal(one->node, self->node);
+        if (storage_id_equal(&one->storage, &self->storage) &&
+            !node_id_equal(one->node, self->node)) {
+            return true;
+        }
     }
-    return names;
+    return false;
 }
 
 /* Return whether any known configuration of the replica set lists this replica's disk (its storage
@@ -147,13 +151,19 @@ static bool is_misplaced(const struct replica *replica)
 {
     const struct replica_id *self = &replica->consensus.self.from;
 
-    bool is_misplaced = assigns_storage_to_other(&replica->config, self);
+    if (assigns_storage_to_other(&replica->config, self)) {
+        return true;
+    }
     for (uint32_t index = 0; index < replica->membership.count; index++) {
         const struct config_history_row *row = &replica->membership.rows[index];
-        is_misplaced |= assigns_storage_to_other(&row->config, self) ||
-                        (row->is_joint && assigns_storage_to_other(&row->next, self));
+        if (assigns_storage_to_other(&row->config, self)) {
+            return true;
+        }
+        if (row->is_joint && assigns_storage_to_other(&row->next, self)) {
+            return true;
+        }
     }
-    return is_misplaced;
+    return false;
 }
 
 struct consensus_event config_event(struct replica *replica)
@@ -172,15 +182,16 @@ struct consensus_event config_event(struct replica *replica)
         event.config_next = row->is_joint ? &row->next : NULL;
         event.offset_end = row->offset_end;
     }
-    const struct config_history_row *left = row && replica->consensus.rollback.is_checking
-                                                ? unsettled_joint_config(replica, row)
-                                                : NULL;
-    if (left) {
-        event.config = &left->config;
+    const struct config_history_row *joint = NULL;
+    if (row && replica->consensus.rollback.is_checking) {
+        joint = unsettled_joint_config(replica, row);
+    }
+    if (joint) {
+        ASSERT(peer_count_of(joint) <= replica->peers_max);
+        event.config = &joint->config;
         event.config_next = &row->config;
         event.includes_removed_voters = true;
     }
-    ASSERT(!left || peer_count_of(left) <= replica->peers_max);
     return event;
 }
 
@@ -193,9 +204,11 @@ bool config_find_skipped(const struct replica *replica, struct config_history_ro
     const struct config_history_row *newest = config_history_newest(&replica->membership);
     struct batch_iter iter = {.rest = flushed_config_synced(replica->partition)};
 
-    return batch_iter_next(&iter) &&
-           (!newest || newest->offset_end < batch_offset_end(&iter.header)) &&
-           config_history_read_batch(iter.data, &iter.header, ret_row);
+    if (!batch_iter_next(&iter)) {
+        return false;
+    }
+    bool is_newer = !newest || newest->offset_end < batch_offset_end(&iter.header);
+    return is_newer && config_history_read_batch(iter.data, &iter.header, ret_row);
 }
 
 enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
@@ -329,23 +342,24 @@ static bool is_among(const struct replica_id *member,
                      const struct replica_id *members,
                      int32_t count)
 {
-    bool is_present = false;
     for (int32_t index = 0; index < count; index++) {
-        is_present = is_present || replica_id_equal(&members[index], member);
+        if (replica_id_equal(&members[index], member)) {
+            return true;
+        }
     }
-    return is_present;
+    return false;
 }
 
 static bool same_members(const struct replica_id *left,
                          const struct replica_id *right,
                          int32_t count)
 {
-    bool is_same = true;
-
     for (int32_t index = 0; index < count; index++) {
-        is_same = is_same && is_among(&left[index], right, count);
+        if (!is_among(&left[index], right, count)) {
+            return false;
+        }
     }
-    return is_same;
+    return true;
 }
 
 /* Return whether both configurations have the same voters and quorum rules. */
@@ -365,13 +379,44 @@ static bool same_learners(const struct quorum_config *left, const struct quorum_
            same_members(left->learners, right->learners, left->learner_count);
 }
 
+/* Return the slot of the last learner of @config that is not a voter of @wanted, or -1. */
+static int32_t find_permanent_learner(const struct quorum_config *config,
+                                      const struct quorum_config *wanted)
+{
+    for (int32_t slot = config->learner_count - 1; slot >= 0; slot--) {
+        if (!is_among(&config->learners[slot], wanted->voters, wanted->rules.voter_count)) {
+            return slot;
+        }
+    }
+    return -1;
+}
+
+/* Add @voter, a new voter of @wanted, to the learners of @config. Return false if all slots are
+ * taken by other new voters. */
+static bool learner_add(struct quorum_config *config,
+                        const struct quorum_config *wanted,
+                        const struct replica_id *voter)
+{
+    if (config->learner_count < QUORUM_LEARNERS_MAX) {
+        config->learners[config->learner_count++] = *voter;
+        return true;
+    }
+    /* No slot is free. Take that of a permanent learner, which returns with @wanted. */
+    int32_t slot = find_permanent_learner(config, wanted);
+    if (slot < 0) {
+        return false;
+    }
+    config->learners[slot] = *voter;
+    return true;
+}
+
 /* Set @ret_row to the configuration @now, with the new voters of @wanted added as learners. Return
  * whether that changes the configuration. */
 static bool learners_admit(const struct quorum_config *now,
                            const struct quorum_config *wanted,
                            struct config_history_row *ret_row)
 {
-    bool is_other = false;
+    bool has_changed = false;
 
     *ret_row = (struct config_history_row){.config = *now};
     struct quorum_config *config = &ret_row->config;
@@ -383,31 +428,22 @@ static bool learners_admit(const struct quorum_config *now,
                      is_among(learner, wanted->learners, wanted->learner_count);
         if (stays) {
             config->learners[config->learner_count++] = *learner;
+        } else {
+            has_changed = true;
         }
-        is_other |= !stays;
     }
     for (int32_t index = 0; index < wanted->rules.voter_count; index++) {
         const struct replica_id *voter = &wanted->voters[index];
         bool is_present = is_among(voter, now->voters, now->rules.voter_count) ||
                           is_among(voter, config->learners, config->learner_count);
-        /* If no slot is free, take that of a permanent learner, which returns with @wanted. */
-        int32_t slot = config->learner_count;
-        bool is_full = slot == QUORUM_LEARNERS_MAX;
-        for (int32_t other = 0; is_full && other < QUORUM_LEARNERS_MAX; other++) {
-            bool will_vote =
-                is_among(&config->learners[other], wanted->voters, wanted->rules.voter_count);
-            slot = will_vote ? slot : other;
-        }
-        if (!is_present && slot < QUORUM_LEARNERS_MAX) {
-            config->learners[slot] = *voter;
-            config->learner_count += !is_full;
-            is_other = true;
+        if (!is_present && learner_add(config, wanted, voter)) {
+            has_changed = true;
         }
     }
     for (int32_t index = config->learner_count; index < QUORUM_LEARNERS_MAX; index++) {
         config->learners[index] = (struct replica_id){0};
     }
-    return is_other;
+    return has_changed;
 }
 
 /* Return PYR_OK if every voter that @wanted adds has caught up with the leader, and the caught-up
@@ -432,8 +468,12 @@ static enum pyr_err catch_up_check(struct replica *replica,
         bool is_known = peer != QUORUM_NO_MEMBER;
         bool is_caught_up = is_known && (peer == consensus->peer ||
                                          consensus->matches[peer] >= replica->catch_up_end);
-        caught_up += is_caught_up;
-        behind = is_caught_up || (is_known && peer < consensus->set.member_count) ? behind : voter;
+        bool is_voter_now = is_known && peer < consensus->set.member_count;
+        if (is_caught_up) {
+            caught_up++;
+        } else if (!is_voter_now) {
+            behind = voter; /* Only a new voter must catch up; a current one may lag. */
+        }
     }
     int32_t least = quorum_prevote(&wanted->rules);
     if (MUTANT(voter_before_caught_up)) {
@@ -511,15 +551,18 @@ bool replica_has_config(const struct replica *replica, const struct quorum_confi
 bool replica_has_lagging_learner(const struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;
-    bool is_replicating = false;
     ASSERT(consensus->set.member_count <= consensus->peer_count);
 
-    for (int32_t peer = consensus->set.member_count; peer < consensus->peer_count; peer++) {
-        is_replicating |= consensus->role == CONSENSUS_LEADER &&
-                          !consensus->progress[peer].is_probing &&
-                          consensus->matches[peer] < consensus->epochs.offset_end;
+    if (consensus->role != CONSENSUS_LEADER) {
+        return false;
     }
-    return is_replicating;
+    for (int32_t peer = consensus->set.member_count; peer < consensus->peer_count; peer++) {
+        bool is_behind = consensus->matches[peer] < consensus->epochs.offset_end;
+        if (is_behind && !consensus->progress[peer].is_probing) {
+            return true;
+        }
+    }
+    return false;
 }
 
 enum pyr_err replica_reconfigure(struct replica *replica,

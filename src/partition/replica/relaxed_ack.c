@@ -66,8 +66,8 @@ bool relaxed_ack_report(struct replica *replica)
 
     bool is_saved =
         partition->checkpoint.relaxed_ack.is_saved || MUTANT(relaxed_ack_flag_unsaved); /* HST-1 */
-    if (partition->options.policy == PARTITION_POLICY_ALWAYS || !is_saved ||
-        end <= consensus->buffered || end <= consensus->durable) {
+    bool is_new = end > consensus->buffered && end > consensus->durable;
+    if (partition->options.policy == PARTITION_POLICY_ALWAYS || !is_saved || !is_new) {
         return false;
     }
     replica_dispatch(replica,

@@ -308,7 +308,9 @@ static void repair_give_up(struct replica *replica)
     bool is_replaced = repair->must_replace && !replica->is_config_unknown &&
                        install_start_repair(replica, repair->compacted_peer);
     replica->has_repair_failed = !is_replaced && repair->state != REPAIR_FINDING;
-    replica->damage = is_replaced ? repair->offset : replica->damage;
+    if (is_replaced) {
+        replica->damage = repair->offset;
+    }
     repair_release_buffers(replica);
     replica->repair_ns = replica_now_ns(replica) + REPAIR_RETRY_NS;
     if (!is_replaced) {
@@ -316,13 +318,14 @@ static void repair_give_up(struct replica *replica)
     }
 }
 
-/* Give up after @err from the local disk. If that is a lasting fault of the segment's files, new
- * files avoid it, provided that there is another replica to copy from. */
+/* Stop the in-place repair, because the local disk returned @err. If the segment's files have a
+ * lasting fault and there is another replica to copy from, replace the whole segment instead. */
 static void repair_give_up_after(struct replica *replica, enum pyr_err err)
 {
     bool is_lasting = err == PYR_ERR_IO || segment_error_is_damage(err);
-
-    replica->repair->must_replace |= is_lasting && replica->consensus.peer_count > 1;
+    if (is_lasting && replica->consensus.peer_count > 1) {
+        replica->repair->must_replace = true;
+    }
     repair_give_up(replica);
 }
 
@@ -864,17 +867,18 @@ void repair_on_response(struct replica *replica, const struct peer_msg *msg)
         repair_request(replica);
         return;
     }
-    is_ours = is_ours && msg->batches.count > 0;
-    if (is_ours && consensus_message_has_snapshot(&msg->message) &&
+    if (!is_ours || msg->batches.count == 0) {
+        return;
+    }
+    if (consensus_message_has_snapshot(&msg->message) &&
         accept_peer_snapshot(replica, msg->batches)) {
         /* The state can now be built without the damaged batches. */
         repair_release_buffers(replica);
         damage_queue_postpone(replica);
         return;
     }
-    bool has_batches = is_ours && response->offset_end > repair->next &&
-                       msg->batches.count <= repair->space.count - repair->count;
-    if (!has_batches) {
+    bool fits = msg->batches.count <= repair->space.count - repair->count;
+    if (response->offset_end <= repair->next || !fits) {
         return;
     }
     memcpy(repair->space.data + repair->count, msg->batches.data, msg->batches.count);
@@ -972,7 +976,9 @@ uint64_t repair_due_ns(const struct replica *replica)
         due_ns = MIN(replica->damage_notice_ns, due_ns);
     }
     for (const struct peer_read *read = replica->repair_sources; read; read = read->next) {
-        due_ns = read->send_ns > 0 && read->send_ns < due_ns ? read->send_ns : due_ns;
+        if (read->send_ns > 0 && read->send_ns < due_ns) {
+            due_ns = read->send_ns;
+        }
     }
     return due_ns;
 }

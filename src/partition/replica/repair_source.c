@@ -203,8 +203,9 @@ static bool source_is_ready(struct replica *replica, struct peer_read *read)
          * damaged near this offset too. */
         read->log.want.bytes_max = 1;
         /* Batches next to a gap are checked less, so they are copied only as a last resort. */
-        read->log.view.passes_gaps |=
-            replica->has_repair_failed || segment_is_reconstructed(&read->log.view.info);
+        if (replica->has_repair_failed || segment_is_reconstructed(&read->log.view.info)) {
+            read->log.view.passes_gaps = true;
+        }
         read->is_done = false;
         peer_read_start(read);
         return false;

@@ -89,8 +89,7 @@ static uint64_t deadline_of(const struct replica *replica, bool is_asleep)
     }
     if (replica->is_config_unknown) {
         uint64_t due_ns = repair_due_ns(replica);
-        return replica->damage >= 0 || due_ns < replica->state_retry_ns ? due_ns
-                                                                        : replica->state_retry_ns;
+        return replica->damage >= 0 ? due_ns : MIN(due_ns, replica->state_retry_ns);
     }
     uint64_t core_ns = replica->turn.state == TURN_WAITING
                            ? UINT64_MAX
@@ -479,9 +478,12 @@ static bool report_durable(struct replica *replica)
      * learning that it is durable. */
     durable = MIN(durable, consensus->epochs.offset_end);
     bool has_event = durable > consensus->durable || promise > consensus->promised_epoch_durable;
+    if (!has_event) {
+        return false;
+    }
     /* MEM-2: while a truncation is deferred, the durable offset may cover records that are about to
      * be removed. A deferred append is harmless. */
-    if (!has_event || (replica_has_deferred(replica) && !replica_has_deferred_append(replica))) {
+    if (replica_has_deferred(replica) && !replica_has_deferred_append(replica)) {
         return false;
     }
     replica_dispatch(replica, (struct consensus_event){.kind = CONSENSUS_EVENT_DURABLE,
@@ -510,15 +512,19 @@ static bool awaits_first_leader(const struct replica *replica, uint64_t now_ns)
     const struct consensus *consensus = &replica->consensus;
     bool has_candidate = replica->candidate.node.value != 0;
 
-    if (consensus->epochs.offset_end > 0 || consensus->role != CONSENSUS_FOLLOWER ||
-        (!has_candidate && consensus->number <= 0)) {
+    if (consensus->epochs.offset_end > 0 || consensus->role != CONSENSUS_FOLLOWER) {
+        return false;
+    }
+    if (!has_candidate && consensus->number <= 0) {
         return false;
     }
     uint64_t steps = has_candidate ? ELECTION_STEPS : (uint64_t)consensus->number;
-    return now_ns < consensus->rollback.started_ns + steps * replica->options.leader_grace_ns &&
-           !replica->options.is_down(replica->options.ctx, has_candidate
-                                                               ? &replica->candidate
-                                                               : consensus_peer(consensus, 0));
+    if (now_ns >= consensus->rollback.started_ns + steps * replica->options.leader_grace_ns) {
+        return false;
+    }
+    const struct replica_id *awaited =
+        has_candidate ? &replica->candidate : consensus_peer(consensus, 0);
+    return !replica->options.is_down(replica->options.ctx, awaited);
 }
 
 static bool report_time(struct replica *replica)
@@ -565,9 +571,16 @@ static bool report_next(struct replica *replica)
     if (replica->failure.code == PYR_OK && report_durable(replica)) {
         return true;
     }
-    return replica->failure.code == PYR_OK && !replica_has_deferred(replica) &&
-           (relaxed_ack_report(replica) ||
-            (replica->streams_busy != 0 && replicator_send(replica)) || report_time(replica));
+    if (replica->failure.code != PYR_OK || replica_has_deferred(replica)) {
+        return false;
+    }
+    if (relaxed_ack_report(replica)) {
+        return true;
+    }
+    if (replica->streams_busy != 0 && replicator_send(replica)) {
+        return true;
+    }
+    return report_time(replica);
 }
 
 static void process_events(struct replica *replica)

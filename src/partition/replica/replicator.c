@@ -33,11 +33,16 @@ uint64_t replicator_rescale_ns(const struct replica *replica,
     uint32_t old_rate = copy_rate_of(&replica->copy_rates, node);
     uint32_t new_rate = copy_rate_of(rates, node);
 
-    if (due_ns <= now_ns || old_rate == 0 || (new_rate > 0 && new_rate <= old_rate)) {
+    if (due_ns <= now_ns || old_rate == 0) {
         return due_ns;
     }
-    return now_ns +
-           (new_rate > 0 ? (uint64_t)((double)(due_ns - now_ns) * old_rate / new_rate) : 0);
+    if (new_rate == 0) { /* The rate is no longer limited. */
+        return now_ns;
+    }
+    if (new_rate <= old_rate) {
+        return due_ns;
+    }
+    return now_ns + (uint64_t)((double)(due_ns - now_ns) * old_rate / new_rate);
 }
 
 void replica_set_copy_rates(struct replica *replica, const struct copy_rates *rates)
@@ -151,8 +156,9 @@ uint64_t replicator_due_ns(const struct replica *replica)
         const struct follower_stream *stream = &replica->streams[number];
         bool is_waiting = stream->next.kind == CONSENSUS_APPEND && !stream->read &&
                           stream->throttled_until_ns > 0;
-        due_ns =
-            is_waiting && stream->throttled_until_ns < due_ns ? stream->throttled_until_ns : due_ns;
+        if (is_waiting && stream->throttled_until_ns < due_ns) {
+            due_ns = stream->throttled_until_ns;
+        }
     }
     return due_ns;
 }
@@ -368,7 +374,9 @@ void replicator_renumber(struct replica *replica)
             stream_reset(replica, &replica->streams[number], owner);
         }
         bool is_busy = stream.read || stream.is_sent || stream.next.kind == CONSENSUS_APPEND;
-        replica->streams_busy |= (uint32_t)is_busy << number;
+        if (is_busy) {
+            replica->streams_busy |= UINT32_C(1) << number;
+        }
     }
 }
 

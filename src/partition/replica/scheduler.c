@@ -64,7 +64,9 @@ static bool step_replicas(struct list *list, uint32_t blocked_max)
         struct replica *replica = container_of(node, struct replica, schedule_link);
         replica->is_blocked = false;
         replica_step(replica);
-        blocked_count += replica->is_blocked;
+        if (replica->is_blocked) {
+            blocked_count++;
+        }
         if (node == last || blocked_count == blocked_max) {
             return false;
         }
@@ -74,9 +76,9 @@ static bool step_replicas(struct list *list, uint32_t blocked_max)
 
 void shard_replicas_step(struct shard *shard)
 {
-    bool has_more = step_replicas(&shard->blocked, FAILED_RETRIES_MAX);
-    has_more |= step_replicas(&shard->scheduled, UINT32_MAX);
-    if (has_more) {
+    bool has_more_blocked = step_replicas(&shard->blocked, FAILED_RETRIES_MAX);
+    bool has_more_scheduled = step_replicas(&shard->scheduled, UINT32_MAX);
+    if (has_more_blocked || has_more_scheduled) {
         io_timer_start(shard->loop, &shard->step_timer, io_now_mono_ns(shard->io));
     }
 }
@@ -96,8 +98,10 @@ static bool is_following(const struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;
 
-    return (replica_accepts_events(replica) || catches_up_on_heartbeats(replica)) &&
-           consensus->role == CONSENSUS_FOLLOWER && consensus->leader != QUORUM_NO_MEMBER &&
+    if (!replica_accepts_events(replica) && !catches_up_on_heartbeats(replica)) {
+        return false;
+    }
+    return consensus->role == CONSENSUS_FOLLOWER && consensus->leader != QUORUM_NO_MEMBER &&
            consensus->promised_epoch_durable == consensus->promised_epoch;
 }
 

@@ -114,8 +114,10 @@ static bool has_lost_beginning(const struct replica *replica)
     const struct digest_entry first =
         segment_log_boundary(partition->segments, partition->offset_start);
 
-    return (segment_log_is_only_copy(partition->segments) || replica->peers_lack_state) &&
-           (partition->has_lost_dir || (first.kind & DIGEST_ENTRY_LOST));
+    bool has_no_other_source =
+        segment_log_is_only_copy(partition->segments) || replica->peers_lack_state;
+    bool is_start_lost = partition->has_lost_dir || (first.kind & DIGEST_ENTRY_LOST);
+    return has_no_other_source && is_start_lost;
 }
 
 /* Start at the log start offset, with only what the checkpoint knows about the batches before. */
@@ -457,7 +459,9 @@ static void save_done(struct io_job *job)
     ASSERT(!save->is_done);
 
     save->is_done = true;
-    save->replica->partition->has_restored_file |= save->has_repaired;
+    if (save->has_repaired) {
+        save->replica->partition->has_restored_file = true;
+    }
     replica_schedule(save->replica);
 }
 
@@ -561,7 +565,8 @@ uint64_t replica_state_due_ns(const struct replica *replica)
     if (!replica->state.is_known) {
         return has_reached_snapshot(replica) ? replica->state_retry_ns : UINT64_MAX;
     }
-    return save_is_due(replica, save_bytes(replica)) || has_outlived_gap(replica) ? 0 : UINT64_MAX;
+    bool is_due = save_is_due(replica, save_bytes(replica)) || has_outlived_gap(replica);
+    return is_due ? 0 : UINT64_MAX;
 }
 
 /* Take the result of a snapshot write that has finished, if there is one. */
@@ -642,7 +647,10 @@ void replica_state_save(struct replica *replica)
                               replica->options.snapshot_interval_bytes == 0;
     bool has_new_segment =
         saves_each_segment && segment_log_end(segments).segment > replica->snapshot_offset;
-    if (save_is_due(replica, has_new_transactions || has_new_segment ? 0 : bytes)) {
+    if (has_new_transactions || has_new_segment) {
+        bytes = 0; /* Save however little was appended. */
+    }
+    if (save_is_due(replica, bytes)) {
         save_start(replica);
     }
 }

@@ -136,9 +136,10 @@ int64_t replica_deletion_limit(const struct replica *replica)
     }
     const struct record_offset next = {tier_mark_next(mark)};
     bool has_backlog = next.value < partition_record_bounds(partition).committed.value;
-    return has_backlog && !MUTANT(tier_deletes_unuploaded)
-               ? partition_raw_floor(partition, next) /* TIR-1 */
-               : partition->offset_committed;
+    if (has_backlog && !MUTANT(tier_deletes_unuploaded)) {
+        return partition_raw_floor(partition, next); /* TIR-1 */
+    }
+    return partition->offset_committed;
 }
 
 enum pyr_err replica_tier_delete_local(struct replica *replica, bool is_space_low)
@@ -193,6 +194,8 @@ struct log_suffix replica_suffix(const struct replica *replica, int64_t offset)
         suffix.bytes += (uint64_t)((double)(end - offset) / (double)(end - first) *
                                    (double)partition->cached.bytes_unwritten);
     }
-    suffix.clock_ms = suffix.clock_ms > 0 ? suffix.clock_ms : partition_now_ms(partition);
+    if (suffix.clock_ms <= 0) {
+        suffix.clock_ms = partition_now_ms(partition);
+    }
     return suffix;
 }

@@ -96,10 +96,15 @@ void turn_update(struct replica *replica, bool is_asleep)
     }
     uint64_t now_ns = replica_now_ns(replica);
     bool has_succeeded = is_leader_turn(replica) ? is_asleep : !is_electing(&replica->consensus);
-    bool is_over = turn->state == TURN_WAITING
-                       ? now_ns < consensus_deadline_ns(&replica->consensus)
-                       : turn->state == TURN_GRANTED || has_succeeded || now_ns >= turn->end_ns;
-    turn->is_retry &= !has_succeeded;
+    bool is_over = false;
+    if (turn->state == TURN_WAITING) {
+        is_over = now_ns < consensus_deadline_ns(&replica->consensus);
+    } else {
+        is_over = turn->state == TURN_GRANTED || has_succeeded || now_ns >= turn->end_ns;
+    }
+    if (has_succeeded) {
+        turn->is_retry = false;
+    }
     if (is_over) {
         turn_release(replica);
     }
