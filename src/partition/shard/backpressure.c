@@ -101,7 +101,10 @@ enum pyr_err uncommitted_check(struct partition *partition,
     inline_request_dir(partition);
     partition_cut_interval_short(partition);
     flush_request(shard);
-    shard->inline_logs.is_cache_short |= all > (is_old ? all_max / 2 : all_max);
+    uint64_t shared_max = is_old ? all_max / 2 : all_max;
+    if (all > shared_max) {
+        shard->inline_logs.is_cache_short = true;
+    }
     return err_set(reterr, PYR_ERR_BUSY,
                    "log '%s': %zu bytes are waiting to be committed or flushed", partition->name,
                    partition->cached.bytes_unwritten);

@@ -108,7 +108,9 @@ static uint64_t paced_interval_ns(const struct shard *shard)
 {
     uint64_t count = 0;
     for (const struct partition *at = shard->partitions; at; at = at->next) {
-        count += at->offset_synced < flush_end(at) || at->wants_dir;
+        if (at->offset_synced < flush_end(at) || at->wants_dir) {
+            count++;
+        }
     }
     return MIN(count / CHECKPOINT_LOGS_PER_S * NS_PER_S, CHECKPOINT_INTERVAL_NS_MAX);
 }
@@ -146,8 +148,10 @@ static bool is_due_by_age(struct shard *shard)
  * Bytes that bypassed the WAL count too, because recovery reads them. */
 static bool checkpoint_is_due(struct shard *shard)
 {
-    if (shard->checkpoint.is_requested || is_due_by_age(shard) ||
-        (shard->checkpoint.is_wanted && paced_request_is_due(shard))) {
+    if (shard->checkpoint.is_requested || is_due_by_age(shard)) {
+        return true;
+    }
+    if (shard->checkpoint.is_wanted && paced_request_is_due(shard)) {
         return true;
     }
     struct wal_usage usage;
@@ -276,8 +280,9 @@ static size_t copy_cached_batches(const struct partition *partition, uint8_t *da
     int64_t offset = partition->offset_synced;
     size_t bytes = 0;
     for (const struct cache_chunk *chunk = partition->cached.first; chunk; chunk = chunk->next) {
-        if (offset >= partition->checkpoint.target || chunk->bytes_used == 0 ||
-            offset < chunk->offset_first || offset >= chunk->offset_end) {
+        bool holds_offset =
+            chunk->bytes_used > 0 && offset >= chunk->offset_first && offset < chunk->offset_end;
+        if (!holds_offset || offset >= partition->checkpoint.target) {
             continue;
         }
         struct cache_cursor cursor = {0};
@@ -329,7 +334,9 @@ int64_t checkpoint_purge_offset(const struct partition *partition)
     }
     int64_t line = MUTANT(purge_unsaved) ? INT64_MAX : partition->cleaned.purge_wanted;
     line = MIN(line, partition->cleaned.end);
-    line = chunk && chunk->offset_first < line ? chunk->offset_first : line;
+    if (chunk && chunk->offset_first < line) {
+        line = chunk->offset_first;
+    }
     return MAX(line, partition->checkpoint.written.purge);
 }
 
@@ -469,7 +476,9 @@ static void mark_logs_durable(struct shard *shard)
         at->checkpoint.durable.end = at->checkpoint.written.end;
         at->checkpoint.durable.purge = at->checkpoint.written.purge;
         at->checkpoint.durable.tombstone_purge = at->checkpoint.written.tombstone_purge;
-        at->checkpoint.is_previous_end_unsaved &= !at->checkpoint.is_previous_end_written;
+        if (at->checkpoint.is_previous_end_written) {
+            at->checkpoint.is_previous_end_unsaved = false;
+        }
         at->checkpoint.relaxed_ack.is_saved = at->checkpoint.relaxed_ack.is_written;
         if (at->checkpoint.written.start > at->checkpoint.durable.start) {
             at->checkpoint.durable.start = at->checkpoint.written.start;
@@ -506,6 +515,31 @@ enum pyr_err checkpoint_renew_wal(struct shard *shard, struct pyr_error *reterr)
     return PYR_OK;
 }
 
+/* Act on the result of the checkpoint that the WAL has finished writing. */
+static void checkpoint_handle_result(struct shard *shard)
+{
+    struct pyr_error error;
+    enum pyr_err err = wal_checkpoint_result(shard->wal, &error);
+    shard_report_job(shard, NULL, "checkpoint", err == PYR_OK ? NULL : error.message);
+    if (err == PYR_ERR_DISK_FULL) {
+        shard_disk_full(shard, &error); /* Without checkpoints the WAL will fill up. */
+    }
+    if (err != PYR_OK) {
+        checkpoint_retry_later(shard);
+        return;
+    }
+    shard_disk_has_space(shard);
+    shard->checkpoint.state = SHARD_CHECKPOINT_IDLE;
+    if (!shard->checkpoint.is_requested) {
+        shard->checkpoint.is_urgent = false;
+    }
+    shard->checkpoint.count++;
+    file_cache_regrow(&shard->files);
+    mark_logs_durable(shard);
+    shard->retention.has_removals = true;
+    shard->progress++;
+}
+
 void shard_checkpoint_step(struct shard *shard)
 {
     if (shard->failure.code != PYR_OK) {
@@ -530,23 +564,6 @@ void shard_checkpoint_step(struct shard *shard)
     }
     if (shard->checkpoint.state == SHARD_CHECKPOINT_WRITING &&
         !wal_checkpoint_is_running(shard->wal)) {
-        struct pyr_error error;
-        enum pyr_err err = wal_checkpoint_result(shard->wal, &error);
-        shard_report_job(shard, NULL, "checkpoint", err == PYR_OK ? NULL : error.message);
-        if (err == PYR_ERR_DISK_FULL) {
-            shard_disk_full(shard, &error); /* Without checkpoints the WAL will fill up. */
-        }
-        if (err != PYR_OK) {
-            checkpoint_retry_later(shard);
-            return;
-        }
-        shard_disk_has_space(shard);
-        shard->checkpoint.state = SHARD_CHECKPOINT_IDLE;
-        shard->checkpoint.is_urgent &= shard->checkpoint.is_requested;
-        shard->checkpoint.count++;
-        file_cache_regrow(&shard->files);
-        mark_logs_durable(shard);
-        shard->retention.has_removals = true;
-        shard->progress++;
+        checkpoint_handle_result(shard);
     }
 }

@@ -170,7 +170,13 @@ static void count_ready_bytes(struct partition *partition)
         bytes -= cache_bytes_from(&partition->cached, partition->offset_committed,
                                   &partition->commit_cursor);
     }
-    shard->cache.active_logs += (uint32_t)(bytes > 0) - (uint32_t)(partition->flush.bytes > 0);
+    bool was_active = partition->flush.bytes > 0;
+    bool is_active = bytes > 0;
+    if (is_active && !was_active) {
+        shard->cache.active_logs++;
+    } else if (was_active && !is_active) {
+        shard->cache.active_logs--;
+    }
     shard->flush.bytes += bytes - partition->flush.bytes;
     partition->flush.bytes = bytes;
 }
@@ -418,8 +424,9 @@ static void append_apply(struct shard *shard, struct work *work)
     if (partition->offset_written < flush_end(partition)) {
         /* After a partial flush, keep the old `since_ns` so that the remaining data is flushed
          * at once. */
-        partition->flush.since_ns =
-            is_cut_short ? partition->flush.since_ns : io_now_mono_ns(shard->io);
+        if (!is_cut_short) {
+            partition->flush.since_ns = io_now_mono_ns(shard->io);
+        }
         /* The deadline of the first dirty log sets the flush timer. */
         partition->flush.continues = is_cut_short;
         dirty_link(partition, is_cut_short || partition->flush.is_large);
@@ -722,6 +729,15 @@ struct work *shard_work_free(struct shard *shard)
     return NULL;
 }
 
+/* Return whether @partition has data for its segments, and nothing else is writing them. */
+static bool flush_can_start(const struct partition *partition)
+{
+    bool is_busy = partition->works[WORK_APPEND] ||
+                   segment_log_is_installing(partition->segments) ||
+                   segment_recreate_is_due(partition->segments);
+    return !is_busy && partition->offset_written < write_end(partition);
+}
+
 /* Return the first log that is due for a flush to its segments and is not being flushed already.
  * The list of unflushed logs starts with those that hold a lot of data (is_large), and the rest
  * follow oldest first. The search therefore stops at the first small log that is not due. */
@@ -730,10 +746,7 @@ static struct partition *flush_next(struct shard *shard, uint64_t now_ns)
     LIST_FOREACH (node, &shard->flush.dirty) {
         struct partition *partition = container_of(node, struct partition, flush.link);
         bool is_due = flush_is_due(shard, partition, now_ns);
-        if (is_due && !partition->works[WORK_APPEND] &&
-            !segment_log_is_installing(partition->segments) &&
-            !segment_recreate_is_due(partition->segments) &&
-            partition->offset_written < write_end(partition)) {
+        if (is_due && flush_can_start(partition)) {
             return partition;
         }
         if (!is_due && !partition->flush.is_large) {
@@ -748,8 +761,9 @@ static struct partition *flush_next(struct shard *shard, uint64_t now_ns)
 static void flush_start_follow_up(struct shard *shard, struct partition *partition)
 {
     struct work *work = shard_work_free(shard);
-    bool wants_sync = (!partition->options.is_cached && partition->options.sync_on_write) ||
-                      has_unsynced_roll(partition) || flush_is_immediate(partition);
+    bool syncs_each_write = !partition->options.is_cached && partition->options.sync_on_write;
+    bool wants_sync =
+        syncs_each_write || has_unsynced_roll(partition) || flush_is_immediate(partition);
     if (work && wants_sync && flush_plan_sync(partition, work)) {
         work_start(work, shard);
         work = shard_work_free(shard);
@@ -817,12 +831,15 @@ static void flush_finish_all(struct shard *shard)
 {
     for (size_t index = 0; index < SHARD_JOBS_MAX; index++) {
         struct work *work = &shard->works[index];
-        if (work->state == WORK_STATE_FINISHED &&
-            (work->kind == WORK_CLEAR || work->kind == WORK_PROGRESS_FILE ||
-             work->kind == WORK_CLOCK_FILE || work->kind == WORK_CREATE)) {
+        if (work->state != WORK_STATE_FINISHED) {
+            continue;
+        }
+        bool applies_directly = work->kind == WORK_CLEAR || work->kind == WORK_PROGRESS_FILE ||
+                                work->kind == WORK_CLOCK_FILE || work->kind == WORK_CREATE;
+        if (applies_directly) {
             work_release(work);
             work->apply(shard, work);
-        } else if (work->state == WORK_STATE_FINISHED && work->kind != WORK_SYNC) {
+        } else if (work->kind != WORK_SYNC) {
             flush_finish(shard, work);
         }
     }

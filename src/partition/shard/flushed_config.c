@@ -52,9 +52,12 @@ bool flushed_config_add(struct partition *partition, struct bytes batches)
     for (struct batch_iter iter = {.rest = batches}; batch_iter_next(&iter);) {
         struct config_history_row row;
         if (!batch_is_control(&iter.header) ||
-            !config_history_read_batch(iter.data, &iter.header, &row) ||
-            (partition->flushed_configs &&
-             partition->flushed_configs->offset_end >= row.offset_end)) {
+            !config_history_read_batch(iter.data, &iter.header, &row)) {
+            continue;
+        }
+        bool is_recorded =
+            partition->flushed_configs && partition->flushed_configs->offset_end >= row.offset_end;
+        if (is_recorded) {
             continue;
         }
         struct flushed_config *config =

@@ -63,9 +63,13 @@ enum pyr_err log_create_dir(const struct shard *shard,
     int error = 0;
     enum pyr_err err = segment_log_create(shard->io, path, &metadata, reterr);
     if (err == PYR_ERR_EXISTS && may_exist) {
-        enum pyr_err found = segment_log_identify(shard->io, path, &metadata, reterr);
-        err = found != PYR_OK || log_id_equal(&metadata.log, &state->id) ? found : err;
-        error = err == PYR_OK ? io_sync_dir(shard->io, path) : 0;
+        err = segment_log_identify(shard->io, path, &metadata, reterr);
+        if (err == PYR_OK && !log_id_equal(&metadata.log, &state->id)) {
+            err = PYR_ERR_EXISTS; /* The directory belongs to another log. */
+        }
+        if (err == PYR_OK) {
+            error = io_sync_dir(shard->io, path);
+        }
     }
     if (err != PYR_OK) {
         err_wrap(reterr, "cannot create log '%s'", state->name);
@@ -183,8 +187,8 @@ int64_t inline_end_ms(const struct partition *partition)
     if (partition->offset_end == partition->cached.internal_count) {
         return INT64_MAX; /* The log has no records. */
     }
-    if (options->is_compacted ||
-        (options->segment_bytes > 0 && options->segment_bytes < BLOCK_BYTES)) {
+    bool has_tiny_segments = options->segment_bytes > 0 && options->segment_bytes < BLOCK_BYTES;
+    if (options->is_compacted || has_tiny_segments) {
         return 0;
     }
     if (options->segment_age_ms == 0 || options->segment_age_ms > INT64_MAX / 2) {

@@ -122,8 +122,9 @@ static uint64_t step_cost_bytes(const struct work *work, bool is_first)
     if (work->kind == WORK_REMOVE) {
         return work->as.removal.shrinking ? PACED_STEP_BYTES / 2 : FSYNC_COST_BYTES;
     }
-    if ((work->kind == WORK_CLEAR && !is_first) ||
-        (work->kind == WORK_COMPACT && segment_compact_is_freeing(work->as.compact))) {
+    bool is_freeing = (work->kind == WORK_CLEAR && !is_first) ||
+                      (work->kind == WORK_COMPACT && segment_compact_is_freeing(work->as.compact));
+    if (is_freeing) {
         return PACED_STEP_BYTES / 2;
     }
     if (work->kind == WORK_COMPACT) { /* Only the size of the previous step is known. */
@@ -169,9 +170,11 @@ static uint32_t own_backlog(const struct work *work, uint64_t now_ns)
     const struct shard *shard = work->shard;
     const struct partition *log = work->partition;
 
+    if (log && (!log->options.is_cached || log->is_deleting || log->is_compaction_paused)) {
+        return BACKLOG_FULL;
+    }
     /* The leader already paces a follower that is catching up (throttle.h). */
-    if (log && (!log->options.is_cached || log->is_deleting || log->is_compaction_paused ||
-                log->offset_end < log->offset_awaited)) {
+    if (log && log->offset_end < log->offset_awaited) {
         return BACKLOG_FULL;
     }
     if (log && flush_acknowledgeable_end(log) < log->offset_committed) { /* A client waits. */

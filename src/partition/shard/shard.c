@@ -114,10 +114,13 @@ void pending_on_reset(struct partition *partition, int64_t durable, bool is_new)
     ASSERT(shard->pending_count >= partition->pending_count);
     ASSERT(shard->pending_count > 0 || !is_new);
 
-    for (uint32_t index = 0; index + is_new < shard->pending_count; index++) {
+    uint32_t old_count = is_new ? shard->pending_count - 1 : shard->pending_count;
+    for (uint32_t index = 0; index < old_count; index++) {
         uint32_t slot = (shard->pending_first + index) % SHARD_PENDING_MAX;
         struct partition_pending *row = &shard->pending[slot];
-        row->offset_end = row->partition == partition ? durable : row->offset_end;
+        if (row->partition == partition) {
+            row->offset_end = durable;
+        }
     }
 }
 
