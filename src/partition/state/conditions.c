@@ -116,9 +116,12 @@ void conditions_append(struct conditions *conditions, const struct condition_bat
                                     .internal_count = conditions->internal_count};
         conditions->undo_count++;
     }
-    conditions->internal_count += batch->is_internal ? offset_end - conditions->offset_end : 0;
+    if (batch->is_internal) {
+        conditions->internal_count += offset_end - conditions->offset_end;
+    } else {
+        conditions->last_data_offset = offset_end;
+    }
     conditions->offset_end = offset_end;
-    conditions->last_data_offset = batch->is_internal ? conditions->last_data_offset : offset_end;
     conditions->token = MAX(batch->token, conditions->token);
     conditions->start = MAX(batch->start, conditions->start);
     conditions->record_start = record_offset_max(batch->record_start, conditions->record_start);

@@ -274,8 +274,10 @@ static bool add_page(struct producer_table *table)
 {
     uint32_t count = used_page_count(table);
 
-    if (table->cell_count > UINT32_MAX / 2 ||
-        (count == table->page_count_max && !resize_page_list(table, MAX(2 * count, 1U)))) {
+    if (table->cell_count > UINT32_MAX / 2) {
+        return false;
+    }
+    if (count == table->page_count_max && !resize_page_list(table, MAX(2 * count, 1U))) {
         return false;
     }
     table->pages[count] = io_alloc(table->io, PAGE_CELLS * sizeof(struct producer_cell),
@@ -545,12 +547,17 @@ struct producer_entry producer_table_entry(const struct producer_table *table,
 /* Return whether @row, whose only batch may be @entry, needs no detail. */
 static bool fits_cell(const struct producer_row *row, const struct producer_entry *entry)
 {
-    return entry && row->count == 1 && row->next_slot == 1 && !row->txn.is_used &&
-           row->epoch == 0 && entry->offset_first <= CELL_OFFSET_MAX &&
-           row->offset_end == entry->offset_end && entry->refusal == 0 &&
-           entry->sequence_first == 0 && entry->sequence_count <= UINT16_MAX &&
-           entry->offset_end - entry->offset_first == entry->sequence_count &&
-           (uint64_t)(entry->offset_first - entry->record_offset.value) <= UINT32_MAX;
+    if (!entry || row->count != 1 || row->next_slot != 1 || row->txn.is_used) {
+        return false;
+    }
+    /* A cell does not store these values, so they must be the usual ones for a first batch. */
+    bool has_implied_values = row->epoch == 0 && entry->sequence_first == 0 &&
+                              entry->refusal == 0 && row->offset_end == entry->offset_end &&
+                              entry->offset_end - entry->offset_first == entry->sequence_count;
+    bool is_in_range = entry->offset_first <= CELL_OFFSET_MAX &&
+                       entry->sequence_count <= UINT16_MAX &&
+                       (uint64_t)(entry->offset_first - entry->record_offset.value) <= UINT32_MAX;
+    return has_implied_values && is_in_range;
 }
 
 /* Return the detail of @cell, with at least @needed slots, or NULL if out of memory. */
@@ -651,9 +658,14 @@ bool producer_table_put(struct producer_table *table,
     uint32_t head = 0;
     uint32_t index = producer_table_find(table, row->id);
     bool is_new = index == 0;
-    if (!ensure_head(table, row, &head) ||
-        (is_new && (index = add_cell(table, row->id, row->account)) == 0)) {
+    if (!ensure_head(table, row, &head)) {
         return false;
+    }
+    if (is_new) {
+        index = add_cell(table, row->id, row->account);
+        if (index == 0) {
+            return false;
+        }
     }
     struct producer_cell *cell = cell_at(table, index);
     struct cell_charge before = {0};
@@ -662,7 +674,9 @@ bool producer_table_put(struct producer_table *table,
     }
     bool is_stored = store_row(table->io, cell, row, entry, slot);
     change_charge(table->io, before, charge_of(cell));
-    table->producer_count += is_new;
+    if (is_new) {
+        table->producer_count++;
+    }
     if (is_stored) {
         move_in_queues(table, index, before.account, head, older_id);
     }

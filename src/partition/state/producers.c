@@ -120,9 +120,9 @@ static struct producer_response check_known(const struct producers *producers,
     }
     for (int position = 0; position < row->count; position++) {
         const struct producer_entry entry = entry_at(producers, index, row, position);
-        if (entry.sequence_first == batch->sequence_first &&
-            (entry.sequence_count == batch->sequence_count ||
-             batch->sequence_count == PRODUCER_ANY_COUNT)) { /* PRD-1 */
+        bool has_same_count = entry.sequence_count == batch->sequence_count ||
+                              batch->sequence_count == PRODUCER_ANY_COUNT;
+        if (entry.sequence_first == batch->sequence_first && has_same_count) { /* PRD-1 */
             return (struct producer_response){
                 .result = MUTANT(retry_appended_again) ? PRODUCER_ACCEPTED : PRODUCER_DUPLICATE,
                 .entry = entry,
@@ -335,9 +335,13 @@ static struct producer_row begin_write(struct producers *producers,
         undo->has_entry = has_entry;
         undo->entry = producer_table_entry(table, index, row.next_slot);
     }
-    row.account = index != 0 ? row.account : producers->header.account;
+    if (index == 0) {
+        row.account = producers->header.account;
+    }
     row.id = id;
-    row.count = row.epoch == epoch ? row.count : 0;
+    if (row.epoch != epoch) {
+        row.count = 0;
+    }
     row.epoch = epoch;
     row.stamp_s = producer_stamp_of(producers->header.clock.stamp_ms);
     row.offset_end = offset_end;
@@ -377,7 +381,9 @@ bool producers_append(struct producers *producers, const struct batch_sequence *
     if (row.count > 0) {
         const struct producer_entry newest = entry_at(producers, index, &row, row.count - 1);
         int32_t next = sequence_after(newest.sequence_first, newest.sequence_count);
-        row.count = batch->sequence_first == next ? row.count : 0; /* PRD-2 */
+        if (batch->sequence_first != next) { /* PRD-2 */
+            row.count = 0;
+        }
     }
     /* An open transaction keeps its place in the queue. */
     int64_t older_id =
@@ -387,7 +393,10 @@ bool producers_append(struct producers *producers, const struct batch_sequence *
         row.txn.first = (struct offset_pair){batch->offset_first, batch->record_offset};
         row.txn.start_ms = MAX(header->clock.stamp_ms, 0);
         row.txn.is_open = true;
-        header->txns.oldest = header->txns.open_count++ == 0 ? row.txn.first : header->txns.oldest;
+        if (header->txns.open_count == 0) {
+            header->txns.oldest = row.txn.first;
+        }
+        header->txns.open_count++;
     }
     const struct producer_entry entry = {.offset_first = batch->offset_first,
                                          .record_offset = batch->record_offset,
@@ -398,7 +407,9 @@ bool producers_append(struct producers *producers, const struct batch_sequence *
     uint8_t slot = row.next_slot;
     row.next_slot = (uint8_t)((slot + 1) % PRODUCER_BATCHES_REMEMBERED);
     row.count = (uint8_t)MIN(row.count + 1, PRODUCER_BATCHES_REMEMBERED);
-    row.account = producer_lacks_account(&row) ? header->account : row.account;
+    if (producer_lacks_account(&row)) {
+        row.account = header->account;
+    }
     return producer_table_put(&producers->table, &row, &entry, slot, older_id);
 }
 
@@ -436,7 +447,9 @@ bool producers_apply_marker(struct producers *producers,
                                           marker->producer_epoch, offset_end, false);
 
     txn_use(&producers->header.txns, &row);
-    producers->header.txns.open_count -= row.txn.is_open;
+    if (row.txn.is_open) {
+        producers->header.txns.open_count--;
+    }
     row.txn.is_open = false;
     row.txn.number = MAX(marker->number, row.txn.number);
     row.txn.coordinator_epoch = marker->coordinator_epoch;

@@ -81,8 +81,11 @@ static void write_group(struct row_writer *writer,
 {
     for (size_t index = 0; index < GROUP_FIELDS; index++) {
         int64_t delta = (int64_t)(group.fields[index] - previous->fields[index]);
-        writer->bytes +=
-            writer->data ? varint_put(writer->data + writer->bytes, delta) : varint_bytes(delta);
+        if (writer->data) {
+            writer->bytes += varint_put(writer->data + writer->bytes, delta);
+        } else {
+            writer->bytes += varint_bytes(delta);
+        }
     }
     *previous = group;
 }
@@ -233,7 +236,9 @@ static const uint64_t *read_group(struct row_reader *reader, struct field_group 
     for (size_t index = 0; index < GROUP_FIELDS; index++) {
         int64_t delta = 0;
         size_t bytes = varint_get64(reader->rest, &delta);
-        reader->is_corrupt |= bytes == 0;
+        if (bytes == 0) {
+            reader->is_corrupt = true;
+        }
         reader->rest = bytes_after(reader->rest, bytes);
         previous->fields[index] += (uint64_t)delta;
     }
@@ -245,7 +250,9 @@ static void check_group(struct row_reader *reader,
                         const uint64_t *fields,
                         struct field_group decoded)
 {
-    reader->is_corrupt |= memcmp(fields, decoded.fields, sizeof decoded.fields) != 0;
+    if (memcmp(fields, decoded.fields, sizeof decoded.fields) != 0) {
+        reader->is_corrupt = true;
+    }
 }
 
 static void read_producer_row(struct row_reader *reader, struct producer_history *ret_history)
@@ -290,10 +297,11 @@ static bool are_entries_valid(const struct producer_history *history)
 
     for (uint8_t slot = 0; slot < history->row.count; slot++) {
         const struct producer_entry *entry = &history->entries[slot];
-        if (entry->record_offset.value < 0 || entry->record_offset.value > entry->offset_first ||
-            entry->offset_end <= entry->offset_first ||
-            entry->offset_end > history->row.offset_end || entry->sequence_first < 0 ||
-            entry->sequence_count < 1 || entry->refusal > REFUSAL_MAX) {
+        bool are_offsets_valid =
+            entry->record_offset.value >= 0 && entry->record_offset.value <= entry->offset_first &&
+            entry->offset_first < entry->offset_end && entry->offset_end <= history->row.offset_end;
+        bool are_sequences_valid = entry->sequence_first >= 0 && entry->sequence_count >= 1;
+        if (!are_offsets_valid || !are_sequences_valid || entry->refusal > REFUSAL_MAX) {
             return false;
         }
         if (before && (entry->offset_first < before->offset_end || /* PRD-2 */
@@ -314,9 +322,15 @@ static bool is_row_valid(const struct producers *producers, const struct produce
                         txn->first.record.value <= txn->first.raw &&
                         txn->first.raw < row->offset_end && txn->start_ms >= 0 && txn->number >= 0;
 
-    return row->id >= 0 && producer_table_find(&producers->table, row->id) == 0 &&
-           row->stamp_s <= producer_stamp_of(header->clock.stamp_ms) && row->epoch >= 0 &&
-           row->offset_end <= header->offset_end && (txn->is_used ? is_txn_valid : row->count > 0);
+    bool is_id_new = row->id >= 0 && producer_table_find(&producers->table, row->id) == 0;
+    if (!is_id_new || row->epoch < 0) {
+        return false;
+    }
+    if (row->stamp_s > producer_stamp_of(header->clock.stamp_ms) ||
+        row->offset_end > header->offset_end) {
+        return false;
+    }
+    return txn->is_used ? is_txn_valid : row->count > 0;
 }
 
 static enum pyr_err add_history(struct producers *producers, struct producer_history *history)
@@ -334,7 +348,9 @@ static enum pyr_err add_history(struct producers *producers, struct producer_his
             return PYR_ERR_NO_MEMORY;
         }
     }
-    producers->header.txns.open_count += row->txn.is_open;
+    if (row->txn.is_open) {
+        producers->header.txns.open_count++;
+    }
     return PYR_OK;
 }
 
@@ -357,14 +373,17 @@ static enum pyr_err read_header(struct row_reader *reader, struct producers_head
 
     const struct producer_clock *clock = &header->clock;
     const struct producer_evicted *evicted = &header->evicted;
-    bool is_clock = clock->offset_end >= 0 && clock->offset_end <= header->offset_end &&
-                    clock->stamp_ms >= -1 && (clock->stamp_ms >= 0) == (clock->offset_end > 0);
-    bool is_evicted = evicted->offset_end >= 0 && evicted->offset_end <= header->offset_end &&
-                      evicted->id >= PRODUCER_NO_ID &&
-                      (evicted->id >= 0) == (evicted->offset_end > 0);
-    return is_clock && is_evicted && (header->txns.is_used || header->txns.forgotten_id == 0)
-               ? PYR_OK
-               : PYR_ERR_CORRUPT;
+    bool is_clock_valid = clock->offset_end >= 0 && clock->offset_end <= header->offset_end &&
+                          clock->stamp_ms >= -1 &&
+                          (clock->stamp_ms >= 0) == (clock->offset_end > 0);
+    bool is_evicted_valid = evicted->offset_end >= 0 && evicted->offset_end <= header->offset_end &&
+                            evicted->id >= PRODUCER_NO_ID &&
+                            (evicted->id >= 0) == (evicted->offset_end > 0);
+    bool are_txns_valid = header->txns.is_used || header->txns.forgotten_id == 0;
+    if (!is_clock_valid || !is_evicted_valid || !are_txns_valid) {
+        return PYR_ERR_CORRUPT;
+    }
+    return PYR_OK;
 }
 
 static enum pyr_err read_producers(struct producers *producers, struct bytes data)

@@ -85,8 +85,10 @@ uint8_t *partition_state_encode(const struct partition_state *state,
     struct conditions conditions = state->conditions;
     bool is_rolled_back = MUTANT(snapshot_ahead_of_log) ||
                           conditions_truncate(&conditions, conditions.committed); /* FOL-3 */
-    if (!is_rolled_back || state->tier.committed_end > conditions.committed ||
-        (state->producers.expiry_end > conditions.offset_end && !options.is_for_peer)) {
+    if (!is_rolled_back || state->tier.committed_end > conditions.committed) {
+        return NULL;
+    }
+    if (state->producers.expiry_end > conditions.offset_end && !options.is_for_peer) {
         return NULL;
     }
     if (conditions.offset_end > 0 && epochs_is_forgotten(epochs, conditions.offset_end)) {
@@ -209,8 +211,13 @@ enum pyr_err partition_state_decode(struct partition_state *state,
     int64_t start = (int64_t)get_le64(data.data + 56);
     uint64_t record_start = get_le64(data.data + 64);
     uint64_t internal_count = get_le64(data.data + 72);
-    if (offset < 0 || data_end < 0 || data_end > offset || token < CONDITION_NONE || start < 0 ||
-        start > offset || record_start > (uint64_t)offset || internal_count > (uint64_t)offset) {
+    if (offset < 0 || token < CONDITION_NONE) {
+        return PYR_ERR_CORRUPT;
+    }
+    bool are_raw_offsets_valid =
+        data_end >= 0 && data_end <= offset && start >= 0 && start <= offset;
+    if (!are_raw_offsets_valid || record_start > (uint64_t)offset ||
+        internal_count > (uint64_t)offset) {
         return PYR_ERR_CORRUPT;
     }
     bool is_in_log = epochs_may_contain(epochs, (struct quorum_position){epoch, offset});

@@ -100,8 +100,10 @@ enum pyr_err partition_state_reserve(struct partition_state *state)
 {
     ASSERT(state->is_known);
 
-    return producers_undo_reserve(state) && conditions_undo_reserve(state) ? PYR_OK
-                                                                           : PYR_ERR_NO_MEMORY;
+    if (!producers_undo_reserve(state) || !conditions_undo_reserve(state)) {
+        return PYR_ERR_NO_MEMORY;
+    }
+    return PYR_OK;
 }
 
 /* -- Applying batches -- */
