@@ -183,7 +183,9 @@ static enum pyr_err adopt_flushed(struct partition *partition,
     partition->holes.flushed_end = 0;
     /* A bypass writes the start of its first batch only at the start of a block, or if it directly
      * follows another bypass. */
-    partition->holes.may_precede_run |= bypass_position(partition) % BLOCK_BYTES == 0;
+    if (bypass_position(partition) % BLOCK_BYTES == 0) {
+        partition->holes.may_precede_run = true;
+    }
     dir_path(partition->shard->dir, partition->name, dir);
     TRY(io_dir_list(io, dir, &entries, reterr));
     enum pyr_err err = PYR_OK;
@@ -259,7 +261,9 @@ static enum pyr_err adopt_all_flushed(struct partition *partition, struct pyr_er
     int64_t offset = partition->offset_end;
 
     TRY(adopt_flushed(partition, &no_limit, reterr));
-    partition->holes.is_patched |= partition->offset_end > offset;
+    if (partition->offset_end > offset) {
+        partition->holes.is_patched = true;
+    }
     return PYR_OK;
 }
 
@@ -417,12 +421,15 @@ enum pyr_err holes_check_wal_end(struct shard *shard,
         struct partition_holes *holes = &at->holes;
         bool is_end_known = !holes->has_gap && !holes->needs_peers && !at->is_bypass_missing &&
                             holes->entry_position >= found->unknown_end;
-        if (at->is_replicated && holes_is_only_copy(at) && is_end_known) {
-            bool was_patched = holes->is_patched;
-            TRY(adopt_all_flushed(at, reterr));
-            is_end_lost |= holes->flushed_end > 0;
-            holes->is_patch_harmless = !was_patched && holes->flushed_end == 0;
+        if (!at->is_replicated || !holes_is_only_copy(at) || !is_end_known) {
+            continue;
         }
+        bool was_patched = holes->is_patched;
+        TRY(adopt_all_flushed(at, reterr));
+        if (holes->flushed_end > 0) {
+            is_end_lost = true;
+        }
+        holes->is_patch_harmless = !was_patched && holes->flushed_end == 0;
     }
     if (is_end_lost) {
         struct wal_usage usage;
@@ -449,7 +456,9 @@ static enum pyr_err settle_log(struct partition *partition,
         if (holes->is_patched) { /* HOL-2: it got its peers after the hole. */
             drop_uncommitted(partition);
         }
-        holes->needs_peers |= is_end_unknown || holes->is_patched;
+        if (is_end_unknown || holes->is_patched) {
+            holes->needs_peers = true;
+        }
     } else if (is_end_unknown || holes->needs_peers) {
         holes->needs_peers = false;
         TRY(settle_unknown_end(partition, margin, reterr));
@@ -510,7 +519,9 @@ enum pyr_err holes_finish(struct shard *shard,
         if (at->holes.lost_count > 0) {
             report->logs_with_loss++;
         }
-        report->may_lack_node_state |= at->holes.may_lack_changes;
+        if (at->holes.may_lack_changes) {
+            report->may_lack_node_state = true;
+        }
     }
     if (wal_is_damaged(shard->wal)) {
         (void)snprintf(report->damage, sizeof report->damage, "%s", found->damage);

@@ -486,8 +486,10 @@ static bool metadata_repair(const struct log_load *load)
     char dir[PATH_BYTES_MAX];
 
     dir_path(load->shard->dir, state->name, dir);
-    if ((state->is_replicated && !state->has_assignment_epoch) ||
-        (state->is_inline && segment_log_identify(io, dir, &metadata, NULL) == PYR_ERR_NOT_FOUND)) {
+    if (state->is_replicated && !state->has_assignment_epoch) {
+        return false;
+    }
+    if (state->is_inline && segment_log_identify(io, dir, &metadata, NULL) == PYR_ERR_NOT_FOUND) {
         return false;
     }
     metadata = (struct segment_metadata){state->id, state->id, state->assignment_epoch};
@@ -528,7 +530,9 @@ static enum pyr_err mirror_recover(struct partition *partition,
     dir_path(load->shard->dir, state->name, dir);
     enum pyr_err err = segment_mirror_restore(&startup, &load->error);
     TRY(err == PYR_ERR_NOT_FOUND ? PYR_OK : err); /* segment_log_open() reports a lost directory. */
-    partition->has_restored_file |= startup.has_repaired;
+    if (startup.has_repaired) {
+        partition->has_restored_file = true;
+    }
     *ret_has_copies = startup.has_copies;
     return PYR_OK;
 }
@@ -657,7 +661,9 @@ static enum pyr_err load_partition(struct log_load *load)
         state->is_inline ? state->assignment_epoch : load->found.assignment_epoch;
     partition->damage_offset = known_damage(partition, load);
     partition->loss_ms = state->has_boundaries ? state->loss_ms : 0;
-    partition->has_restored_file |= load->found.has_reassembled;
+    if (load->found.has_reassembled) {
+        partition->has_restored_file = true;
+    }
     partition->quarantined = load->found.quarantine_total;
     load->partition = partition;
     return PYR_OK;

@@ -41,7 +41,9 @@ enum pyr_err dir_has_segments(struct io *io,
         int64_t base = 0;
         enum segment_kind kind = SEGMENT_KIND_LOG;
         enum segment_suffix suffix = SEGMENT_SUFFIX_NONE;
-        has |= segment_name_parse(entries.rows[index].name, &base, &kind, &suffix);
+        if (segment_name_parse(entries.rows[index].name, &base, &kind, &suffix)) {
+            has = true;
+        }
     }
     io_entries_free(io, &entries);
     *ret_has = has;

@@ -215,7 +215,9 @@ static enum pyr_err recover_checkpoint(struct shard *shard,
     enum pyr_err err = open_checkpoint_logs(&loader, body, count, reterr);
     enum pyr_err end_err = log_loader_finish(&loader, reterr);
     /* The loader's error happened first, so it takes precedence. */
-    err = end_err != PYR_OK ? end_err : err;
+    if (end_err != PYR_OK) {
+        err = end_err;
+    }
     /* Report corruption if the checkpoint lists a log that is not on disk, or lists a log twice. */
     bool is_broken = err == PYR_ERR_NOT_FOUND || err == PYR_ERR_EXISTS;
     return is_broken ? err_recode(reterr, PYR_ERR_CORRUPT) : err;
@@ -389,7 +391,9 @@ static enum pyr_err recover_indirect(struct partition *partition,
         partition->is_bypass_missing = !read.is_complete || !is_in_place;
         return err;
     }
-    partition->holes.is_patched |= !is_in_place;
+    if (!is_in_place) {
+        partition->holes.is_patched = true;
+    }
     const struct wal_log_end end = {ref->offset_end, entry->epoch,
                                     (uint16_t)partition->cached.internal_count};
     return holes_append_lost(partition, &end, reterr);
@@ -515,7 +519,9 @@ static enum pyr_err recover_entry(struct shard *shard,
         return PYR_OK;
     }
     partition->epoch = MAX(entry->entry.epoch, partition->epoch);
-    partition->is_replicated |= entry->entry.commit_lag > 0;
+    if (entry->entry.commit_lag > 0) {
+        partition->is_replicated = true;
+    }
     if (entry->is_repeat) {
         return PYR_OK;
     }

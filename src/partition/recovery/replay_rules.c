@@ -43,7 +43,9 @@ enum replay_action replay_decide(struct replay_log *log, const struct wal_entry 
         return REPLAY_RESET;
     }
     ASSERT(log->offset_committed <= log->offset_end || !log->is_replicated);
-    log->is_replicated |= entry->commit_lag > 0;
+    if (entry->commit_lag > 0) {
+        log->is_replicated = true;
+    }
     int64_t committed = MIN(wal_entry_commit(entry), log->offset_end);
     log->offset_committed = MAX(log->offset_committed, committed);
     if (entry->kind == WAL_ENTRY_APPEND) {
