@@ -71,7 +71,9 @@ static int64_t cleanable_end(struct partition *partition)
 {
     uint64_t lag_ms = partition->options.compaction.min_compaction_lag_ms;
     int64_t end = atomic_load_explicit(&partition->compaction_end, memory_order_relaxed);
-    end = end > 0 && end < partition->offset_committed ? end : partition->offset_committed;
+    if (end <= 0 || end > partition->offset_committed) {
+        end = partition->offset_committed;
+    }
     /* While the last stable offset is unknown, replica_compaction_limit() allows nothing. */
     struct offset_pair stable;
     if (partition->replica && replica_stable_offset(partition->replica, &stable) &&
@@ -136,7 +138,9 @@ static bool compaction_is_worth_it(struct partition *partition, int64_t limit)
 static void tombstones_age(struct partition *partition)
 {
     uint64_t retention_ms = partition->options.compaction.delete_retention_ms;
-    retention_ms = retention_ms > 0 ? retention_ms : TOMBSTONE_RETENTION_MS_DEFAULT;
+    if (retention_ms == 0) {
+        retention_ms = TOMBSTONE_RETENTION_MS_DEFAULT;
+    }
     if (retention_ms == PYR_FOREVER || !expiry_clock_is_confirmed(partition->shard->io)) {
         return;
     }
@@ -152,7 +156,8 @@ static void tombstones_age(struct partition *partition)
         partition->compaction.tombstones_retaining_to = 0;
         partition->compaction.tombstones_retained_to = 0;
     }
-    if (partition->compaction.retaining_to > partition->compaction.retained_to &&
+    bool is_retaining = partition->compaction.retaining_to > partition->compaction.retained_to;
+    if (is_retaining &&
         (has_passed(partition, partition->compaction.retaining_since_ms, retention_ms) ||
          MUTANT(tombstones_not_retained))) {
         partition->compaction.retained_to = partition->compaction.retaining_to;
@@ -290,7 +295,9 @@ static void compaction_start(struct partition *partition)
         partition_search_cached_aborts(partition, segment_compact_aborts(compact));
         compaction_adopt(partition, compact);
     }
-    partition->shard->needs_check |= err != PYR_OK;
+    if (err != PYR_OK) {
+        partition->shard->needs_check = true;
+    }
 }
 
 /* Count against the rate limit the bytes that the running compaction has processed since the last
@@ -351,8 +358,10 @@ static void compaction_end(struct partition *partition, bool is_done)
     }
     ASSERT(index < cleaner->running);
     cleaner->logs[index] = cleaner->logs[--cleaner->running];
-    partition->shard->counters.compaction_removed_bytes +=
-        report.bytes_before > report.bytes_after ? report.bytes_before - report.bytes_after : 0;
+    if (report.bytes_before > report.bytes_after) {
+        partition->shard->counters.compaction_removed_bytes +=
+            report.bytes_before - report.bytes_after;
+    }
     uint64_t now_ns = io_now_mono_ns(partition->shard->io);
     partition->compaction.rest_ns =
         now_ns + HURRY_REST_FACTOR * (now_ns - partition->compaction.start_ns);
@@ -433,7 +442,9 @@ static void limit_active_segment(struct partition *partition, uint64_t clean_byt
         /* Roll at each clock record, as the other replicas do, unless the segments would pile up
          * waiting for a minimum lag. */
         uint64_t roll_ms = CLOCK_RECORD_INTERVAL_MS + options->compaction.min_compaction_lag_ms / 4;
-        age_ms = age_ms > 0 && age_ms < roll_ms ? age_ms : roll_ms;
+        if (age_ms == 0 || age_ms > roll_ms) {
+            age_ms = roll_ms;
+        }
     }
     struct roll_limits limits = {.bytes = retention_limit(bytes),
                                  .age_ms = retention_limit(age_ms),
@@ -448,9 +459,11 @@ static void limit_active_segment(struct partition *partition, uint64_t clean_byt
 /* Return whether a compaction of @partition is due. If it needs a checkpoint first, request one. */
 static bool compaction_is_due(struct partition *partition)
 {
-    if (partition->compaction.job ||
-        (partition->cleaned.failed_ms > 0 &&
-         !has_passed(partition, partition->cleaned.failed_ms, COMPACT_RETRY_MS))) {
+    if (partition->compaction.job) {
+        return false;
+    }
+    bool has_failed = partition->cleaned.failed_ms > 0;
+    if (has_failed && !has_passed(partition, partition->cleaned.failed_ms, COMPACT_RETRY_MS)) {
         return false;
     }
     int64_t limit = compaction_limit(partition);
@@ -461,10 +474,11 @@ static bool compaction_is_due(struct partition *partition)
     int64_t end = cleanable_end(partition);
     bool has_rolled =
         segment_log_end(partition->segments).segment > partition->checkpoint.durable.segment;
-    if (((has_rolled &&
-          (compaction_is_worth_it(partition, end) || keyless_is_worth_it(partition, end))) ||
-         purge_is_worth_it(partition, checkpoint_purge_offset(partition))) &&
-        partition->shard->checkpoint.state == SHARD_CHECKPOINT_IDLE) {
+    bool has_new_work = has_rolled && (compaction_is_worth_it(partition, end) ||
+                                       keyless_is_worth_it(partition, end));
+    bool needs_checkpoint =
+        has_new_work || purge_is_worth_it(partition, checkpoint_purge_offset(partition));
+    if (needs_checkpoint && partition->shard->checkpoint.state == SHARD_CHECKPOINT_IDLE) {
         checkpoint_request_paced(partition->shard);
     }
     uint64_t lag_ms = partition->options.compaction.min_compaction_lag_ms;
@@ -524,17 +538,26 @@ static uint32_t compactions_max(const struct shard *shard)
     return (uint32_t)MIN(MAX(fitting, 1), COMPACTIONS_MAX);
 }
 
+/* Return the log whose compaction has been due the longest, or NULL if none is due. */
+static struct partition *find_longest_due(const struct shard *shard)
+{
+    struct partition *oldest = NULL;
+    for (struct partition *at = shard->partitions; at; at = at->next) {
+        bool has_work = at->options.is_compacted || at->cleaned.drop;
+        bool is_due = has_work && at->compaction.due_ns > 0 && !at->is_deleting;
+        bool is_older = !oldest || at->compaction.due_ns < oldest->compaction.due_ns;
+        if (is_due && is_older) {
+            oldest = at;
+        }
+    }
+    return oldest;
+}
+
 /* Start compactions, as many as may run, for the logs that have been due the longest. */
 static void compactions_start(struct shard *shard)
 {
     while (shard->cleaner.has_waiting && shard->cleaner.running < compactions_max(shard)) {
-        struct partition *oldest = NULL;
-        for (struct partition *at = shard->partitions; at; at = at->next) {
-            bool is_due = at->compaction.due_ns > 0 && !at->is_deleting &&
-                          (at->options.is_compacted || at->cleaned.drop);
-            bool is_older = !oldest || at->compaction.due_ns < oldest->compaction.due_ns;
-            oldest = is_due && is_older ? at : oldest;
-        }
+        struct partition *oldest = find_longest_due(shard);
         if (!oldest) {
             shard->cleaner.has_waiting = false;
             return;

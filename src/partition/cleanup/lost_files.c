@@ -86,7 +86,9 @@ uint32_t shard_take_lost_wal_count(struct shard *shard)
 void shard_lost_files_step(struct shard *shard)
 {
     check_written_wal(shard);
-    shard->is_recreating |= segment_recreate_take_request(&shard->files);
+    if (segment_recreate_take_request(&shard->files)) {
+        shard->is_recreating = true;
+    }
     if (!shard->is_recreating || shard->failure.code != PYR_OK ||
         flush_is_paused(shard, io_now_mono_ns(shard->io))) {
         return;

@@ -60,7 +60,9 @@ static void progress_file_decode(struct shard *shard, struct bytes body)
         memcpy(id.value, at, LOG_ID_BYTES);
         int64_t since_ms = (int64_t)MIN(get_le64(at + LOG_ID_BYTES), (uint64_t)EXPIRY_CLOCK_MS_MAX);
         expiry_clock_advance(shard->io, since_ms);
-        progress_file->may_list_live_logs |= !deleted_set_time(shard, &id, since_ms);
+        if (!deleted_set_time(shard, &id, since_ms)) {
+            progress_file->may_list_live_logs = true;
+        }
         at += PROGRESS_ROW_BYTES;
     }
 }
@@ -168,8 +170,11 @@ static void progress_file_apply(struct shard *shard, struct work *work)
     ASSERT(shard->progress_file.is_running);
 
     shard->progress_file.is_running = false;
-    shard->progress_file.is_stale |= work->as.progress_file.err != PYR_OK;
-    shard->progress_file.may_list_live_logs &= work->as.progress_file.err != PYR_OK;
+    if (work->as.progress_file.err == PYR_OK) {
+        shard->progress_file.may_list_live_logs = false;
+    } else {
+        shard->progress_file.is_stale = true;
+    }
     io_free(shard->io, work->as.progress_file.data);
 }
 

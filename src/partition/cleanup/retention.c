@@ -65,8 +65,10 @@ int64_t retention_age_ms(uint64_t limit_ms)
 /* Return the limit for the data on this disk, given the @total and the @local setting. */
 static uint64_t local_limit(const struct partition *partition, uint64_t total, uint64_t local)
 {
-    return partition->options.is_tiered && local > 0 && (total == 0 || local < total) ? local
-                                                                                      : total;
+    if (!partition->options.is_tiered || local == 0) {
+        return total;
+    }
+    return total == 0 ? local : MIN(local, total);
 }
 
 static struct segment_retention local_retention(const struct partition *partition)
@@ -122,7 +124,7 @@ static int64_t next_expiry_ms(const struct partition *partition)
      * write may roll the segment itself, and if it does not, this check runs again after it. */
     bool may_roll = partition->offset_written == partition->offset_end &&
                     !has_only_clock_records(partition, base);
-    return may_roll && roll_ms < wanted_ms ? roll_ms : wanted_ms;
+    return may_roll ? MIN(roll_ms, wanted_ms) : wanted_ms;
 }
 
 /* Append a clock record to an idle log if that would expire or roll a segment. */
@@ -260,7 +262,9 @@ static void removals_start(struct shard *shard)
         } else if (work) {
             at->has_removal = false;
         }
-        shard->retention.has_removals |= at->has_removal;
+        if (at->has_removal) {
+            shard->retention.has_removals = true;
+        }
     }
 }
 
@@ -286,7 +290,9 @@ void shard_retention_step(struct shard *shard)
             uint64_t log_due_ns = check_due_ns(at, now_ns);
             due_ns = MIN(log_due_ns, due_ns);
         }
-        shard->retention.has_removals |= at->has_removal;
+        if (at->has_removal) {
+            shard->retention.has_removals = true;
+        }
     }
     removals_start(shard);
     if (is_due) {

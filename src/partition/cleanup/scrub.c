@@ -152,7 +152,9 @@ static void pass_end(struct shard *shard, uint64_t now_ns)
     scrub->is_in_pass = false;
     scrub->report.passes++;
     shard->scrub.has_position = false;
-    shard->progress_file.is_stale |= shard->progress_file.may_exist;
+    if (shard->progress_file.may_exist) {
+        shard->progress_file.is_stale = true;
+    }
     /* Delay the next pass, so that a scrub with nothing to read does not busy-loop. */
     uint64_t soonest_ns = now_ns + SCRUB_YIELD_NS;
     scrub_schedule(shard, MAX(scrub->pass_due_ns, soonest_ns));
@@ -178,7 +180,9 @@ static bool scrub_must_yield(const struct shard *shard)
 {
     uint32_t busy = 0;
     for (size_t index = 0; index < SHARD_JOBS_MAX; index++) {
-        busy += shard->works[index].state != WORK_STATE_FREE;
+        if (shard->works[index].state != WORK_STATE_FREE) {
+            busy++;
+        }
     }
     return 2 * busy > SHARD_JOBS_MAX || shard->flush.is_requested || shard->is_disk_full ||
            shard->checkpoint.state == SHARD_CHECKPOINT_FLUSHING;
@@ -238,8 +242,17 @@ static void scrub_apply(struct shard *shard, struct work *work)
         return;
     }
     uint64_t wait_ns = step_period_ns(shard, bytes, scrub->inner.duration_ns);
-    wait_ns = err_is_shortage(err) && wait_ns < SCRUB_YIELD_NS ? SCRUB_YIELD_NS : wait_ns;
+    if (err_is_shortage(err) && wait_ns < SCRUB_YIELD_NS) {
+        wait_ns = SCRUB_YIELD_NS;
+    }
     scrub_schedule(shard, scrub->step_ns + wait_ns);
+}
+
+/* Plan the next step in the log being scrubbed. Return false if that log has nothing left. */
+static bool scrub_plan_step(struct shard_scrub *scrub)
+{
+    return !scrub->partition->is_deleting &&
+           segment_scrub_plan(&scrub->inner, scrub->partition->segments, scrub->step_bytes);
 }
 
 void shard_scrub_step(struct shard *shard)
@@ -262,9 +275,7 @@ void shard_scrub_step(struct shard *shard)
     if (!scrub->is_in_pass) {
         return;
     }
-    while (scrub->partition &&
-           (scrub->partition->is_deleting ||
-            !segment_scrub_plan(&scrub->inner, scrub->partition->segments, scrub->step_bytes))) {
+    while (scrub->partition && !scrub_plan_step(scrub)) {
         pass_next(shard);
     }
     if (!scrub->partition) {

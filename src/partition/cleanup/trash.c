@@ -423,7 +423,9 @@ static int clear_files(struct deleted_clear *clear, int64_t step_bytes)
         if (!segment_path_try_join(path, clear->path, entry->name)) {
             return ENAMETOOLONG;
         }
-        left -= io_stat(clear->io, path, &stat) == 0 ? stat.bytes : 0;
+        if (io_stat(clear->io, path, &stat) == 0) {
+            left -= stat.bytes;
+        }
         clear->shrinking = left < 0 ? io_open_to_shrink(clear->io, path, step_bytes) : NULL;
         TRY_ERRNO(io_remove(clear->io, path));
     }
@@ -504,7 +506,9 @@ static struct deleted *find_soonest(struct shard *shard)
             return at;
         }
         bool is_sooner = !first || deleted_due_ms(shard, at) < deleted_due_ms(shard, first);
-        first = is_sooner && !at->is_restoring ? at : first;
+        if (is_sooner && !at->is_restoring) {
+            first = at;
+        }
     }
     return first;
 }
