@@ -56,7 +56,9 @@ struct stats_partition *partition_collect_stats(const struct partition *partitio
     row->digest = written.digest;
     rows->summary.log_bytes += segment_log_bytes(partition->segments);
     rows->summary.segments += segment_log_segments(partition->segments);
-    rows->summary.deferred_rolls += partition->segment_memory.mode != ROLL_AS_CONFIGURED;
+    if (partition->segment_memory.mode != ROLL_AS_CONFIGURED) {
+        rows->summary.deferred_rolls++;
+    }
     return row;
 }
 

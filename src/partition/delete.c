@@ -170,7 +170,9 @@ static enum pyr_err delete_quiesce(struct partition *partition, struct pyr_error
                    shard->checkpoint.state != SHARD_CHECKPOINT_IDLE ||
                    !segment_log_is_idle(partition->segments);
     for (size_t kind = 0; kind < WORK_KINDS; kind++) {
-        is_busy |= partition->works[kind];
+        if (partition->works[kind]) {
+            is_busy = true;
+        }
     }
     if (!is_synced && !cache_is_reserved(&partition->cached) &&
         shard->checkpoint.state == SHARD_CHECKPOINT_IDLE) {
@@ -301,8 +303,10 @@ static enum pyr_err restore_find(struct shard *shard,
     uint32_t count = 0;
     for (struct deleted *at = shard->deleted; at; at = at->next) {
         bool is_match = strcmp(at->name, name) == 0 && (!id || log_id_equal(&at->id, id));
-        found = is_match ? at : found;
-        count += is_match;
+        if (is_match) {
+            found = at;
+            count++;
+        }
     }
     if (count == 0 || found->is_removing || found->is_expired) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "there is no deleted log '%s'%s", name,

@@ -88,18 +88,24 @@ void shard_report_add(struct shard_report *sum, const struct shard_report *repor
 
     sum->partitions += report->partitions;
     sum->segments += report->segments;
-    sum->batches += sum->was_resharded ? 0 : report->batches;
-    sum->records += sum->was_resharded ? 0 : report->records;
+    if (!sum->was_resharded) {
+        sum->batches += report->batches;
+        sum->records += report->records;
+    }
     sum->bytes_scanned += report->bytes_scanned;
     sum->bytes_truncated += report->bytes_truncated;
     sum->indexes_rebuilt += report->indexes_rebuilt;
     sum->quarantined += report->quarantined;
     sum->logs_with_loss += report->logs_with_loss;
-    sum->may_lack_node_state |= report->may_lack_node_state;
+    if (report->may_lack_node_state) {
+        sum->may_lack_node_state = true;
+    }
     if (sum->damage[0] == '\0') {
         memcpy(sum->damage, report->damage, sizeof sum->damage);
     }
-    sum->was_clean &= report->was_clean;
+    if (!report->was_clean) {
+        sum->was_clean = false;
+    }
     if (sum->truncate_reason[0] == '\0') {
         memcpy(sum->truncate_reason, report->truncate_reason, sizeof sum->truncate_reason);
     }
@@ -229,8 +235,9 @@ static bool shard_is_saved(const struct shard *shard)
     if (shard->runs.count > 0 && !shard->runs.is_wal_full) {
         return false;
     }
+    bool can_start_checkpoint = shard->checkpoint.is_requested && shard->checkpoint.retry_ns == 0;
     return shard->pending_count == 0 && shard->checkpoint.state == SHARD_CHECKPOINT_IDLE &&
-           (!shard->checkpoint.is_requested || shard->checkpoint.retry_ns != 0);
+           !can_start_checkpoint;
 }
 
 static bool shard_is_quiet(const struct shard *shard)

@@ -80,7 +80,9 @@ static enum pyr_err log_create(struct shard *shard,
                                struct pyr_error *reterr)
 {
     struct log_state state = log_state_of(shard, name, options);
-    state.is_inline = state.is_inline && dir_is_absent(shard, name);
+    if (state.is_inline && !dir_is_absent(shard, name)) {
+        state.is_inline = false;
+    }
     enum pyr_err err = PYR_OK;
     if (!state.is_inline) {
         err = log_create_dir(shard, &state, false, reterr);
@@ -192,8 +194,10 @@ static enum pyr_err options_check(struct partition *partition,
                                   struct pyr_error *reterr)
 {
     /* A crash during creation can leave an empty log not yet marked as replicated; mark it now. */
-    partition->is_replicated |=
-        options->is_replicated && partition->entry_number == 0 && partition->offset_end == 0;
+    bool is_empty = partition->entry_number == 0 && partition->offset_end == 0;
+    if (options->is_replicated && is_empty) {
+        partition->is_replicated = true;
+    }
     if (partition->is_replicated != options->is_replicated) {
         return err_set(reterr, PYR_ERR_INVALID, "log '%s' %s", partition->name,
                        partition->is_replicated

@@ -111,9 +111,12 @@ static struct arena_block *split_block(struct arenas *arenas, const struct unit_
         ASSERT(upper->bytes == 0); /* ARN-1 */
         block->bytes /= 2;
         upper->bytes = block->bytes;
-        bool is_upper = unit_range->index >= block_index(upper);
-        free_push(arenas, is_upper ? block : upper);
-        block = is_upper ? upper : block;
+        if (unit_range->index >= block_index(upper)) {
+            free_push(arenas, block);
+            block = upper;
+        } else {
+            free_push(arenas, upper);
+        }
     }
     ASSERT(block_index(block) == unit_range->index);
     return block;

@@ -121,7 +121,9 @@ static enum pyr_err block_alloc(struct cache *cache,
     /* The size of the buddy allocator block that would hold this batch. */
     size_t halved = block_bytes(needed);
     bool is_unsplittable = halved > arenas->arena_bytes;
-    wanted = is_unsplittable || wanted > halved ? wanted : halved;
+    if (!is_unsplittable) {
+        wanted = MAX(wanted, halved);
+    }
     size_t fits = 0;
     size_t growth = 0;
     bool may_grow = false;
@@ -135,7 +137,9 @@ static enum pyr_err block_alloc(struct cache *cache,
         if (*ret_block) {
             return PYR_OK;
         }
-        is_unsplittable = is_unsplittable || halved > fits;
+        if (halved > fits) {
+            is_unsplittable = true;
+        }
         growth = is_unsplittable ? needed : arenas->arena_bytes;
         may_grow = cache_may_grow(cache, growth, is_unsplittable ? cache->free_bytes_max : growth);
     } while (!may_grow && cache_evict_one(cache));
@@ -324,10 +328,11 @@ static void evictable_update(struct cache_chunk *chunk)
     ASSERT(chunk->bytes_written <= chunk->bytes_used);
 
     struct cache *cache = chunk->cache;
-    bool should_be = chunk->log && chunk->bytes_written == chunk->bytes_used && !chunk->is_reserved;
+    bool is_flushed = chunk->log && chunk->bytes_written == chunk->bytes_used;
     /* An empty chunk, left by a rejected append, becomes evictable only after the log's earlier
      * chunks are evicted. */
-    should_be = should_be && (chunk->bytes_used > 0 || chunk->log->first == chunk);
+    bool is_blocked = is_flushed && chunk->bytes_used == 0 && chunk->log->first != chunk;
+    bool should_be = is_flushed && !chunk->is_reserved && !is_blocked;
     if (should_be == list_is_linked(&chunk->evict_link)) {
         return;
     }
@@ -396,8 +401,12 @@ static void drop_oldest(struct cache *cache)
     if (log->last == chunk && chunk->bytes_used < chunk->bytes_max / 2) {
         log_shrink_chunk_bytes(log);
     }
-    log->evicted_first = log->evicted_end > 0 ? log->evicted_first : chunk->offset_first;
-    log->evicted_end = chunk->bytes_used > 0 ? chunk->offset_end : log->evicted_end;
+    if (log->evicted_end <= 0) {
+        log->evicted_first = chunk->offset_first;
+    }
+    if (chunk->bytes_used > 0) {
+        log->evicted_end = chunk->offset_end;
+    }
     log_drop_first(log);
 }
 
@@ -421,7 +430,9 @@ void cache_age(struct cache *cache)
            cache->age - oldest_evictable(cache)->evictable_since > CACHE_AGE_MAX) {
         drop_oldest(cache);
     }
-    cache->is_halved |= cache->bytes < cache->bytes_max / 4;
+    if (cache->bytes < cache->bytes_max / 4) {
+        cache->is_halved = true;
+    }
     if (arenas->bytes_used == 0) {
         cache->next_bytes = 0; /* Otherwise prefaulting would allocate an arena again. */
     }
@@ -482,8 +493,9 @@ static size_t log_preferred_chunk_bytes(const struct cache *cache,
 {
     size_t share = (size_t)(cache->bytes_max / CACHE_CHUNKS_MIN);
     size_t most = cache->arenas.arena_bytes > 0 ? cache->arenas.arena_bytes : share;
-    most = bytes <= CACHE_CHUNK_BYTES_MAX && most > CACHE_CHUNK_BYTES_MAX ? CACHE_CHUNK_BYTES_MAX
-                                                                          : most;
+    if (bytes <= CACHE_CHUNK_BYTES_MAX && most > CACHE_CHUNK_BYTES_MAX) {
+        most = CACHE_CHUNK_BYTES_MAX;
+    }
     size_t preferred = MIN(log->chunk_bytes, most);
     /* Each active log keeps a partly filled chunk from being evicted. */
     while (preferred / 2 >= bytes && 2 * preferred * cache->active_logs > cache->bytes_max) {

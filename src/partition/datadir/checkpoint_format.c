@@ -72,12 +72,22 @@ size_t checkpoint_entry_bytes(const struct log_state *state)
 {
     size_t name_bytes = strlen(state->name);
     ASSERT(name_bytes < LOG_NAME_BYTES_MAX);
-    return ROW_FIXED_BYTES + history_bytes(state) + tier_mark_bytes(state) + name_bytes +
-           (has_kept_ends(state) ? ROW_KEPT_ENDS_BYTES : 0) + state->tail.count + ROW_END_BYTES +
-           (state->retaining_to > 0 ? ROW_RETAINING_BYTES : 0) +
-           (has_marker_spans(state) ? ROW_MARKERS_BYTES : 0) +
-           (state->is_inline ? ROW_INLINE_BYTES : 0) + state->peer_acks.count +
-           state->config_batch.count + state->cached_bytes;
+    size_t bytes = ROW_FIXED_BYTES + history_bytes(state) + tier_mark_bytes(state) + name_bytes +
+                   state->tail.count + ROW_END_BYTES + state->peer_acks.count +
+                   state->config_batch.count + state->cached_bytes;
+    if (has_kept_ends(state)) {
+        bytes += ROW_KEPT_ENDS_BYTES;
+    }
+    if (state->retaining_to > 0) {
+        bytes += ROW_RETAINING_BYTES;
+    }
+    if (has_marker_spans(state)) {
+        bytes += ROW_MARKERS_BYTES;
+    }
+    if (state->is_inline) {
+        bytes += ROW_INLINE_BYTES;
+    }
+    return bytes;
 }
 
 void checkpoint_header_encode(uint8_t *data, uint32_t count)
@@ -299,7 +309,9 @@ static bool row_end_get(struct bytes end, struct log_state *state)
     bool has_spans = end.count >= ROW_END_BYTES && (get_le32(end.data) & ROW_FLAG_MARKERS);
     size_t spans_position = ROW_END_BYTES + (is_retaining ? ROW_RETAINING_BYTES : 0);
     size_t bytes = spans_position + (has_spans ? ROW_MARKERS_BYTES : 0);
-    bytes += state->is_inline ? ROW_INLINE_BYTES : 0;
+    if (state->is_inline) {
+        bytes += ROW_INLINE_BYTES;
+    }
     if (end.count < bytes) {
         return false;
     }
@@ -336,10 +348,31 @@ static bool row_end_get(struct bytes end, struct log_state *state)
     state->peer_acks = (struct bytes){end.data + bytes, peer_acks_bytes};
     state->config_batch = (struct bytes){state->peer_acks.data + peer_acks_bytes, config_bytes};
     state->cached = (struct bytes){state->config_batch.data + config_bytes, cached_bytes};
-    return state->purged_marker_span >= 0 && state->purged_to >= state->purged_marker_span &&
-           state->retaining_marker_span >= 0 &&
-           state->retaining_to >= state->retaining_marker_span && state->retaining_since_ms >= 0 &&
-           state->record_start.value >= 0 && state->internal_count >= 0;
+    bool is_purge_valid =
+        state->purged_marker_span >= 0 && state->purged_to >= state->purged_marker_span;
+    bool is_retaining_valid = state->retaining_marker_span >= 0 &&
+                              state->retaining_to >= state->retaining_marker_span &&
+                              state->retaining_since_ms >= 0;
+    return is_purge_valid && is_retaining_valid && state->record_start.value >= 0 &&
+           state->internal_count >= 0;
+}
+
+/* Return whether the offsets and file positions of the decoded @state are possible. */
+static bool are_positions_valid(const struct log_state *state)
+{
+    if (state->tombstones_end < 0 || state->markers_end < 0) {
+        return false;
+    }
+    if (state->offset_start < 0 || state->offset_start > state->offset_end) {
+        return false;
+    }
+    if (state->segment_base < 0 || state->segment_position < state->tail.count) {
+        return false;
+    }
+    if (state->is_inline) {
+        return state->is_replicated && state->offset_end == 0 && state->tail.count == 0;
+    }
+    return true;
 }
 
 enum pyr_err checkpoint_entry_decode(struct bytes body,
@@ -391,14 +424,9 @@ enum pyr_err checkpoint_entry_decode(struct bytes body,
         state.tombstones_end = (int64_t)get_le64(ends);
         state.markers_end = (int64_t)get_le64(ends + 8);
     }
-    bool is_bounded =
-        history_get(data + ROW_EPOCHS_POSITION, &state) &&
-        (!has_mark || control_get_tier(name - CONTROL_TIER_BYTES, &state.tier_mark)) &&
-        state.tombstones_end >= 0 && state.markers_end >= 0 && state.offset_start >= 0 &&
-        state.offset_start <= state.offset_end && state.segment_base >= 0 &&
-        state.segment_position >= tail_bytes &&
-        (!state.is_inline || (state.is_replicated && state.offset_end == 0 && tail_bytes == 0));
-    if (!is_bounded) {
+    bool is_decoded = history_get(data + ROW_EPOCHS_POSITION, &state) &&
+                      (!has_mark || control_get_tier(name - CONTROL_TIER_BYTES, &state.tier_mark));
+    if (!is_decoded || !are_positions_valid(&state)) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "checkpoint has an invalid offset or file position for log '%s'",
                        state.name);

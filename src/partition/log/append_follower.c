@@ -93,10 +93,14 @@ static size_t run_bytes(const struct partition *partition,
     const struct batch_header *header = &iter.header;
     *ret_offset_end = first->base_offset;
     while (batch_iter_try_next(&iter)) {
-        if (header->base_offset != *ret_offset_end || header->epoch != first->epoch ||
-            batch_kind(header) == BATCH_INTERNAL ||
-            batch_offset_end(header) > partition->offset_awaited ||
-            iter.position + header->bytes > WAL_FLUSH_BYTES_TARGET_DEFAULT) {
+        bool continues_run =
+            header->base_offset == *ret_offset_end && header->epoch == first->epoch;
+        if (!continues_run || batch_kind(header) == BATCH_INTERNAL) {
+            break;
+        }
+        bool is_committed = batch_offset_end(header) <= partition->offset_awaited;
+        bool fits = iter.position + header->bytes <= WAL_FLUSH_BYTES_TARGET_DEFAULT;
+        if (!is_committed || !fits) {
             break;
         }
         *ret_offset_end = batch_offset_end(header);

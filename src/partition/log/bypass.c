@@ -85,7 +85,9 @@ enum pyr_err bypass_append(struct partition *partition,
     entry.segment = (struct wal_segment_ref){segment_log_end(partition->segments).segment,
                                              run.position, (uint32_t)run.bytes, offset_end};
     size_t lead = segment_bypass_lead(partition->segments, run.position);
-    lead = wal_can_bypass(partition->shard->wal, lead + run.bytes) ? lead : 0;
+    if (!wal_can_bypass(partition->shard->wal, lead + run.bytes)) {
+        lead = 0;
+    }
     size_t first = lead > 0 ? 0 : head;
     entry.blocks = (struct wal_blocks){
         .file = file,

@@ -30,10 +30,18 @@ static bool is_single_clock_record(const struct partition *partition, const stru
     struct bytes batch = {partition->flush.tail, partition->flush.tail_bytes};
     struct batch_header header;
     int64_t clock_ms = 0;
-    return end->offset - end->segment == 1 && end->bytes <= CONTROL_BATCH_BYTES_MAX &&
-           end->offset == partition->offset_synced && end->bytes == batch.count &&
-           batch_read_verified(batch, &header, NULL) == PYR_OK && header.bytes == batch.count &&
-           header.base_offset == end->segment && clock_read(batch, &header, &clock_ms);
+    bool has_one_small_entry =
+        end->offset - end->segment == 1 && end->bytes <= CONTROL_BATCH_BYTES_MAX;
+    bool is_synced_and_in_memory =
+        end->offset == partition->offset_synced && end->bytes == batch.count;
+    if (!has_one_small_entry || !is_synced_and_in_memory) {
+        return false;
+    }
+    if (batch_read_verified(batch, &header, NULL) != PYR_OK) {
+        return false;
+    }
+    return header.bytes == batch.count && header.base_offset == end->segment &&
+           clock_read(batch, &header, &clock_ms);
 }
 
 void clock_start(struct partition *partition)
@@ -67,10 +75,11 @@ bool clock_is_due(struct partition *partition)
     const struct partition_options *options = &partition->options;
     bool has_lag = options->compaction.min_compaction_lag_ms > 0 ||
                    options->compaction.max_compaction_lag_ms > 0;
-    bool has_use = (options->is_compacted && has_lag) || options->retention_ms > 0 ||
-                   options->is_tiered || options->segment_age_ms > 0 ||
-                   partition->clock.is_required || partition->clock.newest_ms > 0;
-    return has_use &&
+    bool has_time_setting = (options->is_compacted && has_lag) || options->retention_ms > 0 ||
+                            options->is_tiered || options->segment_age_ms > 0;
+    bool needs_clock =
+        has_time_setting || partition->clock.is_required || partition->clock.newest_ms > 0;
+    return needs_clock &&
            partition_now_ms(partition) - partition->clock.newest_ms > CLOCK_RECORD_INTERVAL_MS;
 }
 
@@ -118,8 +127,9 @@ void clock_note_idle(struct partition *partition, int64_t offset)
     ASSERT(offset < partition->offset_end);
     ASSERT(partition->clock.idle_end <= offset);
 
-    partition->clock.idle_start =
-        offset == partition->clock.idle_end ? partition->clock.idle_start : offset;
+    if (offset != partition->clock.idle_end) {
+        partition->clock.idle_start = offset;
+    }
     partition->clock.idle_end = partition->offset_end;
 }
 

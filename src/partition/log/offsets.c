@@ -54,7 +54,9 @@ static int64_t cached_internal_count(const struct partition *partition, struct t
     const struct cache_chunk *chunk = partition->cached.last;
     while (chunk->bytes_used == 0 ||
            !is_reached(target, chunk->offset_first, chunk->internal_first)) {
-        count_after = chunk->bytes_used == 0 ? count_after : chunk->internal_first;
+        if (chunk->bytes_used != 0) {
+            count_after = chunk->internal_first;
+        }
         chunk = chunk->prev;
     }
     return is_reached(target, chunk->internal_end, count_after)

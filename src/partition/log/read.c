@@ -160,7 +160,9 @@ static enum pyr_err view_check_purged(struct partition *partition,
     struct compaction_marks marks = {0}; /* Cached batches are never compacted. */
     if (view->kind == PARTITION_VIEW_SEGMENT) {
         marks = partition_compaction_marks(partition, &view->segment);
-        marks.purged_to -= needs_markers ? 0 : marks.marker_span;
+        if (!needs_markers) {
+            marks.purged_to -= marks.marker_span;
+        }
     }
     if (compaction_marks_accept(marks, offset, cleaned_to) || MUTANT(reader_ignores_purge)) {
         return PYR_OK;

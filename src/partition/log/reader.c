@@ -106,7 +106,9 @@ static void attempt(struct log_read *read, bool is_inline)
 {
     size_t buffer_bytes_max = is_inline ? INLINE_BYTES_MAX : SIZE_MAX;
     struct segment_read want = read->want;
-    want.drops_behind = want.drops_behind && !is_inline;
+    if (is_inline) {
+        want.drops_behind = false;
+    }
     read->miss = (struct io_miss){0};
     read->view.miss = can_miss(read) ? &read->miss : NULL;
     read->err = read_bounded(&read->reader, &read->view, want, buffer_bytes_max, &read->error);
@@ -150,8 +152,13 @@ static void load_done(struct io_op *op)
 {
     struct log_read *read = op->ctx;
 
+    if (op->error == 0) {
+        read->load_count++;
+    }
     /* A blocking read reports a disk error properly, and always makes progress. */
-    read->may_block |= op->error != 0 || ++read->load_count == LOADS_MAX;
+    if (op->error != 0 || read->load_count == LOADS_MAX) {
+        read->may_block = true;
+    }
     read->miss = (struct io_miss){0};
     if (attempt_inline(read)) {
         read->done(read);
@@ -167,8 +174,11 @@ void log_read_start(struct log_read *read, struct io_loop *loop)
     const struct io_miss *miss = &read->miss;
     read->loop = loop;
     /* The same miss again means that the file system cannot read without blocking. */
-    read->may_block |=
+    bool is_same_miss =
         miss->file && miss->file == read->load.file && miss->position == read->load.position;
+    if (is_same_miss) {
+        read->may_block = true;
+    }
     if (miss->file && !read->may_block &&
         buffer_reserve(&read->reader, read->view.io, miss->count, NULL) == PYR_OK) {
         read->load = (struct io_op){.kind = IO_OP_READ,
@@ -181,7 +191,9 @@ void log_read_start(struct log_read *read, struct io_loop *loop)
         io_submit(loop, &read->load);
         return;
     }
-    read->may_block |= miss->file != NULL;
+    if (miss->file) {
+        read->may_block = true;
+    }
     read->job =
         (struct io_job){.run = read_job_run, .done = read_job_done, .ctx = read, .is_urgent = true};
     io_job_start(loop, &read->job);
