@@ -63,7 +63,8 @@ struct hosted_partition {
     bool is_closing;
     /* Since it started, this node has seen up-to-date metadata that assigns the partition to it. */
     bool is_confirmed;
-    /* The features have had up-to-date settings, so any change from now on is a new one. */
+    /* The features have received up-to-date topic settings, so they can treat any later difference
+     * as a change of those settings. */
     bool is_configured;
 
     /* Owner: shard/hosted_partition.c. */
@@ -113,8 +114,9 @@ struct broker_upcalls {
 };
 
 struct shard_shutdown {
-    uint64_t since_ns;         /* When it was requested. */
-    uint64_t listed_until_ns;  /* When it is announced to the other nodes; 0 means at once. */
+    uint64_t since_ns; /* When the shutdown was requested. */
+    /* When the node tells the other nodes that it is stopping; 0 means at once. */
+    uint64_t listed_until_ns;
     uint64_t serving_until_ns; /* Until when the node still refers clients to the other nodes. */
 };
 
@@ -124,7 +126,7 @@ struct broker_shard {
     const struct broker_node *node;
     struct broker_env env;
     const struct broker_upcalls *upcalls;
-    struct stats_counters *counters; /* May be NULL. */
+    struct stats_counters *counters; /* The shard's request statistics, or NULL if none are kept. */
     struct io *io;
     struct io_loop *loop;
     struct shard *shard;
@@ -151,7 +153,8 @@ struct broker_shard {
 
     /* Owner: peer/handshake.c. */
     uint32_t peer_count;
-    uint8_t peer_numbers[EPOCH_NODES]; /* By node id: 1 + the index in `peers`, or 0. */
+    /* For each node id, 1 + the node's index in `peers`; 0 if the node has sent no handshake. */
+    uint8_t peer_numbers[EPOCH_NODES];
     struct peer *peers; /* Owner: peer/. In the order of their handshakes; a new one moves them. */
 
     struct open_bundles bundles;        /* Owner: replica/rpc.c. */
@@ -169,10 +172,11 @@ struct broker_shard {
     struct query_log *query_log; /* Owner: service/slow_queries.c. NULL until the first report. */
 
     /* Owner: feature/feature.c. */
-    void *features[FEATURES_MAX];        /* The private state of each feature, or NULL. */
-    const struct remote_log *remote_log; /* NULL if no feature has one. */
-    uint32_t remote_log_feature;         /* The index of that feature. */
-    struct shard_tasks tasks;            /* Owner: feature/task.c. */
+    void *features[FEATURES_MAX]; /* The private state of each feature, or NULL. */
+    /* The callbacks that serve remote records; NULL if no feature provides them. */
+    const struct remote_log *remote_log;
+    uint32_t remote_log_feature; /* The index of that feature. */
+    struct shard_tasks tasks;    /* Owner: feature/task.c. */
 
     struct bytes_mut compress_workspace; /* Owner: data/produce.c. Allocated on first use. */
     struct validator validator;          /* Owner: data/validator.c. */

@@ -19,13 +19,14 @@
  * data stays on disk. */
 #define METADATA_SEGMENT_BYTES ((uint64_t)(16 * MIB))
 
-/* The nodes with the lowest ids form a new cluster, at most this many. The others join it. */
+/* Maximum number of nodes that form a new cluster. Those with the lowest ids form it, and the
+ * others join it. */
 #define CLUSTER_FOUNDERS_MAX 16
 
-/* These bound the time that a shard spends on waiting operations. While REQUESTS_MAX are pending,
- * it reads only from connections that have none. Long polls (fetch, group join, group sync) count
- * against LONG_POLLS_MAX instead; beyond that, each session may have SESSION_POLLS_MIN, and further
- * ones are answered at once. */
+/* Limits on the pending operations of a shard, which bound the time that it spends on them. While
+ * REQUESTS_MAX are pending, the shard reads only from connections that have none. Long polls
+ * (fetch, group join, group sync) count against LONG_POLLS_MAX instead; beyond that, each session
+ * may have SESSION_POLLS_MIN, and further ones are answered at once. */
 #define REQUESTS_MAX      32768
 #define LONG_POLLS_MAX    131072
 #define SESSION_POLLS_MIN 64
@@ -78,5 +79,5 @@
 /* Memory for the table of partition leaders that serves metadata requests. */
 #define LEADER_TABLE_BYTES_MAX ((uint64_t)(32 * MIB))
 
-/* A dead letter may exceed max.message.bytes by this much, which covers its headers. */
+/* Number of bytes by which a dead letter may exceed max.message.bytes, to cover its headers. */
 #define DEAD_LETTER_HEADER_BYTES ((size_t)1024)

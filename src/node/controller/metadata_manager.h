@@ -46,7 +46,7 @@ enum manager_walk {
 
 /* The producer ids that this node hands out; see producer_ids.c. */
 struct producer_ids {
-    int64_t next; /* The unused part of the current block. */
+    int64_t next; /* The range of ids in the current block that are still unused. */
     int64_t end;
     uint64_t block_count; /* Blocks received since startup. */
     uint64_t retry_ns;    /* Earliest time to ask the controller again. */

@@ -19,8 +19,8 @@
 #include "node/internal.h"
 
 struct node_list {
-    /* By node id. A node is in the list if it has an address. Version 0 means that the entry comes
-     * from the configuration. */
+    /* The nodes, indexed by id. A node is in the list if it has an address. Version 0 means that
+     * the entry comes from the configuration. */
     struct cluster_peer nodes[EPOCH_NODES];
     uint64_t version;       /* The sum of all versions, which grows with every change. */
     uint64_t saved_version; /* The last `version` saved to disk and given to the transport. */

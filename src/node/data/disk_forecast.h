@@ -17,21 +17,23 @@
 enum disk_resource { DISK_BYTES_USED, DISK_INODES_USED, DISK_RESOURCES };
 
 enum {
-    FORECAST_INTERVALS_MIN = 8,      /* A shorter history predicts nothing. */
-    FORECAST_HORIZON_INTERVALS = 56, /* How far a forecast looks back, and warns ahead. */
+    /* Minimum length of a history, in sampling intervals, for which a forecast is made. */
+    FORECAST_INTERVALS_MIN = 8,
+    /* Number of sampling intervals that a forecast looks back, and that it warns ahead. */
+    FORECAST_HORIZON_INTERVALS = 56,
     FORECAST_SAMPLES_MAX = FORECAST_HORIZON_INTERVALS + 1,
     FORECAST_FILE_BYTES = 12 + (FORECAST_SAMPLES_MAX * (8 + (16 * DISK_RESOURCES))),
 };
 
 struct disk_sample {
-    int64_t time_ms; /* On the expiry clock, which includes downtime. */
+    int64_t time_ms; /* When the sample was taken, on the expiry clock, which includes downtime. */
     int64_t used[DISK_RESOURCES];
     int64_t bounded[DISK_RESOURCES]; /* The part of `used` that retention limits. */
 };
 
 struct disk_history {
     uint32_t count;
-    struct disk_sample samples[FORECAST_SAMPLES_MAX]; /* The oldest is first. */
+    struct disk_sample samples[FORECAST_SAMPLES_MAX]; /* The samples, oldest first. */
 };
 
 /* Upper bounds on the future growth of the logs that retention limits. */
@@ -40,7 +42,7 @@ struct disk_headroom {
     int64_t duration_ms;
 };
 
-/* The size and the limits of one such log. A limit of 0 is none. */
+/* The size and the retention limits of one log. A limit of 0 means no limit. */
 struct bounded_log {
     int64_t amounts[DISK_RESOURCES];
     int64_t age_ms;

@@ -11,15 +11,16 @@
 
 #include "node/data/disk_trim.h"
 
-/* The time left on a disk that is not filling up: 30 days. */
+/* Upper limit of the forecast, which a disk that is not filling up reports: 30 days. */
 #define DISK_TIME_LEFT_NS_MAX UINT64_C(2592000000000000)
 
 struct disk_outlook {
-    uint64_t time_left_ns; /* At most DISK_TIME_LEFT_NS_MAX. */
-    bool is_running_out;   /* The operator should be warned. */
+    /* Estimated time until the disk is full; at most DISK_TIME_LEFT_NS_MAX. */
+    uint64_t time_left_ns;
+    bool is_running_out; /* The operator should be warned. */
 };
 
-/* Belongs to shard 0, except for `parts`. */
+/* The state of a node's disk usage forecasts. Only shard 0 uses it, except for `parts`. */
 struct disk_monitor {
     struct survey_part parts[STORE_SHARDS_MAX];
     bool is_surveying;
@@ -30,7 +31,8 @@ struct disk_monitor {
 
     struct disk_history histories[HORIZONS];
     struct disk_outlook forecasts[DISK_RESOURCES];
-    uint64_t warned_ns[DISK_RESOURCES]; /* When the log last had a warning, or 0. */
+    /* When a warning was last logged for each resource, or 0. */
+    uint64_t warned_ns[DISK_RESOURCES];
 
     struct io_job job; /* Saves the week's history, which does not change meanwhile. */
     bool is_saving;

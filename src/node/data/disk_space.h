@@ -32,12 +32,14 @@ struct hosted_partition;
 struct produce_op;
 struct wire_message;
 
-/* These values are part of the peer protocol. An exhausted disk has under half of its reserve. */
+/* How full a node's disk is. These values are part of the peer protocol. An exhausted disk has less
+ * than half of its reserve left. */
 enum disk_state { DISK_OK = 0, DISK_LOW = 1, DISK_FULL = 2, DISK_EXHAUSTED = 3 };
 
-enum { DISK_TIGHT = 4 }; /* A flag that is added to the state. */
+/* A flag that is added to a disk_state if the disk is low, or close to becoming low. */
+enum { DISK_TIGHT = 4 };
 
-/* Shared by the shards of a node. */
+/* The free space of a node's disk. All shards of the node share it. */
 struct disk_space {
     int64_t reserve_bytes;
     uint64_t total_bytes; /* The disk budget; 0 if unknown. */
@@ -46,8 +48,9 @@ struct disk_space {
     /* The bytes that entered and left the write caches since the process started. */
     _Atomic int64_t appended_bytes;
     _Atomic int64_t flushed_bytes;
-    _Atomic int64_t limit_bytes;        /* The value of appended_bytes at which no space is left. */
-    _Atomic int64_t budget_limit_bytes; /* The same for limits.disk alone. */
+    _Atomic int64_t limit_bytes; /* The value of appended_bytes at which no space is left. */
+    /* Like limit_bytes, but considering only the setting limits.disk. */
+    _Atomic int64_t budget_limit_bytes;
     _Atomic int64_t
         snapshot_bytes; /* The space that limits.disk_policy keeps free for snapshots. */
     _Atomic int64_t free_inodes;
@@ -56,7 +59,8 @@ struct disk_space {
     _Atomic int32_t failing_count; /* Shards whose writes fail for lack of space. */
     _Atomic uint8_t states[EPOCH_NODES]; /* For each node id: a disk_state, and DISK_TIGHT. */
 
-    /* The rest belongs to shard 0, which lends the next two fields to the job while it runs. */
+    /* Only shard 0 uses the remaining fields. While the job that measures the disk runs, it owns
+     * the next two. */
     struct io_job job;
     int64_t ballast_bytes;
     int64_t measured_bytes; /* The free space at the last measurement. */

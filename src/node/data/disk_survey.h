@@ -14,7 +14,8 @@
 
 struct hosted_partition;
 
-/* A node keeps two histories, which warn about an hour and a week ahead. */
+/* How far ahead a forecast warns: about an hour, or a week. A node keeps a history of its disk
+ * usage for each. */
 enum disk_horizon { HORIZON_HOUR, HORIZON_WEEK, HORIZONS };
 
 /* A log whose records the node may delete at its disk limit. */
@@ -23,7 +24,8 @@ struct trimmable_log {
     uint32_t topic; /* A hash of the topic's name. */
     bool is_chosen; /* The deletion of the oldest segments has been requested. */
     int64_t bytes;
-    /* The oldest segments: their size, which is 0 if all must stay, their time and their end. */
+    /* The oldest segments that may be deleted: their size, their time and their end offset. The
+     * size is 0 if no segment may be deleted. */
     int64_t oldest_bytes;
     int64_t oldest_ms;
     int64_t end;
@@ -38,15 +40,17 @@ struct disk_survey {
     int64_t bounded[DISK_RESOURCES];
     struct disk_headroom headroom[HORIZONS];
     bool is_changing; /* Replicas are starting, or deleted ones still take space. */
-    bool is_listed;   /* The trimmable logs were asked for. */
+    bool is_listed;   /* The survey was asked to list the trimmable logs. */
     uint32_t log_count;
 };
 
-/* The part of one shard, which owns `survey` while `is_wanted` is set. */
+/* One shard's contribution to a survey. That shard owns `survey` while `is_wanted` is set. */
 struct survey_part {
     _Atomic bool is_wanted;
     struct disk_survey survey;
-    struct trimmable_log *_Atomic logs; /* Belongs to the shard that exchanges it for NULL. */
+    /* The shard's trimmable logs. The shard that atomically replaces this pointer with NULL owns
+     * the array. */
+    struct trimmable_log *_Atomic logs;
 };
 
 /** Return the time between two samples of the history for @horizon. */

@@ -17,7 +17,7 @@
 
 struct op;
 
-/* How long freeing space may take. */
+/* How long it may take until deleted segments show up as free space. */
 #define DISK_FREEING_NS (45 * NS_PER_S)
 
 struct disk_trimmer {

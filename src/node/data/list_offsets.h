@@ -36,8 +36,10 @@ struct time_lookups {
 
 /* A replica's offset lookups. */
 struct hosted_lookups {
-    struct op_queue awaiting_end;        /* Waiting for acknowledged batches to commit. */
-    struct time_minimums *time_minimums; /* NULL until the first OFFSET_TIME_END. */
+    struct op_queue awaiting_end; /* Lookups that wait for acknowledged batches to commit. */
+    /* Cached minimum timestamps of ranges of the log; NULL until the first OFFSET_TIME_END
+     * lookup. */
+    struct time_minimums *time_minimums;
 };
 
 /** Start OP_FIND_OFFSET. */

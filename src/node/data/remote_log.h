@@ -13,8 +13,8 @@
 enum log_start_state {
     LOG_START_KNOWN,
     LOG_START_UNKNOWN, /* The replica cannot tell yet which records are remote. */
-    /* Likewise, and the local log does not continue the remote records yet, so the replica serves
-     * neither reads nor writes. */
+    /* The start is unknown, and the local log does not continue the remote records yet. The replica
+     * serves neither reads nor writes. */
     LOG_START_ATTACHING,
 };
 
@@ -32,7 +32,8 @@ struct remote_batches {
     int32_t epoch;
 };
 
-/* A feature that takes over a lookup either fails it, or passes it to list_offsets_resume later. */
+/* The callbacks with which a feature serves the records in the object store. A feature that takes
+ * over a lookup either fails it, or passes it to list_offsets_resume later. */
 struct remote_log {
     enum log_start_state (*start_state)(const struct hosted_partition *hosted);
     /** Try to serve @fetch, whose offset is remote. Finish it with fetch_complete. */

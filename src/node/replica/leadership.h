@@ -15,7 +15,7 @@
 #include "node/shard/hosted_partition.h"
 #include "wire/messages.h"
 
-/* What decides when a replica gives up its leadership. */
+/* The state from which a replica decides when to give up its leadership. */
 struct hosted_leadership {
     int32_t led_epoch;     /* The epoch in which this node last led. */
     uint64_t led_ns;       /* When this node was first seen to lead in that epoch. */

@@ -17,7 +17,7 @@ struct logged_events {
     uint64_t losses;
     int64_t loss_ms; /* The time of the last loss that has caused a warning. */
     uint64_t lost_ends;
-    bool was_leader;   /* At the last report about damage. */
+    bool was_leader;   /* The replica was the leader when its damage was last reported. */
     uint64_t installs; /* How often it has replaced its segments with copies from other replicas. */
 };
 

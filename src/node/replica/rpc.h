@@ -33,7 +33,9 @@ struct open_bundle {
     uint32_t shard;
     enum broker_priority priority;
     uint32_t bytes;
-    uint8_t *data; /* BUNDLE_BYTES_MAX bytes; allocated on first use, and kept. */
+    /* The bundle's buffer of BUNDLE_BYTES_MAX bytes. It is allocated on first use, and then
+     * reused. */
+    uint8_t *data;
 };
 
 enum { OPEN_BUNDLES_MAX = 8 };

@@ -46,18 +46,21 @@ struct quota_slot {
 /* The logins of a named Kafka listener. */
 struct listener_rules {
     const char *name;
-    const char *const *mechanisms; /* Ends with NULL. Empty if the listener has no SASL. */
-    bool needs_sasl;               /* A certificate does not count as a login. */
+    /* The names of the listener's SASL mechanisms, ending with NULL. The list is empty if the
+     * listener has no SASL. */
+    const char *const *mechanisms;
+    bool needs_sasl; /* A certificate does not count as a login. */
 };
 
 /* A node's settings for access control, and its use of quotas. Zero it, then set the settings. */
 struct access_control {
-    bool is_enabled;         /* Clients must log in, and ACLs apply. */
-    bool has_tls;            /* Clients may send a password or a token as it is. */
+    bool is_enabled; /* Clients must log in, and ACLs apply. */
+    bool has_tls;    /* Connections are encrypted, so clients may send a plain password or token. */
     bool requires_cert;      /* The listeners refuse a client that has no certificate. */
-    const char *super_users; /* Separated by semicolons. */
+    const char *super_users; /* The names of the superusers, separated by semicolons. */
     bool has_admin;
-    struct credential admin[2]; /* For SCRAM-SHA-256 and SCRAM-SHA-512. */
+    /* The credentials of ACCESS_ADMIN, for SCRAM-SHA-256 and SCRAM-SHA-512. */
+    struct credential admin[2];
     /** Record @event. Called on any shard; it must not block. May be NULL. */
     void (*audit)(void *ctx,
                   enum audit_event event,
@@ -77,7 +80,8 @@ struct access_control {
     void *issuer;
 
     struct quota_slot slots[QUOTA_SLOTS];
-    /* For client ids. A client can invent many, which must not crowd out the users. */
+    /* The quota usage of client ids. It is kept apart from that of users, because a client can
+     * invent many ids. */
     struct quota_slot client_slots[QUOTA_SLOTS];
     struct pacer pacer; /* For the native and Kafka ports. */
     /* The sum of the pauses that quotas have imposed on connections. */
@@ -93,7 +97,8 @@ struct password_check {
  * with STATUS_BUSY if the client may try again later. The front end then closes the connection. */
 struct login_op {
     struct op op;
-    /* As in struct message_op. Only the first round uses the mechanism and the caller. */
+    /* The arguments and the result, as in struct message_op. Only the first round uses the
+     * mechanism and the caller. */
     union wire_any args;
     union wire_any result;
     bool is_reauthentication;

@@ -17,15 +17,15 @@
 
 #include "node/service/service.h"
 
-/* A connection that holds nothing may take a frame of this size from the reserve. */
+/* Maximum size of a frame that a connection without requests may take from the memory reserve. */
 #define CLIENT_SMALL_FRAME_BYTES ((size_t)(16 * KIB))
 
 struct connection_memory {
     struct io *io;
     uint64_t account;
-    uint32_t idle_bytes;    /* What the connection takes without any request. */
-    uint64_t bytes;         /* What its requests and responses take now. */
-    uint64_t charged_bytes; /* What the account is charged for them; at least `bytes`. */
+    uint32_t idle_bytes;    /* Memory that the connection uses without any request. */
+    uint64_t bytes;         /* Memory that its requests and responses use now. */
+    uint64_t charged_bytes; /* The amount charged to the account for them; at least `bytes`. */
 };
 
 /* -- Sizes that follow from the limit -- */

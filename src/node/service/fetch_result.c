@@ -9,7 +9,8 @@
 #include "node/service/client_memory.h"
 
 enum {
-    SLICE_BYTES_MIN = 8 << 10, /* Smaller batches are copied. */
+    /* Minimum size of batches that a result refers to. Smaller ones are copied. */
+    SLICE_BYTES_MIN = 8 << 10,
     /* Fetch results may reference at most 1/CACHE_SHARES of the write cache. */
     CACHE_SHARES = 4,
     GRANT_PARTS = 8, /* A fetch takes at most this fraction of what its account may take. */
@@ -121,7 +122,8 @@ struct packer {
     bool is_filtered; /* Leave out markers and the batches that `aborts` lists. */
     const struct abort_search *aborts;
 
-    size_t hidden_bytes;   /* Left out, but counted against bytes_max to bound the work. */
+    /* Size of the batches that were left out. They count against bytes_max, to bound the work. */
+    size_t hidden_bytes;
     const uint8_t *hidden; /* The last batch, if it was left out. */
     uint32_t piece_count;
     uint32_t chunk_count;

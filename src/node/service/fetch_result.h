@@ -26,7 +26,8 @@
 /* The memory that a shard's fetch results hold. */
 struct fetch_memory {
     uint64_t bytes;
-    uint64_t promised_bytes; /* For segment reads that have not allocated their buffers yet. */
+    /* Memory set aside for segment reads that have not allocated their buffers yet. */
+    uint64_t promised_bytes;
     /* Total size of the write cache chunks that fetch results keep in memory. A chunk is counted
      * once for each result that refers to it. */
     uint64_t cache_bytes;
@@ -42,8 +43,9 @@ struct fetch_result {
     /* The part of `bytes` that is charged to `account`. The front end charges a small result with
      * its connection, which takes no lock. */
     size_t charged_bytes;
-    size_t pinned_bytes; /* Charged to `account` for batches in the write cache. */
-    uint8_t *buffer;     /* The buffer of the segment read, or NULL. */
+    /* Memory charged to `account` for the batches that the result keeps in the write cache. */
+    size_t pinned_bytes;
+    uint8_t *buffer; /* The buffer of the segment read, or NULL. */
     uint32_t chunk_count;
     struct cache_chunk *chunks[];
 };

@@ -11,7 +11,9 @@
 
 enum {
     STEP_CALLS_MAX = 1024,
-    RESEND_NS_PER_BYTE = 250, /* A large request gets more time to arrive. */
+    /* Extra delay before a resend, per byte of the request, so that a large request has time to
+     * arrive. */
+    RESEND_NS_PER_BYTE = 250,
 };
 
 /* An entry of a hash table in struct leader_calls. */
@@ -24,7 +26,8 @@ struct request_entry {
 
 struct call {
     struct message_op base;
-    struct request_entry entry; /* It is in `waiting` until the call has ended. */
+    /* The call's entry in the table `waiting`, until the call has ended. */
+    struct request_entry entry;
     uint64_t resend_ns;
     bool is_kept; /* See leader_call_keep. */
 };

@@ -35,7 +35,8 @@ typedef enum status append_fn(struct hosted_partition *hosted,
 
 /* The data in the result of a query: an operation that reads a partition, but is not a fetch. */
 struct query_result {
-    size_t bytes;                 /* Counts in statistics, traces and the quota for fetches. */
+    /* Size of the data, as counted in statistics, traces and the quota for fetches. */
+    size_t bytes;
     struct bytes label;           /* The client's name for the query, for its trace. */
     struct fetch_result **charge; /* Its share of the fetch memory, which service_release frees. */
 };
@@ -60,7 +61,8 @@ struct op_handler {
                      struct produce_op *produce,
                      enum status status);
 
-    /** Only a query has this. It runs on either shard. */
+    /** Return the data in the result of @op. Only queries have this callback. It runs on the shard
+     * of the connection or on that of the partition. */
     struct query_result (*query_result)(struct op *op);
 
     /* These are optional, and run on the shard of the client's connection. */
@@ -199,7 +201,8 @@ struct account_viewer op_viewer(const struct op *op, struct broker_shard *broker
 /* An owner in a listing. It is all zeros if there is none, or if the client may not see it. */
 struct listed_owner {
     uint64_t account;
-    struct bytes label; /* See account_label_of(). It is stored with the operation's results. */
+    /* The owner's name; see account_label_of(). It is stored with the operation's results. */
+    struct bytes label;
 };
 
 /* Names the owners in the results of one operation. */

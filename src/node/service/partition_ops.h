@@ -24,11 +24,12 @@ enum acks {
 
 /* The transaction to which a write belongs; see txn/host/partition.h. */
 struct txn_write {
-    struct bytes id;     /* The transactional id; empty if the write is not transactional. */
-    int64_t producer_id; /* For OP_PRODUCE, the service takes this and the epoch from the batch. */
+    struct bytes id; /* The transactional id; empty if the write is not transactional. */
+    /* The producer's id. For OP_PRODUCE, the service takes it and the epoch from the batch. */
+    int64_t producer_id;
     int16_t producer_epoch;
     bool adds_partition; /* The write itself adds the partition to the transaction (KIP-890). */
-    uint64_t account;    /* Private: that of the write's operation. */
+    uint64_t account;    /* Private: the account of the write's operation. */
     int64_t number; /* Private: the transaction's number, or 0 if the coordinator was not asked. */
     /* Private: the producer's latest transaction whose marker a deleted topic missed, or 0. */
     int64_t dropped_number;
@@ -59,9 +60,9 @@ struct produce_op {
     bool is_strict;
     bool is_restored;    /* The batch comes from a backup; see batch_validate_restored(). */
     bool is_dead_letter; /* Its headers do not count against max.message.bytes. */
-    /* Normally 0. If the batch is refused with STATUS_UNKNOWN_PRODUCER, the leader returns its
-     * commit offset here. The producer sends that offset back with its retry, to declare that the
-     * log has no copy of the batch below it. */
+    /* The offset below which the log has no copy of the batch; normally 0. If the batch is refused
+     * with STATUS_UNKNOWN_PRODUCER, the leader returns its commit offset here, and the producer
+     * sends that offset back with its retry. */
     int64_t resume_position;
     /* For OP_DELETE_RECORDS: the new log start offset, or -1 for the high watermark. */
     struct record_offset delete_before;
@@ -72,12 +73,15 @@ struct produce_op {
     struct record_offset offset; /* The offset of the first record. */
     struct record_offset offset_end;
     int32_t epoch;
-    bool is_old_duplicate;  /* The batch was appended earlier, and its offset is no longer known. */
-    int64_t append_time_ms; /* -1 unless the topic replaces the records' timestamps. */
+    bool is_old_duplicate; /* The batch was appended earlier, and its offset is no longer known. */
+    /* The timestamp that the leader gave the records; -1 if the topic keeps the producer's
+     * timestamps. */
+    int64_t append_time_ms;
     uint32_t replicas_in_memory;
     uint32_t replicas_durable;
-    struct record_bounds bounds;     /* The log's offsets at completion. */
-    struct invalid_records *invalid; /* NULL if there are none. */
+    struct record_bounds bounds; /* The log's offsets at completion. */
+    /* The records that break a rule of the topic; NULL if there are none. */
+    struct invalid_records *invalid;
     /* If the log rejected the batch, the time of the partition's last leader change; else 0. */
     uint64_t takeover_ns;
 
@@ -143,7 +147,7 @@ struct fetch_op {
     enum isolation isolation;
     uint32_t bytes_min;
     uint32_t bytes_max;          /* Size limit of the result; its first batch may be larger. */
-    struct fetch_budget *budget; /* May be NULL. */
+    struct fetch_budget *budget; /* A size limit shared with other fetches, or NULL. */
     int32_t last_epoch;          /* The epoch of the last batch that the client read, or 0. */
     /* Wait until the log start offset or the high watermark differs from that in `bounds`, or the
      * replica can no longer serve `level`. Unless `isolation` is ISOLATION_UNCOMMITTED, a last
@@ -217,8 +221,10 @@ struct find_offset_op {
     bool needs_leader;
 
     /* Arguments for some queries, and results. */
-    int64_t timestamp_ms; /* -1 in the result unless a record was found by its timestamp. */
-    int32_t epoch;        /* In the result, the leader epoch at `offset`, or -1. */
+    /* The timestamp to search for. In the result, the timestamp of the record that was found by it,
+     * or -1. */
+    int64_t timestamp_ms;
+    int32_t epoch; /* In the result, the leader epoch at `offset`, or -1. */
 
     /* Results. */
     /* The offset found. A timestamp query that matches no record returns the high watermark. An

@@ -22,15 +22,16 @@
 
 #define BURST_NS     NS_PER_S
 #define PAUSE_NS_MAX (60 * NS_PER_S)
-/* A turn is kept this long for its partition, or the first one to be read would take them all. */
+/* How long a turn is reserved for its partition. Otherwise the first partition to be read would
+ * take all turns. */
 #define TURN_KEPT_NS (100 * NS_PER_MS)
 
 enum { PROBES_MAX = 8 };
 
 /* The quota that applies to a session. */
 struct quota {
-    uint64_t rate; /* 0 if there is none. */
-    uint64_t key;  /* The same for all sessions that share the quota. */
+    uint64_t rate; /* The allowed amount per second; 0 if no quota applies. */
+    uint64_t key;  /* Identifies the quota; equal for all sessions that share it. */
     struct quota_slot *slots;
     enum quota_type type;
 };
@@ -39,9 +40,11 @@ struct quota {
 struct quota_turn {
     uint64_t start_ns;
     struct quota quota;
-    uint32_t bytes;         /* 0 if nothing is reserved. */
-    uint32_t shard_key;     /* Identifies the partition of a read. */
-    uint64_t kept_until_ns; /* 0 until the client has asked again after `start_ns`. */
+    uint32_t bytes;     /* The reserved bytes; 0 if nothing is reserved. */
+    uint32_t shard_key; /* Identifies the partition of a read. */
+    /* Until when only the partition `shard_key` may use the turn. It is 0 until the client has
+     * asked again after `start_ns`. */
+    uint64_t kept_until_ns;
 };
 
 static uint64_t excess_ns(uint64_t value_ns, uint64_t limit_ns)

@@ -50,17 +50,18 @@ enum status {
 /* One client connection, as the service sees it. */
 struct session {
     struct broker_shard *broker; /* The shard that owns the connection. */
-    uint64_t id;                 /* Unique on this node. */
+    uint64_t id;                 /* Identifies the session among all sessions of this node. */
     const char *address; /* The client's address, or `caller`. Valid as long as the session. */
-    char *user;          /* Who has logged in, or NULL; see ACC-3 in access_ops.h. */
+    char *user; /* The name of the user who has logged in, or NULL; see ACC-3 in access_ops.h. */
     uint64_t opened_ns;
     uint64_t resume_ns; /* The client is over a quota, and must not be read before this time. */
     /* The client is a node, which may log in on behalf of its HTTP clients. */
     bool is_node;
     /* The front end enforces `expires_ns`, and lets the client repeat its login (ACC-5). */
     bool can_reauthenticate;
-    uint64_t expires_ns;                   /* When the login ends; 0 for never. */
-    const struct listener_rules *listener; /* NULL unless the client uses a named listener. */
+    uint64_t expires_ns; /* When the login ends; 0 for never. */
+    /* The rules of the named listener that the client uses, or NULL if it uses none. */
+    const struct listener_rules *listener;
 
     /* Private to the service. */
     struct list ops; /* The submitted operations that have not completed. */
@@ -103,7 +104,8 @@ struct op_mail {
 struct op {
     /* Arguments. */
     enum op_kind kind;
-    uint64_t account; /* Set by service_submit(): that of the session. Any shard may read it. */
+    /* The account of the session. service_submit() sets it, and any shard may read it. */
+    uint64_t account;
     void (*done)(struct op *op);
     void *ctx;         /* For the front end. */
     struct log_id log; /* The partition, if the operation addresses one. */
@@ -116,7 +118,8 @@ struct op {
     bool has_leader_epoch;
     bool has_no_timeout; /* A long poll ignores `timeout_ms`, and its handler limits the wait. */
     bool is_relayed;     /* Pass the operation on to the controller; see leader_call_relay. */
-    bool is_outgoing;    /* It is a leader call, and so not of the type that its kind has. */
+    /* The operation is a call to a leader, so it is a struct message_op whatever its kind. */
+    bool is_outgoing;
     /* The front end may set timer.start_ns to the time at which it began to decode the request. */
     struct trace_timer timer;
 

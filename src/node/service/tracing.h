@@ -15,7 +15,7 @@
 
 /* A follower that had not acknowledged a sampled write when the write completed. */
 struct late_ack {
-    struct node_id node; /* 0 once it has. */
+    struct node_id node; /* The follower's node; 0 once it has acknowledged the write. */
     struct log_id log;
     int64_t offset_end;
     uint64_t appended_ns;
@@ -28,7 +28,7 @@ struct tracing {
     struct broker_tracing options;
     struct prng prng;
     uint64_t second_end_ns;
-    uint32_t sample_count;               /* Samples taken in the second that ends then. */
+    uint32_t sample_count; /* Samples taken in the second that ends at `second_end_ns`. */
     struct late_ack late[LATE_ACKS_MAX]; /* A ring that overwrites its oldest entry. */
     uint64_t late_count;
 };

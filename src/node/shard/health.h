@@ -26,10 +26,10 @@ struct broker_shard;
 
 enum { HEALTH_SERIES_MAX = 64 };
 
-/* A series this long is a problem. A failover is shorter. */
+/* How long failures must last to count as a problem. A failover takes less time. */
 #define HEALTH_PROBLEM_NS (3 * NS_PER_S)
 
-/* Stands for the log of an activity that concerns no partition. */
+/* The log id that stands in for an activity that concerns no partition. */
 extern const struct log_id health_no_log;
 
 enum failure_kind {
@@ -42,8 +42,8 @@ enum failure_kind {
 };
 
 struct failure_series {
-    struct log_id log;    /* All zeros if the activity concerns no partition. */
-    const char *activity; /* A string constant. */
+    struct log_id log;    /* The partition; all zeros if the activity concerns none. */
+    const char *activity; /* The name of the activity, a string constant. */
     enum failure_kind kind;
     enum problem_cause cause;
     uint64_t first_ns;

@@ -25,8 +25,9 @@ struct timer;
 /* The topic configurations that apply to a batch from a producer. */
 struct produce_limits {
     uint32_t batch_bytes_max;
-    uint32_t decompressed_bytes_max; /* Of each record in a compressed batch. */
-    int32_t in_sync_min;             /* min.insync.replicas */
+    /* Maximum size of each record in a compressed batch, after decompression. */
+    uint32_t decompressed_bytes_max;
+    int32_t in_sync_min; /* The setting min.insync.replicas. */
     bool sets_append_time;
     bool is_migrating;     /* Only restored batches are accepted (MIG-2). */
     bool has_migrated;     /* No restored batch is accepted. */
@@ -42,15 +43,15 @@ struct produce_limits {
 struct hosted_table {
     struct hosted_partition *buckets[HOSTED_BUCKETS]; /* Keyed by log id. */
     struct hosted_partition *active;                  /* The partitions that must be polled. */
-    struct list blocked;                              /* The longest waiting is first. */
-    uint64_t unblock_count;                           /* Calls of hosted_unblock. */
+    struct list blocked; /* The blocked partitions, with the one that has waited longest first. */
+    uint64_t unblock_count; /* Calls of hosted_unblock. */
 };
 
 /* A shard's reads of segments that did not complete inline; see hosted_read. */
 struct segment_reads {
-    uint32_t count;            /* On the job pool, or waiting for it. A fetch adds its own jobs. */
-    uint32_t job_count;        /* On the job pool. */
-    struct hosted_read *first; /* The queue of those that wait. */
+    uint32_t count; /* Reads that run on the job pool or wait for it. A fetch adds its own jobs. */
+    uint32_t job_count;        /* Reads that run on the job pool. */
+    struct hosted_read *first; /* The queue of the reads that wait for the job pool. */
     struct hosted_read *last;
 };
 

@@ -36,7 +36,8 @@ enum identity_state {
 struct identity {
     _Atomic enum identity_state state;
     _Atomic uint64_t incarnation;
-    /* See feature_level.h. It is stored as the file's version, which is one higher. */
+    /* The cluster's feature level (feature_level.h). It is stored as the file's version, which is
+     * one higher. */
     _Atomic enum feature_level feature_level;
     /* This node's replica of the metadata log has halted, so its metadata is stale (NOD-6). Not
      * persisted. */

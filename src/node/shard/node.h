@@ -100,10 +100,12 @@ struct seed_node {
 
 /* The node's object store, and the settings below storage.remote. */
 struct remote_options {
-    struct object_store *store;    /* NULL if none is configured. */
-    uint64_t shard_memory_bytes;   /* For tests; 0 derives it from the memory budget. */
-    uint64_t object_bytes;         /* Upload when this much is waiting. */
-    uint64_t interval_ns;          /* Upload when a record has waited this long. */
+    struct object_store *store; /* NULL if none is configured. */
+    /* Memory of each shard for remote storage. Only tests set it; 0 derives it from the memory
+     * budget. */
+    uint64_t shard_memory_bytes;
+    uint64_t object_bytes;         /* Amount of waiting data that triggers an upload. */
+    uint64_t interval_ns;          /* Longest time that a record waits for its upload to start. */
     uint32_t fanout;               /* Entries per index page; 0 selects the default. */
     struct bytes endpoint, region; /* As configured, for `pyralog cluster add`. */
 };
@@ -127,17 +129,20 @@ struct broker_node {
     struct heartbeat_outbox *heartbeats; /* Collects the heartbeats of all shards. */
     struct disk_space *disk;             /* Tracks the free space for all shards. */
     struct referrals *referrals;         /* Tracks whether Kafka clients reach the node. */
-    struct access_control *access;       /* NULL turns off authentication and quotas. */
-    uint64_t boot_id;                    /* Random; chosen at each process start. */
-    uint64_t start_ns;                   /* When the process started, on the monotonic clock. */
-    uint64_t timeout_ns;                 /* Minimum election timeout. */
-    uint64_t silence_grace_ns;           /* The silence timeout minus the election timeout. */
-    uint64_t heartbeat_ns;               /* Heartbeat interval. */
-    uint64_t (*anonymous_bytes)(void);   /* Measures the process's memory; may be NULL. */
+    /* The settings for access control; NULL turns off authentication and quotas. */
+    struct access_control *access;
+    uint64_t boot_id;                  /* Random; chosen at each process start. */
+    uint64_t start_ns;                 /* When the process started, on the monotonic clock. */
+    uint64_t timeout_ns;               /* Minimum election timeout. */
+    uint64_t silence_grace_ns;         /* The silence timeout minus the election timeout. */
+    uint64_t heartbeat_ns;             /* Heartbeat interval. */
+    uint64_t (*anonymous_bytes)(void); /* Measures the process's memory; may be NULL. */
 
-    struct schema_compiler *_Atomic schema_compiler; /* NULL until the HTTP server starts. */
-    /* The declared topics may not exist yet, so Kafka clients must not create them by accident. */
-    const _Atomic bool *is_deploying; /* May be NULL. */
+    /* The schema compiler of the HTTP server; NULL until that server starts. */
+    struct schema_compiler *_Atomic schema_compiler;
+    /* Points to a flag that is set while the declared topics may not exist yet. Kafka clients must
+     * not create them by accident meanwhile. May be NULL. */
+    const _Atomic bool *is_deploying;
 
     /* Advertised to peers. */
     const char *cluster_name;
@@ -149,7 +154,7 @@ struct broker_node {
     const char *rack;
     const struct seed_node *seeds; /* The `cluster_nodes` setting, with this node, sorted by id. */
     uint32_t seed_count;
-    bool can_grow;      /* The setting is not empty, so nodes may be added to the cluster. */
+    bool can_grow;      /* `cluster_nodes` is not empty, so nodes may be added to the cluster. */
     bool prefers_seeds; /* The setting node.prefer_configured_addresses. */
 
     struct topic_defaults topic_defaults;

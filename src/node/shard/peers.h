@@ -19,8 +19,12 @@ struct peer {
     uint64_t round_trip_ns; /* Round-trip time of the last timed heartbeat; 0 if there was none. */
     /* The last version of this node's list of nodes that the peer has acknowledged. */
     uint64_t node_list_version;
-    int64_t clock_offset_ms;    /* Its estimate of the time minus our monotonic clock, or 0. */
-    struct budget_peers memory; /* Zeros if unknown. Only shard 0 has it; see peer/peer_memory.h. */
+    /* The peer's estimate of the wall-clock time, minus this node's monotonic clock; 0 if
+     * unknown. */
+    int64_t clock_offset_ms;
+    /* The memory figures that the peer has reported; zeros if unknown. Only shard 0 has them; see
+     * peer/peer_memory.h. */
+    struct budget_peers memory;
     char client_address[ADDRESS_BYTES_MAX + 1];
     char kafka_address[ADDRESS_BYTES_MAX + 1];
     char rack[CLUSTER_NAME_BYTES_MAX + 1];

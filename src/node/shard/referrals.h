@@ -30,9 +30,9 @@ struct referral_series {
     _Atomic uint64_t last_ns;
 };
 
-/* A node's state. Starts zeroed. */
+/* The referrals that a node has made. Starts zeroed. */
 struct referrals {
-    struct referral_series series; /* Those of all connections. */
+    struct referral_series series; /* The referrals on all connections together. */
     /* A ring with the hashes of the advertised addresses at which clients have arrived. It has
      * space for each listener's, and for some that were replaced while the node ran. */
     _Atomic uint64_t reached[2 * (LISTENERS_MAX + 1)];
