@@ -23,7 +23,7 @@
 #define PRODUCER_CHECK_MS    INT64_C(10000)
 #define PRODUCER_EXPIRY_STEP 65536U
 
-/* More than any producer takes. */
+/* Upper bound on the memory for the state of one producer. */
 #define PRODUCER_BYTES_MAX 1024
 
 /* How long a batch may be in flight after the leader has refused the previous one. */
@@ -50,16 +50,18 @@
 #define STATE_RETRY_NS              UINT64_C(1000000000)
 #define STATE_RETRY_DOUBLINGS       10
 
-/* A segment with less space left would be full before a checkpoint lets it be bypassed (PAR-12). */
+/* Minimum free space in a segment for which a checkpoint is worth taking to allow a bypass of the
+ * WAL. With less, the segment would be full before that checkpoint ends (PAR-12). */
 #define BYPASS_SEGMENT_BYTES_MIN (4 * MIB)
 
-/* Two fractions of the size at which a lone batch bypasses the WAL (log/runs.h). A batch of the
- * first can open a run. A run above the second bypasses the WAL, because it shares its syncs with
- * the runs of other logs. */
+/* Thresholds for runs (log/runs.h), as divisors of `bypass_bytes`, the size at which a single batch
+ * bypasses the WAL. A batch of at least bypass_bytes / RUN_OPEN_SHARE can open a run. A run larger
+ * than bypass_bytes / RUN_BYPASS_SHARE bypasses the WAL. That threshold is lower because a run
+ * shares its syncs with the runs of other logs. */
 #define RUN_OPEN_SHARE   16
 #define RUN_BYPASS_SHARE 4
 
-/* Short runs stay open for at most this long after the disk has become idle. */
+/* Longest time that short runs stay open after the disk has become idle. */
 #define RUN_WAIT_NS_MAX UINT64_C(20000000)
 
 /* Write cache chunk sizes. Chunks start at the one block that an inline log may fill, and double up
@@ -99,10 +101,14 @@
 #define FLUSH_DELAY_NS_MAX         UINT64_C(30000000000)
 #define FLUSH_DEFERRED_SHARE       4
 
-/* The backlogs at which background work runs at full speed (io/disk_scheduler.h): unflushed data in
- * 1/FLUSH_BACKLOG_SHARE of the cache or that takes the device FLUSH_BACKLOG_S, a flush that is
- * overdue by FLUSH_SPREAD_NS, and a checkpoint, a pass of removals or a compaction that has run for
- * this long. */
+/*
+ * Background work runs at full speed (io/disk_scheduler.h) once it reaches one of these backlogs:
+ *
+ *   - Unflushed data fills 1/FLUSH_BACKLOG_SHARE of the cache.
+ *   - The device would need FLUSH_BACKLOG_S seconds to write the unflushed data.
+ *   - A flush is overdue by FLUSH_SPREAD_NS.
+ *   - A checkpoint, a pass of removals or a compaction has run for its *_SPREAD_NS.
+ */
 #define FLUSH_BACKLOG_SHARE  3
 #define FLUSH_BACKLOG_S      2
 #define FLUSH_SPREAD_NS      UINT64_C(1000000000)
@@ -111,11 +117,12 @@
 #define COMPACT_SPREAD_NS    UINT64_C(10000000000)
 ASSERT_STATIC(FLUSH_BACKLOG_SHARE < FLUSH_DEFERRED_SHARE, "deferred data alone is no backlog");
 
-/* An fsync occupies the disk about as long as a write of this size. */
+/* The cost of an fsync, as the size of a write that occupies the disk for about as long. */
 #define FSYNC_COST_BYTES ((uint64_t)(128 * KIB))
 
-/* The bytes that one step of a compaction reads, or one step of a removal frees, while the disk
- * scheduler paces it and otherwise. Either costs about half as much as writing them. */
+/* The bytes that one step of a compaction reads, or one step of a removal frees. The first applies
+ * while the disk scheduler paces the work, and the second at full speed. Reading or freeing bytes
+ * costs about half as much as writing them. */
 #define PACED_STEP_BYTES   ((uint64_t)(512 * KIB))
 #define HURRIED_STEP_BYTES ((uint64_t)(8 * MIB))
 
@@ -131,16 +138,17 @@ ASSERT_STATIC(FLUSH_BACKLOG_SHARE < FLUSH_DEFERRED_SHARE, "deferred data alone i
 /* What a checkpoint costs besides the syncs of its logs, in fsyncs. */
 #define CHECKPOINT_OWN_FSYNCS 8U
 
-/* A checkpoint starts at the latest this long after an append, so that a quiet node does not depend
- * on its WAL for weeks. */
+/* Longest time from an append to the start of a checkpoint, so that a quiet node does not depend on
+ * its WAL for weeks. */
 #define CHECKPOINT_AGE_NS_MAX UINT64_C(3600000000000)
 
 /* Before a checkpoint is written, the logs that it covers must be synced. To sync several in
  * parallel, it examines up to this many logs at a time, starting at the first unsynced one. */
 #define CHECKPOINT_LOOK_AHEAD 64
 
-/* The number of segments that a log may have however short of memory its owner is, and the memory
- * for them and for a few epochs that the fixed charge for a replica includes. */
+/* The number of segments that a log may always have, even if its owner is short of memory. The
+ * fixed memory charge for a replica includes SEGMENT_TABLES_PREPAID_BYTES for those segments and
+ * for a few epochs. */
 #define SEGMENTS_GUARANTEED          4U
 #define SEGMENT_TABLES_PREPAID_BYTES ((uint64_t)(2 * KIB))
 
@@ -230,7 +238,7 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define RETENTION_CHECK_NS     UINT64_C(1000000000)
 #define RETENTION_CHECK_MAX_NS UINT64_C(60000000000)
 
-/* A smaller active segment is not worth rolling just to delete it. */
+/* Minimum size of an active segment that is rolled only so that it can be deleted. */
 #define ROLL_BYTES_MIN (256 * KIB)
 
 /* A retention check costs 1 us per log, which would dominate the cost of idle logs. So for every

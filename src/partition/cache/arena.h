@@ -57,7 +57,7 @@ struct arena_block {
 struct arena {
     uint8_t *data;
     size_t bytes;
-    bool is_unsplittable; /* Never split. */
+    bool is_unsplittable; /* The arena is one block, which is never split. */
     uint32_t touched;     /* One bit per allocation unit, set once it has been written to. */
     struct arena_block blocks[ARENA_UNITS_MAX]; /* Indexed by the block's first unit. */
 };

@@ -57,7 +57,7 @@ struct cache;
 /* Maximum number of sparse index entries per chunk. */
 #define CACHE_MARKS_MAX 32
 
-/* Calls of cache_age() that a flushed chunk survives. */
+/* Number of calls of cache_age() that a flushed chunk survives before it is dropped. */
 #define CACHE_AGE_MAX 5
 
 /* Sparse index entry: the start of a batch in a chunk. */
@@ -131,9 +131,10 @@ struct cache {
     uint64_t bytes_unwritten; /* Bytes not yet flushed to a segment. */
     uint64_t bytes_evictable; /* Size of the chunks in `evictable`. */
     uint64_t free_bytes_max;  /* How much unused memory the arenas may keep. */
-    uint64_t charged_bytes;   /* What the memory budget knows as evictable or unused. */
-    uint64_t bytes_appended;  /* The total since the cache was created. */
-    uint32_t active_logs;     /* Logs with data to flush. The shard keeps this up to date. */
+    /* The bytes that were last reported to the memory budget as evictable or unused. */
+    uint64_t charged_bytes;
+    uint64_t bytes_appended; /* Total bytes appended since the cache was created. */
+    uint32_t active_logs;    /* Logs with data to flush. The shard keeps this up to date. */
     uint64_t evictions;
     uint64_t serial_last;
     uint64_t age;                    /* Number of calls of cache_age(). */

@@ -48,7 +48,9 @@
 enum {
     HURRY_MS = 10000,
     HURRY_SEGMENT_BYTES = 128 * 1024,
-    HURRY_REST_FACTOR = 4, /* A log rests this many times as long as its last compaction took. */
+    /* While disk space is short, the pause between two compactions of a log, as a multiple of the
+     * time that the last one took. */
+    HURRY_REST_FACTOR = 4,
 };
 
 /* A shard runs one compaction for each this much of its part of the memory budget. */

@@ -25,10 +25,12 @@ enum {
     ROW_KEPT_ENDS_BYTES = 16,
     ROW_INLINE_BYTES = 12,
     ROW_EPOCH_BYTES = 12,
-    ROW_COUNTED_EPOCH_BYTES = 20, /* With the number of internal entries. */
+    /* Size of an epoch's row if it includes the number of internal entries. */
+    ROW_COUNTED_EPOCH_BYTES = 20,
     ROW_EPOCHS_POSITION = 92,
     ROW_BOUNDARY_BYTES = 36,
-    /* Two boundaries, the damaged offset, the highest timestamp and the time of the last loss. */
+    /* Size of two boundaries, the damaged offset, the highest timestamp and the time of the last
+     * loss. */
     ROW_BOUNDARIES_BYTES = (2 * ROW_BOUNDARY_BYTES) + 24,
 };
 

@@ -94,7 +94,8 @@ struct log_state {
      * markers are purged. Both are 0 in a log that never had any. */
     int64_t purged_marker_span;
     int64_t retaining_marker_span;
-    const struct segment_epoch *epochs; /* Borrowed for encoding; NULL after decoding. */
+    /* The log's leader epochs, borrowed for encoding; NULL after decoding. */
+    const struct segment_epoch *epochs;
     uint32_t epoch_count;
     /* The next six fields are valid. An empty log and version 0.3.0 do not store them. */
     bool has_boundaries;
@@ -104,7 +105,8 @@ struct log_state {
     int64_t damage_offset;           /* An offset at which the segments are damaged, or -1. */
     int64_t timestamp_max;           /* The highest record timestamp in the last segment. */
     int64_t loss_ms;                 /* See struct partition. */
-    struct tier_mark tier_mark;      /* Its phase is 0 if the log has none. */
+    /* The log's committed tier mark. Its phase is 0 if the log has none. */
+    struct tier_mark tier_mark;
     /* Copy of the segment's partial last disk block, up to segment_position. Borrowed. */
     struct bytes tail;
     /* The replica may have acknowledged writes before fsync, so a crash can lose acknowledged

@@ -50,26 +50,27 @@ struct dir {
     struct io_file *lock;
     char path[PATH_BYTES_MAX];
     uint8_t storage_id[DIR_STORAGE_ID_BYTES];
-    uint32_t shards; /* One WAL per shard. */
+    uint32_t shards; /* Number of shards, each of which has its own WAL. */
     /* Number in the names of the current WAL directories; raised when the shard count changes. */
     uint32_t wal_generation;
     /* The store is new and not all of its WALs exist yet, so a missing one is not an error. */
     bool is_new;
-    /* identity_start() sets these two for recovery. On a node, all logs are replicas. If the node
-     * has never had peers, none of them has another copy. */
+    /* Whether the directory belongs to a node, whose logs are all replicas, and whether that node
+     * has never had peers, so that no log has another copy. identity_start() sets both for
+     * recovery. */
     bool is_node;
     bool is_only_node;
     uint64_t quarantined; /* Entries quarantined since opening. */
     /* Number of unexpected files that earlier runs moved to the quarantine/ subdirectory. */
     uint64_t quarantined_before;
-    struct disk_scheduler scheduler; /* For the background I/O of all shards. */
+    struct disk_scheduler scheduler; /* Schedules the background I/O of all shards. */
 };
 
 struct dir_options {
     const char *path;
     bool must_exist;   /* Return PYR_ERR_NOT_FOUND instead of creating a store. */
     bool is_read_only; /* Do not rewrite a damaged copy of the marker file. */
-    uint32_t shards;   /* For a new store; an existing one keeps its count. */
+    uint32_t shards;   /* Number of shards of a new store; an existing store keeps its count. */
 };
 
 /**

@@ -46,8 +46,8 @@ int64_t bypass_position(const struct partition *partition);
 
 /* The batches of an indirect WAL entry. */
 struct bypass_read {
-    uint8_t *memory;      /* The caller frees it with io_free(). */
-    struct bytes batches; /* The intact ones, up to the first that is damaged or overwritten. */
+    uint8_t *memory;      /* The buffer that holds `batches`. The caller frees it with io_free(). */
+    struct bytes batches; /* The intact batches, up to the first that is damaged or overwritten. */
     int64_t position;     /* Where `batches` start in the segment. */
     bool is_complete;     /* No batch is missing. */
 };

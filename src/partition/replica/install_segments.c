@@ -76,19 +76,21 @@ struct replica_install {
     int64_t internal_count;
     int64_t offset; /* The next offset to request. */
     struct replica_id leader;
-    /* The first node that has supplied uncompacted transactional batches, or 0, and whether another
-     * one has done so too. */
+    /* The first node that has supplied uncompacted transactional batches, or 0. `has_mixed_txns` is
+     * set once a second node has supplied some too. */
     struct node_id txn_source;
     bool has_mixed_txns;
-    uint32_t lacking;            /* A bit mask of the replicas that lack the batch at `offset`. */
-    struct digest_entry gap_end; /* The first place at which the damage of one of them ends. */
+    uint32_t lacking; /* A bit mask of the replicas that lack the batch at `offset`. */
+    /* The lowest position at which the damage of one of the `lacking` replicas ends. */
+    struct digest_entry gap_end;
     int64_t gap_offset; /* The start of the gap that the job writes instead of `input`, or -1. */
     bool has_gaps;
-    uint32_t source;      /* Selects the replica to ask; see source_of(). */
-    uint32_t failures;    /* Requests in a row that brought no batches. */
-    uint64_t due_ns;      /* When to stop waiting for a response, or to poll again. */
-    uint64_t request_ns;  /* When the rate limit of a reassignment allows the next request. */
-    uint64_t checkpoints; /* Wait until the shard has completed this many checkpoints. */
+    uint32_t source;     /* Selects the replica to ask; see source_of(). */
+    uint32_t failures;   /* Requests in a row that brought no batches. */
+    uint64_t due_ns;     /* When to stop waiting for a response, or to poll again. */
+    uint64_t request_ns; /* When the rate limit of a reassignment allows the next request. */
+    /* The number of checkpoints that the shard must have completed before the install continues. */
+    uint64_t checkpoints;
 };
 
 /* -- Jobs -- */

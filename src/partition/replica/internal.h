@@ -30,7 +30,7 @@ enum { REPAIR_PROGRESS_OFFSET = -1 };
  * response. */
 enum { REPAIR_NOTICE_OFFSET = -2 };
 
-/* What a peer has said about itself is out of date after this many election timeouts. */
+/* Number of election timeouts after which a peer's report about itself is out of date. */
 enum { SILENT_TIMEOUTS = 8 };
 
 /* Replication state for one follower; see replicator.c. */
@@ -127,8 +127,10 @@ struct replica {
     struct replica_observed observed;
     /* On the leader: the highest offset that it may have acknowledged before fsync. */
     int64_t relaxed_ack_max;
-    int64_t awaited_copies_end; /* This and the next field: see replica_await_copies(). */
-    int32_t awaited_copy_count; /* 0 if the owner awaits no copies. */
+    /* The log end for which the owner awaits copies; see replica_await_copies(). */
+    int64_t awaited_copies_end;
+    /* The number of copies that the owner awaits; 0 if it awaits none. */
+    int32_t awaited_copy_count;
     struct pyr_error failure;
     bool is_stopping;
     bool is_processing; /* A step is passing events to the core, and sends what the core queues. */
@@ -170,7 +172,7 @@ struct replica {
     /* Corruption has made the configuration unreadable. The replica takes no part in consensus
      * until the corrupt data is repaired. */
     bool is_config_unknown;
-    /* That corruption is in the snapshot, not in the log. */
+    /* The corruption that made the configuration unreadable is in the snapshot, not in the log. */
     bool lacks_snapshot;
     bool peers_lack_state;    /* Every peer has responded that it has no snapshot to offer. */
     int64_t reported_gap_end; /* The end of the last lost batch that was reported as damage. */
@@ -187,7 +189,8 @@ struct replica {
     struct replica_mirror mirror; /* Owner: mirror.c. */
     struct replica_repair *repair;
     struct replica_loss *loss; /* Damage that no replica can repair, or NULL; see loss.c. */
-    struct segment_aborts unreported_aborts; /* For the next loss that is dropped. */
+    /* The aborted transactions to report with the next loss that is dropped. */
+    struct segment_aborts unreported_aborts;
     /* Local log reads for peers that asked for batches to repair their logs, and for
      * observers; one per peer. */
     struct peer_read *repair_sources;
@@ -195,7 +198,7 @@ struct replica {
     /* On the leader: when it began waiting for the slowest voter in order to advance the log start
      * offset; 0 if it is not waiting. */
     uint64_t start_waits_ns;
-    int64_t leader_start; /* See replica_follow_start(). */
+    int64_t leader_start; /* The leader's log start offset; see replica_follow_start(). */
     /* On the leader: when compaction began waiting for a lagging follower to replicate the records
      * to be compacted, or 0 if it is not waiting. The next field counts how many such waits in a
      * row have timed out. */

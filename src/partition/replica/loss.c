@@ -66,7 +66,7 @@ struct replica_loss {
     bool is_running;
     int64_t offset; /* A damaged offset, which identifies the segment. */
     struct loss_scan scan;
-    struct loss_drop drop;   /* From ACCEPTED on. */
+    struct loss_drop drop;   /* The request to rewrite the segment; valid from LOSS_ACCEPTED on. */
     struct bytes_mut copies; /* The batches from a backup that `drop` refers to. */
     struct pyr_error error;  /* Why the last measurement or rewrite has failed. */
     /* All transactions of the damaged segment have ended below this offset; 0 if not yet known. */

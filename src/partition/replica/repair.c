@@ -73,7 +73,7 @@ struct replica_repair {
     bool is_done;      /* The repair's current background job has finished. */
     bool is_rewound;   /* The scan starts before the reported offset. */
     bool must_replace; /* The damage cannot be repaired in place. */
-    /* The end of the segment if the repair goes through all of it, and otherwise 0. */
+    /* The segment's end offset if the repair checks all of it; otherwise 0. */
     int64_t check_end;
     int64_t gap_offset; /* The first damage in that segment which no replica can repair, or -1. */
     enum segment_repair_end end;

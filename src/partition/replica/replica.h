@@ -126,7 +126,7 @@ struct replica_counts {
     uint64_t resets;   /* Resets of this log from a leader's snapshot. */
     uint64_t installs; /* Times that segments copied from peers replaced the local ones. */
     uint64_t installs_abandoned;
-    uint64_t repair_installs; /* Those of `installs` that replaced damaged segments. */
+    uint64_t repair_installs; /* The number of `installs` that replaced damaged segments. */
     uint64_t appends;         /* Messages whose batches were appended. */
     uint64_t epoch_starts;
     uint64_t batch_msgs_sent; /* Messages sent with batches. */
@@ -137,7 +137,8 @@ struct replica_counts {
     uint64_t segment_read_errors;
     uint64_t repairs; /* Damaged ranges repaired. */
     uint64_t losses;  /* How often damaged records were dropped. These count as repairs too. */
-    /* Epochs that it has started on an internal topic whose end a write quorum may have lost. */
+    /* Epochs that this replica has started on an internal topic whose last records a write quorum
+     * may have lost. */
     uint64_t lost_ends;
     struct segment_loss last_loss;
     struct segment_aborts last_aborts; /* The transactions that were aborted with `last_loss`. */
@@ -658,7 +659,7 @@ struct record_offset replica_loss_compacted_end(const struct replica *replica);
 
 /* Some of the batches from a backup that fill the gaps of one segment. */
 struct fill_part {
-    struct bytes batches; /* Untrusted, and with record offsets. */
+    struct bytes batches; /* The untrusted batches. Their offsets are record offsets. */
     int64_t position;     /* The total size of the earlier parts. */
     bool has_more;
     int64_t lost_max; /* The rewrite fails if more records than this have no copy. */

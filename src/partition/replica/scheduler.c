@@ -20,7 +20,8 @@
 #define SLEPT_NS_MIN UINT64_C(10000000)
 
 enum {
-    STEPS_MAX = 512,         /* Replicas of one list that run before the event loop continues. */
+    /* Maximum number of replicas in one list that run before the event loop continues. */
+    STEPS_MAX = 512,
     FAILED_RETRIES_MAX = 32, /* Space is assumed to be exhausted after this many failed retries. */
 };
 

@@ -32,7 +32,8 @@ struct snapshot_write {
     struct replica *replica;
     struct io *io;
     char dir[PATH_BYTES_MAX];
-    uint8_t *data; /* NULL if the job only checks the two copies of the saved snapshot. */
+    /* The encoded snapshot; NULL if the job only checks the two copies of the saved snapshot. */
+    uint8_t *data;
     size_t count;
     int64_t offset; /* The snapshot covers the log up to this offset. */
     enum pyr_err err;
@@ -51,7 +52,7 @@ struct state_build {
     struct log_reader reader;
     struct segment_view view;
     struct segment_read want;
-    struct segment_gap gap; /* What the last read has met instead of batches, or zeros. */
+    struct segment_gap gap; /* The gap that the last read found instead of batches, or zeros. */
 };
 
 /* -- The snapshot -- */

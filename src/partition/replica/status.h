@@ -8,7 +8,8 @@
 #include "partition/shard/partition.h"
 #include "replication/consensus.h"
 
-/* Cheap enough to take for every request. All offsets are raw offsets. */
+/* The role, members and offsets of a replica. It is cheap enough to take for every request. All
+ * offsets are raw offsets. */
 struct replica_status {
     enum consensus_role role;
     const struct replica_id *leader; /* The leader that this replica follows, or NULL. */

@@ -28,7 +28,7 @@ struct open_transactions {
     int64_t producer_id;
     int16_t producer_epoch;
     struct offset_pair first;
-    int64_t age_ms; /* By the log's clock, so up to a second too high. */
+    int64_t age_ms; /* Age of the transaction by the log's clock, so up to a second too high. */
 };
 
 /** Describe the open transactions of @replica. All fields are 0 if none is known. */

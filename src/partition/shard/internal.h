@@ -57,7 +57,7 @@ struct shard_scrub {
     uint64_t pass_due_ns; /* Earliest start of the next scrub pass. */
     struct io_timer timer;
     struct shard_scrub_report report;
-    size_t step_bytes; /* What each step of this pass reads. */
+    size_t step_bytes; /* Bytes that each step of this pass reads. */
     bool has_position; /* A pass is in progress, or was when the shard last closed. */
     struct scrub_position position;
 };
@@ -108,7 +108,8 @@ struct shard_flush {
     uint64_t requested_ns;
     struct io_timer timer;
     uint64_t appended_seen; /* The last observed `position_end`. */
-    /* Appends and syncs in a row that lacked memory or file descriptors, and when to try again. */
+    /* Number of consecutive appends and syncs that lacked memory or file descriptors, and when to
+     * try again. */
     uint32_t shortage_count;
     uint64_t shortage_retry_ns;
 };
@@ -128,7 +129,9 @@ struct shard_checkpoint {
     bool is_urgent;          /* A caller waits for the running or the requested checkpoint. */
     uint64_t count;          /* Checkpoints completed since the shard was opened. */
     uint64_t bypassed_bytes; /* Signal: bytes that bypassed the WAL since the last one began. */
-    uint64_t bypass_missed_bytes; /* Bytes that could not, for lack of the next one (PAR-12). */
+    /* Bytes that went through the WAL only because a bypass needs another checkpoint first
+     * (PAR-12). */
+    uint64_t bypass_missed_bytes;
 };
 
 /* See log/runs.h. */
@@ -146,10 +149,11 @@ struct shard_runs {
     uint64_t bytes;
     bool has_candidate;     /* A batch that could have opened a run has gone to the WAL instead. */
     bool is_wal_full;       /* The last attempt to close a run has failed on a full disk. */
-    uint64_t write_end;     /* The WAL position at which the large write ends. */
+    uint64_t write_end;     /* The WAL position at which the large write in progress ends. */
     uint64_t write_ns;      /* When that write started. */
-    uint64_t written_bytes; /* Its size. */
-    uint64_t deadline_ns;   /* The state WAITING ends at this time, or with this many `bytes`. */
+    uint64_t written_bytes; /* The size of that write. */
+    /* When RUNS_WAITING ends. It ends earlier if `bytes` reaches `expected_bytes`. */
+    uint64_t deadline_ns;
     uint64_t expected_bytes;
     struct io_timer timer;
 };

@@ -86,11 +86,11 @@ struct work {
     struct io_timer timer;       /* Fires when the disk scheduler allows the next step. */
     enum segment_step step;      /* The result of the last step on the thread pool. */
     struct io_transfer transfer; /* The operation that an append or a sync has asked for. */
-    bool is_paced;               /* The next step should be small. */
-    uint64_t cost_bytes;         /* What the disk scheduler charges for that step. */
-    uint64_t start_ns;           /* When `transfer` was started. */
-    uint64_t compaction_bytes;   /* How much the next step of a compaction may read or free. */
-    int64_t removal_bytes;       /* How much the next step of a removal may free. */
+    bool is_paced;       /* The disk scheduler paces the job, so its next step should be small. */
+    uint64_t cost_bytes; /* What the disk scheduler charges for that step. */
+    uint64_t start_ns;   /* When `transfer` was started. */
+    uint64_t compaction_bytes; /* How much the next step of a compaction may read or free. */
+    int64_t removal_bytes;     /* How much the next step of a removal may free. */
     enum work_state state;
     enum work_kind kind;
     struct partition *partition;

@@ -106,13 +106,13 @@ struct partition_relaxed_ack {
     bool is_saved;   /* A durable checkpoint has the flag. */
 };
 
-/* What one checkpoint says about a log. */
+/* The offsets of a log that one checkpoint records. */
 struct checkpoint_marks {
     int64_t start;   /* The log start offset. */
     int64_t segment; /* Base offset of the segment in which crash recovery starts. */
     int64_t end;   /* The recovery point; 0 until the first checkpoint since the log was opened. */
     int64_t purge; /* Transaction markers may be dropped below this offset. */
-    int64_t tombstone_purge; /* The same for tombstones; at most `purge`. */
+    int64_t tombstone_purge; /* Tombstones may be dropped below this offset; at most `purge`. */
 };
 
 /* How far the checkpoint in progress is with the snapshot of a replica's state. */
@@ -152,14 +152,15 @@ struct partition_flush {
 struct roll_limits {
     int64_t bytes;
     int64_t age_ms;
-    int64_t deferred_bytes; /* Replaces `bytes` while the log's owner is short of memory. */
+    /* The size limit that replaces `bytes` while the log's owner is short of memory. */
+    int64_t deferred_bytes;
 };
 
 enum roll_mode {
     ROLL_AS_CONFIGURED,
-    /* At `age_ms` or `deferred_bytes`. Compaction merges small segments up to that size. */
+    /* Roll at `age_ms` or `deferred_bytes`. Compaction merges small segments up to that size. */
     ROLL_BY_AGE,
-    ROLL_DEFERRED, /* Only at `deferred_bytes`. */
+    ROLL_DEFERRED, /* Roll only at `deferred_bytes`. */
 };
 
 /* See shard/segment_memory.h. */
@@ -190,30 +191,35 @@ struct partition_cleaned {
     int64_t failed_ms;      /* When a compaction last failed, by the log's clock, or 0. */
     struct loss_drop *drop; /* The damage that the next compaction must drop, or NULL; borrowed. */
 
-    /* The same for tombstones alone. They are lower only in a log that has had markers. */
+    /* Like `purged_to` and `purge_wanted`, but for tombstones alone. They are lower only in a log
+     * that has had transaction markers. */
     int64_t tombstones_purged_to;
     int64_t tombstone_purge_wanted;
 };
 
 struct partition_compaction {
     struct segment_compact *job; /* The compaction in progress, or NULL. */
-    bool is_drop;                /* It drops damage; see `drop` in struct partition_cleaned. */
-    uint64_t due_ns;             /* When the log began to wait for a compaction, or 0. */
-    uint64_t start_ns;           /* When the last compaction started. */
-    uint64_t rest_ns;            /* A lack of space starts no compaction before this time. */
-    uint64_t step_bytes;         /* The bytes that the last step processed. */
-    uint64_t charged_bytes;      /* The work of `job` that the rate limit has counted. */
+    /* The compaction drops damaged records; see `drop` in struct partition_cleaned. */
+    bool is_drop;
+    uint64_t due_ns;   /* When the log began to wait for a compaction, or 0. */
+    uint64_t start_ns; /* When the last compaction started. */
+    /* Earliest time at which a lack of disk space may start another compaction. */
+    uint64_t rest_ns;
+    uint64_t step_bytes;    /* The bytes that the last step processed. */
+    uint64_t charged_bytes; /* The work of `job` that the rate limit has counted. */
     uint64_t records_dropped;
     int64_t tombstones_end; /* The offset after the last tombstone that compaction has kept. */
     int64_t retained_to;    /* The tombstones below this offset have been retained long enough. */
     int64_t retaining_to;   /* Tombstones below this have waited since `retaining_since_ms`. */
     int64_t retaining_since_ms;
 
-    /* Markers share that timer, so the last tombstone that it covers may be at a lower offset. */
+    /* Transaction markers share the timer `retaining_since_ms` with tombstones. The `tombstones_`
+     * fields below are the offsets for tombstones alone, which may be lower. */
     int64_t markers_end; /* The offset after the last marker that compaction has kept. */
     int64_t tombstones_retained_to;
     int64_t tombstones_retaining_to;
-    bool owes_purge; /* A restart came between the checkpoint for a purge and its compaction. */
+    /* A purge is still due: the node restarted between its checkpoint and its compaction. */
+    bool owes_purge;
 };
 
 /* The last batches of a log, which are in the cache but not in the WAL; see log/runs.h. */
@@ -223,7 +229,7 @@ struct open_run {
     size_t bytes;          /* 0 if the log has no open run. */
 };
 
-/* What holes in the WAL mean for a log, during recovery; see recovery/holes.h. */
+/* The effects of holes in the WAL on one log, during recovery; see recovery/holes.h. */
 struct partition_holes {
     uint64_t entry_position; /* The WAL position of the last entry that replay has read. */
     int64_t lost_count;      /* Record offsets for which lost batches were appended. */
@@ -266,7 +272,7 @@ struct partition {
     uint32_t assignment_epoch; /* See struct partition_options. */
     struct partition_options options;
     struct segment_log *segments;
-    bool is_replicated;        /* Fixed at creation. */
+    bool is_replicated;        /* Consensus decides the commit offset. This is fixed at creation. */
     bool is_metadata;          /* See flush_log_is_metadata(). */
     bool is_open;              /* A caller holds an open handle to this log. */
     bool is_metadata_repaired; /* Opening the log rewrote a damaged partition.metadata. */
@@ -274,7 +280,8 @@ struct partition {
 
     /* Owner: shard/commit.c. See the diagram in log/partition.h. */
     int64_t offset_start;
-    /* After a deletion up to the middle of a segment, `offset_start` may lie a little earlier. */
+    /* The log start as a record offset. After a deletion up to the middle of a segment,
+     * `offset_start` may lie a little earlier. */
     struct record_offset record_start;
     int64_t offset_end;
     int64_t offset_committed;
@@ -330,8 +337,10 @@ struct partition {
     struct partition_holes holes;
 
     /* Owner: log/lost_tail.c. */
-    struct quorum_position previous_log_end; /* Zero unless recovery has found batches missing. */
-    struct lost_tail *lost_tail;             /* Used only during recovery. */
+    /* Where the log ended before damage cut it short; zero unless recovery has found batches
+     * missing. */
+    struct quorum_position previous_log_end;
+    struct lost_tail *lost_tail; /* Used only during recovery. */
 
     /* Owner: delete.c. */
     bool is_deleting;           /* All calls fail with PYR_ERR_NOT_FOUND. */
@@ -383,7 +392,7 @@ struct partition {
 
     /* Shared. */
     struct cache_log cached;
-    /* Unless 0, compaction stays below this offset, so that it keeps the records that were the
-     * newest of their keys at that offset. Any thread may raise it. */
+    /* An upper bound for compaction, or 0 for none. Compaction keeps the records that were the
+     * newest of their keys at this offset. Any thread may raise it. */
     _Atomic int64_t compaction_end;
 };

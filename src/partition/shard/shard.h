@@ -33,30 +33,35 @@ struct shard_options {
     uint32_t index;           /* The shard's number in the data directory. */
     uint64_t cache_bytes_max; /* Size limit of the write cache. */
     uint64_t buffer_time_ns;  /* Time until an append is flushed; see flush.c. */
-    uint64_t wal_file_bytes;  /* 0: the default. */
-    uint32_t wal_files_max;   /* 0: the default. */
+    uint64_t wal_file_bytes;  /* Size of each WAL file; 0 selects the default. */
+    uint32_t wal_files_max;   /* Maximum number of WAL files; 0 selects the default. */
     uint32_t wal_depth;       /* WAL writes in flight; 0: the default. */
-    uint64_t bypass_bytes;    /* Batches of this size bypass the WAL (log/bypass.h); 0: none do. */
+    /* Minimum size of a batch that bypasses the WAL (log/bypass.h); 0 disables the bypass. */
+    uint64_t bypass_bytes;
     /* A new replica may start inline (inline_log.h) if the shard then has at least this many logs.
      * 0: never. */
     uint32_t inline_from;
     /* A segment write whose first batch is at least this large uses direct I/O. Here and in the
      * next field, 0 selects the default. */
     uint32_t direct_batch_bytes;
-    uint32_t direct_buffer_bytes; /* A multiple of BLOCK_BYTES. */
+    /* Size of the buffer for direct I/O; a multiple of BLOCK_BYTES. */
+    uint32_t direct_buffer_bytes;
     /* Read rate of the scrub, a background scan of all logs for corruption; 0 disables it. */
     uint64_t scrub_bytes_per_s;
-    uint64_t scrub_interval_ns;         /* Time between the starts of two scrub passes. */
-    uint64_t compaction_bytes_per_s;    /* 0: unlimited. */
-    uint64_t compact_segment_bytes_min; /* 0: COMPACT_SEGMENT_BYTES_MIN. */
-    uint64_t delete_grace_ns;           /* How long a deleted log can be restored. */
+    uint64_t scrub_interval_ns;      /* Time between the starts of two scrub passes. */
+    uint64_t compaction_bytes_per_s; /* Rate limit of compaction; 0 means unlimited. */
+    /* Minimum size at which a compacted log rolls; 0 selects COMPACT_SEGMENT_BYTES_MIN. */
+    uint64_t compact_segment_bytes_min;
+    uint64_t delete_grace_ns;     /* How long a deleted log can be restored. */
     uint32_t segment_handles_max; /* Maximum open segments, with two files each; 0: the default. */
     uint32_t epochs_max; /* Leader epochs that each log remembers; 0: SEGMENT_EPOCHS_MAX. */
     /* Optional: records append-to-durable latency. Must outlive the shard. */
     struct histogram *append_ns;
     struct histogram *flush_ns; /* Optional: records WAL write latency. Must outlive the shard. */
     const struct segment_guard *map_guard; /* Optional: protects logs that use mmap. */
-    uint64_t spare_bytes;    /* Applies until the first shard_set_space(); 0: unlimited. */
+    /* Disk space that the shards may still use, until the first shard_set_space(); 0 means
+     * unlimited. */
+    uint64_t spare_bytes;
     bool accepts_clock_step; /* The operator has confirmed a jump of the wall clock. */
     bool without_direct;     /* Disable direct I/O, to test the fallback. */
     /* Receives the results of background jobs; see shard_report_job(). May be NULL. */
@@ -88,8 +93,8 @@ struct shard_report {
     char truncate_reason[160];
     char damage[200];        /* The first damage that WAL replay has repaired, or empty. */
     uint32_t logs_with_loss; /* Logs without another copy that have lost records in it. */
-    /* Nothing says what a lost part of the WAL held, and the shard has the only copy of some offset
-     * commits or transaction states. */
+    /* Offset commits or transaction states may be lost: the shard has the only copy of some, and
+     * the contents of a lost part of the WAL are unknown. */
     bool may_lack_node_state;
 };
 

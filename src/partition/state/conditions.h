@@ -45,7 +45,7 @@ struct condition_undo {
 };
 
 struct conditions {
-    struct condition_undo *undos; /* Borrowed. */
+    struct condition_undo *undos; /* A ring of undo records, which the caller owns. */
     uint32_t undo_count_max;
     uint32_t undo_first;
     uint32_t undo_count;
@@ -53,7 +53,7 @@ struct conditions {
     int64_t offset_end; /* The log end. */
     int64_t committed;
     int64_t last_data_offset; /* End offset of the last data batch. */
-    int64_t token;            /* CONDITION_NONE: never raised. */
+    int64_t token;            /* The log's fencing token; CONDITION_NONE if it was never raised. */
     /* The highest log start offset set by any control batch, committed or not; see
      * conditions_start(). */
     int64_t start;
@@ -63,8 +63,8 @@ struct conditions {
 
 /* The conditions of an append. */
 struct condition_request {
-    int64_t token;        /* CONDITION_NONE skips the check. */
-    int64_t expected_end; /* CONDITION_NONE skips the check. */
+    int64_t token;        /* The writer's fencing token; CONDITION_NONE skips the check. */
+    int64_t expected_end; /* The log end that the writer expects; CONDITION_NONE skips the check. */
 };
 
 enum condition_action {

@@ -53,8 +53,9 @@ struct producer_cell {
 
     union {
         struct only_batch batch;
-        struct producer_detail *detail; /* If `record_count` is 0. */
-        struct cell_links accounts;     /* In the head of a queue. */
+        /* The producer's full state; used if `record_count` is 0. */
+        struct producer_detail *detail;
+        struct cell_links accounts; /* Links to the other accounts; used in the head of a queue. */
     } as;
 
     uint16_t offset_high; /* The upper bits of the offset of the only batch. */

@@ -41,14 +41,16 @@ struct producer_txn {
     struct offset_pair first;  /* Where the latest transaction starts. */
     int64_t start_ms;          /* The log's clock at that offset. */
     int64_t number;            /* The highest transaction number in the producer's markers. */
-    int32_t coordinator_epoch; /* That of its last marker, or -1. */
+    int32_t coordinator_epoch; /* The coordinator epoch of the producer's last marker, or -1. */
     bool is_used;
     bool is_open;
 };
 
 /* The state of one producer, except for its batches. */
 struct producer_row {
-    int64_t id; /* PRODUCER_NO_ID if there is no such producer. The other fields are then 0. */
+    /* The producer's id; PRODUCER_NO_ID if there is no such producer. The other fields are then
+     * 0. */
+    int64_t id;
     int64_t offset_end; /* End offset of its last batch or marker. */
     struct producer_txn txn;
     uint64_t account;
@@ -62,13 +64,14 @@ struct producer_row {
     uint8_t next_slot;
 };
 
-/* A table is empty if all fields after `seed` are 0. It may be moved. */
+/* The producers of one log. A table is empty if all fields after `seed` are 0. It may be moved. */
 struct producer_table {
     struct io *io;
-    uint64_t seed; /* For the hash function, because clients can choose their ids. */
+    /* Seed of the hash function. It is needed because clients can choose their ids. */
+    uint64_t seed;
     struct producer_cell **pages;
     uint32_t page_count_max;
-    uint32_t cell_count; /* Above the index of every producer. */
+    uint32_t cell_count; /* Number of cells, which is above the index of every producer. */
     uint32_t producer_count;
 };
 

@@ -70,10 +70,10 @@ struct batch_sequence {
     uint8_t refusal;
     bool is_transactional;
     int32_t sequence_first;
-    /* At least 1. With PRODUCER_ANY_COUNT, producers_check() recognizes a duplicate by its first
-     * sequence number alone. */
+    /* The number of sequence numbers that the batch uses; at least 1. With PRODUCER_ANY_COUNT,
+     * producers_check() recognizes a duplicate by its first sequence number alone. */
     int32_t sequence_count;
-    int64_t offset_first; /* Ignored by producers_check(). */
+    int64_t offset_first; /* The batch's first raw offset. producers_check() ignores it. */
     int64_t offset_end;
     /* offset_first as users see it: not counting control batches. */
     struct record_offset record_offset;
@@ -82,10 +82,10 @@ struct batch_sequence {
      * the batch is a duplicate or out of order (PRD-5, PRD-6). This field and the next come from
      * the request, and only producers_check() reads them. */
     bool is_strict;
-    /* Normally 0. A leader that refuses a batch with PRODUCER_UNKNOWN reports its commit offset,
-     * and the producer resends the batch with that offset here. By doing so the producer promises
-     * that the batch is not in the log below that offset, and that none of its earlier batches is
-     * pending. */
+    /* The offset from which the producer resumes; normally 0. A leader that refuses a batch with
+     * PRODUCER_UNKNOWN reports its commit offset, and the producer resends the batch with that
+     * offset here. By doing so the producer promises that the batch is not in the log below that
+     * offset, and that none of its earlier batches is pending. */
     int64_t resume_position;
     /* For producers_check(): the transaction that the coordinator has confirmed, or 0. */
     int64_t txn_number;
@@ -129,14 +129,15 @@ struct producers_header {
 struct producer_undo {
     int64_t offset_end; /* End offset of the batch. */
     struct producers_header header;
-    int64_t id;              /* The producer that the batch changed, or PRODUCER_NO_ID. */
-    struct producer_row row; /* Has no id if the batch added the producer. */
-    int64_t older_id;        /* See producer_table_older_id(). */
-    bool has_entry;          /* The batch overwrote `entry`, which was in `row.next_slot`. */
+    int64_t id; /* The producer that the batch changed, or PRODUCER_NO_ID. */
+    /* The producer's previous state. It has no id if the batch added the producer. */
+    struct producer_row row;
+    int64_t older_id; /* See producer_table_older_id(). */
+    bool has_entry;   /* The batch overwrote `entry`, which was in `row.next_slot`. */
     struct producer_entry entry;
 };
 
-/* A zeroed struct has no producers. */
+/* The state of a log's idempotent and transactional producers. A zeroed struct has no producers. */
 struct producers {
     struct producer_table table;
     struct producers_header header;

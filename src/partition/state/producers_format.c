@@ -68,7 +68,7 @@ static struct field_group group_of_txn(const struct producer_row *row)
 /* -- Encoding -- */
 
 struct row_writer {
-    uint8_t *data; /* NULL to count only. */
+    uint8_t *data; /* The output buffer; NULL to count the bytes only. */
     size_t bytes;
     uint32_t row_count;
     struct producers_header header;

@@ -132,8 +132,8 @@ bool partition_state_parse_producer(const struct batch_header *header,
 struct step {
     bool has_producer;
     struct batch_sequence producer;
-    int64_t token; /* CONDITION_NONE: none. */
-    int64_t start; /* Likewise. */
+    int64_t token; /* The fencing token that the batch sets, or CONDITION_NONE. */
+    int64_t start; /* The log start offset that the batch sets, or CONDITION_NONE. */
     struct record_offset record_start;
 };
 

@@ -57,12 +57,14 @@
 
 #define SNAPSHOT_FILE_NAME SEGMENT_STATE_FILE_NAME
 
-/* A leader appends a tier mark only when all earlier ones are committed, so two are enough. */
+/* The committed and the pending tier mark of a log. A leader appends a mark only when all earlier
+ * ones are committed, so two are enough. */
 struct tier_marks {
     struct tier_mark committed;
     struct tier_mark pending;
-    int64_t committed_end; /* The end offset of its batch; 0 if it came from a snapshot. */
-    int64_t pending_end;   /* 0 if no mark is pending. */
+    /* End offset of the committed mark's batch; 0 if the mark came from a snapshot. */
+    int64_t committed_end;
+    int64_t pending_end; /* End offset of the pending mark's batch; 0 if no mark is pending. */
 };
 
 struct partition_state {
