@@ -567,6 +567,13 @@ void consensus_set_installed_start(struct consensus *consensus, struct quorum_po
     consensus->log_start = log_start;
 }
 
+void consensus_note_committed(struct consensus *consensus, int64_t offset)
+{
+    ASSERT(offset <= consensus->epochs.offset_end);
+
+    consensus->committed = MAX(offset, consensus->committed);
+}
+
 void consensus_truncate(struct consensus *consensus, int64_t offset)
 {
     ASSERT(consensus->role != CONSENSUS_LEADER);

@@ -557,6 +557,10 @@ void consensus_set_installed_start(struct consensus *consensus, struct quorum_po
 /** Remember the leader's commit offset for the next step, without committing anything. */
 void consensus_note_leader_commit(struct consensus *consensus, int64_t committed);
 
+/** Record that the log has been committed up to @offset, without an effect that asked for it. The
+ * log must match the leader's that far. */
+void consensus_note_committed(struct consensus *consensus, int64_t offset);
+
 /** Return when the next TIME event is due. */
 static inline uint64_t consensus_deadline_ns(const struct consensus *consensus)
 {

@@ -231,6 +231,9 @@ void effects_commit(struct replica *replica, int32_t number, int32_t epoch, int6
         int64_t end = partition->offset_end;
         enum pyr_err err = partition_commit_to(partition, MIN(committed, end), NULL);
         ASSERT(err == PYR_OK);
+        /* These batches can now reach the segments, which forget old epochs. The state machine
+         * relies on everything before the epochs that it knows being committed. */
+        consensus_note_committed(consensus, partition->offset_committed);
         /* Remember the leader's commit offset. It may cover batches that are still waiting to be
          * appended here, and the leader does not send it again while the log is idle. */
         consensus_note_leader_commit(consensus, committed);
