@@ -202,9 +202,14 @@ SLOW_TEST(healing, follower_with_a_slow_disk_copies_a_compacted_log_once)
     cluster_sim_slow_disk(fixture.cluster, slow, 4 * NS_PER_S); /* A job makes up to ten syncs. */
     produce(&fixture, leader, 600, 100 * NS_PER_MS);
 
+    /* The disk's latency is random, so the follower can still be far behind. */
     const struct replica *follower = replica_on(&fixture, slow);
+    int64_t end = replica_status(replica_on(&fixture, leader)).end;
+    for (int seconds = 0; replica_status(follower).durable < end; seconds++) {
+        CHECK(seconds < 120);
+        cluster_sim_run(fixture.cluster, NS_PER_S);
+    }
     CHECK_INT(replica_counts(follower)->installs, 1);
     CHECK_INT(replica_counts(follower)->installs_abandoned, 0);
-    CHECK(replica_status(follower).durable > fixture.record_count - 100);
     cluster_sim_destroy(fixture.cluster);
 }
