@@ -185,6 +185,23 @@ static void print_welcome(const struct dev_options *options, const struct dev_cl
     (void)fflush(stdout);
 }
 
+static void announce_cluster(const struct dev_options *options, struct dev_cluster *dev_cluster)
+{
+    if (options->is_temporary) {
+        print_addresses(options, dev_cluster);
+    } else {
+        print_welcome(options, dev_cluster);
+    }
+}
+
+static void exit_if_node_failed(struct dev *dev)
+{
+    if (atomic_load(&dev->has_failed)) {
+        (void)fputs("pyralog: dev: a node failed; see its log for the cause\n", stderr);
+        _exit(1); /* Skip the clean shutdown: a failed node must not write anything more. */
+    }
+}
+
 /* Apply the deployment, announce @dev_cluster, and run it until a stop signal arrives. For a
  * temporary cluster, SIGHUP is one, except under nohup. Return an error if the deployment fails. */
 static enum pyr_err dev_serve(struct dev *dev,
@@ -216,17 +233,14 @@ static enum pyr_err dev_serve(struct dev *dev,
                           options->dir);
         }
         if (!is_announced && !is_deploying && is_wait_over) {
-            (options->is_temporary ? print_addresses : print_welcome)(options, dev_cluster);
+            announce_cluster(options, dev_cluster);
             is_announced = true;
         }
         enum signals_event event = signals_wait(&dev->signals, is_announced ? -1 : 1);
         if (event == SIGNALS_STOP || (event == SIGNALS_RELOAD && stops_on_hangup)) {
             return PYR_OK;
         }
-        if (atomic_load(&dev->has_failed)) {
-            (void)fputs("pyralog: dev: a node failed; see its log for the cause\n", stderr);
-            _exit(1); /* Skip the clean shutdown: a failed node must not write anything more. */
-        }
+        exit_if_node_failed(dev);
     }
 }
 

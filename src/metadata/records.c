@@ -432,7 +432,7 @@ static void code_key(struct codec *codec, struct metadata_record *record)
 
 struct topic_id_text topic_id_format(const uint8_t *id)
 {
-    struct topic_id_text result;
+    struct topic_id_text result = {""};
     struct strbuf text = strbuf_of(result.text, sizeof result.text);
 
     for (size_t index = 0; index < TOPIC_ID_BYTES; index++) {

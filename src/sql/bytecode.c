@@ -532,8 +532,9 @@ static void follow_arithmetic(struct program *program, struct instruction *instr
     check_use(program, left, SQL_USE_IN_ARITHMETIC);
     check_use(program, right, SQL_USE_IN_ARITHMETIC);
     if (strstr(names, " Add ")) {
-        compare_flows(program, (struct flow){.traits = left.traits & UNITS},
-                      (struct flow){.traits = right.traits & UNITS}, 0);
+        const struct flow left_unit = {.traits = left.traits & UNITS};
+        const struct flow right_unit = {.traits = right.traits & UNITS};
+        compare_flows(program, left_unit, right_unit, 0);
         unit = unit_of_summand(&left, &right) | unit_of_summand(&right, &left);
     } else if (strstr(names, " Multiply ") && (both & SQL_IS_THOUSAND)) {
         unit = both & SQL_IS_SECONDS ? SQL_IS_MILLIS : 0;

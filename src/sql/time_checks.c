@@ -180,10 +180,13 @@ unsigned sql_traits_of_text(struct bytes text, bool is_literal)
 
 static unsigned traits_of_json(struct bytes json)
 {
+    if (!json.data || json.count == 0) {
+        return 0;
+    }
     if (json.count >= 2 && json.data[0] == '"') {
         return sql_traits_of_text((struct bytes){json.data + 1, json.count - 2}, false);
     }
-    bool is_number = json.count > 0 && (json.data[0] == '-' || isdigit(json.data[0]));
+    bool is_number = json.data[0] == '-' || isdigit(json.data[0]);
     return is_number ? sql_traits_of_number(json) : 0;
 }
 

@@ -190,15 +190,23 @@ static bool has_own_collation(const struct tokens *tokens, int first, int last)
     return false;
 }
 
+static bool has_several_columns(const struct tokens *tokens, struct operand operand)
+{
+    for (int at = operand.first; at <= operand.last; at = tokens->all[at].partner + 1) {
+        if (is_one_of(tokens, at, ", *")) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Return whether @operand may be a row value, such as (a, b), which cannot have a collation. */
 static bool may_be_row_value(const struct tokens *tokens, struct operand operand)
 {
     while (operand.first < operand.last && tokens->all[operand.first].partner == operand.last) {
         operand = (struct operand){operand.first + 1, operand.last - 1};
-        for (int at = operand.first; at <= operand.last; at = tokens->all[at].partner + 1) {
-            if (is_one_of(tokens, at, ", *")) {
-                return true;
-            }
+        if (has_several_columns(tokens, operand)) {
+            return true;
         }
     }
     return false;

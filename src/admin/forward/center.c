@@ -494,23 +494,30 @@ static void add_center_header(const struct center *center,
                                 header.value.data, (ssize_t)header.value.count);
 }
 
+static struct record_header translate_header(const struct center_record *record,
+                                             struct record_header header)
+{
+    static const char *const schema_names[] = {SCHEMA_KEY_HEADER, SCHEMA_VALUE_HEADER};
+
+    for (size_t kind = 0; kind < COUNT_OF(schema_names); kind++) {
+        if (record->schema_headers[kind].data &&
+            bytes_equal(header.key, bytes_of_text(schema_names[kind]))) {
+            header.value = record->schema_headers[kind];
+        }
+    }
+    return header;
+}
+
 static rd_kafka_headers_t *build_center_headers(const struct center *center,
                                                 const struct center_record *record)
 {
-    static const char *const schema_names[] = {SCHEMA_KEY_HEADER, SCHEMA_VALUE_HEADER};
     size_t count = (size_t)record->view.header_count + COUNT_OF(record->extra_headers);
     rd_kafka_headers_t *headers = center->rd.headers_new(count);
     struct bytes rest = record->view.headers;
     struct record_header header;
 
     while (record_header_next(&rest, &header)) {
-        for (size_t kind = 0; kind < COUNT_OF(schema_names); kind++) {
-            if (record->schema_headers[kind].data &&
-                bytes_equal(header.key, bytes_of_text(schema_names[kind]))) {
-                header.value = record->schema_headers[kind];
-            }
-        }
-        add_center_header(center, headers, header);
+        add_center_header(center, headers, translate_header(record, header));
     }
     for (size_t index = 0; index < COUNT_OF(record->extra_headers); index++) {
         add_center_header(center, headers, record->extra_headers[index]);

@@ -232,11 +232,12 @@ enum pyr_err migrate_await_schemas(struct migration *migration,
         if (!find_missing_id(migration, &at->record, is_key, &id)) {
             continue;
         }
-        if (at->offset >= part->covered_end && may_copy_registry(migration)) { /* MIG-4 */
-            if (io_now_mono_ns(migration->io) < migration->registry_due_ns) {
-                may_copy = false;
-                break;
-            }
+        bool needs_registry = at->offset >= part->covered_end && may_copy_registry(migration);
+        if (needs_registry && io_now_mono_ns(migration->io) < migration->registry_due_ns) {
+            may_copy = false; /* MIG-4 */
+            break;
+        }
+        if (needs_registry) {
             TRY(cover_fetched_records(migration, part, at->offset, reterr));
         }
         may_copy = state_of_schema(migration, &id) == SCHEMA_COPIED ||
