@@ -25,7 +25,7 @@ struct reporter {
     /* Receives progress reports. It is called often, so it must limit how often it prints. */
     void (*on_progress)(void *ctx, const void *progress);
     void (*on_result)(void *ctx, const void *result);
-    /* Returns whether to stop. Work that has no natural end polls it. It must not block. */
+    /* Returns whether the engine should stop. Only endless work calls it. It must not block. */
     bool (*is_interrupted)(void *ctx);
 };
 

@@ -379,10 +379,12 @@ void share_partition_release(struct share_partition *share, struct share_caller 
             *(is_expired ? &events->expired : &events->released) +=
                 (uint64_t)(run.end - change.next.end);
             change_release(&change, run, caller.now_ns);
-        } else {
-            run.deadline_ns = is_expired ? 0 : run.deadline_ns; /* A delay may be over. */
-            change_put(&change, run);
+            continue;
         }
+        if (is_expired) {
+            run.deadline_ns = 0; /* Any delay before the run's redelivery is over. */
+        }
+        change_put(&change, run);
     }
     (void)change_end(&change, true);
 }

@@ -32,7 +32,8 @@ struct flow {
     int written_at;      /* The address of the latest write, or 0 for a constant. */
     int record_at;       /* The address of the MakeRecord, if the value is a record. */
     int origin_count;
-    int origins[ORIGINS_MAX]; /* The addresses of the instructions that read it from a row. */
+    /* The addresses of the bytecode instructions that have read this value from a table's row. */
+    int origins[ORIGINS_MAX];
 };
 
 struct instruction {
@@ -151,7 +152,9 @@ static void merge_flow(struct flow *into, const struct flow *other)
 {
     bool is_empty = into->traits == 0 && into->origin_count == 0;
 
-    into->literal = is_empty ? other->literal : into->literal;
+    if (is_empty) {
+        into->literal = other->literal;
+    }
     into->traits |= other->traits;
     for (int index = 0; index < other->origin_count; index++) {
         bool is_known = false;
@@ -199,7 +202,9 @@ static struct sql_operand operand_of(struct program *program, const struct flow 
     const struct instruction *origin = instruction_at(program, flow->origins[index]);
     if (origin->path[0] || origin->vtab->columns[origin->column].is_field) {
         operand.watch = sql_watch_column(origin->vtab, origin->column, origin->path);
-        program->err = operand.watch ? program->err : sql_no_memory(program->error);
+        if (!operand.watch) {
+            program->err = sql_no_memory(program->error);
+        }
     }
     return operand;
 }

@@ -60,8 +60,12 @@ static bool convert_number(sqlite3_context *context, struct bytes json)
         if (index == 15 || scale == 100 || (ch != '.' && (ch < '0' || ch > '9'))) {
             return false;
         }
-        digits = ch == '.' ? digits : 10 * digits + (ch - '0');
-        scale = ch == '.' ? 1 : 10 * scale;
+        if (ch == '.') {
+            scale = 1;
+        } else {
+            digits = 10 * digits + (ch - '0');
+            scale *= 10;
+        }
     }
     if (scale > 0) {
         sqlite3_result_double(context, (double)digits / (double)scale);

@@ -233,7 +233,9 @@ static enum pyr_err check_comparison(const struct sql_comparison *comparison,
     for (int side = 0; side < 2; side++) {
         const struct sql_operand *operand = &comparison->operands[side];
         traits[side] = operand->traits | (operand->watch ? operand->watch->traits : 0);
-        watch = watch ? watch : operand->watch;
+        if (!watch) {
+            watch = operand->watch;
+        }
     }
     for (size_t index = 0; index < COUNT_OF(time_rules); index++) {
         const struct time_rule *rule = &time_rules[index];

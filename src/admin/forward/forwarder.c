@@ -18,7 +18,7 @@ enum {
     ENDS_MS = 500,
     ENDS_MS_MAX = 10000,
     ENDS_REST_FACTOR = 20, /* Looking up the ends takes at most a twentieth of the time. */
-    SAVE_MS = 5000,        /* After a crash, about this much is sent again. */
+    SAVE_MS = 5000,        /* The interval between two commits of the positions. */
 
     REACH_MS_MIN = 1000,
     REACH_MS_MAX = 8000,

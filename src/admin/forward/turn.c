@@ -309,7 +309,8 @@ static void continue_after_gap(struct forwarder *forwarder)
         return;
     }
     if (!has_diverged && offset <= client_reader_committed(reader)) {
-        partition->is_exhausted = true; /* The log has reached the offset since the read. */
+        /* The offset was past the log's end, but the log has grown since. Read it again later. */
+        partition->is_exhausted = true;
         return;
     }
     /* If the logs' common part is unknown, only sending everything again skips nothing. */

@@ -130,7 +130,7 @@ MUST_CHECK enum pyr_err client_reader_batches(struct client_reader *reader,
                                               struct bytes *ret_batches,
                                               struct pyr_error *reterr);
 
-/* The origin of a batch, and its role in a Kafka transaction. */
+/* The leader epoch of a batch, and its role in a Kafka transaction. */
 struct reader_batch {
     int32_t epoch;       /* The leader epoch in which the batch was appended. */
     int64_t producer_id; /* The id of the batch's producer; -1 unless the batch is transactional. */
