@@ -8,6 +8,7 @@
 The baseline holds the stable declarations as C. This script compiles both versions into libraries of empty functions, and lets
 abidiff compare those. The result therefore depends neither on the build nor on the version of the compiler.
 """
+
 import re
 import subprocess
 import sys
@@ -99,10 +100,12 @@ def hide_new_fields(old, new):
         if not added:
             return struct[0]
         first = re.search(r"(\w+)(\[.*?\])?;", added)[1]
-        return (f"struct whole_{name} {{ {kept} {added} }};\n"
-                f'_Static_assert(offsetof(struct whole_{name}, {first}) % 8 == 0, "{name}.{first} lies in old padding");\n'
-                f"struct tail_{name} {{ {added} uint64_t reserved[{struct['words']}]; }};\n"
-                f"struct {name} {{ {kept} uint64_t reserved[sizeof(struct tail_{name}) / 8]; }};")
+        return (
+            f"struct whole_{name} {{ {kept} {added} }};\n"
+            f'_Static_assert(offsetof(struct whole_{name}, {first}) % 8 == 0, "{name}.{first} lies in old padding");\n'
+            f"struct tail_{name} {{ {added} uint64_t reserved[{struct['words']}]; }};\n"
+            f"struct {name} {{ {kept} uint64_t reserved[sizeof(struct tail_{name}) / 8]; }};"
+        )
 
     return GROWABLE.sub(hide, new)
 

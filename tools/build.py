@@ -5,6 +5,7 @@
 The kind `release` has meson's defaults, and is in build/. Every other kind has the options in tools/meson/KIND.ini, and is in
 build/KIND. With CI=true, warnings are errors in that directory from then on.
 """
+
 import argparse
 import json
 import os
@@ -45,9 +46,17 @@ def prepare(*command, timeout=600):
     """Run a setup command. If it fails, raise Unavailable with the end of its output."""
     env = dict(os.environ, LC_ALL="C", DEBIAN_FRONTEND="noninteractive")
     try:
-        done = subprocess.run([str(word) for word in command], stdin=subprocess.DEVNULL, text=True,
-                              env=env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                              errors="replace", check=False, timeout=timeout)
+        done = subprocess.run(
+            [str(word) for word in command],
+            stdin=subprocess.DEVNULL,
+            text=True,
+            env=env,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            errors="replace",
+            check=False,
+            timeout=timeout,
+        )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise Unavailable(f"{command[0]}: {error}"[:200]) from error
     if done.returncode != 0:

@@ -6,6 +6,7 @@
 
 A check that can never fail proves nothing, so this runs a program that must fail.
 """
+
 import subprocess
 import sys
 from pathlib import Path

@@ -9,6 +9,7 @@ The title is `component: imperative summary`, at most 72 columns, without a peri
 and a body that explains the change follow. A bug fix may name the faulty commit as
 `Fixes: <hash> ("title")`. The exit status is 1 if any message breaks these rules.
 """
+
 import re
 import subprocess
 import sys
@@ -17,8 +18,7 @@ TITLE_COLUMNS_MAX = 72
 BODY_COLUMNS_MAX = 100
 # A first word with one of these endings is not an imperative, unless IMPERATIVES lists it.
 NOT_IMPERATIVE = re.compile(r"(ed|ing|[^s]s)$")
-IMPERATIVES = {"embed", "feed", "need", "speed", "seed", "shed", "bring", "bias", "focus", "exceed",
-               "proceed", "string", "alias", "canvas"}
+IMPERATIVES = {"embed", "feed", "need", "speed", "seed", "shed", "bring", "bias", "focus", "exceed", "proceed", "string", "alias", "canvas"}
 EMPTY_TITLES = re.compile(r":\s*(fix|fix typo|fix typos|update|wip|misc|cleanup|changes?)$", re.I)
 
 
@@ -49,13 +49,12 @@ def problems(message):
             break
     for line in lines:
         if line.startswith("Fixes:") and not re.match(r'Fixes: [0-9a-f]{7,40} \(".+"\)$', line):
-            found.append("write Fixes: <hash> (\"title\")")
+            found.append('write Fixes: <hash> ("title")')
     return found
 
 
 def git(*arguments):
-    done = subprocess.run(["git", *arguments], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
-                          check=False)
+    done = subprocess.run(["git", *arguments], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, check=False)
     return done.stdout if done.returncode == 0 else None
 
 

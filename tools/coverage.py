@@ -10,6 +10,7 @@ lines and branches under PATH that no test reached. --no-tests reuses the counte
 Branches of ASSERT and MUTANT are not counted, because one side is never taken. The run fails if a
 test fails or if the line coverage of src/ is below LINES_MIN.
 """
+
 import argparse
 import json
 import re
@@ -59,8 +60,7 @@ class File:
     def totals(self):
         """Return (lines executed, lines, branches taken, branches)."""
         taken = [count > 0 for counts in self.branches.values() for count in counts]
-        return (sum(count > 0 for count in self.lines.values()), len(self.lines), sum(taken),
-                len(taken))
+        return (sum(count > 0 for count in self.lines.values()), len(self.lines), sum(taken), len(taken))
 
     def show(self):
         text = self.path.read_text().splitlines()
@@ -75,9 +75,14 @@ def read_counters():
     """Read the counters in build/coverage. Return a File for each path in src/."""
     files = {}
     for notes in sorted(BUILD.glob("src/**/*.gcno")):
-        done = subprocess.run(["gcov", "--json-format", "--stdout", "--branch-probabilities", str(notes)],
-                              cwd=BUILD, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                              stderr=subprocess.DEVNULL, check=True)
+        done = subprocess.run(
+            ["gcov", "--json-format", "--stdout", "--branch-probabilities", str(notes)],
+            cwd=BUILD,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+            check=True,
+        )
         for one in json.loads(done.stdout)["files"]:
             path = (BUILD / one["file"]).resolve()
             if path.is_relative_to(ROOT / "src"):

@@ -8,6 +8,7 @@ Each file system is created in an image file, mounted through a loop device as t
 and always removed afterward. Needs root and the release build. A file system that cannot be
 created on this machine is skipped.
 """
+
 import os
 import shutil
 import subprocess
@@ -52,8 +53,13 @@ def run(name):
     with tempfile.TemporaryDirectory(prefix="filesystem-", dir=ROOT / "build") as scratch:
         mount_point = mount(name, Path(scratch))
         try:
-            return meson_test.run("release", "default", meson_test.select_suites("default", ["unit", "cluster"]),
-                                  log=name, env={"PYRALOG_SCRATCH_DIR": str(mount_point)})
+            return meson_test.run(
+                "release",
+                "default",
+                meson_test.select_suites("default", ["unit", "cluster"]),
+                log=name,
+                env={"PYRALOG_SCRATCH_DIR": str(mount_point)},
+            )
         finally:
             subprocess.run(["umount", "--lazy", str(mount_point)], check=False)
 

@@ -13,6 +13,7 @@ Needs the release build and the packages of `tools/setup.sh platforms`; tools/sy
 libraries. An architecture is skipped if something is missing. The cluster tests are not run,
 because their emulated programs would have to start other emulated programs.
 """
+
 import fnmatch
 import shlex
 import shutil
@@ -60,8 +61,16 @@ def program(kind, name):
 def run_command(*command):
     """Run a command that must succeed. Return an error message, or ""."""
     try:
-        done = subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, timeout=300,
-                              stderr=subprocess.STDOUT, text=True, errors="replace", check=False)
+        done = subprocess.run(
+            command,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            timeout=300,
+            stderr=subprocess.STDOUT,
+            text=True,
+            errors="replace",
+            check=False,
+        )
     except subprocess.TimeoutExpired:
         return f"{' '.join(command)}: timed out after 300 s"
     return f"{' '.join(command)}: status {done.returncode}\n{done.stdout}" if done.returncode else ""
@@ -71,10 +80,23 @@ def write_and_kill(kind, store, acks):
     """Write to @store with pyralog-load of @kind and kill it. Return an error message, or ""."""
     acks.touch()
     before = len(acks.read_bytes().splitlines())
-    with subprocess.Popen([*program(kind, "pyralog-load"), f"--embedded={store}", f"--ack-file={acks}",
-                           "--duration=1m", "--threads=2", "--batch=3", "--compression=lz4", "--keys=9",
-                           "--segment-bytes=64KiB", "--backend=posix"], stdin=subprocess.DEVNULL,
-                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as child:
+    with subprocess.Popen(
+        [
+            *program(kind, "pyralog-load"),
+            f"--embedded={store}",
+            f"--ack-file={acks}",
+            "--duration=1m",
+            "--threads=2",
+            "--batch=3",
+            "--compression=lz4",
+            "--keys=9",
+            "--segment-bytes=64KiB",
+            "--backend=posix",
+        ],
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+    ) as child:
         time.sleep(WRITER_SECONDS)
         early = child.poll()
         child.kill()
@@ -90,10 +112,12 @@ def move_store(first, second, scratch):
     store, acks = scratch / "store", scratch / "acks"
     problem = ""
     for writer, reader in ((first, second), (second, first)):
-        problem = (problem or write_and_kill(writer, store, acks)
-                   or run_command(*program(reader, "pyralog-load"), f"--embedded={store}",
-                           f"--verify-against={acks}", "--backend=posix")
-                   or run_command(*program(reader, "pyralog"), "log", "verify", str(store)))
+        problem = (
+            problem
+            or write_and_kill(writer, store, acks)
+            or run_command(*program(reader, "pyralog-load"), f"--embedded={store}", f"--verify-against={acks}", "--backend=posix")
+            or run_command(*program(reader, "pyralog"), "log", "verify", str(store))
+        )
     return problem
 
 
@@ -102,8 +126,11 @@ def run(kind):
     prepare(kind)
     build.configure(kind)
     build.compile_targets(kind, ["src/cli/pyralog", "src/cli/pyralog-load"])
-    names = [test["name"] for test in build.introspect(build.directory_of(kind), "tests")
-             if build.suites_of(test) & SUITES and not any(fnmatch.fnmatch(test["name"], pattern) for pattern in EXCLUDED)]
+    names = [
+        test["name"]
+        for test in build.introspect(build.directory_of(kind), "tests")
+        if build.suites_of(test) & SUITES and not any(fnmatch.fnmatch(test["name"], pattern) for pattern in EXCLUDED)
+    ]
     tally = meson_test.run(kind, "emulated", names, env={"PYRALOG_EMULATOR": shlex.join(build.emulator_of(kind))})
     with tempfile.TemporaryDirectory(prefix="foreign-", dir=ROOT / "build") as scratch:
         for first, second in ((kind, "release"), ("release", kind)):

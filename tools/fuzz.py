@@ -6,6 +6,7 @@
 
 This is `tools/test.sh --nightly=fuzzers`. `tools/test.sh --hunt=TIME` runs the fuzzers for longer, and keeps what they learn.
 """
+
 import collections
 import os
 import re
@@ -31,8 +32,11 @@ Result = collections.namedtuple("Result", "problem input input_count")
 
 def programs():
     """Return the paths of all fuzzers in build/fuzz."""
-    return sorted(Path(row["filename"][0]) for row in build.introspect(build.directory_of("fuzz"), "targets")
-                  if row["type"] == "executable" and row["name"].startswith("fuzz_"))
+    return sorted(
+        Path(row["filename"][0])
+        for row in build.introspect(build.directory_of("fuzz"), "targets")
+        if row["type"] == "executable" and row["name"].startswith("fuzz_")
+    )
 
 
 def name_of(program):
@@ -46,10 +50,26 @@ def fuzz(program, seconds, seed, corpus=None):
         for directory in (FOUND, corpus):
             directory.mkdir(parents=True, exist_ok=True)
         done = subprocess.run(
-            [program, f"-seed={seed}", f"-max_total_time={seconds}", "-timeout=60", "-rss_limit_mb=2048", "-print_final_stats=1",
-             f"-artifact_prefix={FOUND}/{program.name}-", corpus, *SEEDS.glob(name_of(program))],
-            env=dict(os.environ, TMPDIR=scratch), cwd=scratch, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT, text=True, errors="replace", check=False)
+            [
+                program,
+                f"-seed={seed}",
+                f"-max_total_time={seconds}",
+                "-timeout=60",
+                "-rss_limit_mb=2048",
+                "-print_final_stats=1",
+                f"-artifact_prefix={FOUND}/{program.name}-",
+                corpus,
+                *SEEDS.glob(name_of(program)),
+            ],
+            env=dict(os.environ, TMPDIR=scratch),
+            cwd=scratch,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            errors="replace",
+            check=False,
+        )
     count = re.search(r"number_of_executed_units: *(\d+)", done.stdout)
     saved = re.findall(r"Test unit written to (.*)", done.stdout)
     messages = [line for line in done.stdout.splitlines() if not PROGRESS.match(line)]

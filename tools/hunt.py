@@ -6,6 +6,7 @@ Each core repeatedly runs a short trial: one of the simulators with new seeds, a
 A failing seed is added to test/regressions.txt, and a failing input to the corpus in test/fuzz/corpus. The tests then fail
 until the bug is fixed.
 """
+
 import argparse
 import collections
 import os
@@ -57,10 +58,27 @@ def tail(output):
 def execute(command, env, seconds_max):
     """Run @command as meson would run a test. Return its exit status, or None after @seconds_max, and its output."""
     directory = build.directory_under_test()
-    env = os.environ | {"PYRALOG_BUILD": str(directory), "PYRALOG_PROGRAMS": str(directory / "src/cli"), "PYRALOG_SOURCE": str(ROOT),
-                        "PYRALOG_TEST_LENGTH": "full", "PYRALOG_TEST_PERCENT": "10", "PYTHONHASHSEED": "0"} | env
-    with subprocess.Popen([sys.executable, "-IS", ROOT / "test/harness/wrapper.py", *command], env=env, cwd=directory, text=True,
-                          errors="replace", stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
+    env = (
+        os.environ
+        | {
+            "PYRALOG_BUILD": str(directory),
+            "PYRALOG_PROGRAMS": str(directory / "src/cli"),
+            "PYRALOG_SOURCE": str(ROOT),
+            "PYRALOG_TEST_LENGTH": "full",
+            "PYRALOG_TEST_PERCENT": "10",
+            "PYTHONHASHSEED": "0",
+        }
+        | env
+    )
+    with subprocess.Popen(
+        [sys.executable, "-IS", ROOT / "test/harness/wrapper.py", *command],
+        env=env,
+        cwd=directory,
+        text=True,
+        errors="replace",
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+    ) as process:
         try:
             output, _ = process.communicate(timeout=seconds_max)
             return process.returncode, output
@@ -90,12 +108,19 @@ class SimulatorTrial:
     def run(self, seconds, _):
         """Return the number of attempts, the findings, and the trials that take the place of this one."""
         first = new_seed()
-        status, output = run_simulator(self.simulator, [f"--seeds={first}-{first + 100000}", f"--duration={seconds}s", "--jobs=1", "--quiet"])
+        status, output = run_simulator(
+            self.simulator, [f"--seeds={first}-{first + 100000}", f"--duration={seconds}s", "--jobs=1", "--quiet"]
+        )
         findings = []
         for seed, violation in dict(re.findall(r"^seed (\d+): (.*)", output, re.M)).items():
             add_regression(SIMULATOR, self.simulator, seed)
-            findings.append(Finding(f"the {self.simulator} simulator, seed {seed}", violation,
-                                    f"build/src/cli/{SIMULATOR} --simulator={self.simulator} --seed={seed}"))
+            findings.append(
+                Finding(
+                    f"the {self.simulator} simulator, seed {seed}",
+                    violation,
+                    f"build/src/cli/{SIMULATOR} --simulator={self.simulator} --seed={seed}",
+                )
+            )
         count = re.search(r"(\d+) seeds?(, \d+ counted| violated)", output)
         if status != 0 and not findings and "interrupted: " not in output:
             raise OSError(f"{SIMULATOR} ended with status {status}:\n{tail(output)}")
@@ -117,7 +142,9 @@ class TestTrial:
         for case, text in re.findall(r"^# run \d+ - (\S+)\n(.*?)(?=^# run \d|\Z)", output, re.M | re.S):
             if not re.search(r"^ok \d", text, re.M):
                 add_regression(name, case, seed)
-                findings.append(Finding(f"{name}: {case}, seed {seed}", tail(text), f"./tools/test.sh --test {name} --case {case} --seed {seed}"))
+                findings.append(
+                    Finding(f"{name}: {case}, seed {seed}", tail(text), f"./tools/test.sh --test {name} --case {case} --seed {seed}")
+                )
             elif "# PYRALOG_SEED=" in text and self.case in ("", case):
                 successors.append(TestTrial(self.test, case))
         if status != 0 and not findings:
@@ -182,8 +209,10 @@ class Hunt:
                     self.tally.failed.append((finding.name, f"{finding.output}\nTo replay it: {finding.replay}"))
 
     def describe(self):
-        return (f"{self.attempts['simulators']:,} simulator seeds, {self.attempts['randomized tests']:,} runs of randomized tests, "
-                f"{self.attempts['fuzzers']:,} fuzzer inputs, {len(self.tally.failed)} found")
+        return (
+            f"{self.attempts['simulators']:,} simulator seeds, {self.attempts['randomized tests']:,} runs of randomized tests, "
+            f"{self.attempts['fuzzers']:,} fuzzer inputs, {len(self.tally.failed)} found"
+        )
 
 
 def build_trials():
@@ -193,10 +222,16 @@ def build_trials():
     fuzzers = fuzz.programs()
     build.compile_targets("release")
     build.compile_targets("fuzz", [program.relative_to(build.directory_of("fuzz")) for program in fuzzers])
-    tests = [test for test in build.introspect(build.directory_of("release"), "tests")
-             if build.suites_of(test) & RANDOM_SUITES and test["name"] != "regressions"]
-    return {"simulators": [SimulatorTrial("replica"), SimulatorTrial("cluster"), SimulatorTrial("cluster")],
-            "randomized tests": list(map(TestTrial, tests)), "fuzzers": list(map(FuzzTrial, fuzzers))}
+    tests = [
+        test
+        for test in build.introspect(build.directory_of("release"), "tests")
+        if build.suites_of(test) & RANDOM_SUITES and test["name"] != "regressions"
+    ]
+    return {
+        "simulators": [SimulatorTrial("replica"), SimulatorTrial("cluster"), SimulatorTrial("cluster")],
+        "randomized tests": list(map(TestTrial, tests)),
+        "fuzzers": list(map(FuzzTrial, fuzzers)),
+    }
 
 
 def hunt(seconds):
@@ -215,8 +250,11 @@ def hunt(seconds):
 
 def build_dependencies(test):
     directory = build.directory_under_test()
-    files = [os.path.relpath(target["filename"][0], directory) for target in build.introspect(directory, "targets")
-             if target["id"] in test["depends"]]
+    files = [
+        os.path.relpath(target["filename"][0], directory)
+        for target in build.introspect(directory, "targets")
+        if target["id"] in test["depends"]
+    ]
     subprocess.run(["ninja", "-C", directory, *files], stdout=sys.stderr, check=True)
 
 

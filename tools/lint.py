@@ -12,6 +12,7 @@
 clang-tidy and cppcheck are slow, so ~/.cache/pyralog/lint records the files that were clean, for all checkouts. The key covers
 the file, the project headers that it includes, the compiler flags, the linter's version and checks, and this script.
 """
+
 import contextlib
 import functools
 import hashlib
@@ -63,8 +64,7 @@ class Tap:
 
 
 def files(*suffixes, directories=C_DIRECTORIES):
-    found = [path for directory in directories for path in (ROOT / directory).rglob("*")
-             if path.suffix in suffixes and path.is_file()]
+    found = [path for directory in directories for path in (ROOT / directory).rglob("*") if path.suffix in suffixes and path.is_file()]
     return sorted(found)
 
 
@@ -77,9 +77,17 @@ def is_in_src(path):
 
 
 def run(command, **options):
-    done = subprocess.run([str(argument) for argument in command], stdin=subprocess.DEVNULL, cwd=ROOT,
-                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-                          errors="replace", check=False, **options)
+    done = subprocess.run(
+        [str(argument) for argument in command],
+        stdin=subprocess.DEVNULL,
+        cwd=ROOT,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        errors="replace",
+        check=False,
+        **options,
+    )
     return done.returncode, done.stdout
 
 
@@ -94,7 +102,7 @@ def check_format(tap):
 
     is_binding = FORMAT_VERSION in run([CLANG_FORMAT, "--version"])[1]
     paths = files(".c", ".h")
-    chunks = [paths[first:first + FORMAT_CHUNK] for first in range(0, len(paths), FORMAT_CHUNK)]
+    chunks = [paths[first : first + FORMAT_CHUNK] for first in range(0, len(paths), FORMAT_CHUNK)]
     for chunk, (status, _) in zip(chunks, parallel_map(check, chunks)):
         for path in chunk:
             own_status, output = check([path]) if status != 0 else (0, "")
@@ -151,11 +159,24 @@ def group_files(commands):
 
 def run_clang_tidy(path, flags, checks):
     """Return what @checks, which modify those of .clang-tidy, find in @path."""
-    status, output = run([CLANG_TIDY, "--quiet", f"--checks={checks}", path, "--", f"-working-directory={RELEASE}", *flags,
-                          # Test cases are built without these, which change libc's macros.
-                          "-O2", "-D_FORTIFY_SOURCE=2", "-Wno-unknown-warning-option",
-                          # Replaces bugprone-reserved-identifier, the slowest of all checks.
-                          "-Wreserved-identifier"], env=dict(os.environ, GLIBC_TUNABLES="glibc.malloc.hugetlb=1"))
+    status, output = run(
+        [
+            CLANG_TIDY,
+            "--quiet",
+            f"--checks={checks}",
+            path,
+            "--",
+            f"-working-directory={RELEASE}",
+            *flags,
+            # Test cases are built without these, which change libc's macros.
+            "-O2",
+            "-D_FORTIFY_SOURCE=2",
+            "-Wno-unknown-warning-option",
+            # Replaces bugprone-reserved-identifier, the slowest of all checks.
+            "-Wreserved-identifier",
+        ],
+        env=dict(os.environ, GLIBC_TUNABLES="glibc.malloc.hugetlb=1"),
+    )
     lines = [line for line in output.splitlines() if not re.match(r"\d+ warnings? (generated|treated)|Suppressed|Use -header", line)]
     return "" if status == 0 else "\n".join(lines) or f"exit status {status}"
 
@@ -234,14 +255,26 @@ def check_analyzer(tap):
 
 
 def run_cppcheck(path):
-    status, output = run(["cppcheck", "--enable=warning,portability", "--inline-suppr",
-                          "--std=c11", "--quiet", "--error-exitcode=1", "-D_GNU_SOURCE",
-                          "--suppress=missingInclude", "--suppress=unknownMacro",
-                          # gcc and clang both define this as an arithmetic shift, as intended.
-                          "--suppress=shiftTooManyBitsSigned",
-                          # cppcheck does not know that ASSERT aborts. clang-tidy covers this.
-                          "--suppress=nullPointer",
-                          "-Iinclude", "-Isrc", path])
+    status, output = run(
+        [
+            "cppcheck",
+            "--enable=warning,portability",
+            "--inline-suppr",
+            "--std=c11",
+            "--quiet",
+            "--error-exitcode=1",
+            "-D_GNU_SOURCE",
+            "--suppress=missingInclude",
+            "--suppress=unknownMacro",
+            # gcc and clang both define this as an arithmetic shift, as intended.
+            "--suppress=shiftTooManyBitsSigned",
+            # cppcheck does not know that ASSERT aborts. clang-tidy covers this.
+            "--suppress=nullPointer",
+            "-Iinclude",
+            "-Isrc",
+            path,
+        ]
+    )
     return output if status != 0 else ""
 
 
@@ -254,10 +287,8 @@ def check_cppcheck(tap):
 
 
 def check_headers(tap):
-    flags = ["-fsyntax-only", "-Wall", "-Wextra", "-Werror", "-D_GNU_SOURCE",
-             "-Iinclude", "-Isrc", "-Itest", "-Ibench"]
-    jobs = [(path, ["cc", "-x", "c", "-std=c17", "-Wno-unused-function"])
-            for path in files(".h")]
+    flags = ["-fsyntax-only", "-Wall", "-Wextra", "-Werror", "-D_GNU_SOURCE", "-Iinclude", "-Isrc", "-Itest", "-Ibench"]
+    jobs = [(path, ["cc", "-x", "c", "-std=c17", "-Wno-unused-function"]) for path in files(".h")]
     public = ROOT / "include" / "pyralog.h"
     jobs.append((public, ["cc", "-x", "c", "-std=c99", "-pedantic"]))
     jobs.append((public, ["g++", "-x", "c++", "-std=c++11", "-pedantic"]))
@@ -266,8 +297,9 @@ def check_headers(tap):
         path, compiler = job
         # Including the header twice also checks its include guard.
         include = f'#include "{path}"\n#include "{path}"\nint header_is_included;\n'
-        done = subprocess.run([*compiler, *flags, "-"], input=include, cwd=ROOT, text=True,
-                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
+        done = subprocess.run(
+            [*compiler, *flags, "-"], input=include, cwd=ROOT, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False
+        )
         return done.stdout if done.returncode != 0 else ""
 
     for (path, compiler), problem in zip(jobs, parallel_map(check, jobs)):
@@ -308,19 +340,27 @@ def check_state(tap):
         # The object file of a unit does not say which source file defines a variable, so blame those that mention it.
         for path in paths:
             own = sorted(name for name in names if name in path.read_text())
-            tap.case(f"{name_of(path)} has no mutable state",
-                     f"{name_of(path)}:1: rule R39: mutable state at file scope: {', '.join(own)}; pass a context instead" if own else "")
+            tap.case(
+                f"{name_of(path)} has no mutable state",
+                f"{name_of(path)}:1: rule R39: mutable state at file scope: {', '.join(own)}; pass a context instead" if own else "",
+            )
 
 
 def check_exports(tap):
     """R16: every symbol that the libraries export starts with pyr_."""
-    shared = [path for path in RELEASE.glob("src/lib/libpyralog.so*") if path.is_file()
-              and not path.is_symlink() and not path.name.endswith((".p", ".symbols"))]
+    shared = [
+        path
+        for path in RELEASE.glob("src/lib/libpyralog.so*")
+        if path.is_file() and not path.is_symlink() and not path.name.endswith((".p", ".symbols"))
+    ]
     static = list(RELEASE.glob("src/lib/libpyralog.a"))
     for path in shared + static:
         command = ["nm", "-D", "--defined-only"] if path in shared else ["nm", "-g", "--defined-only"]
-        bad = [line for line in run([*command, path])[1].splitlines()
-               if re.match(r"[0-9a-f]+ [B-TV-Z] ", line) and not re.search(r" pyr_\w+(@.*)?$", line)]
+        bad = [
+            line
+            for line in run([*command, path])[1].splitlines()
+            if re.match(r"[0-9a-f]+ [B-TV-Z] ", line) and not re.search(r" pyr_\w+(@.*)?$", line)
+        ]
         bad = [line for line in bad if " A PYRALOG_" not in line]
         tap.case(f"{path.name} exports pyr_ only", "\n".join(bad))
 
@@ -331,8 +371,7 @@ def check_mutants(tap):
     names = re.findall(r"^X\((\w+)", table.read_text(), re.M) if table.exists() else []
     targets = build.introspect(RELEASE, "targets")
     for target in targets:
-        if target["type"] not in ("executable", "shared library") or "/src/" not in \
-                target["defined_in"].removeprefix(str(ROOT)):
+        if target["type"] not in ("executable", "shared library") or "/src/" not in target["defined_in"].removeprefix(str(ROOT)):
             continue
         path = Path(target["filename"][0])
         if not path.exists():
@@ -351,8 +390,14 @@ def check_symbols(tap):
     check_mutants(tap)
 
 
-CHECKS = {"format": check_format, "clang-tidy": check_clang_tidy, "analyzer": check_analyzer,
-          "cppcheck": check_cppcheck, "headers": check_headers, "symbols": check_symbols}
+CHECKS = {
+    "format": check_format,
+    "clang-tidy": check_clang_tidy,
+    "analyzer": check_analyzer,
+    "cppcheck": check_cppcheck,
+    "headers": check_headers,
+    "symbols": check_symbols,
+}
 
 
 def main(arguments):

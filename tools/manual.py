@@ -4,6 +4,7 @@
 
 The script installs MkDocs, and builds the programs whose help is the command reference. The site's parts are in docs/site.
 """
+
 import argparse
 import contextlib
 import functools

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Run `meson test` and count the test cases in its logs. Meson's own summary counts only programs."""
+
 import json
 import os
 import re
@@ -96,8 +97,16 @@ def run(kind, setup, arguments=(), log="testlog", env=None, output=None):
     directory = build.directory_of(kind)
     for old in directory.glob(f"meson-logs/{log}-{setup}.*"):
         old.unlink()
-    command = ["meson", "test", "-C", directory, f"--setup={setup}", f"--logbase={log}",
-               f"--num-processes={TESTS_PER_CORE * len(os.sched_getaffinity(0))}", *arguments]
+    command = [
+        "meson",
+        "test",
+        "-C",
+        directory,
+        f"--setup={setup}",
+        f"--logbase={log}",
+        f"--num-processes={TESTS_PER_CORE * len(os.sched_getaffinity(0))}",
+        *arguments,
+    ]
     status = subprocess.run(command, env=os.environ | (env or {}), stdout=output, check=False).returncode
 
     stem = directory / "meson-logs" / f"{log}-{setup}"

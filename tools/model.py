@@ -15,6 +15,7 @@ There are three kinds of case:
 A complete run that passes is recorded in test/model/verified.txt. Commit that file with the model.
 docs/internals/model.md describes the model.
 """
+
 import argparse
 import hashlib
 import os
@@ -63,16 +64,14 @@ class Case:
         self.defines = {"N": replicas, "W": write_quorum, **BOUNDS, **defines}
 
     def arguments(self):
-        return [f"-D{key}" if value is None else f"-D{key}={value}"
-                for key, value in self.defines.items()]
+        return [f"-D{key}" if value is None else f"-D{key}={value}" for key, value in self.defines.items()]
 
     def bounds(self):
         return ", ".join(f"{self.defines[name]} {name.lower()}" for name in BOUNDS)
 
 
 def safe(replicas, write_quorum, suffix="", **defines):
-    return Case(f"safe-{replicas}-{write_quorum}{suffix}", "", replicas, write_quorum,
-                SYMMETRY=None, **defines)
+    return Case(f"safe-{replicas}-{write_quorum}{suffix}", "", replicas, write_quorum, SYMMETRY=None, **defines)
 
 
 def cases(with_large=False):
@@ -84,16 +83,32 @@ def cases(with_large=False):
         found.append(safe(4, 2, EPOCHS=3))
     found += [safe(4, 3, EPOCHS=3), safe(3, 3, EPOCHS=3), safe(3, 2), safe(3, 1)]
     for name, title in MISTAKES.items():
-        found.append(Case("mistake-" + name.lower().replace("_", "-"), title, 3, 2, SYMMETRY=None,
-                          **{"MISTAKE_" + name: None}))
+        found.append(Case("mistake-" + name.lower().replace("_", "-"), title, 3, 2, SYMMETRY=None, **{"MISTAKE_" + name: None}))
     for replicas, write_quorum, epochs in ((3, 2, 4), (3, 3, 3), (4, 3, 3), (3, 1, 4)):
         of = f"{replicas}-{write_quorum}"
-        found.append(Case(f"reach-end-{of}", "all bounds are reached, with commits in two epochs",
-                          replicas, write_quorum, SYMMETRY=None, REACH_END=None, EPOCHS=epochs))
+        found.append(
+            Case(
+                f"reach-end-{of}",
+                "all bounds are reached, with commits in two epochs",
+                replicas,
+                write_quorum,
+                SYMMETRY=None,
+                REACH_END=None,
+                EPOCHS=epochs,
+            )
+        )
         if write_quorum > 1:  # With W = 1, elections are unanimous and no durable entry is truncated.
-            found.append(Case(f"reach-cut-{of}", "a durable but uncommitted entry is truncated",
-                              replicas, write_quorum, SYMMETRY=None, REACH_CUT=None,
-                              EPOCHS=epochs))
+            found.append(
+                Case(
+                    f"reach-cut-{of}",
+                    "a durable but uncommitted entry is truncated",
+                    replicas,
+                    write_quorum,
+                    SYMMETRY=None,
+                    REACH_CUT=None,
+                    EPOCHS=epochs,
+                )
+            )
     return found
 
 
@@ -108,12 +123,18 @@ def compile_search(case, directory, is_shortest):
         defines["BREADTH"] = None
         flags.append("-DBFS")
     case = Case(case.name, case.title, case.replicas, case.write_quorum, **defines)
-    for arguments in (["spin", "-a", *case.arguments(), str(MODEL)],
-                  ["gcc", *flags, "-o", "pan", "pan.c"]):
+    for arguments in (["spin", "-a", *case.arguments(), str(MODEL)], ["gcc", *flags, "-o", "pan", "pan.c"]):
         try:
-            done = subprocess.run(arguments, cwd=directory, stdin=subprocess.DEVNULL, text=True,
-                                  stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False,
-                                  timeout=SECONDS_MAX)
+            done = subprocess.run(
+                arguments,
+                cwd=directory,
+                stdin=subprocess.DEVNULL,
+                text=True,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+                check=False,
+                timeout=SECONDS_MAX,
+            )
         except FileNotFoundError:
             return f"{arguments[0]} is not installed: tools/setup.sh ci installs it"
         except subprocess.TimeoutExpired:
@@ -125,9 +146,16 @@ def compile_search(case, directory, is_shortest):
 
 def run_search(directory, seconds_max):
     try:
-        done = subprocess.run(["./pan", f"-m{DEPTH_MAX}", "-w24"], cwd=directory, text=True,
-                              stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                              stderr=subprocess.STDOUT, check=False, timeout=seconds_max)
+        done = subprocess.run(
+            ["./pan", f"-m{DEPTH_MAX}", "-w24"],
+            cwd=directory,
+            text=True,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            check=False,
+            timeout=seconds_max,
+        )
     except subprocess.TimeoutExpired:
         return f"the search took over {seconds_max} s"
     return done.stdout + (f"pan ended with status {done.returncode}\n" if done.returncode else "")
@@ -168,8 +196,10 @@ def search(case):
         problem, states, depth, result = parse_result(case.kind, output)
     title = f" ({case.title})" if case.title else ""
     seconds = f"{time.monotonic() - compiled:.1f} + {compiled - start:.1f} s to compile"
-    return problem, (f"{case.name}{title}: N {case.replicas}, W {case.write_quorum}, "
-                     f"{case.bounds()}: {states} states, depth {depth}, {seconds}, {result}")
+    return problem, (
+        f"{case.name}{title}: N {case.replicas}, W {case.write_quorum}, "
+        f"{case.bounds()}: {states} states, depth {depth}, {seconds}, {result}"
+    )
 
 
 def entries_of(match):
@@ -188,9 +218,15 @@ def trace(case):
             return 1
         arguments = [argument for argument in case.arguments() if argument != "-DSYMMETRY"]
         trail = next(Path(scratch).glob("*.trail"))
-        shown = subprocess.run(["spin", "-t", "-k", str(trail), "-DBREADTH", *arguments, str(MODEL)],
-                               cwd=scratch, stdin=subprocess.DEVNULL, text=True,
-                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
+        shown = subprocess.run(
+            ["spin", "-t", "-k", str(trail), "-DBREADTH", *arguments, str(MODEL)],
+            cwd=scratch,
+            stdin=subprocess.DEVNULL,
+            text=True,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            check=False,
+        )
     for line in map(str.strip, shown.stdout.splitlines()):
         if line.startswith(SHOWN) and not line.endswith(" = 0"):
             print(re.sub(r"((?:log(?:\[\d\])?|committed|committed_by) = )(\d+)$", entries_of, line))
@@ -199,9 +235,11 @@ def trace(case):
 
 def record_of(searches):
     """Return the text of verified.txt for @searches. Their results depend only on their arguments and on the model."""
-    lines = ["# tools/model.py writes this file when these searches have passed. Do not edit it.",
-             f"{MODEL.name} {hashlib.sha256(MODEL.read_bytes()).hexdigest()}",
-             *(f"{case.name} {' '.join(case.arguments())}" for case in searches)]
+    lines = [
+        "# tools/model.py writes this file when these searches have passed. Do not edit it.",
+        f"{MODEL.name} {hashlib.sha256(MODEL.read_bytes()).hexdigest()}",
+        *(f"{case.name} {' '.join(case.arguments())}" for case in searches),
+    ]
     return "\n".join(lines) + "\n"
 
 

@@ -10,6 +10,7 @@ src/base/mutant.def lists the mutants. test/mutants.txt names the test that dete
 
 TEST is a meson test in build/asan. It must pass with no mutant enabled, and fail with this one.
 """
+
 import argparse
 import contextlib
 import functools
@@ -74,9 +75,18 @@ def run(row, case_filter, mutant, timeout):
     words = row["cmd"] + ([case_filter] if case_filter else [])
     start = time.monotonic()
     try:
-        done = subprocess.run(words, env=env, cwd=row["workdir"] or BUILD, text=True,
-                              errors="replace", stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                              stderr=subprocess.STDOUT, timeout=timeout, check=False)
+        done = subprocess.run(
+            words,
+            env=env,
+            cwd=row["workdir"] or BUILD,
+            text=True,
+            errors="replace",
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            timeout=timeout,
+            check=False,
+        )
     except subprocess.TimeoutExpired:
         return True, f"timed out after {timeout:.0f} s", timeout
     seconds = time.monotonic() - start
@@ -115,8 +125,7 @@ def check_mutant(mutant, killers, tests, baseline):
         has_failed, how, seconds = baseline[(test, case_filter)]
         if has_failed:
             return f"{test} {case_filter} fails with no mutant enabled: {how}", ""
-        is_killed, how, seconds = run(tests[test], case_filter, mutant,
-                                      max(HANG_SECONDS_MIN, HANG_FACTOR * seconds))
+        is_killed, how, seconds = run(tests[test], case_filter, mutant, max(HANG_SECONDS_MIN, HANG_FACTOR * seconds))
         if is_killed:
             return "", f"{test}: {how} ({seconds:.1f} s)"
     return f"survived {killers[mutant]}", ""
@@ -131,14 +140,12 @@ def main():
     known = {name for name, _ in read_mutants()}
     unknown = [name for name in killers if name not in known]
 
-    pairs = sorted({pair for name, _ in mutants for pair in killers.get(name, [])
-                    if pair[0] in tests})
+    pairs = sorted({pair for name, _ in mutants for pair in killers.get(name, []) if pair[0] in tests})
     outputs = {target["id"]: os.path.relpath(target["filename"][0], BUILD) for target in build.introspect(BUILD, "targets")}
     with contextlib.redirect_stdout(sys.stderr):
         build.compile_targets("asan", {outputs[target] for test, _ in pairs for target in tests[test]["depends"]})
     with ThreadPoolExecutor(os.cpu_count() or 1) as pool:
-        baseline = dict(zip(pairs, pool.map(
-            lambda pair: run_baseline(tests[pair[0]], pair[1]), pairs)))
+        baseline = dict(zip(pairs, pool.map(lambda pair: run_baseline(tests[pair[0]], pair[1]), pairs)))
         results = list(pool.map(lambda row: check_mutant(row[0], killers, tests, baseline), mutants))
 
     print(f"1..{len(mutants) + 1}")

@@ -4,6 +4,7 @@
 The archive, the image and the wheel contain the same static program. Its libraries are compiled once, in build/static. Delete that
 directory to get Debian's latest security fixes.
 """
+
 import argparse
 import hashlib
 import shutil
@@ -64,8 +65,12 @@ def pack(kinds, targets):
 def main():
     parser = argparse.ArgumentParser(prog="tools/package.sh", description=__doc__)
     parser.add_argument("kinds", nargs="*", metavar="KIND", help=f"{', '.join(KINDS)} (default: all)")
-    parser.add_argument("--arch", choices=TARGETS, action="append",
-                        help="build only for this architecture (default: both); the Debian packages are for this machine")
+    parser.add_argument(
+        "--arch",
+        choices=TARGETS,
+        action="append",
+        help="build only for this architecture (default: both); the Debian packages are for this machine",
+    )
     options = parser.parse_args()
     if unknown := set(options.kinds) - set(KINDS):
         parser.error(f"unknown kind {unknown.pop()}; choose from {', '.join(KINDS)}")

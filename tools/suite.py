@@ -5,6 +5,7 @@
 The last line of output is always "N passed, N failed, N skipped". test/meson.build defines the setups, and
 docs/internals/testing.md describes the suites.
 """
+
 import argparse
 import collections
 import fcntl
@@ -41,7 +42,9 @@ MODES = {
     },
     "nightly": {
         "full": Part("release", "full", "unit fault fuzz sim scale model", "all unit and simulator tests with all iterations"),
-        "nodes": Part("release", "full", "random clocks clients", "randomized tests and shifted clocks on real nodes, and some Kafka clients"),
+        "nodes": Part(
+            "release", "full", "random clocks clients", "randomized tests and shifted clocks on real nodes, and some Kafka clients"
+        ),
         "margins": Part("release", "full", "margins", "the limits of time and memory on real nodes"),
         "upgrade": Part("release", "full", "upgrade", "the move from a running version 0.3.0, and a rolling upgrade"),
         "soak": Part("release", "full", "soak", "all features together on three small nodes"),
@@ -59,9 +62,21 @@ MODES = {
 }
 # The level of tools/setup.sh that a build or a suite needs, if that is not `test`.
 PACKAGE_LEVELS = {
-    "asan build": "ci", "tsan build": "ci", "fuzz build": "ci", "lint": "ci", "tools": "ci", "web": "ci", "model": "ci",
-    "clients": "clients", "clocks": "clients", "debian": "platforms", "filesystems": "platforms", "foreign": "platforms",
-    "guest": "guest", "interop": "interop", "manual": "manual",
+    "asan build": "ci",
+    "tsan build": "ci",
+    "fuzz build": "ci",
+    "lint": "ci",
+    "tools": "ci",
+    "web": "ci",
+    "model": "ci",
+    "clients": "clients",
+    "clocks": "clients",
+    "debian": "platforms",
+    "filesystems": "platforms",
+    "foreign": "platforms",
+    "guest": "guest",
+    "interop": "interop",
+    "manual": "manual",
 }
 
 
@@ -162,8 +177,10 @@ def print_results(tally, seconds):
     if tally.cpu_seconds:
         print_cpu_times(tally.cpu_seconds)
         usage, in_tests = resource.getrusage(resource.RUSAGE_CHILDREN), sum(tally.cpu_seconds.values())
-        print(f"Finished in {format_duration(seconds)}. The tests took {in_tests:.0f} s of CPU time, and building "
-              f"{max(0, usage.ru_utime + usage.ru_stime - in_tests):.0f} s.\n")
+        print(
+            f"Finished in {format_duration(seconds)}. The tests took {in_tests:.0f} s of CPU time, and building "
+            f"{max(0, usage.ru_utime + usage.ru_stime - in_tests):.0f} s.\n"
+        )
     for name, reason in tally.skipped:
         print(f"skipped: {name}: {reason}")
     for name, details in tally.failed:
@@ -187,27 +204,47 @@ def describe_parts(mode):
 
 def parse_arguments():
     parser = argparse.ArgumentParser(
-        prog="tools/test.sh", formatter_class=argparse.RawDescriptionHelpFormatter,
+        prog="tools/test.sh",
+        formatter_class=argparse.RawDescriptionHelpFormatter,
         description="Install what is missing, build, and run the default tests, in under four minutes.",
-        epilog=f"{describe_parts('ci')}\n\n{describe_parts('nightly')}")
+        epilog=f"{describe_parts('ci')}\n\n{describe_parts('nightly')}",
+    )
     what = parser.add_mutually_exclusive_group()
-    for mode, text in (("ci", "run the checks that a change must pass besides the default tests"),
-                       ("nightly", "run the slow and timing-sensitive checks, in up to 90 minutes")):
-        what.add_argument(f"--{mode}", dest="parts", metavar="PART,...", nargs="?", const=MODES[mode],
-                          type=functools.partial(choose_parts, mode), help=f"{text} (default: all parts)")
-    for mode, text in (("lint", "run only the style checks and linters"),
-                       ("guest", "test the packages on real kernels, under systemd and under Docker, in QEMU"),
-                       ("interop", "run third-party Kafka clients, tools and test suites, and test the packages")):
+    for mode, text in (
+        ("ci", "run the checks that a change must pass besides the default tests"),
+        ("nightly", "run the slow and timing-sensitive checks, in up to 90 minutes"),
+    ):
+        what.add_argument(
+            f"--{mode}",
+            dest="parts",
+            metavar="PART,...",
+            nargs="?",
+            const=MODES[mode],
+            type=functools.partial(choose_parts, mode),
+            help=f"{text} (default: all parts)",
+        )
+    for mode, text in (
+        ("lint", "run only the style checks and linters"),
+        ("guest", "test the packages on real kernels, under systemd and under Docker, in QEMU"),
+        ("interop", "run third-party Kafka clients, tools and test suites, and test the packages"),
+    ):
         what.add_argument(f"--{mode}", dest="parts", action="store_const", const=MODES[mode], help=text)
-    what.add_argument("--hunt", metavar="TIME", type=hunt.parse_duration,
-                      help="search for new bugs with new seeds and with fuzzers for this long, such as 90s, 20m or 1h")
+    what.add_argument(
+        "--hunt",
+        metavar="TIME",
+        type=hunt.parse_duration,
+        help="search for new bugs with new seeds and with fuzzers for this long, such as 90s, 20m or 1h",
+    )
     what.add_argument("--module", metavar="NAME", help="run the tests in test/unit/NAME, in the unoptimized build/dev")
     what.add_argument("--test", metavar="[KIND/]NAME", help="run one test program with its slow cases, such as wal_sim or asan/wal_sim")
     one = parser.add_argument_group("with --test")
     one.add_argument("--case", metavar="TEXT", help="run only the cases whose name contains TEXT")
     one.add_argument("--seed", metavar="N", type=int, default=0, help="use other seeds than the fixed ones")
-    one.add_argument("--setup", choices=("default", "sampled", "full"),
-                     help="how much to run: as the default suite does, or all cases with 10%% (the default) or 100%% of the iterations")
+    one.add_argument(
+        "--setup",
+        choices=("default", "sampled", "full"),
+        help="how much to run: as the default suite does, or all cases with 10%% (the default) or 100%% of the iterations",
+    )
     parser.set_defaults(parts=MODES["default"])
     options = parser.parse_args()
     if not options.test and (options.case or options.seed or options.setup):

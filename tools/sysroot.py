@@ -8,6 +8,7 @@ apt runs with its own package lists and database under build/sysroot, so it need
 does not change the system. The packages are unpacked, not installed. ARCH.ini, next to the
 directory, passes its path to the cross files in tools/meson/. An existing sysroot is reused.
 """
+
 import os
 import re
 import shutil
@@ -17,8 +18,7 @@ from pathlib import Path
 
 import build
 
-FALLBACK = ("deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] "
-            "http://deb.debian.org/debian bookworm main\n")
+FALLBACK = "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/debian bookworm main\n"
 
 
 def write_sources(directory, etc=Path("/etc/apt")):
@@ -56,12 +56,24 @@ def configure_apt(arch, directory):
     (directory / "status").touch()
     write_sources(directory / "sources")
     # Use a configuration file, because the paths may contain spaces.
-    (directory / "apt.conf").write_text("".join(f'{name} "{value}";\n' for name, value in {
-        "APT::Architecture": arch, "APT::Architectures": arch, "APT::Sandbox::User": "",
-        "Acquire::Languages": "none", "Acquire::Retries": 3, "Dir::State": directory,
-        "Dir::State::Lists": directory / "lists", "Dir::State::status": directory / "status",
-        "Dir::Cache": directory / "cache", "Dir::Etc::SourceList": "/dev/null",
-        "Dir::Etc::SourceParts": directory / "sources"}.items()))
+    (directory / "apt.conf").write_text(
+        "".join(
+            f'{name} "{value}";\n'
+            for name, value in {
+                "APT::Architecture": arch,
+                "APT::Architectures": arch,
+                "APT::Sandbox::User": "",
+                "Acquire::Languages": "none",
+                "Acquire::Retries": 3,
+                "Dir::State": directory,
+                "Dir::State::Lists": directory / "lists",
+                "Dir::State::status": directory / "status",
+                "Dir::Cache": directory / "cache",
+                "Dir::Etc::SourceList": "/dev/null",
+                "Dir::Etc::SourceParts": directory / "sources",
+            }.items()
+        )
+    )
     apt = ["apt-get", "-c", directory / "apt.conf", "-q"]
     build.prepare(*apt, "update")
     return apt

@@ -9,6 +9,7 @@
 PATHs limit what is printed to files below them. The exit status is 1 if anything was found. The
 rules are in tools/tidy/, one file per group; CONTRIBUTING.md sums them up.
 """
+
 import argparse
 import sys
 from pathlib import Path
@@ -53,8 +54,7 @@ def main(arguments):
         return 1 if print_tap(tree) else 0
     problems = [problem for rule in rules() for problem in rule(tree)]
     if options.path:
-        problems = [problem for problem in problems
-                    if problem.path.startswith(tuple(options.path))]
+        problems = [problem for problem in problems if problem.path.startswith(tuple(options.path))]
     for problem in sorted(problems, key=lambda problem: (problem.path, problem.line)):
         print(problem)
     return 1 if problems else 0

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Build the static programs, and pack them with their licenses into an archive."""
+
 import gzip
 import json
 import shutil
@@ -28,7 +29,7 @@ def cross_file(target):
     path = target.directory / "machine.ini"
     path.write_text(f"""[binaries]
 c = {target.compiler!r}
-cpp = {[f'{target.triplet}-g++', *target.compiler[1:]]!r}
+cpp = {[f"{target.triplet}-g++", *target.compiler[1:]]!r}
 pkgconfig = 'pkg-config'
 {tools}
 [host_machine]
@@ -49,17 +50,43 @@ def compile_programs(target):
     if not (target.build / "build.ninja").exists():
         features = [f"-D{name}=enabled" for name in ("zstd", "snappy", "sqlite", "rdkafka", "protobuf")]
         # Snappy is written in C++, and its static library does not say so.
-        run("meson", "setup", "--cross-file", cross_file(target), "-Dstatic=true", "-Dprefer_static=true", "-Dtests=disabled", *features,
-            "-Dc_link_args=-lstdc++", f"-Ddygraphs={target.sysroot}/usr/share/javascript/dygraphs/dygraph.min.js", target.build, ROOT)
+        run(
+            "meson",
+            "setup",
+            "--cross-file",
+            cross_file(target),
+            "-Dstatic=true",
+            "-Dprefer_static=true",
+            "-Dtests=disabled",
+            *features,
+            "-Dc_link_args=-lstdc++",
+            f"-Ddygraphs={target.sysroot}/usr/share/javascript/dygraphs/dygraph.min.js",
+            target.build,
+            ROOT,
+        )
     run("ninja", "-C", target.build, LIBRARY, *(f"src/cli/{name}" for name in PROGRAMS))
 
 
 def bill_of_materials(components):
     """Return the list of @components in the CycloneDX format, which vulnerability scanners read."""
-    return {"bomFormat": "CycloneDX", "specVersion": "1.5", "version": 1,
-            "metadata": {"component": {"type": "application", "name": "pyralog", "version": VERSION, "licenses": [{"expression": "Apache-2.0"}]}},
-            "components": [{"type": "library", "name": row["name"], "version": row["version"], "licenses": [{"expression": row["license"]}],
-                            "purl": f"pkg:deb/debian/{row['name']}@{row['version']}?arch=source"} for row in components]}
+    return {
+        "bomFormat": "CycloneDX",
+        "specVersion": "1.5",
+        "version": 1,
+        "metadata": {
+            "component": {"type": "application", "name": "pyralog", "version": VERSION, "licenses": [{"expression": "Apache-2.0"}]}
+        },
+        "components": [
+            {
+                "type": "library",
+                "name": row["name"],
+                "version": row["version"],
+                "licenses": [{"expression": row["license"]}],
+                "purl": f"pkg:deb/debian/{row['name']}@{row['version']}?arch=source",
+            }
+            for row in components
+        ],
+    }
 
 
 def write_licenses(components, tree):
@@ -69,7 +96,9 @@ def write_licenses(components, tree):
         shutil.copy(row["copyright"], directory / f"{row['name']}.txt")
     for name in COMMON_LICENSES:
         shutil.copy(Path("/usr/share/common-licenses", name), directory / f"{name}.txt")
-    (directory / "README.txt").write_text(NOTICE + "".join(f"{row['name']:16} {row['version']:26} {row['license']}\n" for row in components))
+    (directory / "README.txt").write_text(
+        NOTICE + "".join(f"{row['name']:16} {row['version']:26} {row['license']}\n" for row in components)
+    )
     (tree / "components.json").write_text(json.dumps(bill_of_materials(components), indent=2) + "\n")
     shutil.copy(ROOT / "LICENSE", tree)
 

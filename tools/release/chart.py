@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Pack the Helm chart. A chart is a plain archive, so this needs no helm."""
+
 import shutil
 import sys
 import tempfile

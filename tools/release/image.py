@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Build the container images from packaging/Dockerfile and packaging/kafka/Dockerfile with buildah, which needs no daemon."""
+
 import shutil
 import tempfile
 from pathlib import Path
@@ -14,8 +15,11 @@ SHELL_PACKAGES = ["bash-static", "busybox-static"]
 BUSYBOX_COMMANDS = "awk basename cat chmod cp cut date dirname env grep head hostname id ls mkdir mv netstat ps rm sed seq sleep sort tail tee test timeout touch tr true wc wget xargs"
 KAFKA_TOOLS = ["kafka-broker-api-versions", "kafka-cluster", "kafka-metadata-quorum", "kafka-topics"]
 # Each script of packaging/kafka, and its paths in the images of Apache and Confluent.
-SCRIPTS = {"run": ["etc/kafka/docker/run", "etc/confluent/docker/run", "etc/confluent/docker/launch"], "nc": ["bin/nc"],
-           "kafka-tool": [*(f"opt/kafka/bin/{name}.sh" for name in KAFKA_TOOLS), *(f"usr/bin/{name}" for name in [*KAFKA_TOOLS, "cub"])]}
+SCRIPTS = {
+    "run": ["etc/kafka/docker/run", "etc/confluent/docker/run", "etc/confluent/docker/launch"],
+    "nc": ["bin/nc"],
+    "kafka-tool": [*(f"opt/kafka/bin/{name}.sh" for name in KAFKA_TOOLS), *(f"usr/bin/{name}" for name in [*KAFKA_TOOLS, "cub"])],
+}
 # Testcontainers runs these before the start script. Pyralog needs none of them.
 EMPTY_SCRIPTS = ["etc/confluent/docker/bash-config", "etc/confluent/docker/configure", "usr/bin/zookeeper-server-start"]
 
@@ -44,9 +48,13 @@ def provide_shell(target):
         with tempfile.TemporaryDirectory(dir=target.directory) as name:
             scratch = Path(name)
             files = sysroot.unpack(sysroot.configure_apt(target.arch, scratch), SHELL_PACKAGES, scratch, scratch / "root")
-            (scratch / "root" / "versions").write_text("".join(
-                run("dpkg-deb", "--show", "--showformat=${source:Package} ${source:Version}\\n", file)
-                for file in files if file.name.split("_")[0] in SHELL_PACKAGES))
+            (scratch / "root" / "versions").write_text(
+                "".join(
+                    run("dpkg-deb", "--show", "--showformat=${source:Package} ${source:Version}\\n", file)
+                    for file in files
+                    if file.name.split("_")[0] in SHELL_PACKAGES
+                )
+            )
             (scratch / "root").rename(directory)
     return directory
 
@@ -76,8 +84,10 @@ def write_kafka_context(target):
         shutil.copy(shell / "usr/share/doc" / name / "copyright", licenses / f"{name}.txt")
     for name in ("GPL-2", "GPL-3"):
         shutil.copy(Path("/usr/share/common-licenses", name), licenses / f"{name}.txt")
-    (licenses / "README.txt").write_text("These programs are Debian's. `apt-get source NAME=VERSION` or https://snapshot.debian.org provides their source code.\n\n" +
-                                         (shell / "versions").read_text())
+    (licenses / "README.txt").write_text(
+        "These programs are Debian's. `apt-get source NAME=VERSION` or https://snapshot.debian.org provides their source code.\n\n"
+        + (shell / "versions").read_text()
+    )
 
 
 def pack(target):
@@ -86,12 +96,27 @@ def pack(target):
     base = f"localhost/pyralog:{VERSION}"
     with tempfile.TemporaryDirectory(dir=target.directory) as scratch:
         buildah = ["buildah", "--storage-driver=vfs", f"--root={scratch}/root", f"--runroot={scratch}/run"]
-        for suffix, file, arguments in (("", "Dockerfile", []), ("-kafka", "kafka/Dockerfile", [f"--build-arg=BASE={base}", "--pull-never"])):
+        for suffix, file, arguments in (
+            ("", "Dockerfile", []),
+            ("-kafka", "kafka/Dockerfile", [f"--build-arg=BASE={base}", "--pull-never"]),
+        ):
             name = base + suffix
             # Only Docker's variant of the image format has a field for the health check. Every container engine reads it.
-            run(*buildah, "build", "--format=docker", "--isolation=chroot", f"--platform=linux/{target.arch}", f"--timestamp={source_time()}",
-                f"--build-arg=TARGETARCH={target.arch}", *arguments, f"--label=org.opencontainers.image.version={VERSION}", f"--tag={name}",
-                f"--ignorefile={ROOT}/packaging/Dockerfile.dockerignore", f"--file={ROOT}/packaging/{file}", target.directory.parent)
+            run(
+                *buildah,
+                "build",
+                "--format=docker",
+                "--isolation=chroot",
+                f"--platform=linux/{target.arch}",
+                f"--timestamp={source_time()}",
+                f"--build-arg=TARGETARCH={target.arch}",
+                *arguments,
+                f"--label=org.opencontainers.image.version={VERSION}",
+                f"--tag={name}",
+                f"--ignorefile={ROOT}/packaging/Dockerfile.dockerignore",
+                f"--file={ROOT}/packaging/{file}",
+                target.directory.parent,
+            )
             # The file is not compressed, because the Podman of Debian 12 could not load it then.
             output = OUTPUT / f"pyralog-{VERSION}-image{suffix}-{target.arch}.tar"
             output.unlink(missing_ok=True)

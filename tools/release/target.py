@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The architectures of a release, and the directories in which it is built."""
+
 import functools
 import os
 import re
@@ -58,10 +59,21 @@ TARGETS = {"amd64": Target("amd64", "x86_64"), "arm64": Target("arm64", "aarch64
 def run(*command, env=None, **options):
     """Return the output of @command. If it fails, exit with the end of that output."""
     words = [str(word) for word in command]
-    done = subprocess.run(words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace",
-                          env={**os.environ, **{name: str(value) for name, value in (env or {}).items()}}, check=False, **options)
+    done = subprocess.run(
+        words,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        errors="replace",
+        env={**os.environ, **{name: str(value) for name, value in (env or {}).items()}},
+        check=False,
+        **options,
+    )
     if done.returncode != 0:
-        sys.exit("\n".join(done.stdout.splitlines()[-40:]) + f"\npackage: this command failed with status {done.returncode}: {shlex.join(words)}")
+        sys.exit(
+            "\n".join(done.stdout.splitlines()[-40:]) + f"\npackage: this command failed with status {done.returncode}: {shlex.join(words)}"
+        )
     return done.stdout
 
 

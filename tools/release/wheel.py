@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Build the Python wheel, which contains the static server program, and have auditwheel check and tag it."""
+
 import shlex
 import sys
 import tempfile
@@ -25,13 +26,27 @@ def pack(target):
     programs = install_tools()
     compiler = shlex.join(target.compiler)
     (python_headers,) = target.sysroot.glob("usr/include/python3.*")
-    variables = {"PYRALOG_BUILD": target.build, "PYRALOG_BUNDLE": target.tree, "CC": compiler, "LDSHARED": f"{compiler} -shared -s -Wl,--gc-sections",
-                 "CPPFLAGS": f"-I{python_headers}", "PKG_CONFIG_LIBDIR": f"{target.libdir}/pkgconfig:{target.build}/meson-private",
-                 "_PYTHON_HOST_PLATFORM": f"linux-{target.cpu}"}
+    variables = {
+        "PYRALOG_BUILD": target.build,
+        "PYRALOG_BUNDLE": target.tree,
+        "CC": compiler,
+        "LDSHARED": f"{compiler} -shared -s -Wl,--gc-sections",
+        "CPPFLAGS": f"-I{python_headers}",
+        "PKG_CONFIG_LIBDIR": f"{target.libdir}/pkgconfig:{target.build}/meson-private",
+        "_PYTHON_HOST_PLATFORM": f"linux-{target.cpu}",
+    }
     for old in OUTPUT.glob(f"pyralog-{VERSION}-*_{target.cpu}.whl"):
         old.unlink()
     with tempfile.TemporaryDirectory() as scratch:
-        run(programs / "pip", "wheel", "--no-deps", "--no-build-isolation", f"--wheel-dir={scratch}", ROOT / "bindings" / "python", env=variables)
+        run(
+            programs / "pip",
+            "wheel",
+            "--no-deps",
+            "--no-build-isolation",
+            f"--wheel-dir={scratch}",
+            ROOT / "bindings" / "python",
+            env=variables,
+        )
         run(programs / "auditwheel", "repair", f"--wheel-dir={OUTPUT}", *Path(scratch).glob("*.whl"), env={"PATH": f"{programs}:/usr/bin"})
     if not any(OUTPUT.glob(f"pyralog-{VERSION}-*{POLICY}_{target.cpu}*.whl")):
         sys.exit(f"package: the wheel for {target.arch} needs a newer C library than {POLICY}; see auditwheel show")

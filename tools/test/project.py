@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """A small meson project with Pyralog's scripts and test setups, whose tests are shell commands. Its path contains a space."""
+
 import os
 import shutil
 import subprocess
@@ -37,8 +38,17 @@ class ProjectCase(unittest.TestCase):
 
     def start(self, *command, **env):
         inherited = {name: value for name, value in os.environ.items() if name != "CI" and not name.startswith("PYRALOG_")}
-        return self.enterContext(subprocess.Popen(command, cwd=self.root, env=inherited | env, text=True, start_new_session=True,
-                                                  stdout=subprocess.PIPE, stderr=subprocess.STDOUT))
+        return self.enterContext(
+            subprocess.Popen(
+                command,
+                cwd=self.root,
+                env=inherited | env,
+                text=True,
+                start_new_session=True,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+            )
+        )
 
     def finish(self, process, last_line):
         """Check the last line, the exit status and the cleanup of tools/test.sh. Return its output."""

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Check that tools/abi.py accepts the growth of the C API, and rejects changes that would break old programs."""
+
 import sys
 import unittest
 from pathlib import Path
@@ -7,7 +8,9 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 import abi  # noqa: E402
 
-OLD = abi.PREAMBLE + """#define PYR_FIRST (-2)
+OLD = (
+    abi.PREAMBLE
+    + """#define PYR_FIRST (-2)
 enum pyr_level {
     PYR_LOW = 0,
     PYR_HIGH = 1,
@@ -27,6 +30,7 @@ struct pyr_options {
 /* PYRALOG_0.4 */ void pyr_open(const struct pyr_options *options, int32_t flags);
 /* PYRALOG_0.4 */ void pyr_close(void);
 """
+)
 RESERVED = "uint64_t reserved[4];"
 # Each change replaces the first text with the second.
 COMPATIBLE = {

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests of the arithmetic in bench/run, so that a wrong ratio cannot make a target look met."""
+
 import importlib.machinery
 import importlib.util
 import re
@@ -38,12 +39,9 @@ class TestBench(unittest.TestCase):
 
     def test_table(self):
         """saved results are shown as a table, with missed targets in bold"""
-        line = bench.median_line({**ENTRY, "aim": "value>=2000000"},
-                                 [(figure(1234567, p50=0.123, against="raw", against_value=2e6),
-                                   None)])
+        line = bench.median_line({**ENTRY, "aim": "value>=2000000"}, [(figure(1234567, p50=0.123, against="raw", against_value=2e6), None)])
         row = bench.table([line])[2]
-        self.assertEqual(row, "| N2 | c | 1,230,000 records/s | 0.62x raw, 2,000,000 records/s | 0.123 |  "
-                         "| value>=2000000 | **missed** |")
+        self.assertEqual(row, "| N2 | c | 1,230,000 records/s | 0.62x raw, 2,000,000 records/s | 0.123 |  | value>=2000000 | **missed** |")
         self.assertEqual(bench.figure_text(1234567890, "bytes/s"), "1.23 GB/s")
         slow = bench.median_line(ENTRY, [(figure(1, against="raw", against_value=9), None)])
         self.assertIn(r"| \<=1.25 | **missed** |", bench.table([slow])[2])
@@ -102,7 +100,9 @@ class TestBench(unittest.TestCase):
             bench.read_aim(entry["aim"])
             if "on_disk" in entry:
                 model, load, *_ = entry["on_disk"]
-                self.assertTrue(model in bench.disks.MODELS and hasattr(bench.disks.Node, load) and entry["side"] in bench.disks.SIDES, entry)
+                self.assertTrue(
+                    model in bench.disks.MODELS and hasattr(bench.disks.Node, load) and entry["side"] in bench.disks.SIDES, entry
+                )
                 continue
             if "experiment" in entry:
                 name, *arguments = entry["experiment"]
@@ -158,8 +158,7 @@ class TestBench(unittest.TestCase):
         for entry in bench.ROWS:
             for name, _, number in bench.read_aim(entry["aim"]):
                 if name != "ratio" and entry["row"] in targets:
-                    forms = (f"{number:,.0f}", f"{number:g}", f"{number / 1e9:g} GB/s",
-                             f"{number / 1000:g} ms")
+                    forms = (f"{number:,.0f}", f"{number:g}", f"{number / 1e9:g} GB/s", f"{number / 1000:g} ms")
                     self.assertTrue(any(form in targets[entry["row"]] for form in forms), entry)
 
     def test_group(self):
@@ -176,8 +175,10 @@ class TestBench(unittest.TestCase):
 
     def test_ratios(self):
         """comparisons of one result with several systems share a table row"""
-        lines = [bench.median_line({**ENTRY, "aim": "", "case": f"get: beside {name}"}, [(figure(6), figure(theirs))])
-                 for name, theirs in (("A", 3), ("B", 12))]
+        lines = [
+            bench.median_line({**ENTRY, "aim": "", "case": f"get: beside {name}"}, [(figure(6), figure(theirs))])
+            for name, theirs in (("A", 3), ("B", 12))
+        ]
         self.assertEqual(bench.ratios(lines)[3:], ["| N2 | get | 6 records/s | **2** (3) | **0.5** (12) | 1 |"])
 
     def test_allowance(self):
@@ -188,10 +189,15 @@ class TestBench(unittest.TestCase):
 
     def test_headline(self):
         """the README and the report show the same results, and the report lists each case in which Kafka is ahead"""
+
         def result(value):
             return figure(value, **dict.fromkeys(bench.PERCENTILES, value))
-        lines = [bench.median_line(entry, [(result(ours), result(900 if entry["row"] == "K2" else 100)) for ours in (300, 500, 400)])
-                 | {"machine": "m", "commit": "c"} for entry in bench.headline.entries()]
+
+        lines = [
+            bench.median_line(entry, [(result(ours), result(900 if entry["row"] == "K2" else 100)) for ours in (300, 500, 400)])
+            | {"machine": "m", "commit": "c"}
+            for entry in bench.headline.entries()
+        ]
         with tempfile.TemporaryDirectory() as directory:
             bench.headline.write(lines, Path(directory))
             readme, report = (Path(directory, name).read_text(encoding="utf-8") for name in ("README.md", "docs/benchmarks.md"))

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests of tools/commit_check.py."""
+
 import unittest
 
 import commit_check
@@ -9,8 +10,7 @@ BODY = "\n\nA batch in two files could be half lost.\n"
 
 class CommitCheck(unittest.TestCase):
     def check_rejected(self, message, part):
-        self.assertTrue(any(part in text for text in commit_check.problems(message)),
-                        commit_check.problems(message))
+        self.assertTrue(any(part in text for text in commit_check.problems(message)), commit_check.problems(message))
 
     def test_good(self):
         """a good message passes"""

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests of tools/hunt.py, with shell scripts in place of the simulator, a randomized test and a fuzzer."""
+
 import re
 import sys
 

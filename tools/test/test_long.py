@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests of sysroot.py, foreign.py and coverage.py."""
+
 import os
 import tempfile
 import unittest
@@ -25,14 +26,16 @@ class Sysroot(TempDirCase):
         etc = self.directory / "apt"
         (etc / "sources.list.d").mkdir(parents=True)
         (etc / "sources.list").write_text("deb [arch=amd64] http://a.example/debian x main\n")
-        (etc / "sources.list.d/b.sources").write_text(
-            "Types: deb\nURIs: http://b.example/debian-security\nArchitectures: amd64\n")
+        (etc / "sources.list.d/b.sources").write_text("Types: deb\nURIs: http://b.example/debian-security\nArchitectures: amd64\n")
         (etc / "sources.list.d/c.list").write_text("deb http://c.example/node x main\n")
         sysroot.write_sources(self.directory / "out", etc)
-        self.assertEqual({path.name: path.read_text() for path in (self.directory / "out").iterdir()},
-                         {"sources.list": "deb [] http://a.example/debian x main\n"
-                                          "deb-src [] http://a.example/debian x main\n",
-                          "b.sources": "Types: deb deb-src\nURIs: http://b.example/debian-security\n"})
+        self.assertEqual(
+            {path.name: path.read_text() for path in (self.directory / "out").iterdir()},
+            {
+                "sources.list": "deb [] http://a.example/debian x main\ndeb-src [] http://a.example/debian x main\n",
+                "b.sources": "Types: deb deb-src\nURIs: http://b.example/debian-security\n",
+            },
+        )
 
     def test_no_sources(self):
         """a system without Debian sources gets a default one"""
@@ -59,9 +62,11 @@ class Foreign(TempDirCase):
 
     def test_space(self):
         """if the path contains a space, an architecture is skipped before any download"""
-        with mock.patch("shutil.which", return_value="/bin/true"), \
-                mock.patch.object(foreign, "ROOT", Path("/a b")), \
-                mock.patch.object(foreign.sysroot, "make") as make:
+        with (
+            mock.patch("shutil.which", return_value="/bin/true"),
+            mock.patch.object(foreign, "ROOT", Path("/a b")),
+            mock.patch.object(foreign.sysroot, "make") as make,
+        ):
             self.assertRaisesRegex(build.Unavailable, "space", foreign.prepare, "arm64")
             make.assert_not_called()
 
@@ -70,8 +75,9 @@ class Foreign(TempDirCase):
         acks = self.directory / "acks"
         # Instead of sleeping, wait until the writer has exited, or do not wait at all.
         for command, wait, text in (
-                (["false"], lambda _: os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOWAIT), "exited early"),
-                (["sh", "-c", "exec sleep 1000", "writer"], lambda _: None, "only 0 appends")):
+            (["false"], lambda _: os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOWAIT), "exited early"),
+            (["sh", "-c", "exec sleep 1000", "writer"], lambda _: None, "only 0 appends"),
+        ):
             with mock.patch.object(foreign, "program", return_value=command), mock.patch("time.sleep", wait):
                 self.assertIn(text, foreign.write_and_kill("s390x", self.directory / "store", acks))
 
@@ -85,8 +91,7 @@ class Coverage(TempDirCase):
     def test_not_counted(self):
         """branches on all lines of an assertion are ignored, and no others"""
         path = self.directory / "a.c"
-        path.write_text("    ASSERT(a &&\n           b); /* X-1 */\n    if (c) {\n"
-                        "    if (MUTANT(d)) {\n        e();\n")
+        path.write_text("    ASSERT(a &&\n           b); /* X-1 */\n    if (c) {\n    if (MUTANT(d)) {\n        e();\n")
         self.assertEqual(coverage.uncounted_lines(path), {1, 2, 4})
 
     def test_totals(self):
@@ -95,7 +100,6 @@ class Coverage(TempDirCase):
         path.write_text("one\nASSERT(x);\n")
         file = coverage.File(path)
         for counts in ((0, 3), (0, 0)):
-            file.add({"line_number": 1, "count": sum(counts),
-                      "branches": [{"count": count} for count in counts]})
+            file.add({"line_number": 1, "count": sum(counts), "branches": [{"count": count} for count in counts]})
             file.add({"line_number": 2, "count": 0, "branches": [{"count": 0}, {"count": 0}]})
         self.assertEqual(file.totals(), (1, 2, 1, 2))

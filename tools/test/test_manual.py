@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Builds the documentation site, and reads it in headless Chromium."""
+
 import json
 import re
 import tempfile
@@ -19,16 +20,25 @@ class Checks(unittest.TestCase):
     def test_broken_links(self):
         """manual: the link check finds a missing page, a missing heading and a resource on another host"""
         directory = Path(self.enterContext(tempfile.TemporaryDirectory())).resolve()
-        (directory / "a.html").write_text('<h1 id="top"><a href="#top"><a href="https://example.org/">'
-                                          '<a href="a.html#gone"><a href="b.html"><img src="https://example.org/c.png">')
-        self.assertEqual(list(manual.check_links(directory)), [
-            "a.html: the link a.html#gone names no heading", "a.html: the link target b.html does not exist",
-            "a.html: loads https://example.org/c.png from the network"])
+        (directory / "a.html").write_text(
+            '<h1 id="top"><a href="#top"><a href="https://example.org/">'
+            '<a href="a.html#gone"><a href="b.html"><img src="https://example.org/c.png">'
+        )
+        self.assertEqual(
+            list(manual.check_links(directory)),
+            [
+                "a.html: the link a.html#gone names no heading",
+                "a.html: the link target b.html does not exist",
+                "a.html: loads https://example.org/c.png from the network",
+            ],
+        )
 
     def test_lists(self):
         """manual: GitHub's lists keep their nesting and their code"""
-        self.assertEqual(pages.adapt_lists("Steps:\n1. Run:\n\n       ls\n2. Check:\n   - this"),
-                         "Steps:\n\n1. Run:\n\n        ls\n\n2. Check:\n\n    - this")
+        self.assertEqual(
+            pages.adapt_lists("Steps:\n1. Run:\n\n       ls\n2. Check:\n   - this"),
+            "Steps:\n\n1. Run:\n\n        ls\n\n2. Check:\n\n    - this",
+        )
 
 
 class Site(unittest.TestCase):
@@ -69,8 +79,12 @@ class Site(unittest.TestCase):
     def test_search(self):
         """manual: the search leads to a guide, a command, a setting and a function, without the network"""
         browser = self.open_browser(1440)
-        targets = {"quarantin": "#quarantined-files", "--accept-loss": "#pyralog-topic-accept-loss",
-                   "limits.memory": "resources.html", "pyr_log_open": "#pyr_log_open"}
+        targets = {
+            "quarantin": "#quarantined-files",
+            "--accept-loss": "#pyralog-topic-accept-loss",
+            "limits.memory": "resources.html",
+            "pyr_log_open": "#pyr_log_open",
+        }
         for query, target in targets.items():
             browser.open(self.url)
             browser.click(".md-search__input")

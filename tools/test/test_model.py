@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests of how tools/model.py interprets the result of a search."""
+
 import tempfile
 import unittest
 from pathlib import Path
@@ -27,9 +28,13 @@ class Results(unittest.TestCase):
 
     def test_cut_short(self):
         """a search cut short by depth, memory or a signal fails even if it found no error"""
-        for line in ("error: max search depth too small\n", "pan: out of memory\n",
-                     "pan: reached -DMEMLIM bound\n", "Warning: Search not completed\n",
-                     "pan ended with status -9\n"):
+        for line in (
+            "error: max search depth too small\n",
+            "pan: out of memory\n",
+            "pan: reached -DMEMLIM bound\n",
+            "Warning: Search not completed\n",
+            "pan ended with status -9\n",
+        ):
             self.assertIn("cut short", model.parse_result("safe", line + DONE)[0], line)
         self.assertIn("did not end", model.parse_result("safe", "the search took over 1 s")[0])
 
@@ -56,8 +61,7 @@ class Cases(unittest.TestCase):
 
     def test_no_spin(self):
         """without spin a case fails and says what to install"""
-        with tempfile.TemporaryDirectory() as directory, \
-                mock.patch("subprocess.run", side_effect=FileNotFoundError):
+        with tempfile.TemporaryDirectory() as directory, mock.patch("subprocess.run", side_effect=FileNotFoundError):
             problem = model.compile_search(model.cases()[0], Path(directory), False)
         self.assertIn("spin is not installed: tools/setup.sh ci", problem)
 

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests of tools/run.sh and tools/link.sh in a fresh clone, with a fake build."""
+
 import os
 import shutil
 import subprocess
@@ -37,9 +38,16 @@ class Run(unittest.TestCase):
         self.env = {"HOME": str(self.home), "PATH": f"{self.user_bin}:{self.fakes}:{system}"}
 
     def shell(self, command, cwd="/", **env):
-        return subprocess.run(["bash", "-c", command, self.root], env={**self.env, **env}, cwd=cwd,
-                              text=True, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                              stderr=subprocess.STDOUT, check=False).stdout
+        return subprocess.run(
+            ["bash", "-c", command, self.root],
+            env={**self.env, **env},
+            cwd=cwd,
+            text=True,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            check=False,
+        ).stdout
 
     def run_script(self, **options):
         """Run tools/run.sh. Return the instructions that it would print after the demonstration."""
@@ -58,7 +66,9 @@ class Run(unittest.TestCase):
         self.assertIn("are now on your PATH", self.run_script())
         self.assertIn("are now on your PATH", self.run_script())
         self.assertEqual(self.shell(";".join(PROGRAMS)).split(), [f"src/cli/{name}" for name in PROGRAMS])
-        self.shell('python3 -B "$0/tools/build.py" release src/cli/pyralog-sim; mkdir "$0/build/src/lib"; touch "$0/build/src/lib/libpyralog.so"')
+        self.shell(
+            'python3 -B "$0/tools/build.py" release src/cli/pyralog-sim; mkdir "$0/build/src/lib"; touch "$0/build/src/lib/libpyralog.so"'
+        )
         self.assertEqual(self.shell("pyralog-sim"), "src/cli/pyralog-sim\n")
         self.assertTrue((self.root / "build/lib/libpyralog.so").exists())
 

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests of tools/setup.sh, with fake dpkg-query, apt-get, sudo and id programs."""
+
 import os
 import shutil
 import subprocess
@@ -49,9 +50,16 @@ class Setup(unittest.TestCase):
 
     def run_setup(self, *arguments):
         env = dict(os.environ, STATE=str(self.state), PYRALOG_SETUP_ROOT=str(self.state), PATH=str(self.path))
-        done = subprocess.run(["bash", str(SETUP), *arguments], env=env, text=True,
-                              stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                              stderr=subprocess.PIPE, check=False, cwd="/")
+        done = subprocess.run(
+            ["bash", str(SETUP), *arguments],
+            env=env,
+            text=True,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            check=False,
+            cwd="/",
+        )
         return done.returncode, done.stdout + done.stderr
 
     def apt(self):
@@ -160,8 +168,10 @@ class Setup(unittest.TestCase):
             (directory / name).chmod(0o755)
         self.put("other/cc", '#!/bin/sh\nread line; [ "$line" != "#include <lz4.h>" ]\n')
         status, output = self.run_setup("run")
-        self.assertEqual((status, [line.strip() for line in output.splitlines()[1:]]),
-                         (2, ["the program ninja (Debian's ninja-build)", "the library with the header lz4.h (Debian's liblz4-dev)"]))
+        self.assertEqual(
+            (status, [line.strip() for line in output.splitlines()[1:]]),
+            (2, ["the program ninja (Debian's ninja-build)", "the library with the header lz4.h (Debian's liblz4-dev)"]),
+        )
         for name in ("cc", "ninja"):
             shutil.copy(directory / "meson", directory / name)
         self.assertEqual(self.run_setup("run"), (0, ""))

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests of tools/test.sh, with the real meson: suite.py, meson_test.py, build.py and test/harness/wrapper.py."""
+
 import os
 import signal
 from pathlib import Path
@@ -36,8 +37,13 @@ class Suite(ProjectCase):
 
     def test_incomplete_programs(self):
         """an early exit, a bad exit status and a program without cases each fail"""
-        self.define(early="echo 1..2; echo ok 1", status=f"{PASS}; printf '# \\033[1m\\n'; exit 3", empty="true", crash="kill -SEGV $$",
-                    unplanned="echo ok 1")
+        self.define(
+            early="echo 1..2; echo ok 1",
+            status=f"{PASS}; printf '# \\033[1m\\n'; exit 3",
+            empty="true",
+            crash="kill -SEGV $$",
+            unplanned="echo ok 1",
+        )
         output = self.check("3 passed, 5 failed, 0 skipped")
         self.assertIn("killed by SIGSEGV", output)
         self.assertIn("empty: ran no test cases", output)

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests of tools/tidy.py: a small tree passes, and each planted mistake is found."""
+
 import tempfile
 import unittest
 from pathlib import Path
@@ -10,7 +11,9 @@ from tidy.source import Source, Tree
 GROUPS = (rules_includes, rules_files, rules_code, rules_docs, rules_owners, rules_words)
 SPDX = "/* SPDX-License-Identifier: Apache-2.0 */\n"
 HASH_SPDX = "# SPDX-License-Identifier: Apache-2.0\n"
-HEADER = SPDX + """/*
+HEADER = (
+    SPDX
+    + """/*
  * wal/ring - a ring of things.
  *
  * Invariants:
@@ -24,7 +27,10 @@ HEADER = SPDX + """/*
 /** Return the number of things in @ring. Borrows. */
 uint32_t ring_count(const void *ring);
 """
-CODE = SPDX + """/*
+)
+CODE = (
+    SPDX
+    + """/*
  * wal/ring - a ring of things.
  */
 #include "wal/ring.h"
@@ -41,7 +47,10 @@ uint32_t ring_count(const void *ring)
     return NOTHING; /* "strcpy(a, b)" in a comment or a text is not a call. */
 }
 """
-TEST = SPDX + """/*
+)
+TEST = (
+    SPDX
+    + """/*
  * Tests of wal/ring.
  */
 #include "lib/case.h"
@@ -52,11 +61,15 @@ TEST(ring_count, is_zero)
     CHECK(1);
 }
 """
-BASE = SPDX + """/*
+)
+BASE = (
+    SPDX
+    + """/*
  * base/assert - assertions.
  */
 #pragma once
 """
+)
 
 
 class Planted(unittest.TestCase):
@@ -94,13 +107,16 @@ class Planted(unittest.TestCase):
 
     def finds(self, rule, part):
         problems = self.found()
-        self.assertTrue(any(f"rule {rule}: " in text and part in text for text in problems),
-                        f"no '{rule} ... {part}' in {problems}")
+        self.assertTrue(any(f"rule {rule}: " in text and part in text for text in problems), f"no '{rule} ... {part}' in {problems}")
 
     def test_owners(self):
         """only the owner assigns a field, but any file may raise a signal"""
-        self.edit("src/wal/ring.h", "/** Return", "struct ring {\n    /* Owner: other.c. */\n    struct part part;\n"
-                  "    bool is_due; /* Signal. */\n    int own; /* Owner: ring.c. */\n};\n\n/** Return")
+        self.edit(
+            "src/wal/ring.h",
+            "/** Return",
+            "struct ring {\n    /* Owner: other.c. */\n    struct part part;\n"
+            "    bool is_due; /* Signal. */\n    int own; /* Owner: ring.c. */\n};\n\n/** Return",
+        )
         self.add("    ring->is_due = true;\n    ring->own = ring->part.count == 1;")
         self.assertEqual(self.found(), [])
         for line in ("ring->is_due = false;", "ring->part.count++;", "struct part *part = &ring->part;"):
@@ -194,8 +210,12 @@ class Planted(unittest.TestCase):
     def test_retired_words(self):
         """a retired word in an identifier, a comment, a message, a page and a file name"""
         word = rules_words.RETIRED["directory"][0]
-        for text in (f"    int data_{word}_count;", f"    int open{word.title()};",
-                     f"    /* The {word}. */", f'    put("no\\n{word.upper()}");'):
+        for text in (
+            f"    int data_{word}_count;",
+            f"    int open{word.title()};",
+            f"    /* The {word}. */",
+            f'    put("no\\n{word.upper()}");',
+        ):
             self.add(text)
             self.finds("R70", f"'{word}': write directory")
         self.add(f"    int sub{word}ing;")
@@ -273,8 +293,7 @@ class Planted(unittest.TestCase):
     def test_invariants_page(self):
         """an invariant of two lines is one row of the page"""
         page = rules_docs.invariants_page(Tree(self.root))
-        self.assertIn("| WAL-1 | there is never more than one thing, which takes two lines to say. |",
-                      page)
+        self.assertIn("| WAL-1 | there is never more than one thing, which takes two lines to say. |", page)
 
     def test_prototypes(self):
         """a prototype without its comment, or with one that is not an order"""
@@ -339,5 +358,4 @@ class Parsing(unittest.TestCase):
         """functions are found over several lines, structs are not"""
         text = "struct a\n{\n};\n\nstatic int go(int a,\n              int b)\n{\n    return a;\n}\n"
         functions = [function for function in Source("src/wal/a.c", text).functions]
-        self.assertEqual([(one.name, one.is_static, one.line_count()) for one in functions],
-                         [("go", True, 5)])
+        self.assertEqual([(one.name, one.is_static, one.line_count()) for one in functions], [("go", True, 5)])

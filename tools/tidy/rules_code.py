@@ -1,28 +1,47 @@
 # SPDX-License-Identifier: Apache-2.0
 """Inside the code: banned calls, labels, preprocessor, words, comments, assertions."""
+
 import re
 
 from .source import ENGINES, Problem
 
 # Calls banned everywhere, and what to use instead.
 BANNED = {
-    "sprintf": "snprintf", "vsprintf": "vsnprintf", "strcpy": "a bounded copy (base/strbuf.h)",
-    "strcat": "a bounded copy (base/strbuf.h)", "strncpy": "a bounded copy (base/strbuf.h)",
-    "strncat": "a bounded copy (base/strbuf.h)", "gets": "fgets", "alloca": "a bounded array",
-    "strtok": "a loop over struct bytes", "rand": "base/prng.h", "srand": "base/prng.h",
-    "random": "base/prng.h", "drand48": "base/prng.h", "localtime": "gmtime_r",
-    "gmtime": "gmtime_r", "ctime": "strftime", "asctime": "strftime", "atoi": "base/parse.h",
-    "atol": "base/parse.h", "atof": "base/parse.h", "tmpnam": "mkdtemp", "mktemp": "mkdtemp",
-    "scanf": "base/parse.h", "sscanf": "base/parse.h", "assert": "ASSERT",
+    "sprintf": "snprintf",
+    "vsprintf": "vsnprintf",
+    "strcpy": "a bounded copy (base/strbuf.h)",
+    "strcat": "a bounded copy (base/strbuf.h)",
+    "strncpy": "a bounded copy (base/strbuf.h)",
+    "strncat": "a bounded copy (base/strbuf.h)",
+    "gets": "fgets",
+    "alloca": "a bounded array",
+    "strtok": "a loop over struct bytes",
+    "rand": "base/prng.h",
+    "srand": "base/prng.h",
+    "random": "base/prng.h",
+    "drand48": "base/prng.h",
+    "localtime": "gmtime_r",
+    "gmtime": "gmtime_r",
+    "ctime": "strftime",
+    "asctime": "strftime",
+    "atoi": "base/parse.h",
+    "atol": "base/parse.h",
+    "atof": "base/parse.h",
+    "tmpnam": "mkdtemp",
+    "mktemp": "mkdtemp",
+    "scanf": "base/parse.h",
+    "sscanf": "base/parse.h",
+    "assert": "ASSERT",
 }
 # Calls that a test of these very things may need.
 BANNED_OUTSIDE_TESTS = {
-    "system": "nothing: run no shell", "popen": "nothing: run no shell",
-    "setlocale": "nothing: the host decides", "umask": "modes at open",
+    "system": "nothing: run no shell",
+    "popen": "nothing: run no shell",
+    "setlocale": "nothing: the host decides",
+    "umask": "modes at open",
 }
 PRINTS = "printf fprintf vprintf vfprintf puts putchar fputs fputc perror dprintf syslog".split()
-HEAP = ("malloc calloc realloc reallocarray free strdup strndup aligned_alloc posix_memalign "
-        "asprintf vasprintf").split()
+HEAP = ("malloc calloc realloc reallocarray free strdup strndup aligned_alloc posix_memalign asprintf vasprintf").split()
 CLOCKS = "time gettimeofday clock_gettime clock sleep usleep nanosleep".split()
 PROCESS = "exit _exit abort quick_exit atexit signal sigaction setrlimit getenv setenv".split()
 # These run only in the programs, never in the library or a simulator.
@@ -30,26 +49,65 @@ TOOLING = {"admin", "protocol/http"}
 # In src/: what only some modules or files may call.
 BOUND = [
     # stats, trace and profile write only to the stream that their caller passes.
-    (PRINTS, TOOLING | {"stats", "trace", "profile", "server", "cli", "load", "src/base/assert.c", "src/base/mutant.c"}, "R35",
-     "library code does not print: return an error or a log event"),
+    (
+        PRINTS,
+        TOOLING | {"stats", "trace", "profile", "server", "cli", "load", "src/base/assert.c", "src/base/mutant.c"},
+        "R35",
+        "library code does not print: return an error or a log event",
+    ),
     # embed makes its handles before there is an io to ask; a thread in the resolver may outlast io.
     # profile belongs to the process, not to an io, and must not count its own memory.
-    (HEAP, TOOLING | {*ENGINES, "profile", "io", "embed", "server", "cli", "load", "client", "src/transport/socket_dial.c",
-                      "src/security/tls_memory.c"}, "R36",
-     "memory comes from io_alloc, so that its n-th failure can be tested"),
+    (
+        HEAP,
+        TOOLING
+        | {
+            *ENGINES,
+            "profile",
+            "io",
+            "embed",
+            "server",
+            "cli",
+            "load",
+            "client",
+            "src/transport/socket_dial.c",
+            "src/security/tls_memory.c",
+        },
+        "R36",
+        "memory comes from io_alloc, so that its n-th failure can be tested",
+    ),
     (CLOCKS, {"io", "cli", "load", "src/objstore/objstore.c"}, "R3", "only io/io.h reads a clock or sleeps"),
     # The sampler handles SIGPROF, but only after the application has asked for a profile.
-    (PROCESS, {"server", "cli", "load", "src/base/assert.c", "src/base/mutant.c",
-               "src/profile/sampler.c", "src/objstore/aws.c"}, "R33",
-     "the library is a guest: it neither ends nor changes the process"),
+    (
+        PROCESS,
+        {"server", "cli", "load", "src/base/assert.c", "src/base/mutant.c", "src/profile/sampler.c", "src/objstore/aws.c"},
+        "R33",
+        "the library is a guest: it neither ends nor changes the process",
+    ),
 ]
 # R18: words that say nothing of bytes, records or slots; names that others gave are exempt.
-BAD_WORDS = {"size": "bytes or count", "len": "bytes or count", "sz": "bytes or count",
-             "term": "epoch"}
+BAD_WORDS = {"size": "bytes or count", "len": "bytes or count", "sz": "bytes or count", "term": "epoch"}
 FOREIGN_NAMES = {
-    "SIZE_MAX", "SSIZE_MAX", "size_t", "ssize_t", "sizeof", "st_size", "iov_len", "f_bsize", "f_frsize",
-    "st_blksize", "si_size", "ss_size", "contentSize", "msg_iovlen", "compact_size",
-    "malloc_usable_size", "cq_off", "resp_len", "ring_sz", "getpagesize", "stat_size",
+    "SIZE_MAX",
+    "SSIZE_MAX",
+    "size_t",
+    "ssize_t",
+    "sizeof",
+    "st_size",
+    "iov_len",
+    "f_bsize",
+    "f_frsize",
+    "st_blksize",
+    "si_size",
+    "ss_size",
+    "contentSize",
+    "msg_iovlen",
+    "compact_size",
+    "malloc_usable_size",
+    "cq_off",
+    "resp_len",
+    "ring_sz",
+    "getpagesize",
+    "stat_size",
 }
 FOREIGN_PREFIXES = ("rocksdb_", "rd_kafka_", "mdb_", "io_uring_", "nng_", "LZ4", "ZSTD_", "EVP_", "SSL_")
 NOLINT_MAX = 20
@@ -70,8 +128,7 @@ def banned_calls(tree):
         banned = BANNED if source.path.startswith("test/") else {**BANNED, **BANNED_OUTSIDE_TESTS}
         for line, name in calls(source):
             if name in banned:
-                yield Problem(source.path, line, "R38",
-                              f"{name}() is banned: use {banned[name]}")
+                yield Problem(source.path, line, "R38", f"{name}() is banned: use {banned[name]}")
 
 
 def bound_calls(tree):
@@ -89,8 +146,7 @@ def labels(tree):
         for number, line in enumerate(source.code_lines, 1):
             match = re.match(r"\s*(\w+):\s*$", line)
             if match and match[1] not in ("default", "done") and not match[1].startswith("fail_"):
-                yield Problem(source.path, number, "R34",
-                              f"label '{match[1]}': name it fail_<what it undoes>, or done")
+                yield Problem(source.path, number, "R34", f"label '{match[1]}': name it fail_<what it undoes>, or done")
 
 
 def conditional_code(tree):
@@ -99,8 +155,12 @@ def conditional_code(tree):
         for function in source.functions:
             for number in range(function.line_first, function.line_last + 1):
                 if re.match(r"\s*#\s*(if|el|end)", source.code_lines[number - 1]):
-                    yield Problem(source.path, number, "R27", f"'#if' inside {function.name}: "
-                                  "choose by file in meson.build or by an empty inline function")
+                    yield Problem(
+                        source.path,
+                        number,
+                        "R27",
+                        f"'#if' inside {function.name}: choose by file in meson.build or by an empty inline function",
+                    )
 
 
 def is_defined(name, line):
@@ -119,13 +179,15 @@ def words(tree):
             for name in re.findall(r"(?<![\w.>])[A-Za-z_]\w*\b", line):
                 parts = name.lower().split("_")
                 bad = next((word for word in BAD_WORDS if word in parts), None)
-                is_foreign = (name in FOREIGN_NAMES or name.endswith("max_size")
-                              or name.startswith(FOREIGN_PREFIXES)
-                              or (name.isupper() and not is_defined(name, line)))
+                is_foreign = (
+                    name in FOREIGN_NAMES
+                    or name.endswith("max_size")
+                    or name.startswith(FOREIGN_PREFIXES)
+                    or (name.isupper() and not is_defined(name, line))
+                )
                 if bad and not is_foreign and name not in seen:
                     seen.add(name)
-                    yield Problem(source.path, number, "R18", f"'{name}' says {bad}: say "
-                                  f"{BAD_WORDS[bad]} (docs/reference/glossary.md)")
+                    yield Problem(source.path, number, "R18", f"'{name}' says {bad}: say {BAD_WORDS[bad]} (docs/reference/glossary.md)")
 
 
 def line_comments(tree):
@@ -140,8 +202,7 @@ def open_work(tree):
     for source in tree.sources.values():
         for number, line in enumerate(source.lines, 1):
             if re.search(r"\b(FIXME|XXX)\b|\bTODO\b(?!\(#\d+\))", line):
-                yield Problem(source.path, number, "R11",
-                              "open work: file an issue and write TODO(#number), or do it")
+                yield Problem(source.path, number, "R11", "open work: file an issue and write TODO(#number), or do it")
 
 
 def sentences(tree):
@@ -150,7 +211,7 @@ def sentences(tree):
         opening = source.opening()
         for comment in source.comments[1:]:
             start = source.text.rfind("\n", 0, comment.start) + 1
-            stands_alone = not source.text[start:comment.start].strip()
+            stands_alone = not source.text[start : comment.start].strip()
             text = comment.words()
             is_mark = re.match(r"--|clang-format|NOLINT|[A-Z_]+$", text)
             if comment is opening or not stands_alone or is_mark or not text:
@@ -159,11 +220,9 @@ def sentences(tree):
             # A comment may end with the invariants that it is about.
             last = re.sub(r"(,? *[A-Z]{2,8}-\d+)+\.?$", ".", last)
             if not re.search(r'[.:?!]["\')]*$', last) and "  " not in last:
-                yield Problem(source.path, comment.line, "R12",
-                              "the comment does not end like a sentence: end it with a period")
+                yield Problem(source.path, comment.line, "R12", "the comment does not end like a sentence: end it with a period")
             elif re.match(r"[a-z]+ ", text) and comment.text.startswith("/**"):
-                yield Problem(source.path, comment.line, "R12",
-                              "the comment does not begin with a capital: begin it with one")
+                yield Problem(source.path, comment.line, "R12", "the comment does not begin with a capital: begin it with one")
 
 
 def nolints(tree):
@@ -174,12 +233,11 @@ def nolints(tree):
             if "NOLINT" in line:
                 places.append((source.path, number))
                 if not re.search(r"NOLINT(NEXTLINE)?\([\w.,* -]+\): \S", line):
-                    yield Problem(source.path, number, "R62", "an exception without check or "
-                                  "reason: write NOLINTNEXTLINE(check): reason")
+                    yield Problem(source.path, number, "R62", "an exception without check or reason: write NOLINTNEXTLINE(check): reason")
     if len(places) > NOLINT_MAX:
-        yield Problem(*places[NOLINT_MAX], "R62", f"{len(places)} exceptions from the linter in "
-                      f"all, at most {NOLINT_MAX}: fix the code instead")
+        yield Problem(
+            *places[NOLINT_MAX], "R62", f"{len(places)} exceptions from the linter in all, at most {NOLINT_MAX}: fix the code instead"
+        )
 
 
-RULES = [banned_calls, bound_calls, labels, conditional_code, words, line_comments, open_work,
-         sentences, nolints]
+RULES = [banned_calls, bound_calls, labels, conditional_code, words, line_comments, open_work, sentences, nolints]

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """What is written about the code: invariants, prototypes' comments, benchmarks, claims."""
+
 import re
 
 from .source import Problem
@@ -22,8 +23,7 @@ def stated(tree):
                     continue
                 text = match[2]
                 follow = number
-                while follow < len(lines) and re.match(r"^\s*\* {5,}\S", lines[follow]) and \
-                        not INVARIANT.match(lines[follow]):
+                while follow < len(lines) and re.match(r"^\s*\* {5,}\S", lines[follow]) and not INVARIANT.match(lines[follow]):
                     text += " " + lines[follow].strip("* ")
                     follow += 1
                 if match[1] in found:
@@ -43,7 +43,7 @@ def cited(tree):
                 line = source.line_of(comment.start + match.start())
                 if INVARIANT.match(source.lines[line - 1]):
                     continue
-                near = source.code_lines[max(0, line - 4):line]
+                near = source.code_lines[max(0, line - 4) : line]
                 if is_test or any("ASSERT" in text for text in near):
                     places.setdefault(match[0], []).append((source.path, line))
     for path in sorted((tree.root / "test").rglob("test_*.py")):
@@ -59,16 +59,20 @@ def invariants(tree):
     places = cited(tree)
     prefixes = {name.split("-")[0] for name in names}
     for path, line, name in again:
-        yield Problem(path, line, "R9", f"{name} is stated before, at {names[name][0]}:"
-                      f"{names[name][1]}: cite it here in a sentence instead")
+        yield Problem(
+            path, line, "R9", f"{name} is stated before, at {names[name][0]}:{names[name][1]}: cite it here in a sentence instead"
+        )
     for name, (path, line, _) in names.items():
         if name not in places:
-            yield Problem(path, line, "R9", f"{name} is cited by no assertion and no test: cite it "
-                          "in a trailing comment on the ASSERT that enforces it, or test it")
+            yield Problem(
+                path,
+                line,
+                "R9",
+                f"{name} is cited by no assertion and no test: cite it in a trailing comment on the ASSERT that enforces it, or test it",
+            )
     for name, where in places.items():
         if name not in names and name.split("-")[0] in prefixes:
-            yield Problem(*where[0], "R9", f"{name} is stated nowhere: state it in the owning "
-                          "header's opening comment")
+            yield Problem(*where[0], "R9", f"{name} is stated nowhere: state it in the owning header's opening comment")
 
 
 def key(name):
@@ -79,9 +83,12 @@ def key(name):
 def invariants_page(tree):
     """Return all invariants as Markdown tables."""
     names, _ = stated(tree)
-    lines = ["# Invariants", "",
-             "Made by `tools/tidy.py --invariants` from the opening comments; each is cited by an "
-             "assertion or a test.", ""]
+    lines = [
+        "# Invariants",
+        "",
+        "Made by `tools/tidy.py --invariants` from the opening comments; each is cited by an assertion or a test.",
+        "",
+    ]
     for prefix in sorted({name.split("-")[0] for name in names}):
         mine = sorted((name for name in names if name.split("-")[0] == prefix), key=key)
         homes = sorted({names[name][0] for name in mine})
@@ -93,8 +100,7 @@ def invariants_page(tree):
 
 def declarations(source):
     """Yield (start, text) of the functions declared or defined at file level in a header."""
-    code = re.sub(r"^[ \t]*#(?:[^\n]*\\\n)*[^\n]*", lambda match: re.sub(r"[^\n]", " ", match[0]),
-                  source.code, flags=re.M)
+    code = re.sub(r"^[ \t]*#(?:[^\n]*\\\n)*[^\n]*", lambda match: re.sub(r"[^\n]", " ", match[0]), source.code, flags=re.M)
     code = re.sub(r'extern\s*"[^"]*"\s*\{', lambda match: " " * len(match[0]), code)
     depth = parens = 0
     start = 0
@@ -127,17 +133,29 @@ def prototypes(tree):
                 continue
             begin = start + len(text) - len(text.lstrip())
             line = source.line_of(begin)
-            comment = next((comment for comment in source.comments
-                            if comment.end <= begin and not source.code[comment.end:begin].strip()
-                            and source.text[comment.end:begin].count("\n") <= 1), None)
+            comment = next(
+                (
+                    comment
+                    for comment in source.comments
+                    if comment.end <= begin
+                    and not source.code[comment.end : begin].strip()
+                    and source.text[comment.end : begin].count("\n") <= 1
+                ),
+                None,
+            )
             if comment is None or not comment.text.startswith("/**"):
-                yield Problem(source.path, line, "R47", f"{match[1]} has no /** */ comment right "
-                              "above it: say what it does, who owns what, which errors")
+                yield Problem(
+                    source.path,
+                    line,
+                    "R47",
+                    f"{match[1]} has no /** */ comment right above it: say what it does, who owns what, which errors",
+                )
                 continue
             first = comment.words().split(" ")[0].strip(",.\n")
             if re.fullmatch(r"[A-Z][a-z]+[^s]s", first):
-                yield Problem(source.path, comment.line, "R47", f"'{first} ...': begin with the "
-                              "imperative, as in 'Return the highest offset'")
+                yield Problem(
+                    source.path, comment.line, "R47", f"'{first} ...': begin with the imperative, as in 'Return the highest offset'"
+                )
 
 
 def benchmarks(tree):
@@ -149,8 +167,12 @@ def benchmarks(tree):
             continue
         opening = source.opening()
         if opening is None or "?" not in opening.text:
-            yield Problem(source.path, 1, "R60", "the opening comment asks no question: give the "
-                          "question, the method, and what would make the number a lie")
+            yield Problem(
+                source.path,
+                1,
+                "R60",
+                "the opening comment asks no question: give the question, the method, and what would make the number a lie",
+            )
         if name not in listing:
             yield Problem(source.path, 1, "R60", "bench/README.md does not list it, add a row")
 
@@ -160,8 +182,9 @@ def claims(tree):
     line = 1
     for paragraph in re.split(r"(\n\s*\n)", tree.read("README.md") or ""):
         if CLAIM.search(paragraph) and not re.search(r"\bbench/|docs/benchmarks", paragraph):
-            yield Problem("README.md", line, "R67", f"'{CLAIM.search(paragraph)[0]}' names no "
-                          "benchmark: link docs/benchmarks.md or a file in bench/")
+            yield Problem(
+                "README.md", line, "R67", f"'{CLAIM.search(paragraph)[0]}' names no benchmark: link docs/benchmarks.md or a file in bench/"
+            )
         line += paragraph.count("\n")
 
 

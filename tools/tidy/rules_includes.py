@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Which module may include what: the project's modules, the system's headers, the libraries."""
+
 import re
 from pathlib import Path
 
@@ -29,7 +30,6 @@ MAY_INCLUDE = {
     "security": ["base", "wire"],
     "transport": ["base", "wire", "io", "security"],
     "objstore": ["base", "io", "security", "transport"],
-
     # Log
     "quorum": ["base"],
     "wal": ["base", "io", "stats"],
@@ -37,33 +37,27 @@ MAY_INCLUDE = {
     "replication": ["base", "record", "quorum"],
     "partition": _FOUNDATIONS + ["quorum", "wal", "segment", "replication"],
     "kv": _LOG,
-
     # Node
     "metadata": _LOG,
     "node": _NODE,
-
     # Features. Each may use those in earlier rows of features.def.
     "coordinator": _NODE,
     **{name: _NODE + ["coordinator"] + FEATURES[:index] + ["schema/codec"] * (name == "schema") for index, name in enumerate(FEATURES)},
     "features": ["node"],
-
     # Schemas. Only host/ runs on a shard; the other parts belong to the layers that use them.
     "schema/codec": ["base", "record", "io"],
     "schema/parse": ["base", "io", "schema/codec"],
     "schema/client": ["base", "record", "security", "transport", "metadata", "client", "admin", "schema/codec"],
     "schema/registry": ["base", "io", "security", "metadata", "node", "client", "protocol", "schema/parse", *_DECODING],
-
     # Libraries. client/table merges scans in the key order of kv, and embed passes calls on served tables to it.
     "client": ["base", "record", "assign", "wire", "security", "transport", "io", "trace", "kv"],
     "embed": _LOG + ["client"],
     "sql": ["base", "wire", "io", "trace", "client", "kv", *_DECODING],
-
     # Server. Its HTTP API is a client of the cluster.
     "protocol": _FEATURES + ["transport"],
     "protocol/http": ["base", "record", "wire", "io", "security", "transport", "client", "embed", "admin", "protocol", *_DECODING],
     "console": ["base", "protocol"],
     "server": _FEATURES + _NETWORK + ["client", "embed", "admin", "console", "protocol", "schema/registry"],
-
     # Tools. An engine reports through admin/engine.h, and no part of src/admin may include src/cli.
     "admin": _LOG + ["transport", "metadata", "client"],
     "admin/attach": _ADMIN + ["tier", "admin/import"],
@@ -92,18 +86,36 @@ SHARED_HEADERS = {"partition/partition_limits.h", "node/node_limits.h", "node/in
 # R2. The C library's headers that touch nothing outside the program; what some of them hold besides
 # (the heap, exit) is among the banned calls of rules_code.py.
 PURE_HEADERS = {
-    "stdalign.h", "stdarg.h", "stdbool.h", "stddef.h", "stdint.h", "inttypes.h", "limits.h",
-    "string.h", "float.h", "math.h", "ctype.h", "stdlib.h",
+    "stdalign.h",
+    "stdarg.h",
+    "stdbool.h",
+    "stddef.h",
+    "stdint.h",
+    "inttypes.h",
+    "limits.h",
+    "string.h",
+    "float.h",
+    "math.h",
+    "ctype.h",
+    "stdlib.h",
 }
 # A driven module also reads the errno values that io returns, and formats text.
 DRIVEN_HEADERS = PURE_HEADERS | {"errno.h", "stdio.h", "stdatomic.h"}
 # base implements what the others build on; still nothing of the operating system.
 BASE_HEADERS = DRIVEN_HEADERS | {"arm_acle.h", "sys/auxv.h", "cpuid.h", "immintrin.h", "nmmintrin.h", "x86intrin.h"}
 HEADERS_OF_MODULE = {
-    "record": PURE_HEADERS | {"stdio.h"}, "quorum": PURE_HEADERS, "replication": PURE_HEADERS,
-    "assign": PURE_HEADERS, "wire": PURE_HEADERS | {"stdio.h"},
-    "segment": DRIVEN_HEADERS, "wal": DRIVEN_HEADERS, "partition": DRIVEN_HEADERS,
-    "stats": DRIVEN_HEADERS, "kv": DRIVEN_HEADERS, "metadata": DRIVEN_HEADERS, "node": DRIVEN_HEADERS,
+    "record": PURE_HEADERS | {"stdio.h"},
+    "quorum": PURE_HEADERS,
+    "replication": PURE_HEADERS,
+    "assign": PURE_HEADERS,
+    "wire": PURE_HEADERS | {"stdio.h"},
+    "segment": DRIVEN_HEADERS,
+    "wal": DRIVEN_HEADERS,
+    "partition": DRIVEN_HEADERS,
+    "stats": DRIVEN_HEADERS,
+    "kv": DRIVEN_HEADERS,
+    "metadata": DRIVEN_HEADERS,
+    "node": DRIVEN_HEADERS,
     "schema/codec": DRIVEN_HEADERS,
     "protocol": DRIVEN_HEADERS | {"setjmp.h"},  # See decision 0031.
     "base": BASE_HEADERS,
@@ -112,11 +124,26 @@ HEADERS_OF_MODULE = {
 
 # The libraries and the modules that may know them. A key that ends in / stands for a directory.
 LIBRARY_MODULES = {
-    "pcre2.h": ["group", "schema/parse"], "xxhash.h": ["base"], "isa-l.h": ["base"], "isa-l/": ["base", "record"],
-    "lz4.h": ["record"], "lz4frame.h": ["record"], "lz4hc.h": ["record"], "zlib.h": ["record", "profile", "cli"],
-    "zstd.h": ["record"], "zstd_errors.h": ["record"], "snappy-c.h": ["record"],
-    "cjson/": ["admin", "admin/backup", "protocol/http", "cli", "load", "config", "security", "objstore"], "liburing.h": ["io"], "liburing/": ["io"], "nng/": ["transport"],
-    "sqlite3ext.h": ["sql"], "curl/": ["transport"], "librdkafka/": ["admin/kafka"], "microhttpd.h": ["server"], "openssl/": ["security"],
+    "pcre2.h": ["group", "schema/parse"],
+    "xxhash.h": ["base"],
+    "isa-l.h": ["base"],
+    "isa-l/": ["base", "record"],
+    "lz4.h": ["record"],
+    "lz4frame.h": ["record"],
+    "lz4hc.h": ["record"],
+    "zlib.h": ["record", "profile", "cli"],
+    "zstd.h": ["record"],
+    "zstd_errors.h": ["record"],
+    "snappy-c.h": ["record"],
+    "cjson/": ["admin", "admin/backup", "protocol/http", "cli", "load", "config", "security", "objstore"],
+    "liburing.h": ["io"],
+    "liburing/": ["io"],
+    "nng/": ["transport"],
+    "sqlite3ext.h": ["sql"],
+    "curl/": ["transport"],
+    "librdkafka/": ["admin/kafka"],
+    "microhttpd.h": ["server"],
+    "openssl/": ["security"],
 }
 
 
@@ -132,16 +159,24 @@ def include_table(tree):
     for source in tree.under("src"):
         module = source.component()
         if module not in MAY_INCLUDE:
-            yield Problem(source.path, 1, "R1", f"src/{module}/ is no module of the include table, give "
-                          "it a row in src/README.md and in tools/tidy/rules_includes.py")
+            yield Problem(
+                source.path,
+                1,
+                "R1",
+                f"src/{module}/ is no module of the include table, give it a row in src/README.md and in tools/tidy/rules_includes.py",
+            )
             continue
         allowed = set(MAY_INCLUDE[module]) | {module}
         for line, name, is_system in source.includes():
             target = component_of(name) if name.startswith(("admin/", "schema/")) else name.split("/")[0]
             if is_system or target in ("pyralog.h", "pyralog") or target in allowed:
                 continue
-            yield Problem(source.path, line, "R1", f"{module} may not include '{name}', only "
-                          f"{', '.join(sorted(allowed))}: move the call up or the type down")
+            yield Problem(
+                source.path,
+                line,
+                "R1",
+                f"{module} may not include '{name}', only {', '.join(sorted(allowed))}: move the call up or the type down",
+            )
 
 
 def feature_rules(tree):
@@ -151,11 +186,14 @@ def feature_rules(tree):
             continue
         for line, name, _ in source.includes():
             if "/host/" not in source.path and re.match(r"node/|\w+/host\b", name):
-                yield Problem(source.path, line, "R1", f"'{name}' belongs to a running node: move "
-                              f"this code to src/{source.module()}/host/")
+                yield Problem(source.path, line, "R1", f"'{name}' belongs to a running node: move this code to src/{source.module()}/host/")
         for match in re.finditer(r"\b(io_job_start|object_store_start|leader_call_\w+|hosted_read|hosted_pin)\(", source.code):
-            yield Problem(source.path, source.line_of(match.start()), "R1",
-                          f"a feature does not use '{match[0]}': start the request from a task (node/feature/task.h)")
+            yield Problem(
+                source.path,
+                source.line_of(match.start()),
+                "R1",
+                f"a feature does not use '{match[0]}': start the request from a task (node/feature/task.h)",
+            )
 
 
 def layer_of(path):
@@ -181,19 +219,24 @@ def layers(tree):
     """R1: a subdirectory of a layered module includes, calls and declares nothing of a higher one."""
     for module, order in LAYERS.items():
         sources = tree.under(f"src/{module}")
-        defined_in = {function.name: layer_of(source.path) for source in sources
-                      for function in source.functions if not function.is_static}
+        defined_in = {function.name: layer_of(source.path) for source in sources for function in source.functions if not function.is_static}
         for source in sources:
             layer = layer_of(source.path)
             if layer not in order:
-                yield Problem(source.path, 1, "R1", f"src/{module}/{layer}/ is not a known layer: add "
-                              "it to LAYERS in tools/tidy/rules_includes.py")
+                yield Problem(
+                    source.path, 1, "R1", f"src/{module}/{layer}/ is not a known layer: add it to LAYERS in tools/tidy/rules_includes.py"
+                )
                 continue
             for line, name, target in layer_uses(source, defined_in):
-                if target in order[order.index(layer) + 1:]:
-                    yield Problem(source.path, line, "R1", f"src/{module}/{layer}/ may not use "
-                                  f"'{name}' from the higher layer src/{module}/{target}: move the "
-                                  "caller up or the callee down")
+                if target in order[order.index(layer) + 1 :]:
+                    yield Problem(
+                        source.path,
+                        line,
+                        "R1",
+                        f"src/{module}/{layer}/ may not use "
+                        f"'{name}' from the higher layer src/{module}/{target}: move the "
+                        "caller up or the callee down",
+                    )
 
 
 def library_modules(tree):
@@ -202,8 +245,9 @@ def library_modules(tree):
         for line, name, is_system in source.includes():
             library = library_of(name) if is_system else None
             if library and source.component() not in LIBRARY_MODULES[library]:
-                yield Problem(source.path, line, "R1", f"<{name}> belongs to "
-                              f"{', '.join(LIBRARY_MODULES[library])}: call through that module")
+                yield Problem(
+                    source.path, line, "R1", f"<{name}> belongs to {', '.join(LIBRARY_MODULES[library])}: call through that module"
+                )
 
 
 def sans_io(tree):
@@ -212,8 +256,7 @@ def sans_io(tree):
         allowed = HEADERS_OF_MODULE.get(source.component())
         for line, name, is_system in source.includes():
             if allowed is not None and is_system and name not in allowed and not library_of(name):
-                yield Problem(source.path, line, "R2", f"<{name}> is outside what "
-                              f"src/{source.module()} may know: go through io/io.h")
+                yield Problem(source.path, line, "R2", f"<{name}> is outside what src/{source.module()} may know: go through io/io.h")
 
 
 def spelling(tree):
@@ -224,12 +267,11 @@ def spelling(tree):
             if ".." in name.split("/"):
                 yield Problem(source.path, line, "R49", f"'{name}' climbs: include from the root")
             elif source.module() and not is_system and "/" not in name and name != "pyralog.h":
-                yield Problem(source.path, line, "R49",
-                              f"'{name}' names no module: write \"{source.module()}/{name}\"")
+                yield Problem(source.path, line, "R49", f"'{name}' names no module: write \"{source.module()}/{name}\"")
         own = f"{source.include_stem()}.h"
         if source.module() and source.path.endswith(".c") and f"src/{own}" in tree.sources:
             if not includes or includes[0][1] != own:
-                yield Problem(source.path, 1, "R49", f"include \"{own}\" first")
+                yield Problem(source.path, 1, "R49", f'include "{own}" first')
 
 
 RULES = [include_table, feature_rules, layers, library_modules, sans_io, spelling]

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Which file may assign which field of a large struct; CONTRIBUTING.md explains the marks."""
+
 import re
 
 from .rules_includes import FEATURES
@@ -43,8 +44,13 @@ def owners(tree):
     """R71: only its owner assigns a field."""
     sources = tree.under("src")
     for header in (source for source in sources if "/* Owner: " in source.text):
-        signals = {name for other in tree.under(f"src/{header.module()}") if "Signal" in other.text
-                   for name, _, is_signal in marked_fields(other.text) if is_signal}
+        signals = {
+            name
+            for other in tree.under(f"src/{header.module()}")
+            if "Signal" in other.text
+            for name, _, is_signal in marked_fields(other.text)
+            if is_signal
+        }
         users = tree.under(*(f"src/{module}" for module in [header.module()] + USERS))
         for builders, struct, body in STRUCT.findall(header.text):
             owned = {name: files for name, files, _ in marked_fields(body) if files}
@@ -52,16 +58,21 @@ def owners(tree):
                 for match in writes(source, struct, signals):
                     files = owned.get(match[1])
                     if files and not any(f"/{file}" in source.path for file in files + FILE.findall(builders)):
-                        yield Problem(source.path, source.line_of(match.start()), "R71",
-                                      f"{files[0]} owns '{match[1]}' of struct {struct}: move this logic there")
+                        yield Problem(
+                            source.path,
+                            source.line_of(match.start()),
+                            "R71",
+                            f"{files[0]} owns '{match[1]}' of struct {struct}: move this logic there",
+                        )
 
 
 def replica_status(tree):
     """R71: the node reads a replica through its status."""
     for source in tree.under("src/node"):
         for match in re.finditer(r"replica_consensus|->partition->(?!segments|name|assignment_epoch)", source.code):
-            yield Problem(source.path, source.line_of(match.start()), "R71",
-                          "this is private to src/partition: use partition/replica/status.h")
+            yield Problem(
+                source.path, source.line_of(match.start()), "R71", "this is private to src/partition: use partition/replica/status.h"
+            )
 
 
 RULES = [owners, replica_status]

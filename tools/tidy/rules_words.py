@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Retired words: private terms that the project once used in place of the field's words."""
+
 import fnmatch
 import re
 

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The tree as the rules see it: files, their comments, their code without comments, functions."""
+
 import re
 from pathlib import Path
 
@@ -49,8 +50,7 @@ class Function:
         return self.line_last - self.line_first + 1
 
 
-TOKEN = re.compile(
-    r'/\*.*?\*/|//[^\n]*|"(?:\\.|[^"\\\n])*"|\'(?:\\.|[^\'\\\n])*\'', re.S)
+TOKEN = re.compile(r'/\*.*?\*/|//[^\n]*|"(?:\\.|[^"\\\n])*"|\'(?:\\.|[^\'\\\n])*\'', re.S)
 
 
 class Source:
@@ -84,8 +84,7 @@ class Source:
             if line.rstrip() != "{":
                 continue
             first = index
-            while first > 0 and lines[first - 1].strip() and not re.match(
-                    r"#|.*[;}]\s*$", lines[first - 1]):
+            while first > 0 and lines[first - 1].strip() and not re.match(r"#|.*[;}]\s*$", lines[first - 1]):
                 first -= 1
             last = next((at for at in range(index, len(lines)) if lines[at].rstrip() == "}"), None)
             head = " ".join(lines[first:index])
@@ -105,7 +104,7 @@ class Source:
 
     def opening(self):
         """Return the opening comment, the second one of the file, or None."""
-        if len(self.comments) > 1 and not self.code[:self.comments[1].start].strip():
+        if len(self.comments) > 1 and not self.code[: self.comments[1].start].strip():
             return self.comments[1]
         return None
 
@@ -139,8 +138,7 @@ class Tree:
 
     def under(self, *directories):
         """Return the C files below the given directories."""
-        return [source for name, source in self.sources.items()
-                if name.startswith(tuple(directory + "/" for directory in directories))]
+        return [source for name, source in self.sources.items() if name.startswith(tuple(directory + "/" for directory in directories))]
 
     def read(self, name):
         """Return the text of the file @name, or None."""
