@@ -3,6 +3,7 @@
 
 It takes about 45 minutes. One node is compared in most cases, because three JVMs and their clients starve on a small machine.
 """
+
 import json
 import re
 
@@ -15,10 +16,27 @@ MARK = "<!-- headline -->"
 RUNS, BULK_SECONDS, TAIL_SECONDS = 3, 15, 30
 # The figures of the native protocol: the title of each line, the field that it shows, and its case in each column.
 NATIVE = [
-    ("One producer, p50 latency, us", "p50", "always, 1 appender, 100 B", "one node, 1 producer, p50", "three nodes, W = 2, 1 producer, p50"),
-    ("64 producers, records/s", "value", "always, 64 blocking appenders, 100 B", "one node, 64 producers", "three nodes, W = 2, 64 producers"),
-    ("Batches of 1000, 8 in flight, records/s", "value", "always, batches of 1000, 8 outstanding, 100 B", f"one node, {THOUSANDS}",
-     f"three nodes, W = 2, {THOUSANDS}"),
+    (
+        "One producer, p50 latency, us",
+        "p50",
+        "always, 1 appender, 100 B",
+        "one node, 1 producer, p50",
+        "three nodes, W = 2, 1 producer, p50",
+    ),
+    (
+        "64 producers, records/s",
+        "value",
+        "always, 64 blocking appenders, 100 B",
+        "one node, 64 producers",
+        "three nodes, W = 2, 64 producers",
+    ),
+    (
+        "Batches of 1000, 8 in flight, records/s",
+        "value",
+        "always, batches of 1000, 8 outstanding, 100 B",
+        f"one node, {THOUSANDS}",
+        f"three nodes, W = 2, {THOUSANDS}",
+    ),
     ("Sequential read, records/s", "value", "sequential read, records of 100 B", "one node, sequential read, each record", None),
 ]
 # The main comparison with Kafka: the title of each line, and its case on one node.
@@ -36,15 +54,33 @@ COMPARISON = [
     ("20,000 writes/s of 1 KB: p99 latency", "p99 at 20,000 records/s of 1 KB"),
 ]
 # The README shows five of them, including one in which Kafka has been ahead.
-README_ROWS = ["Memory when idle", "Start to the first acknowledged write", "Pipeline at 5,000 records/s: CPU time", "Bulk writes of 1 KB",
-               "20,000 writes/s of 1 KB: p99 latency"]
+README_ROWS = [
+    "Memory when idle",
+    "Start to the first acknowledged write",
+    "Pipeline at 5,000 records/s: CPU time",
+    "Bulk writes of 1 KB",
+    "20,000 writes/s of 1 KB: p99 latency",
+]
 # The workloads of all comparisons with Kafka.
 COMPARED = [f"one node, {case}" for _, case in COMPARISON] + [
-    "one node, consume the newest records", "one node, consume the newest records, server CPU", "one node, server CPU, 20,000 records/s",
-    *(f"three nodes, {case}" for case in (
-        "32 producers", "server CPU, 32 producers", "1 KB on 16 partitions", "server CPU, bulk, 1 KB", "resident memory, bulk, 1 KB",
-        "pipeline at 5,000 records/s, p99", "pipeline at 5,000 records/s, server CPU", "pipeline at 5,000 records/s, resident memory",
-        "kill -9 of the leader to the next acknowledged write"))]
+    "one node, consume the newest records",
+    "one node, consume the newest records, server CPU",
+    "one node, server CPU, 20,000 records/s",
+    *(
+        f"three nodes, {case}"
+        for case in (
+            "32 producers",
+            "server CPU, 32 producers",
+            "1 KB on 16 partitions",
+            "server CPU, bulk, 1 KB",
+            "resident memory, bulk, 1 KB",
+            "pipeline at 5,000 records/s, p99",
+            "pipeline at 5,000 records/s, server CPU",
+            "pipeline at 5,000 records/s, resident memory",
+            "kill -9 of the leader to the next acknowledged write",
+        )
+    ),
+]
 UNITS = {"us": ("ms", 1e3), "bytes/s": ("MB/s", 1e6), "ns/record": ("us/record", 1e3)}
 
 
@@ -53,8 +89,14 @@ def entries(is_existing=False):
     if is_existing:
         return [entry for entry in ROWS if entry["row"] in ("K1", "K2", "K3", "K4", "K9", "K10")]
     native = {case for _, _, *cases in NATIVE for case in cases} | {"one node, cache flushes per batch"}
-    chosen = [entry for entry in ROWS if entry["case"] in native or "experiment" in entry and workload(entry) in COMPARED
-              and (entry["against"] != kafka.SYNCED or entry["row"] in ("K1", "K3"))]
+    chosen = [
+        entry
+        for entry in ROWS
+        if entry["case"] in native
+        or "experiment" in entry
+        and workload(entry) in COMPARED
+        and (entry["against"] != kafka.SYNCED or entry["row"] in ("K1", "K3"))
+    ]
     # P16 goes first, because a virtual disk stalls for a while after the other rows have freed their memory and files.
     return [entry | {"seconds": TAIL_SECONDS} for entry in ROWS if entry["row"] == "P16"] + chosen
 
@@ -85,7 +127,11 @@ def table(head, rows):
 
 def origin(lines):
     first = lines[0]
-    where = f"Measured on the existing clusters {first['clusters']}, with the clients of" if "clusters" in first else "All servers and clients shared one host. They ran"
+    where = (
+        f"Measured on the existing clusters {first['clusters']}, with the clients of"
+        if "clusters" in first
+        else "All servers and clients shared one host. They ran"
+    )
     return f"{where} commit {first['commit']} on {first['machine']}. Figures are medians; runs per figure: {first['runs']}."
 
 
@@ -97,14 +143,19 @@ def readme(lines):
         if theirs and posix:
             compared.append([title, amount(theirs, "", False), amount(posix, "against_", False), amount(theirs, "against_", False)])
             compared[-1][3 if is_lost(theirs) else 1] = f"**{compared[-1][3 if is_lost(theirs) else 1]}**"
-    return [f"One node against one broker of Apache Kafka {kafka.KAFKA_RELEASE}, with the same Kafka clients. Pyralog syncs each write "
-            "before it acknowledges it, and Kafka does not. Containers get the POSIX backend, because they block io_uring.",
-            table([head, "Pyralog", "With the POSIX backend", "Kafka"], compared), origin(lines)]
+    return [
+        f"One node against one broker of Apache Kafka {kafka.KAFKA_RELEASE}, with the same Kafka clients. Pyralog syncs each write "
+        "before it acknowledges it, and Kafka does not. Containers get the POSIX backend, because they block io_uring.",
+        table([head, "Pyralog", "With the POSIX backend", "Kafka"], compared),
+        origin(lines),
+    ]
 
 
 def target(line):
     allowance = f", after adding {shorten(line['allowance'] / 1e3)} ms for durable writes" if "allowance" in line else ""
-    text = re.sub(r"(?:ratio|value)?([<>])=(.*)", lambda match: f"at {'most' if match[1] == '<' else 'least'} {match[2]}{allowance}", line["aim"])
+    text = re.sub(
+        r"(?:ratio|value)?([<>])=(.*)", lambda match: f"at {'most' if match[1] == '<' else 'least'} {match[2]}{allowance}", line["aim"]
+    )
     text = re.sub(r"value>(\d+)", lambda match: f"over {int(match[1]):,}", text)
     return {True: f"Met: {text}", False: f"**Missed:** {text}", None: ""}[line["met"]]
 
@@ -115,17 +166,32 @@ def p50(line):
 
 
 def details(lines, has_plot):
-    lost = [f"- {line['row']}, {workload(line)}: {amount(line, '', False)}, against {amount(line, 'against_', False)} for {line['against']}"
-            for line in lines if is_lost(line)]
+    lost = [
+        f"- {line['row']}, {workload(line)}: {amount(line, '', False)}, against {amount(line, 'against_', False)} for {line['against']}"
+        for line in lines
+        if is_lost(line)
+    ]
     posix = {workload(line): amount(line, "against_") for line in lines if line.get("against") == kafka.POSIX}
-    rows = [[f"{line['row']}: {workload(line)}", amount(line) + p50(line), posix.get(workload(line), ""), line.get("against") or "", amount(line, "against_"),
-             shorten(line["ratio"]) if line.get("ratio") else "", target(line)]
-            for line in lines if line.get("against") != kafka.POSIX]
-    return [f"{origin(lines)} The lowest and highest run are in parentheses. [headline.jsonl](../bench/baseline/headline.jsonl) has all results.",
-            *(["**Kafka is ahead in these cases:**", "\n".join(lost)] if lost else ["Kafka is ahead in none of these cases."]),
-            *["![Latency percentiles of Pyralog and Kafka](headline-latency.svg)"] * has_plot,
-            "The ratio says how many times better Pyralog is. If the target says \"at most\", it is Pyralog's cost divided by the reference's.",
-            table(["Workload", "Pyralog", "With the POSIX backend", "Reference", "Its result", "Ratio", "Target"], rows)]
+    rows = [
+        [
+            f"{line['row']}: {workload(line)}",
+            amount(line) + p50(line),
+            posix.get(workload(line), ""),
+            line.get("against") or "",
+            amount(line, "against_"),
+            shorten(line["ratio"]) if line.get("ratio") else "",
+            target(line),
+        ]
+        for line in lines
+        if line.get("against") != kafka.POSIX
+    ]
+    return [
+        f"{origin(lines)} The lowest and highest run are in parentheses. [headline.jsonl](../bench/baseline/headline.jsonl) has all results.",
+        *(["**Kafka is ahead in these cases:**", "\n".join(lost)] if lost else ["Kafka is ahead in none of these cases."]),
+        *["![Latency percentiles of Pyralog and Kafka](headline-latency.svg)"] * has_plot,
+        "The ratio says how many times better Pyralog is. If the target says \"at most\", it is Pyralog's cost divided by the reference's.",
+        table(["Workload", "Pyralog", "With the POSIX backend", "Reference", "Its result", "Ratio", "Target"], rows),
+    ]
 
 
 def page(name, paragraphs, directory):
@@ -143,8 +209,10 @@ def write(lines, directory):
     for line in lines:
         if "percentiles" in line and line["against"] != kafka.POSIX:
             panels.setdefault(re.sub(r"p\d+|longest pause", "latency", workload(line)), {}).update(line["percentiles"])
-    files = {"bench/baseline/headline.jsonl": "".join(json.dumps(line) + "\n" for line in lines),
-             "docs/benchmarks.md": page("docs/benchmarks.md", details(lines, bool(panels)), directory)}
+    files = {
+        "bench/baseline/headline.jsonl": "".join(json.dumps(line) + "\n" for line in lines),
+        "docs/benchmarks.md": page("docs/benchmarks.md", details(lines, bool(panels)), directory),
+    }
     if panels:
         files["docs/headline-latency.svg"] = plot.latency_chart(panels)
     if "clusters" not in lines[0]:

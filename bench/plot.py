@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Draw the latency percentiles of the headline results as an SVG chart."""
+
 import math
 
 COLORS = {"Pyralog": "#d9480f", "Kafka": "#495057", "synced Kafka": "#adb5bd"}
@@ -15,8 +16,11 @@ def text(x, y, words, attributes=""):
 
 def start_chart(panels_height, caption):
     width, height = 2 * (PANEL_WIDTH + MARGIN), HEADER + panels_height
-    parts = [f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" font-family="sans-serif" font-size="13">',
-             f'<rect width="{width}" height="{height}" fill="white"/>', text(width - MARGIN, 25, caption, 'text-anchor="end"')]
+    parts = [
+        f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" font-family="sans-serif" font-size="13">',
+        f'<rect width="{width}" height="{height}" fill="white"/>',
+        text(width - MARGIN, 25, caption, 'text-anchor="end"'),
+    ]
     for index, side in enumerate(COLORS):
         x = MARGIN + index * 160
         parts += [f'<rect x="{x}" y="14" width="12" height="12" fill="{COLORS[side]}"/>', text(x + 18, 25, LEGEND[side])]
@@ -31,16 +35,21 @@ def latency_panel(x, y, title, curves):
 
     def level(value):
         return round(bottom - CURVE_HEIGHT * (math.log10(value) - low) / (high - low))
+
     nodes, _, load = title.partition(", ")
     parts = [text(x, y + 12, nodes.capitalize(), 'font-weight="bold"'), text(x, y + 28, load, 'font-size="12"')]
     parts += [text(column, bottom + 18, name, 'text-anchor="middle"') for column, name in zip(columns, PERCENTILES.values())]
     for value in (10**exponent for exponent in range(low, high + 1)):
-        parts += [f'<path d="M{columns[0]} {level(value)}H{columns[-1]}" stroke="#dee2e6"/>',
-                  text(columns[0] - 6, level(value) + 4, f"{value / 1e3:g} ms", 'text-anchor="end"')]
+        parts += [
+            f'<path d="M{columns[0]} {level(value)}H{columns[-1]}" stroke="#dee2e6"/>',
+            text(columns[0] - 6, level(value) + 4, f"{value / 1e3:g} ms", 'text-anchor="end"'),
+        ]
     for side, curve in curves.items():
         lowest, median, highest = ([f"{column},{level(value)}" for column, value in zip(columns, values)] for values in zip(*curve))
-        parts += [f'<polygon points="{" ".join(lowest + highest[::-1])}" fill="{COLORS[side]}" opacity="0.15"/>',
-                  f'<polyline points="{" ".join(median)}" fill="none" stroke="{COLORS[side]}" stroke-width="2"/>']
+        parts += [
+            f'<polygon points="{" ".join(lowest + highest[::-1])}" fill="{COLORS[side]}" opacity="0.15"/>',
+            f'<polyline points="{" ".join(median)}" fill="none" stroke="{COLORS[side]}" stroke-width="2"/>',
+        ]
     return parts
 
 

@@ -30,6 +30,7 @@ A target is a list of conditions joined by " and ", each with a name (value, rat
 comparison and a number. Without a name, it applies to the ratio if there is one, otherwise to the value. Latencies are in
 microseconds.
 """
+
 from cluster import forward
 from cluster.links import LATENCY_LOADS
 from cluster.nodes import READ_RECORDS
@@ -75,13 +76,17 @@ ROWS = [
     entry("machine", "durable 64 KiB, 1 outstanding", "bench_device"),
     entry("machine", "durable 256 KiB, 1 outstanding", "bench_device"),
     entry("machine", "durable 1 MiB, 1 outstanding", "bench_device"),
-    entry("peers", "RocksDB, always, 1 thread, 100 B", "peer_rocksdb",
-          program_case="always, 1 thread, 100 B"),
-    entry("peers", "RocksDB, always, 64 threads, 100 B", "peer_rocksdb",
-          program_case="always, 64 threads, 100 B"),
-    entry("peers", "RocksDB, always, batches of 1000, 100 B", "peer_rocksdb",
-          program_case="always, batches of 1000, 100 B"),
-    load("N2", "always, 1 appender, 100 B", GROWN_WAL, "<=1.25", peer=("bench_device", DEVICE_CASE, "rate"), against="raw device write, 4 KiB"),
+    entry("peers", "RocksDB, always, 1 thread, 100 B", "peer_rocksdb", program_case="always, 1 thread, 100 B"),
+    entry("peers", "RocksDB, always, 64 threads, 100 B", "peer_rocksdb", program_case="always, 64 threads, 100 B"),
+    entry("peers", "RocksDB, always, batches of 1000, 100 B", "peer_rocksdb", program_case="always, batches of 1000, 100 B"),
+    load(
+        "N2",
+        "always, 1 appender, 100 B",
+        GROWN_WAL,
+        "<=1.25",
+        peer=("bench_device", DEVICE_CASE, "rate"),
+        against="raw device write, 4 KiB",
+    ),
     load("N2", "always, 1 appender, 100 B, beside RocksDB", GROWN_WAL, "ratio>1", peer=ROCKSDB_1, against="RocksDB"),
     load("N2", "always, 64 blocking appenders, 100 B", f"{GROWN_WAL} --threads=64", "ratio>=2", peer=ROCKSDB_64, against="RocksDB"),
     load("N2", "always, 64 appends outstanding, 100 B", f"{GROWN_WAL} --async=64"),
@@ -89,8 +94,14 @@ ROWS = [
     load("N2", "always, batches of 1 MiB, 2 outstanding", "--batch=64 --size=16352B --async=2", figure="bandwidth", **DEVICE_1_MIB),
     embedded("N2", "always, batches of 1000, 100 B", "append: is_warm=true batch=1000", peer=ROCKSDB_BATCHES, against="RocksDB"),
     embedded("N2", "always, batches of 1 MiB", f"append: {MIB_BATCHES}", "ratio>=0.6", "bandwidth", **DEVICE_1_MIB),
-    embedded("N2", "always, bursts of 32 batches of 1 MiB", f"burst: {MIB_BATCHES} fill={32 * 64 * 16352}", "ratio>=0.6", "bandwidth",
-             **DEVICE_1_MIB),
+    embedded(
+        "N2",
+        "always, bursts of 32 batches of 1 MiB",
+        f"burst: {MIB_BATCHES} fill={32 * 64 * 16352}",
+        "ratio>=0.6",
+        "bandwidth",
+        **DEVICE_1_MIB,
+    ),
     embedded("N2", "batch 5 ms, 1 appender, 100 B", "append: is_warm=true sync=batch sync_interval_ms=5"),
     embedded("N2", "os, gathered, 1 appender, 100 B", "append: is_warm=true sync=os"),
     embedded("N2", "os, handed over at once, 1 appender, 100 B", "append: is_warm=true sync=os write_through=true"),
@@ -106,23 +117,31 @@ ROWS = [
     entry("N5", "recovery after a kill, from the device", "bench_recovery", "ratio>=0.9"),
     entry("N5", "1000 logs after a kill, from memory", "bench_recovery"),
     entry("N5", "1000 logs after a kill, from the device", "bench_recovery"),
-    entry("N6", "always, worst append with rotation above without", "bench_rotation",
-          "value<=0.2"),
-    entry("N6", "always, p99.9 with rotation", "bench_rotation", "value<0.5",
-          program_case="always, worst append with rotation above without",
-          figure="always, p99.9 with rotation"),
+    entry("N6", "always, worst append with rotation above without", "bench_rotation", "value<=0.2"),
+    entry(
+        "N6",
+        "always, p99.9 with rotation",
+        "bench_rotation",
+        "value<0.5",
+        program_case="always, worst append with rotation above without",
+        figure="always, p99.9 with rotation",
+    ),
     entry("N6", "os, worst append with rotation above without", "bench_rotation", "value<=0.2"),
-    entry("N6", "os, p99.9 with rotation", "bench_rotation", "value<0.5",
-          program_case="os, worst append with rotation above without",
-          figure="os, p99.9 with rotation"),
+    entry(
+        "N6",
+        "os, p99.9 with rotation",
+        "bench_rotation",
+        "value<0.5",
+        program_case="os, worst append with rotation above without",
+        figure="os, p99.9 with rotation",
+    ),
     entry("validate", "100-byte records, checksum only", "bench_validate"),
     entry("validate", "100-byte records, validated", "bench_validate"),
     entry("validate", "1 KiB records, checksum only", "bench_validate"),
     entry("validate", "1 KiB records, validated", "bench_validate"),
     entry("validate", "100-byte records in LZ4, validated", "bench_validate"),
     served("P1", 1, "1 producer, p50", "1 producer", "<=1.15", figure="1 producer, p50"),
-    served("P1", 1, "", "64 producers", "ratio>=0.85", peer=("bench_node", "64 producers, a bare server"),
-           against="a bare server"),
+    served("P1", 1, "", "64 producers", "ratio>=0.85", peer=("bench_node", "64 producers, a bare server"), against="a bare server"),
     served("P1", 3, "1 producer, p50", "1 producer", "<=1.5", figure="1 producer, p50"),
     served("P1", 3, "", "64 producers"),
     served("P2", 1, "", HUNDREDS, "ratio>=0.4"),
@@ -140,33 +159,89 @@ ROWS = [
     served("P4", 1, "", "single reads, 64 connections"),
     load("P5", "one node, sequential read, each record", READ_RECORDS, nodes=1),
     # Each batch is one large record, so that the consumer verifies it but has nothing to parse.
-    load("P5", "one node, sequential read, whole batches", "--count=1000 --size=110KB --async=8; --mode=read --batch=10", "ratio>=0.9",
-         "bandwidth", nodes=1, peer=(TCP, "bandwidth"), against=TCP),
-    entry("P6", "latency.json, three nodes, 100,000 records/s by batches of 100", "bench_node",
-          program_case="100,000 records/s by batches of 100", nodes=3, config="latency"),
-    entry("P6", "throughput.json, three nodes, batches of 1000, 8 in flight", "bench_node",
-          program_case="batches of 1000, 8 in flight", nodes=3, config="throughput"),
-    entry("P6", "durability.json, five nodes, 64 producers, 100 B", "bench_node",
-          program_case="64 producers", nodes=5, config="durability"),
-    load("P12", "always, 1000 partitions, 64 appenders, 100 B", PARTITIONS.format(1000), "<=1.2",
-         peer=(LOAD, PARTITIONS.format(1), "rate"), against="1 partition"),
-    load("P12", "always, 1000 partitions, 40000 records/s, p50", f"{PARTITIONS.format(1000)} --rate=40000", "<=1.2", "p50",
-         peer=(LOAD, f"{PARTITIONS.format(1)} --rate=40000", "p50"), against="1 partition"),
+    load(
+        "P5",
+        "one node, sequential read, whole batches",
+        "--count=1000 --size=110KB --async=8; --mode=read --batch=10",
+        "ratio>=0.9",
+        "bandwidth",
+        nodes=1,
+        peer=(TCP, "bandwidth"),
+        against=TCP,
+    ),
+    entry(
+        "P6",
+        "latency.json, three nodes, 100,000 records/s by batches of 100",
+        "bench_node",
+        program_case="100,000 records/s by batches of 100",
+        nodes=3,
+        config="latency",
+    ),
+    entry(
+        "P6",
+        "throughput.json, three nodes, batches of 1000, 8 in flight",
+        "bench_node",
+        program_case="batches of 1000, 8 in flight",
+        nodes=3,
+        config="throughput",
+    ),
+    entry(
+        "P6", "durability.json, five nodes, 64 producers, 100 B", "bench_node", program_case="64 producers", nodes=5, config="durability"
+    ),
+    load(
+        "P12",
+        "always, 1000 partitions, 64 appenders, 100 B",
+        PARTITIONS.format(1000),
+        "<=1.2",
+        peer=(LOAD, PARTITIONS.format(1), "rate"),
+        against="1 partition",
+    ),
+    load(
+        "P12",
+        "always, 1000 partitions, 40000 records/s, p50",
+        f"{PARTITIONS.format(1000)} --rate=40000",
+        "<=1.2",
+        "p50",
+        peer=(LOAD, f"{PARTITIONS.format(1)} --rate=40000", "p50"),
+        against="1 partition",
+    ),
     served("P14", 1, "64 producers at half load, p99", "half load, p99", "ratio<=1"),
 ]
 # The WAL is small and has the same total size on both sides. Otherwise a run would also measure the creation of its files.
-ROWS += [entry("P15", f"one node in memory, two shards, {case}", "bench_node", aim, program_case=case, figure=case, nodes=1, partitions=16,
-               directory="/dev/shm", settings={"storage.shards": 2, "storage.wal.file_bytes": "8MiB"},
-               peer_settings={"storage.shards": 1, "storage.wal.file_bytes": "16MiB"}, peer=("bench_node", case), against="one shard")
-         for case, aim in (("1 producer", "ratio>=1"), ("64 producers", "ratio>=1.5"), ("16 producers, batches of 100", "ratio>=1.5"))]
-ROWS += [entry("P16", f"one node at 20 MB/s with retention, {name}", TAIL, aim, program_case="tail", figure=name)
-         for name, aim in (("p99", "ratio<=3"), ("p99.9", "ratio<=5"))]
+ROWS += [
+    entry(
+        "P15",
+        f"one node in memory, two shards, {case}",
+        "bench_node",
+        aim,
+        program_case=case,
+        figure=case,
+        nodes=1,
+        partitions=16,
+        directory="/dev/shm",
+        settings={"storage.shards": 2, "storage.wal.file_bytes": "8MiB"},
+        peer_settings={"storage.shards": 1, "storage.wal.file_bytes": "16MiB"},
+        peer=("bench_node", case),
+        against="one shard",
+    )
+    for case, aim in (("1 producer", "ratio>=1"), ("64 producers", "ratio>=1.5"), ("16 producers, batches of 100", "ratio>=1.5"))
+]
+ROWS += [
+    entry("P16", f"one node at 20 MB/s with retention, {name}", TAIL, aim, program_case="tail", figure=name)
+    for name, aim in (("p99", "ratio<=3"), ("p99.9", "ratio<=5"))
+]
 
 
 def option(change, default, measurement, case, figure):
     """Return an entry that runs @case of bench_log with and without @change, which is "OPTION = VALUE"."""
-    return embedded("P7", f"{change}: {measurement}", f"{case} {change.replace(' ', '')}", figure=figure, peer=("bench_log", case, figure),
-                    against=default)
+    return embedded(
+        "P7",
+        f"{change}: {measurement}",
+        f"{case} {change.replace(' ', '')}",
+        figure=figure,
+        peer=("bench_log", case, figure),
+        against=default,
+    )
 
 
 FILLED = "sync=os batch=100 fill=64MiB"
@@ -189,8 +264,13 @@ ROWS += [
     option("wal_files_max = 2", "16", "crash recovery time, WAL files of 8 MiB", f"recovery: {SMALL_WAL}", "time"),
     option("scrub_bytes_per_s = 32 MiB", "4 MiB", "read rate of the corruption scrub", SCRUB, "bandwidth"),
     option("scrub_bytes_per_s = 0", "4 MiB", "read rate of the corruption scrub", SCRUB, "bandwidth"),
-    option("scrub_interval_ms = 0", "a week", "number of times that the corruption scrub reads a small log in one second",
-           "scrub: fill=100", "passes"),
+    option(
+        "scrub_interval_ms = 0",
+        "a week",
+        "number of times that the corruption scrub reads a small log in one second",
+        "scrub: fill=100",
+        "passes",
+    ),
     load("P7", "shards = 4: append by 64 threads, one log", "--threads=64 --shards=4", peer=THREADS, against="1"),
     option("sync = batch", "always", "append latency", "append:", "p50"),
     option("sync = os", "always", "append latency", "append:", "p50"),
@@ -200,8 +280,13 @@ ROWS += [
     option("use_mmap = true", "false", "random read of a record", f"read at random: {FILLED}", "p50"),
     option("use_mmap = true", "false", "read of all records", f"read records: {FILLED}", "rate"),
     option("use_mmap = true", "false", "read of whole batches", f"read batches: {FILLED}", "bandwidth"),
-    option("is_compacted = true", "false", "log size 2 s after writing 64 MiB to 1000 keys", f"{SMALL_SEGMENTS} batch=1000 has_keys=true",
-           "log size"),
+    option(
+        "is_compacted = true",
+        "false",
+        "log size 2 s after writing 64 MiB to 1000 keys",
+        f"{SMALL_SEGMENTS} batch=1000 has_keys=true",
+        "log size",
+    ),
     option("compression = lz4", "none", "log size after writing 64 MiB of text", f"paced: {FILLED} is_text=true", "log size"),
     option("compression = lz4", "none", "append rate of text, sync policy os", "append: sync=os batch=100 is_text=true", "rate"),
     option("compression = lz4", "none", "rate of reading a whole log of text records", f"read records: {FILLED} is_text=true", "rate"),
@@ -215,13 +300,25 @@ ROWS += [
 def setting(name, default, count, case, settings):
     """Return an entry that compares a node setting with its @default."""
     figure = "1 producer, p50" if case == "1 producer" else case
-    return entry("P7", f"{name}: {count} node{'s' * (count > 1)}, {figure}", "bench_node", program_case=case, figure=figure, nodes=count,
-                 settings=settings, peer=("bench_node", case, figure), against=default)
+    return entry(
+        "P7",
+        f"{name}: {count} node{'s' * (count > 1)}, {figure}",
+        "bench_node",
+        program_case=case,
+        figure=figure,
+        nodes=count,
+        settings=settings,
+        peer=("bench_node", case, figure),
+        against=default,
+    )
 
 
 def quorum(copies, write):
-    return {"replication.quorum.replication_factor": copies, "replication.quorum.write_quorum": write,
-            "replication.quorum.read_quorum": copies - write + 1}
+    return {
+        "replication.quorum.replication_factor": copies,
+        "replication.quorum.write_quorum": write,
+        "replication.quorum.read_quorum": copies - write + 1,
+    }
 
 
 ROWS += [
@@ -235,12 +332,32 @@ ROWS += [
 
 # Continuous profiling at 99 Hz with 0.1 % of requests traced, which are the default rates.
 OBSERVED = {"profiling.directory": "profiles", "profiling.interval_ms": 10_000, "tracing.otlp_url": "{collector}"}
-ROWS += [entry("I1", "instructions per record, 100 partitions", "bench_instructions", "ratio<=0.5", program_case="100"),
-         entry("I1", "instructions per record, 2,000 partitions", "bench_instructions", "ratio<=1.2", program_case="2000",
-               peer=("bench_instructions", "100"), against="100 partitions")]
-ROWS += [entry("O1", "one node, server CPU per record, profiled and traced", "bench_node", "ratio<=1.01", nodes=1, settings=OBSERVED,
-               program_case="server CPU per record", figure="server CPU per record", peer=("bench_node", "server CPU per record"),
-               against="neither profiled nor traced")]
+ROWS += [
+    entry("I1", "instructions per record, 100 partitions", "bench_instructions", "ratio<=0.5", program_case="100"),
+    entry(
+        "I1",
+        "instructions per record, 2,000 partitions",
+        "bench_instructions",
+        "ratio<=1.2",
+        program_case="2000",
+        peer=("bench_instructions", "100"),
+        against="100 partitions",
+    ),
+]
+ROWS += [
+    entry(
+        "O1",
+        "one node, server CPU per record, profiled and traced",
+        "bench_node",
+        "ratio<=1.01",
+        nodes=1,
+        settings=OBSERVED,
+        program_case="server CPU per record",
+        figure="server CPU per record",
+        peer=("bench_node", "server CPU per record"),
+        against="neither profiled nor traced",
+    )
+]
 
 HASH = {"peer_hash": "a bare hash table"}
 STORES = {"peer_lmdb": "LMDB", "peer_rocksdb_kv": "RocksDB"}
@@ -253,9 +370,17 @@ def table(row, case, figure, rivals, aim="", theirs=None, **times):
     name = figure if figure == case else f"{figure}, {case.removesuffix(' in order')}"
     ours = {"program_case": case, "figure": figure}
     return [entry(row, name, "bench_kv", aim, **ours)] * bool(aim) + [
-        entry(row, f"{name}: beside {against}", "bench_kv", f"ratio>={times[rival]}" if rival in times else "", **ours,
-              peer=(rival, case, theirs or figure), against=against)
-        for rival, against in rivals.items()]
+        entry(
+            row,
+            f"{name}: beside {against}",
+            "bench_kv",
+            f"ratio>={times[rival]}" if rival in times else "",
+            **ours,
+            peer=(rival, case, theirs or figure),
+            against=against,
+        )
+        for rival, against in rivals.items()
+    ]
 
 
 for keys in ("1 M keys", "10 M keys"):
@@ -280,19 +405,51 @@ ROWS += table("L14", "mix of 100 B to 10 KB, 2 threads", "mix of 100 B to 10 KB,
 for clients in ("1 client", "64 clients"):
     for count, system, operation, times in ((3, "etcd", "get", 5), (3, "etcd", "put", 5), (1, "Redis", "get", 0.8), (1, "Redis", "put", 1)):
         case = f"{operation}, {clients}"
-        ROWS += [entry("L5", f"{'one node' if count == 1 else 'three nodes'}, {case}, against {system}", "bench_served", f"ratio>={times}",
-                       program_case=case, nodes=count, peer=("bench_served", case), peer_system=system.lower(), against=system)]
+        ROWS += [
+            entry(
+                "L5",
+                f"{'one node' if count == 1 else 'three nodes'}, {case}, against {system}",
+                "bench_served",
+                f"ratio>={times}",
+                program_case=case,
+                nodes=count,
+                peer=("bench_served", case),
+                peer_system=system.lower(),
+                against=system,
+            )
+        ]
 LARGER = "four times the memory limit"
-ROWS += [entry("L17", f"{LARGER}, {figure}", "bench_kv", "ratio>=1", program_case=LARGER, figure=figure,
-               peer=("peer_rocksdb_kv", LARGER, figure), against="RocksDB") for figure in ("YCSB A", "YCSB B", "YCSB C")]
+ROWS += [
+    entry(
+        "L17",
+        f"{LARGER}, {figure}",
+        "bench_kv",
+        "ratio>=1",
+        program_case=LARGER,
+        figure=figure,
+        peer=("peer_rocksdb_kv", LARGER, figure),
+        against="RocksDB",
+    )
+    for figure in ("YCSB A", "YCSB B", "YCSB C")
+]
 ROWS += [entry("L18", f"SQL, {name}", SQL, "ratio<=1", program_case="queries", figure=name, nodes=1) for name in QUERIES]
 
 
 def kafka(row, count, case, experiment, figure, aim, against="Kafka", apart_ms=0, **more):
     """Return an entry that compares @count nodes with as many Kafka brokers, which by default do not fsync."""
     nodes = ("one node" if count == 1 else "three nodes") + f" {apart_ms} ms apart" * bool(apart_ms)
-    return entry(row, f"{nodes}, {case}, against {against}", "peer_kafka", aim and f"ratio{aim}",
-                 nodes=count, apart_ms=apart_ms, experiment=experiment, figure=figure, against=against, **more)
+    return entry(
+        row,
+        f"{nodes}, {case}, against {against}",
+        "peer_kafka",
+        aim and f"ratio{aim}",
+        nodes=count,
+        apart_ms=apart_ms,
+        experiment=experiment,
+        figure=figure,
+        against=against,
+        **more,
+    )
 
 
 SYNCED, POSIX = "synced Kafka", "the POSIX backend"
@@ -301,54 +458,105 @@ for count in (1, 3):
         ROWS += [kafka("K1", count, workload, ("produce", workload), "rate", ">=2", SYNCED)]
         ROWS += [kafka("K1", count, workload, ("produce", workload), "rate", ">=1" * (count == 3))]
     for workload, name in (("bulk, 100 B", "100 B on one partition"), ("bulk, 1 KB", "1 KB on 16 partitions")):
-        ROWS += [kafka("K2", count, name, ("produce", workload), "rate", ">=1"), kafka("K2", count, name, ("produce", workload), "rate", ">=2", SYNCED)]
-    ROWS += [kafka("K2", count, "p50 with one batch of 110 KB in flight", ("produce", "one batch"), "p50", "<=1",
-                   writes=(1.25, "durable 108 KiB, 1 outstanding")),
-             kafka("K3", count, "p50 at 20,000 records/s of 1 KB", ("produce", "20,000 records/s"), "p50", "<=1", writes=(2, DEVICE_CASE))]
+        ROWS += [
+            kafka("K2", count, name, ("produce", workload), "rate", ">=1"),
+            kafka("K2", count, name, ("produce", workload), "rate", ">=2", SYNCED),
+        ]
+    ROWS += [
+        kafka(
+            "K2",
+            count,
+            "p50 with one batch of 110 KB in flight",
+            ("produce", "one batch"),
+            "p50",
+            "<=1",
+            writes=(1.25, "durable 108 KiB, 1 outstanding"),
+        ),
+        kafka("K3", count, "p50 at 20,000 records/s of 1 KB", ("produce", "20,000 records/s"), "p50", "<=1", writes=(2, DEVICE_CASE)),
+    ]
     for aim, against in (("<=1", SYNCED), ("", "Kafka")):
         ROWS += [kafka("K3", count, "p99 at 20,000 records/s of 1 KB", ("produce", "20,000 records/s"), "p99", aim, against)]
     for source, name in (("tail", "consume the newest records"), ("cold", "consume cold segments")):
-        ROWS += [kafka("K4", count, name, ("consume", source), "rate", ">=1"),
-                 kafka("K4", count, f"{name}, server CPU", ("consume", source), "server CPU", "<=1")]
+        ROWS += [
+            kafka("K4", count, name, ("consume", source), "rate", ">=1"),
+            kafka("K4", count, f"{name}, server CPU", ("consume", source), "server CPU", "<=1"),
+        ]
     for workload in ("1 producer", "32 producers", "bulk, 100 B", "bulk, 1 KB", "20,000 records/s"):
         ROWS += [kafka("K5", count, f"server CPU, {workload}", ("produce", workload), "server CPU", "<=0.5")]
-    ROWS += [kafka("K5", count, "resident memory, idle", ("start",), "memory", "<=0.05"),
-             kafka("K5", count, "resident memory, bulk, 1 KB", ("produce", "bulk, 1 KB"), "memory", "<=0.2"),
-             kafka("K5", count, "start to first acknowledged write", ("start",), "time", "<=0.1")]
+    ROWS += [
+        kafka("K5", count, "resident memory, idle", ("start",), "memory", "<=0.05"),
+        kafka("K5", count, "resident memory, bulk, 1 KB", ("produce", "bulk, 1 KB"), "memory", "<=0.2"),
+        kafka("K5", count, "start to first acknowledged write", ("start",), "time", "<=0.1"),
+    ]
 ROWS += [kafka("K6", 3, "kill -9 of the leader to the next acknowledged write", ("failover",), "time", "<=0.1")]
 ROWS += [kafka("K6", 3, "longest pause in a rolling restart", ("rolling_restart",), "worst", "")]
-ROWS += [kafka("K7", 3, f"many partitions, {name}", ("partitions",), name, "<=1") for name in ("create", "restart", "idle CPU", "memory", "disk")]
-ROWS += [kafka("K8", 1, f"server CPU to {name} a batch of {records}", ("protocol", records), name, "<=1.15", "the native protocol")
-         for records in (1, 1000) for name in ("produce", "fetch")]
+ROWS += [
+    kafka("K7", 3, f"many partitions, {name}", ("partitions",), name, "<=1") for name in ("create", "restart", "idle CPU", "memory", "disk")
+]
+ROWS += [
+    kafka("K8", 1, f"server CPU to {name} a batch of {records}", ("protocol", records), name, "<=1.15", "the native protocol")
+    for records in (1, 1000)
+    for name in ("produce", "fetch")
+]
 for count, apart_ms in ((1, 0), (3, 0), (3, 2)):
-    ROWS += [kafka("K9", count, f"pipeline{name}", ("pipeline", workload), figure, aim, apart_ms=apart_ms) for name, workload, figure, aim in (
-        (" at full speed", "full speed", "rate", ">=2"),
-        (" at 5,000 records/s, p99", "5,000 records/s", "p99", "<=1" if count == 1 else "<=0.5"),
-        (" at 5,000 records/s, server CPU", "5,000 records/s", "server CPU", "<=0.25"),
-        (" at 5,000 records/s, resident memory", "5,000 records/s", "memory", "<=0.2"))]
-ROWS += [kafka("K10", count, f"one of 1,000 partitions active, {figure}", ("pipeline", "one active partition"), figure, aim, against)
-         for count in (1, 3)
-         for figure, aim, against in (("p50", "<=1", "Kafka"), ("server CPU", "<=1", "Kafka"), ("server CPU", "<=1.5", "10 partitions"))]
-ROWS += [kafka("K11", 3, f"{workload}, {figure}", ("pipeline", workload), figure, aim)
-         for workload in ("1 transactional producer", "16 transactional producers")
-         for figure, aim in (("commits", ">=1.5"), ("p50", "<=1"), ("p99", ""))]
+    ROWS += [
+        kafka("K9", count, f"pipeline{name}", ("pipeline", workload), figure, aim, apart_ms=apart_ms)
+        for name, workload, figure, aim in (
+            (" at full speed", "full speed", "rate", ">=2"),
+            (" at 5,000 records/s, p99", "5,000 records/s", "p99", "<=1" if count == 1 else "<=0.5"),
+            (" at 5,000 records/s, server CPU", "5,000 records/s", "server CPU", "<=0.25"),
+            (" at 5,000 records/s, resident memory", "5,000 records/s", "memory", "<=0.2"),
+        )
+    ]
+ROWS += [
+    kafka("K10", count, f"one of 1,000 partitions active, {figure}", ("pipeline", "one active partition"), figure, aim, against)
+    for count in (1, 3)
+    for figure, aim, against in (("p50", "<=1", "Kafka"), ("server CPU", "<=1", "Kafka"), ("server CPU", "<=1.5", "10 partitions"))
+]
+ROWS += [
+    kafka("K11", 3, f"{workload}, {figure}", ("pipeline", workload), figure, aim)
+    for workload in ("1 transactional producer", "16 transactional producers")
+    for figure, aim in (("commits", ">=1.5"), ("p50", "<=1"), ("p99", ""))
+]
 ROWS += [kafka("K12", 3, "a share group of 8 consumers on one partition", ("queue", 8), "rate", ">=1.5")]
-ROWS += [kafka("K13", count, f"{workload}, {figure}", ("pipeline", workload), figure, aim, against)
-         for count, workload in ((1, "10,000 active partitions"), (3, "2,000 active partitions"))
-         for figure, aim, against in (("rate", ">=0.99", "100 partitions"), ("p50", "<=2", "100 partitions"),
-                                      ("server CPU", "<=2", "100 partitions"), ("p99", "<=1", "Kafka"))
-         if count == 1 or against != "Kafka"]
+ROWS += [
+    kafka("K13", count, f"{workload}, {figure}", ("pipeline", workload), figure, aim, against)
+    for count, workload in ((1, "10,000 active partitions"), (3, "2,000 active partitions"))
+    for figure, aim, against in (
+        ("rate", ">=0.99", "100 partitions"),
+        ("p50", "<=2", "100 partitions"),
+        ("server CPU", "<=2", "100 partitions"),
+        ("p99", "<=1", "Kafka"),
+    )
+    if count == 1 or against != "Kafka"
+]
 # Container engines block io_uring, so these cases of one node are also measured with the backend that containers get.
-ROWS += [one | {"case": one["case"].replace("against Kafka", f"against {POSIX}"), "against": POSIX, "aim": "", "writes": None}
-         for one in ROWS if one.get("against") == "Kafka" and one["nodes"] == 1 and one["row"] in ("K1", "K2", "K3", "K4", "K5", "K9")]
+ROWS += [
+    one | {"case": one["case"].replace("against Kafka", f"against {POSIX}"), "against": POSIX, "aim": "", "writes": None}
+    for one in ROWS
+    if one.get("against") == "Kafka" and one["nodes"] == 1 and one["row"] in ("K1", "K2", "K3", "K4", "K5", "K9")
+]
 
 
 def on_disk(row, case, experiment, aims, sides=None):
     """Return the entries of @experiment for each server, new and used. @aims has Pyralog's target for each figure, and @sides the
     sync policy of each server."""
-    return [entry(row, f"{experiment[0]}, {case}, {figure}: {side}, {age}", "peer_kafka", "" if "Kafka" in side else aim,
-                  on_disk=experiment, side=side, age=age, figure=figure, sync=sync)
-            for figure, aim in aims.items() for age in ("new", "used") for side, sync in (sides or ALL_SIDES).items()]
+    return [
+        entry(
+            row,
+            f"{experiment[0]}, {case}, {figure}: {side}, {age}",
+            "peer_kafka",
+            "" if "Kafka" in side else aim,
+            on_disk=experiment,
+            side=side,
+            age=age,
+            figure=figure,
+            sync=sync,
+        )
+        for figure, aim in aims.items()
+        for age in ("new", "used")
+        for side, sync in (sides or ALL_SIDES).items()
+    ]
 
 
 UNSYNCED_SIDES = {"io_uring": "always", "POSIX backend": "always", "Kafka": "never"}
@@ -359,18 +567,29 @@ for disk in ("volume", "card"):
     for kind, name in (("random", "random"), ("json", "JSON")):
         ROWS += on_disk("D2", f"Java producer, {name} records", (disk, "overload", kind), {"rate": "ratio>=0.65", PER_BYTE: "value<=1.4"})
 ROWS += on_disk("D3", "10 records/s of 200 B", ("card", "trickle", False), {PER_DAY: "value<=4.5"})
-ROWS += on_disk("D3", "the same with a sync interval", ("card", "trickle", True), {PER_DAY: "value<=0.6"}, dict.fromkeys(UNSYNCED_SIDES, "every 10 s"))
+ROWS += on_disk(
+    "D3", "the same with a sync interval", ("card", "trickle", True), {PER_DAY: "value<=0.6"}, dict.fromkeys(UNSYNCED_SIDES, "every 10 s")
+)
 ROWS += on_disk("D3", "ten idle consumers", ("card", "idle"), {PER_DAY: "value<=0.1"}, UNSYNCED_SIDES)
 ROWS += on_disk("D4", "a fifth of its rate with retention", ("card", "paced"), {"p99": "ratio<=5"})
 ROWS += [entry("D5", "three idle nodes with 100 partitions", LINKS, "value<=1", program_case="idle", figure="traffic")]
 for apart in ("2", "30"):
-    ROWS += [entry("D6", f"three nodes {apart} ms apart, {name}, p50", LINKS, "ratio<=1", program_case=apart, figure=name) for name in LATENCY_LOADS]
+    ROWS += [
+        entry("D6", f"three nodes {apart} ms apart, {name}, p50", LINKS, "ratio<=1", program_case=apart, figure=name)
+        for name in LATENCY_LOADS
+    ]
     ROWS += [entry("D6", f"three nodes {apart} ms apart, bulk", LINKS, "ratio>=0.8", program_case=apart, figure="bulk")]
 for case, center in ("link", "Kafka's defaults"), ("tuned", "Kafka with larger receive buffers"):
-    ROWS += [entry("F1", f"forwarding over 10 Mbit/s and 100 ms, {mode}, {center}", FORWARD, "ratio>=0.8", program_case=case, figure=mode)
-             for mode in forward.MODES]
+    ROWS += [
+        entry("F1", f"forwarding over 10 Mbit/s and 100 ms, {mode}, {center}", FORWARD, "ratio>=0.8", program_case=case, figure=mode)
+        for mode in forward.MODES
+    ]
 for size in forward.BACKLOGS:
-    ROWS += [entry("F1", f"forwarding {size} B over loopback, {figure}", FORWARD, aim, program_case=str(size), figure=figure)
-             for figure, aim in (("rate", "ratio>=1"), ("memory", "ratio<=0.1"))]
-ROWS += [entry("F1", f"forwarding 1 GB from {name}, peak memory", FORWARD, "value<=32", program_case="memory", figure=name)
-         for name in forward.MEMORY_PARTITIONS]
+    ROWS += [
+        entry("F1", f"forwarding {size} B over loopback, {figure}", FORWARD, aim, program_case=str(size), figure=figure)
+        for figure, aim in (("rate", "ratio>=1"), ("memory", "ratio<=0.1"))
+    ]
+ROWS += [
+    entry("F1", f"forwarding 1 GB from {name}, peak memory", FORWARD, "value<=32", program_case="memory", figure=name)
+    for name in forward.MEMORY_PARTITIONS
+]

@@ -9,6 +9,7 @@ load on the machine distorts the results.
 The client_* scenarios measure through the client library instead, with `pyralog produce` and
 `pyralog consume`. They fail if a record is lost, duplicated or reordered.
 """
+
 import contextlib
 import itertools
 import json
@@ -63,8 +64,9 @@ class Prober(threading.Thread):
         while not self.stopping.is_set():
             try:
                 connection = connection or self.cluster.connect(self.number, CONNECT_TIMEOUT_S)
-                fields, _ = connection.ask("PRODUCE", wire.batch_of([RECORD]), log=self.log, acks=clients.ACKS_ALL,
-                                           timeout_ms=1000, token=-1, expected_end=-1)
+                fields, _ = connection.ask(
+                    "PRODUCE", wire.batch_of([RECORD]), log=self.log, acks=clients.ACKS_ALL, timeout_ms=1000, token=-1, expected_end=-1
+                )
                 if fields["error"] == 0:
                     self.acknowledged.append((time.monotonic(), fields["epoch"]))
                     continue
@@ -103,13 +105,11 @@ class Testbed:
 
     def newest(self):
         """Return (epoch, time, node) of the newest acknowledgement."""
-        return max(((*prober.acknowledged[-1][::-1], prober.number) for prober in self.probers if prober.acknowledged),
-                   default=(0, 0, 0))
+        return max(((*prober.acknowledged[-1][::-1], prober.number) for prober in self.probers if prober.acknowledged), default=(0, 0, 0))
 
     def first_after(self, epoch):
         """Return when the first record of an epoch above @epoch was acknowledged, None if none was."""
-        return min((at for prober in self.probers for at, found in prober.acknowledged[-1000:] if found > epoch),
-                   default=None)
+        return min((at for prober in self.probers for at, found in prober.acknowledged[-1000:] if found > epoch), default=None)
 
     def gap(self, epoch):
         """Return the seconds between the last acknowledgement up to @epoch and the first in a later epoch."""
@@ -142,9 +142,12 @@ class Testbed:
         inject(leader)
         at = harness.wait_for("a new leader takes writes", lambda: self.first_after(epoch), SECONDS_MAX)
         if at - injected_at > SLOW_FAILOVER_S:
-            print(f"{at - injected_at:.1f} s without node {leader}, epoch {epoch}; the last refusals: "
-                  f"{[(prober.number, prober.is_alive(), prober.trouble) for prober in self.probers]}\n"
-                  f"{self.cluster.log_tail()}", file=sys.stderr)
+            print(
+                f"{at - injected_at:.1f} s without node {leader}, epoch {epoch}; the last refusals: "
+                f"{[(prober.number, prober.is_alive(), prober.trouble) for prober in self.probers]}\n"
+                f"{self.cluster.log_tail()}",
+                file=sys.stderr,
+            )
         recover(leader)
         harness.wait_for(f"node {leader} has caught up", lambda: self.is_caught_up(leader), SECONDS_MAX)
         time.sleep(QUIET_S)
@@ -158,15 +161,21 @@ def quantile(values, part):
 
 
 def summarize(found):
-    return (f"p50 {1000 * quantile(found, 0.5):.0f} ms, p99 {1000 * quantile(found, 0.99):.0f} ms, "
-            f"longest {1000 * max(found):.0f} ms, of {len(found)}")
+    return (
+        f"p50 {1000 * quantile(found, 0.5):.0f} ms, p99 {1000 * quantile(found, 0.99):.0f} ms, "
+        f"longest {1000 * max(found):.0f} ms, of {len(found)}"
+    )
 
 
 def pauses(inject, recover, options, with_proxy=False):
     """Inject a fault at each successive leader, and return a summary of the failover times."""
     with Testbed(options, with_proxy) as testbed:
-        return summarize([testbed.pause(lambda leader: inject(testbed.cluster, leader), lambda leader: recover(testbed.cluster, leader))
-                     for _ in range(options.runs)])
+        return summarize(
+            [
+                testbed.pause(lambda leader: inject(testbed.cluster, leader), lambda leader: recover(testbed.cluster, leader))
+                for _ in range(options.runs)
+            ]
+        )
 
 
 def kill(options):
@@ -181,8 +190,12 @@ def pause(options):
 
 def cut(options):
     """network partition of the leader to the next acknowledged write. Target: p99 < 2000 ms"""
-    return pauses(lambda cluster, leader: cluster.network.between([leader], cluster.nodes, "swallow"),
-                  lambda cluster, leader: cluster.network.heal(), options, with_proxy=True)
+    return pauses(
+        lambda cluster, leader: cluster.network.between([leader], cluster.nodes, "swallow"),
+        lambda cluster, leader: cluster.network.heal(),
+        options,
+        with_proxy=True,
+    )
 
 
 class ClientTestbed:
@@ -194,14 +207,21 @@ class ClientTestbed:
         closing.callback(self.front.close)
         addresses = {number: f"{harness.HOST}:{self.front.ports[CLIENTS, number]}" for number in cluster.nodes}
         for number, node in cluster.nodes.items():
-            node.configure({other: cluster.address(number, other) for other in cluster.nodes},
-                           {**options.settings, "network.advertised_address": addresses[number]})
+            node.configure(
+                {other: cluster.address(number, other) for other in cluster.nodes},
+                {**options.settings, "network.advertised_address": addresses[number]},
+            )
         cluster.start()
         subprocess.run(cluster.command("topic", "create", TOPIC), check=True, stdout=subprocess.DEVNULL)
         self.receipts, self.records, self.processes = [], [], []
         for rows, words in ((self.receipts, ["produce", "--receipts"]), (self.records, ["consume", "--follow"])):
-            process = subprocess.Popen([harness.program(), *words, "--json", TOPIC, "--server=" + ",".join(addresses.values())],
-                                       stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=1, text=True)
+            process = subprocess.Popen(
+                [harness.program(), *words, "--json", TOPIC, "--server=" + ",".join(addresses.values())],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                bufsize=1,
+                text=True,
+            )
             closing.callback(process.wait)
             closing.callback(process.kill)
             self.processes.append(process)
@@ -223,10 +243,12 @@ class ClientTestbed:
 
     def wait_for_row(self, what, rows, first, condition):
         """Return the first of @rows, from index @first on, that satisfies @condition."""
+
         def find():
             if any(process.poll() is not None for process in self.processes):
                 raise harness.ClusterError("the producer or the consumer has failed")
             return next(filter(condition, rows[first:]), None)
+
         return harness.wait_for(what, find, SECONDS_MAX)
 
     def pause(self, inject, recover):
@@ -269,14 +291,16 @@ def reconnect(testbed, _):
 
 def client_kill(options):
     """kill -9 of the leader, through the client library. Target: p99 < 800 ms"""
-    return client_pauses(lambda testbed, leader: testbed.cluster.kill(leader),
-                         lambda testbed, leader: testbed.cluster.launch(leader), options)
+    return client_pauses(
+        lambda testbed, leader: testbed.cluster.kill(leader), lambda testbed, leader: testbed.cluster.launch(leader), options
+    )
 
 
 def client_pause(options):
     """SIGSTOP of the leader, through the client library. Target: p99 < 2000 ms"""
-    return client_pauses(lambda testbed, leader: testbed.cluster.pause(leader),
-                         lambda testbed, leader: testbed.cluster.resume(leader), options)
+    return client_pauses(
+        lambda testbed, leader: testbed.cluster.pause(leader), lambda testbed, leader: testbed.cluster.resume(leader), options
+    )
 
 
 def client_cut(options):
@@ -340,8 +364,10 @@ def calm(options):
     later = sorted(firsts.values())[1:]
     epochs = f"{len(later)}" + "".join(f", after {at:.0f} s" for at in later)
     longest = max(after[0] - before[0] for before, after in zip(acknowledged, acknowledged[1:]))
-    return (f"{epochs}, with {len(acknowledged)} appends and processors {100 - 100 * idled / whole:.1f} % busy; "
-            f"the longest pause between two was {1000 * longest:.0f} ms")
+    return (
+        f"{epochs}, with {len(acknowledged)} appends and processors {100 - 100 * idled / whole:.1f} % busy; "
+        f"the longest pause between two was {1000 * longest:.0f} ms"
+    )
 
 
 def end_at(cluster, number, log):
@@ -435,8 +461,10 @@ def copied_plainly(cluster, row, _, copied, should_continue):
     """Do the minimum I/O of a catch-up at half the speed @copied: read the leader's segment and write it durably."""
     piece, started, count = mmap.mmap(-1, PIECE_BYTES), time.monotonic(), 0
     polls = 0
-    with open(os.open(first_segment(cluster, row), os.O_RDONLY | os.O_DIRECT), "rb", buffering=0) as source, \
-            open(os.open(cluster.directory / "bare", os.O_WRONLY | os.O_CREAT | os.O_DIRECT | os.O_DSYNC), "wb", buffering=0) as file:
+    with (
+        open(os.open(first_segment(cluster, row), os.O_RDONLY | os.O_DIRECT), "rb", buffering=0) as source,
+        open(os.open(cluster.directory / "bare", os.O_WRONLY | os.O_CREAT | os.O_DIRECT | os.O_DSYNC), "wb", buffering=0) as file,
+    ):
         while should_continue() and source.readinto(piece) == PIECE_BYTES:
             count += file.write(piece)
             if time.monotonic() > started + polls * POLL_SECONDS:
@@ -449,15 +477,25 @@ def copied_plainly(cluster, row, _, copied, should_continue):
 def under_load(testbed, work):
     """Run @work under a load of 100,000 records/s; report its result and the append latency before and during it.
 
-        The latency is the median of the per-second p99 values, because a single disk stall would dominate an
-        overall p99.
-        The worst second is reported too.
+    The latency is the median of the per-second p99 values, because a single disk stall would dominate an
+    overall p99.
+    The worst second is reported too.
     """
     cluster, row, *_ = testbed
     report = cluster.directory / "load.json"
-    with subprocess.Popen([harness.program().with_name("pyralog-load"), f"--cluster={cluster.nodes[row['leader']].client}",
-                           f"--topic={nodes.TOPIC}", "--rate=100000", "--batch=100", "--threads=4", f"--report={report}",
-                           f"--duration={SETTLE_SECONDS + 2 * LOADED_SECONDS}s"], stdout=subprocess.DEVNULL) as load:
+    with subprocess.Popen(
+        [
+            harness.program().with_name("pyralog-load"),
+            f"--cluster={cluster.nodes[row['leader']].client}",
+            f"--topic={nodes.TOPIC}",
+            "--rate=100000",
+            "--batch=100",
+            "--threads=4",
+            f"--report={report}",
+            f"--duration={SETTLE_SECONDS + 2 * LOADED_SECONDS}s",
+        ],
+        stdout=subprocess.DEVNULL,
+    ) as load:
         started = SETTLE_SECONDS + LOADED_SECONDS
         until = time.monotonic() + started
         while time.monotonic() < until:  # Poll as during the catch-up, since polling also uses CPU.
@@ -471,8 +509,10 @@ def under_load(testbed, work):
     seconds = [second["p99_ns"] / 1e6 for second in json.loads(report.read_text())["append"]["over_time"]]
     before, during = seconds[SETTLE_SECONDS:started], seconds[started:ended]
     usual, now = statistics.median(before), statistics.median(during)
-    return (f"{speed}; p99 {usual:.2f} ms before and {now:.2f} meanwhile, {now / usual:.2f} times; "
-            f"in the worst second {max(before):.1f} and {max(during):.1f}")
+    return (
+        f"{speed}; p99 {usual:.2f} ms before and {now:.2f} meanwhile, {now / usual:.2f} times; "
+        f"in the worst second {max(before):.1f} and {max(during):.1f}"
+    )
 
 
 def kill_idle(options):
@@ -523,8 +563,7 @@ def idle_cost(options, count, partitions):
         before = [cpu_seconds(process) for process in processes]
         time.sleep(IDLE_SECONDS)
         shares = [(cpu_seconds(process) - old) / IDLE_SECONDS for process, old in zip(processes, before)]
-        return (f"{max(map(rss_mb, processes)):.1f} MB RSS, {100 * max(shares):.2f} % of a core "
-                f"(the most of {count} nodes)")
+        return f"{max(map(rss_mb, processes)):.1f} MB RSS, {100 * max(shares):.2f} % of a core (the most of {count} nodes)"
 
 
 def idle(options):
@@ -542,5 +581,23 @@ def idle_many(options):
     return idle_cost(options, 3, MANY_PARTITIONS)
 
 
-SCENARIOS = [kill, kill_idle, pause, cut, client_kill, client_pause, client_cut, client_isolate, move, stop, calm,
-             catch_up, catch_up_loaded, catch_up_apart, catch_up_bare, idle, idle_three, idle_many]
+SCENARIOS = [
+    kill,
+    kill_idle,
+    pause,
+    cut,
+    client_kill,
+    client_pause,
+    client_cut,
+    client_isolate,
+    move,
+    stop,
+    calm,
+    catch_up,
+    catch_up_loaded,
+    catch_up_apart,
+    catch_up_bare,
+    idle,
+    idle_three,
+    idle_many,
+]

@@ -11,6 +11,7 @@
 
 The values are random, so they do not compress. A rate counts only their bytes, once a read_committed consumer can see them.
 """
+
 import contextlib
 import json
 import os
@@ -44,8 +45,10 @@ JVM_FOR_MIRROR_MAKER = [*(word for word in apache_kafka.JVM_FOR_BENCHMARKS if no
 def start_center(parent, settings):
     with apache_kafka.Cluster(1, {"transaction.state.log.num.partitions": 1} | settings, apache_kafka.JVM_FOR_BENCHMARKS, parent) as kafka:
         with open(kafka.directory / "1.properties", "a") as properties:  # The last value of a key counts.
-            properties.write(f"listeners=PLAINTEXT://{kafka.bootstrap},CONTROLLER://{kafka.controller},SITES://{CENTER}\n"
-                             "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SITES:PLAINTEXT\n")
+            properties.write(
+                f"listeners=PLAINTEXT://{kafka.bootstrap},CONTROLLER://{kafka.controller},SITES://{CENTER}\n"
+                "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SITES:PLAINTEXT\n"
+            )
         kafka.start()
         yield kafka
 
@@ -53,16 +56,20 @@ def start_center(parent, settings):
 @contextlib.contextmanager
 def start_site(parent, partitions, count, record_bytes):
     """Yield a node whose topic `bench` has @count records."""
-    with tempfile.TemporaryDirectory(dir=parent) as directory, \
-            harness.Cluster(1, {"storage.shards": 1}, keep=Path(directory) / "site") as site:
+    with (
+        tempfile.TemporaryDirectory(dir=parent) as directory,
+        harness.Cluster(1, {"storage.shards": 1}, keep=Path(directory) / "site") as site,
+    ):
         site.start()
         subprocess.run(site.command("topic", "create", "bench", f"--partitions={partitions}"), stdout=subprocess.DEVNULL, check=True)
-        with subprocess.Popen(["kcat", "-P", "-b", site.kafka_bootstrap, "-t", "bench", "-X", "sticky.partitioning.linger.ms=0",
-                               "-X", "linger.ms=100"], stdin=subprocess.PIPE) as kcat:
+        with subprocess.Popen(
+            ["kcat", "-P", "-b", site.kafka_bootstrap, "-t", "bench", "-X", "sticky.partitioning.linger.ms=0", "-X", "linger.ms=100"],
+            stdin=subprocess.PIPE,
+        ) as kcat:
             for _ in range(count // 1000):
                 # Newlines separate the records. A value that starts with "x" does not look like a schema id.
                 values = bytearray(os.urandom(1000 * (record_bytes + 1)).replace(b"\n", b" "))
-                values[::record_bytes + 1], values[record_bytes::record_bytes + 1] = b"x" * 1000, b"\n" * 1000
+                values[:: record_bytes + 1], values[record_bytes :: record_bytes + 1] = b"x" * 1000, b"\n" * 1000
                 kcat.stdin.write(values)
         assert kcat.returncode == 0
         yield site
@@ -72,7 +79,9 @@ class Copy:
     """Runs the command @words, which copies the site's topic to the topic NAME.bench at the center."""
 
     def __init__(self, kafka, name, partitions, words):
-        self.topics = [{"name": f"{name}.bench", "partitions": [{"partition_index": index, "timestamp": -1} for index in range(partitions)]}]
+        self.topics = [
+            {"name": f"{name}.bench", "partitions": [{"partition_index": index, "timestamp": -1} for index in range(partitions)]}
+        ]
         self.kafka, self.words = kafka, words
         self.process = None
 
@@ -92,7 +101,9 @@ class Copy:
 
     def await_count(self, count):
         """Wait until the center has at least @count records. Return how many it has, and the time."""
-        return harness.wait_for(f"{count} records are copied", lambda: (found := self.count()) >= count and found, SECONDS_MAX), time.monotonic()
+        return harness.wait_for(
+            f"{count} records are copied", lambda: (found := self.count()) >= count and found, SECONDS_MAX
+        ), time.monotonic()
 
     def rate_over(self, seconds):
         """Return the records per second. They appear in batches or transactions, so the time runs from one such step to another."""
@@ -118,28 +129,66 @@ def forward(center, site, name, partitions, options=()):
 
 def mirror_maker(center, site):
     """MirrorMaker gets large batches, and does not compress."""
-    properties = apache_kafka.write_properties(site.directory / "mirror-maker.properties", {
-        "clusters": "site,center", "site.bootstrap.servers": site.kafka_bootstrap, "center.bootstrap.servers": CENTER,
-        "site->center.enabled": "true", "site->center.topics": "bench", "tasks.max": os.cpu_count(), "plugin.discovery": "service_load",
-        "offset-syncs.topic.location": "target", "emit.heartbeats.enabled": "false", "sync.topic.acls.enabled": "false",
-        "sync.topic.configs.enabled": "false", "center.producer.batch.size": 262144, "center.producer.linger.ms": 10,
-        "site.consumer.max.poll.records": 5000,
-        **{f"{prefix}replication.factor": 1 for prefix in ("", "checkpoints.topic.", "heartbeats.topic.", "offset-syncs.topic.",
-                                                           "offset.storage.", "status.storage.", "config.storage.")}})
-    return Copy(center, "site", PARTITIONS, apache_kafka.java("org.apache.kafka.connect.mirror.MirrorMaker", properties,
-                                                              jvm=JVM_FOR_MIRROR_MAKER, release=apache_kafka.CONNECTORS_RELEASE))
+    properties = apache_kafka.write_properties(
+        site.directory / "mirror-maker.properties",
+        {
+            "clusters": "site,center",
+            "site.bootstrap.servers": site.kafka_bootstrap,
+            "center.bootstrap.servers": CENTER,
+            "site->center.enabled": "true",
+            "site->center.topics": "bench",
+            "tasks.max": os.cpu_count(),
+            "plugin.discovery": "service_load",
+            "offset-syncs.topic.location": "target",
+            "emit.heartbeats.enabled": "false",
+            "sync.topic.acls.enabled": "false",
+            "sync.topic.configs.enabled": "false",
+            "center.producer.batch.size": 262144,
+            "center.producer.linger.ms": 10,
+            "site.consumer.max.poll.records": 5000,
+            **{
+                f"{prefix}replication.factor": 1
+                for prefix in (
+                    "",
+                    "checkpoints.topic.",
+                    "heartbeats.topic.",
+                    "offset-syncs.topic.",
+                    "offset.storage.",
+                    "status.storage.",
+                    "config.storage.",
+                )
+            },
+        },
+    )
+    return Copy(
+        center,
+        "site",
+        PARTITIONS,
+        apache_kafka.java(
+            "org.apache.kafka.connect.mirror.MirrorMaker", properties, jvm=JVM_FOR_MIRROR_MAKER, release=apache_kafka.CONNECTORS_RELEASE
+        ),
+    )
 
 
 def over_link(center, parent, seconds):
     record_bytes = 1000
     count = (seconds + 60) * LINK_BYTES_PER_SECOND // record_bytes
-    with link.Link(1, LINK_DELAY_S, LINK_BYTES_PER_SECOND) as uplink, uplink.inside(), start_site(parent, PARTITIONS, count, record_bytes) as site:
+    with (
+        link.Link(1, LINK_DELAY_S, LINK_BYTES_PER_SECOND) as uplink,
+        uplink.inside(),
+        start_site(parent, PARTITIONS, count, record_bytes) as site,
+    ):
         for mode, options in MODES.items():
             with forward(center, site, mode, PARTITIONS, options) as copy:
                 copy.await_count(1)
                 time.sleep(LINK_WARM_UP_S)
-                yield {"case": mode, "value": copy.rate_over(seconds) * record_bytes, "unit": "bytes/s", "against": "the link",
-                       "against_value": LINK_BYTES_PER_SECOND}
+                yield {
+                    "case": mode,
+                    "value": copy.rate_over(seconds) * record_bytes,
+                    "unit": "bytes/s",
+                    "against": "the link",
+                    "against_value": LINK_BYTES_PER_SECOND,
+                }
 
 
 def over_loopback(center, parent, record_bytes):

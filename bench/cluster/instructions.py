@@ -7,6 +7,7 @@ library functions that those call. It leaves out the clients and the simulator, 
 
     python3 bench/cluster/instructions.py PROGRAM PARTITIONS MILLISECONDS [FILE]    print the count; keep the profile in FILE
 """
+
 import re
 import subprocess
 import sys
@@ -50,16 +51,36 @@ def measure(program, partitions, duration_ms, keep=None):
     """Return the instructions per record."""
     with tempfile.TemporaryDirectory() as directory:
         profile = Path(keep or Path(directory, "callgrind.out"))
-        records = subprocess.run(["valgrind", "--quiet", "--tool=callgrind", "--vgdb=no", "--instr-atstart=no", "--compress-strings=no",
-                                  f"--callgrind-out-file={profile}", program, str(partitions), str(duration_ms)],
-                                 stdout=subprocess.PIPE, check=True).stdout
+        records = subprocess.run(
+            [
+                "valgrind",
+                "--quiet",
+                "--tool=callgrind",
+                "--vgdb=no",
+                "--instr-atstart=no",
+                "--compress-strings=no",
+                f"--callgrind-out-file={profile}",
+                program,
+                str(partitions),
+                str(duration_ms),
+            ],
+            stdout=subprocess.PIPE,
+            check=True,
+        ).stdout
         return round(count_in_nodes(profile.read_text(encoding="utf-8")) / int(records))
 
 
 def run(program, partitions):
     """Return the result for bench/run."""
-    return [{"case": partitions, "value": measure(program, partitions, DURATION_MS), "unit": "instructions",
-             "against": "release 0.2.0 with 100 partitions", "against_value": RELEASE_INSTRUCTIONS}]
+    return [
+        {
+            "case": partitions,
+            "value": measure(program, partitions, DURATION_MS),
+            "unit": "instructions",
+            "against": "release 0.2.0 with 100 partitions",
+            "against_value": RELEASE_INSTRUCTIONS,
+        }
+    ]
 
 
 if __name__ == "__main__":

@@ -7,6 +7,7 @@
 The nodes reach each other through the TUN device of long_link.py, so the kernel's TCP sees the delay, and counts whole IP packets. Clients
 use loopback. The device has no limit on its rate and loses nothing, but the process behind it shares the cores with the nodes.
 """
+
 import contextlib
 import json
 import os
@@ -37,8 +38,10 @@ BULK_LOAD = "--batch=64 --size=16000B --async=16"
 def nodes_at(host, parent, partitions):
     """Yield three nodes that reach each other at @host, once they have a topic with @partitions."""
     settings = {"network.allow_insecure": True, "network.peer_address": lambda node: f"0.0.0.0:{node.peer.number}"}
-    with tempfile.TemporaryDirectory(dir=parent) as directory, \
-            harness.Cluster(3, with_proxy=False, keep=Path(directory) / "cluster") as cluster:
+    with (
+        tempfile.TemporaryDirectory(dir=parent) as directory,
+        harness.Cluster(3, with_proxy=False, keep=Path(directory) / "cluster") as cluster,
+    ):
         for node in cluster.nodes.values():
             node.configure({number: f"{host}:{other.peer.number}" for number, other in cluster.nodes.items()}, settings)
         cluster.start()
@@ -63,8 +66,11 @@ def idle(parent):
 
 def plain_tcp(host, seconds):
     """Return the round trip of a connection to @host in microseconds, and then its rate in bytes per second."""
-    with socket.create_server(("0.0.0.0", 0)) as listener, socket.create_connection((host, listener.getsockname()[1])) as sender, \
-            listener.accept()[0] as receiver:
+    with (
+        socket.create_server(("0.0.0.0", 0)) as listener,
+        socket.create_connection((host, listener.getsockname()[1])) as sender,
+        listener.accept()[0] as receiver,
+    ):
         round_trips = []
         for _ in range(21):
             start = time.monotonic()
@@ -88,9 +94,17 @@ def plain_tcp(host, seconds):
 def run_loads(host, parent, seconds):
     """Return the p50 of each of LATENCY_LOADS in microseconds, and the rate of BULK_LOAD."""
     with nodes_at(host, parent, 1) as cluster:
+
         def load(options):
-            words = [harness.program().with_name("pyralog-load"), f"--cluster={cluster.nodes[1].client}", "--topic=bench", "--json",
-                     "--warmup=2s", f"--duration={seconds}s", *options.split()]
+            words = [
+                harness.program().with_name("pyralog-load"),
+                f"--cluster={cluster.nodes[1].client}",
+                "--topic=bench",
+                "--json",
+                "--warmup=2s",
+                f"--duration={seconds}s",
+                *options.split(),
+            ]
             return json.loads(subprocess.run(words, stdout=subprocess.PIPE, check=True).stdout)["append"]
 
         latencies = {name: load(options)["latency_ns"]["p50"] / 1e3 for name, options in LATENCY_LOADS.items()}
@@ -101,10 +115,29 @@ def apart(round_trip_ms, parent, seconds):
     create_link(round_trip_ms / 2000)
     round_trip_us, tcp_rate = plain_tcp(FAR, seconds)
     (near_latencies, near_rate), (latencies, rate) = (run_loads(host, parent, seconds) for host in (NEAR, FAR))
-    return [*({"case": name, "value": latencies[name], "unit": "us", "sync": "always", "against": "loopback plus 1.2 round trips",
-               "against_value": near_latencies[name] + ROUND_TRIPS_ALLOWED * round_trip_us} for name in LATENCY_LOADS),
-            {"case": "bulk", "value": rate, "unit": "bytes/s", "sync": "always", "against": "the lower of loopback and plain TCP",
-             "against_value": min(near_rate, tcp_rate), "loopback": near_rate, "plain_tcp": tcp_rate}]
+    return [
+        *(
+            {
+                "case": name,
+                "value": latencies[name],
+                "unit": "us",
+                "sync": "always",
+                "against": "loopback plus 1.2 round trips",
+                "against_value": near_latencies[name] + ROUND_TRIPS_ALLOWED * round_trip_us,
+            }
+            for name in LATENCY_LOADS
+        ),
+        {
+            "case": "bulk",
+            "value": rate,
+            "unit": "bytes/s",
+            "sync": "always",
+            "against": "the lower of loopback and plain TCP",
+            "against_value": min(near_rate, tcp_rate),
+            "loopback": near_rate,
+            "plain_tcp": tcp_rate,
+        },
+    ]
 
 
 def main(parent, seconds, case):

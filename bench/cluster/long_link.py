@@ -7,6 +7,7 @@
 One kcat produces to a single node and another consumes, each over one connection, so the node's socket buffers decide the rate on the
 long link. The link is a TUN device, which returns each packet after a delay, with its two addresses swapped. The data is in $TMPDIR.
 """
+
 import collections
 import fcntl
 import multiprocessing
@@ -54,8 +55,13 @@ def time_kcat(host, *words):
 def run(program, host, records):
     """Return the rates of producing and consuming, in MB/s."""
     with tempfile.TemporaryDirectory() as directory:
-        settings = {"node.data_dir": directory, "network.kafka_address": f"0.0.0.0:{PORT}", "log.level": "error",
-                    "network.kafka_advertised_address": f"{host}:{PORT}", "network.allow_insecure": "true"}
+        settings = {
+            "node.data_dir": directory,
+            "network.kafka_address": f"0.0.0.0:{PORT}",
+            "log.level": "error",
+            "network.kafka_advertised_address": f"{host}:{PORT}",
+            "network.allow_insecure": "true",
+        }
         with subprocess.Popen([program, "serve", *(f"--set={key}={value}" for key, value in settings.items())]) as node:
             try:
                 subprocess.run([program, "topic", "create", "bulk"], stdout=subprocess.DEVNULL, check=True)

@@ -4,6 +4,7 @@
 
 The rate counts from the first copied record to the last, so it leaves out MirrorMaker's startup. MirrorMaker gets large batches.
 """
+
 import argparse
 import os
 import subprocess
@@ -25,28 +26,56 @@ def migrate(kafka, cluster, topic):
 
 
 def mirror_maker(kafka, cluster, topic):
-    properties = apache_kafka.write_properties(kafka.directory / "mirror-maker.properties", {
-        "clusters": "kafka,pyralog", "kafka.bootstrap.servers": kafka.bootstrap, "pyralog.bootstrap.servers": cluster.kafka_bootstrap,
-        "kafka->pyralog.enabled": "true", "kafka->pyralog.topics": topic, "tasks.max": os.cpu_count(),
-        "replication.policy.class": "org.apache.kafka.connect.mirror.IdentityReplicationPolicy", "plugin.discovery": "service_load",
-        "offset-syncs.topic.location": "target", "emit.heartbeats.enabled": "false", "sync.topic.acls.enabled": "false",
-        "pyralog.producer.batch.size": 262144, "pyralog.producer.linger.ms": 10, "kafka.consumer.max.poll.records": 5000,
-        **{f"{prefix}replication.factor": 1 for prefix in ("", "checkpoints.topic.", "heartbeats.topic.", "offset-syncs.topic.",
-                                                           "offset.storage.", "status.storage.", "config.storage.")}})
+    properties = apache_kafka.write_properties(
+        kafka.directory / "mirror-maker.properties",
+        {
+            "clusters": "kafka,pyralog",
+            "kafka.bootstrap.servers": kafka.bootstrap,
+            "pyralog.bootstrap.servers": cluster.kafka_bootstrap,
+            "kafka->pyralog.enabled": "true",
+            "kafka->pyralog.topics": topic,
+            "tasks.max": os.cpu_count(),
+            "replication.policy.class": "org.apache.kafka.connect.mirror.IdentityReplicationPolicy",
+            "plugin.discovery": "service_load",
+            "offset-syncs.topic.location": "target",
+            "emit.heartbeats.enabled": "false",
+            "sync.topic.acls.enabled": "false",
+            "pyralog.producer.batch.size": 262144,
+            "pyralog.producer.linger.ms": 10,
+            "kafka.consumer.max.poll.records": 5000,
+            **{
+                f"{prefix}replication.factor": 1
+                for prefix in (
+                    "",
+                    "checkpoints.topic.",
+                    "heartbeats.topic.",
+                    "offset-syncs.topic.",
+                    "offset.storage.",
+                    "status.storage.",
+                    "config.storage.",
+                )
+            },
+        },
+    )
     return apache_kafka.java("org.apache.kafka.connect.mirror.MirrorMaker", properties, jvm=apache_kafka.JVM_FOR_BENCHMARKS)
 
 
 def measure(tool, kafka, topic, count):
     """Return the seconds until the first record has been copied, and from then until the last."""
+
     def copied():
         assert process.poll() is None, f"{tool.__name__} exited"
         wanted = [{"name": topic, "partitions": [{"partition_index": index, "timestamp": -1} for index in range(PARTITIONS)]}]
-        return sum(max(row["offset"], 0) for row in connection.call("list_offsets", 2, replica_id=-1, topics=wanted)["topics"][0]["partitions"])
+        return sum(
+            max(row["offset"], 0) for row in connection.call("list_offsets", 2, replica_id=-1, topics=wanted)["topics"][0]["partitions"]
+        )
 
     with harness.Cluster(1, {"storage.shards": 1}, with_proxy=False) as cluster:
         cluster.start()
-        with kafka_raw.Connection(cluster.kafka_bootstrap) as connection, \
-                subprocess.Popen(tool(kafka, cluster, topic), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
+        with (
+            kafka_raw.Connection(cluster.kafka_bootstrap) as connection,
+            subprocess.Popen(tool(kafka, cluster, topic), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process,
+        ):
             try:
                 start = time.monotonic()
                 harness.wait_for("the first record is copied", copied, 120)
@@ -72,8 +101,11 @@ def main():
             os.sync()
             for tool in [migrate] if options.skip_mirror_maker else [migrate, mirror_maker]:
                 startup, seconds = measure(tool, kafka, topic, count)
-                print(f"{topic:>14} {tool.__name__:<13} {count / seconds:>10,.0f} records/s {count * size / seconds / 1e6:>6.0f} MB/s"
-                      f"   {seconds:.1f} s, after {startup:.1f} s of startup", flush=True)
+                print(
+                    f"{topic:>14} {tool.__name__:<13} {count / seconds:>10,.0f} records/s {count * size / seconds / 1e6:>6.0f} MB/s"
+                    f"   {seconds:.1f} s, after {startup:.1f} s of startup",
+                    flush=True,
+                )
 
 
 if __name__ == "__main__":

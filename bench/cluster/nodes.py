@@ -6,6 +6,7 @@
 
 The nodes keep their files in a subdirectory that is removed afterward.
 """
+
 import contextlib
 import functools
 import json
@@ -30,8 +31,7 @@ CONFIGS = harness.ROOT / "configs"
 
 def preset(name):
     """Return the settings of configs/@name.json as dotted keys, without the node's identity."""
-    text = "".join(line for line in (CONFIGS / f"{name}.json").open(encoding="utf-8")
-                   if not line.startswith("//"))
+    text = "".join(line for line in (CONFIGS / f"{name}.json").open(encoding="utf-8") if not line.startswith("//"))
     settings = {}
 
     def walk(row, path):
@@ -48,7 +48,7 @@ def preset(name):
 @contextlib.contextmanager
 def up(count, directory, sync="always", config=None, more=None, is_table=False, partitions=1):
     """Start @count nodes with the preset @config and the settings @more, and create a topic or table with @count replicas
-        and policy @sync. Yield the environment that identifies its leader and logs. Several @partitions need a single node."""
+    and policy @sync. Yield the environment that identifies its leader and logs. Several @partitions need a single node."""
     place = Path(directory) / f"nodes-{os.getpid()}"
     settings = {**(preset(config) if config else {}), **(more or {})}
     with contextlib.ExitStack() as closing:
@@ -65,7 +65,9 @@ def up(count, directory, sync="always", config=None, more=None, is_table=False, 
             clients.create_topic(cluster, TOPIC, partitions, {} if config else {"pyralog.sync": sync})
         row = harness.wait_for("the topic is led", lambda: led(cluster))
         policy = "batch" if settings.get("storage.segment_config.sync_on_write") is False else sync
-        environment = environment_of(cluster, row, settings.get("topics.defaults.sync", policy), "all" if config or sync == "always" else "leader")
+        environment = environment_of(
+            cluster, row, settings.get("topics.defaults.sync", policy), "all" if config or sync == "always" else "leader"
+        )
         for number in range(1, partitions):
             environment["PYRALOG_LOG"] += "," + harness.wait_for("the topic is led", functools.partial(led, cluster, number))["log"].hex()
         yield environment
@@ -81,16 +83,41 @@ def peer_up(system, count, directory):
     with contextlib.ExitStack() as closing:
         closing.callback(shutil.rmtree, place, ignore_errors=True)
         for number, (client, peer) in enumerate(ports):
-            words = {"etcd": ["etcd", f"--name={number}", f"--initial-cluster={members}", "--logger=zap", "--log-level=error",
-                              f"--listen-client-urls=http://{client}", f"--advertise-client-urls=http://{client}",
-                              f"--listen-peer-urls=http://{peer}", f"--initial-advertise-peer-urls=http://{peer}"],
-                     "redis": ["redis-server", "--bind", harness.HOST, "--port", str(client.number), "--appendonly", "yes",
-                               "--appendfsync", "always", "--save", "", "--auto-aof-rewrite-percentage", "0"]}[system]
+            words = {
+                "etcd": [
+                    "etcd",
+                    f"--name={number}",
+                    f"--initial-cluster={members}",
+                    "--logger=zap",
+                    "--log-level=error",
+                    f"--listen-client-urls=http://{client}",
+                    f"--advertise-client-urls=http://{client}",
+                    f"--listen-peer-urls=http://{peer}",
+                    f"--initial-advertise-peer-urls=http://{peer}",
+                ],
+                "redis": [
+                    "redis-server",
+                    "--bind",
+                    harness.HOST,
+                    "--port",
+                    str(client.number),
+                    "--appendonly",
+                    "yes",
+                    "--appendfsync",
+                    "always",
+                    "--save",
+                    "",
+                    "--auto-aof-rewrite-percentage",
+                    "0",
+                ],
+            }[system]
             if not shutil.which(words[0]):
                 raise harness.ClusterError(f"{words[0]} is not installed; run tools/setup.sh peers")
             process = closing.enter_context(subprocess.Popen(words, cwd=place, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
             closing.callback(process.kill)
-        leader = harness.wait_for(f"{system} has a leader", lambda: next((client for client, _ in ports if is_leader(system, client)), None))
+        leader = harness.wait_for(
+            f"{system} has a leader", lambda: next((client for client, _ in ports if is_leader(system, client)), None)
+        )
         yield {"PYRALOG_PEER": system, "PYRALOG_NODE": str(leader)}
 
 
@@ -115,9 +142,15 @@ def led(cluster, number=0):
 
 def environment_of(cluster, row, sync="always", acks="all"):
     """Return the environment that points bench_node at the partition @row."""
-    return {"PYRALOG_NODE": str(cluster.nodes[row["leader"]].client), "PYRALOG_LOG": row["log"].hex(), "PYRALOG_SYNC": sync,
-            "PYRALOG_ACKS": acks, "PYRALOG_SHARD_KEY": str(wire.crc32c(TOPIC.encode())), "PYRALOG_COPIES": str(len(cluster.nodes)),
-            "PYRALOG_PROCESSES": ",".join(str(node.process.pid) for node in cluster.nodes.values() if node.process)}
+    return {
+        "PYRALOG_NODE": str(cluster.nodes[row["leader"]].client),
+        "PYRALOG_LOG": row["log"].hex(),
+        "PYRALOG_SYNC": sync,
+        "PYRALOG_ACKS": acks,
+        "PYRALOG_SHARD_KEY": str(wire.crc32c(TOPIC.encode())),
+        "PYRALOG_COPIES": str(len(cluster.nodes)),
+        "PYRALOG_PROCESSES": ",".join(str(node.process.pid) for node in cluster.nodes.values() if node.process),
+    }
 
 
 def warm_up(environment):
@@ -127,5 +160,16 @@ def warm_up(environment):
 
 def append(server, records):
     """Append @records records of 100 bytes as fast as possible."""
-    subprocess.run([harness.program().with_name("pyralog-load"), f"--cluster={server}", f"--topic={TOPIC}", f"--count={records}",
-                    "--size=100B", "--batch=1000", "--async=8"], capture_output=True, check=True)
+    subprocess.run(
+        [
+            harness.program().with_name("pyralog-load"),
+            f"--cluster={server}",
+            f"--topic={TOPIC}",
+            f"--count={records}",
+            "--size=100B",
+            "--batch=1000",
+            "--async=8",
+        ],
+        capture_output=True,
+        check=True,
+    )

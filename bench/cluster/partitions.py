@@ -13,6 +13,7 @@ Three nodes on this machine get --partitions partitions with three replicas, in 
 
 The nodes and this client share the machine's cores and its disk. Row K7 of bench/run compares some of these steps with Kafka.
 """
+
 import contextlib
 import json
 import subprocess
@@ -36,7 +37,10 @@ def idle(servers, _):
     time.sleep(IDLE_SECONDS)
     cores = (servers.cpu_ns() - before_ns) / 1e9 / IDLE_SECONDS
     disk_kib = int(subprocess.run(["du", "-sk", servers.cluster.directory], capture_output=True, check=False).stdout.split()[0])
-    print(json.dumps({"step": "idle", "cores": round(cores, 3), "memory MiB": round(servers.resident_mib()), "disk MiB": disk_kib // 1024}), flush=True)
+    print(
+        json.dumps({"step": "idle", "cores": round(cores, 3), "memory MiB": round(servers.resident_mib()), "disk MiB": disk_kib // 1024}),
+        flush=True,
+    )
 
 
 def failover(servers, counts):

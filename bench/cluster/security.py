@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Measure the cost of TLS, and what one abusive client does to the others, on three real nodes."""
+
 import contextlib
 import gzip
 import json
@@ -21,15 +22,22 @@ import wire
 BULK = "--size=1000B --batch=100 --async=8"
 VICTIM = "--topic=victim --rate=500 --async=16"
 QUOTA = "--produce-bytes=2MiB --fetch-bytes=2MiB --requests=500"
-BURSTS = {"bulk writes": f"{BULK} --threads=8 --count=200000", "large records": "--size=500KB --async=16 --threads=8 --count=400",
-          "small writes": "--size=100B --async=256 --threads=8 --count=100000"}
+BURSTS = {
+    "bulk writes": f"{BULK} --threads=8 --count=200000",
+    "large records": "--size=500KB --async=16 --threads=8 --count=400",
+    "small writes": "--size=100B --async=256 --threads=8 --count=100000",
+}
 ABUSER_THREADS = 32
 
 
 def load(cluster, user, words):
     """Return the command line of pyralog-load with the options @words."""
-    return [harness.program().with_name("pyralog-load"), f"--cluster={cluster.nodes[1].client}", *words.split(),
-            *(cluster.security.options(user) if cluster.security else [])]
+    return [
+        harness.program().with_name("pyralog-load"),
+        f"--cluster={cluster.nodes[1].client}",
+        *words.split(),
+        *(cluster.security.options(user) if cluster.security else []),
+    ]
 
 
 def report(cluster, words):
@@ -41,8 +49,9 @@ def report(cluster, words):
 @contextlib.contextmanager
 def cluster_up(count, is_secure):
     """Start a cluster, and fill its WAL files once, because their creation takes disk bandwidth."""
-    with harness.Cluster(count, {"storage.wal.files_max": 4, "storage.wal.file_bytes": 32 << 20}, with_proxy=False,
-                         is_secure=is_secure) as cluster:
+    with harness.Cluster(
+        count, {"storage.wal.files_max": 4, "storage.wal.file_bytes": 32 << 20}, with_proxy=False, is_secure=is_secure
+    ) as cluster:
         cluster.start()
         if is_secure:
             cluster.security.add_users(cluster, "victim", "abuser")
@@ -62,11 +71,15 @@ def tls(options):
     for count in (1, 3):
         with cluster_up(count, False) as plain, cluster_up(count, True) as secure:
             for mode, words in (("append", f"{BULK} --count=300000"), ("read", "--mode=read")):
-                rates = [[report(cluster, f"--topic=bulk{run} {words}")[mode]["records_per_second"] for cluster in (plain, secure)]
-                         for run in range(options.runs)]
+                rates = [
+                    [report(cluster, f"--topic=bulk{run} {words}")[mode]["records_per_second"] for cluster in (plain, secure)]
+                    for run in range(options.runs)
+                ]
                 ratios = [with_tls / without for without, with_tls in rates]
-                print(f"{count} node(s), {mode}: {statistics.median(ratios):.2f} times plaintext ({min(ratios):.2f} to {max(ratios):.2f}), "
-                      f"{statistics.median(rate[1] for rate in rates):,.0f} records/s")
+                print(
+                    f"{count} node(s), {mode}: {statistics.median(ratios):.2f} times plaintext ({min(ratios):.2f} to {max(ratios):.2f}), "
+                    f"{statistics.median(rate[1] for rate in rates):,.0f} records/s"
+                )
 
 
 def connect(port, source):
@@ -93,6 +106,7 @@ class AbuserContext(ssl.SSLContext):
 
 def connection_abusers(cluster):
     """Return {name: function}. Each function makes one connection to the given node from the given address."""
+
     def new_context():
         context = AbuserContext(ssl.PROTOCOL_TLS_CLIENT)
         context.load_verify_locations(cluster.security.native.ca)
@@ -102,6 +116,7 @@ def connection_abusers(cluster):
         def attempt(node, source):
             with wire.Client(str(node.client), 60, context=plain, source=source) as client:
                 client.ask("LOGIN", mechanism="PLAIN", message=f"\0abuser\0{password or os.urandom(8).hex()}")
+
         return attempt
 
     def send_bomb(node, source):
@@ -119,6 +134,7 @@ def connection_abusers(cluster):
             with connect(getattr(node, port), source) as connection:
                 connection.sendall(hello)
                 connection.recv(bytes_awaited)
+
         return attempt
 
     def flood_peer_port(node, source):
@@ -140,11 +156,17 @@ def connection_abusers(cluster):
     chain = cluster.directory / "chain.crt"
     chain.write_text(Path(cluster.security.native.cert).read_text() * 30)
     chained.load_cert_chain(chain, cluster.security.native.key)
-    return {"wrong passwords": log_in(None), "logins": log_in(harness.PASSWORD), "compressed zeros": send_bomb,
-            **{f"handshakes, {port} port": shake_hands(port, plain) for port in ("client", "kafka", "http", "peer")},
-            "aborted handshakes": abort("client", 1), "aborted handshakes, without waiting": abort("client", 0),
-            "ClientHellos at once, peer port": flood_peer_port,
-            "handshakes with P-384": shake_hands("client", costly), "handshakes with 30 certificates": shake_hands("client", chained)}
+    return {
+        "wrong passwords": log_in(None),
+        "logins": log_in(harness.PASSWORD),
+        "compressed zeros": send_bomb,
+        **{f"handshakes, {port} port": shake_hands(port, plain) for port in ("client", "kafka", "http", "peer")},
+        "aborted handshakes": abort("client", 1),
+        "aborted handshakes, without waiting": abort("client", 0),
+        "ClientHellos at once, peer port": flood_peer_port,
+        "handshakes with P-384": shake_hands("client", costly),
+        "handshakes with 30 certificates": shake_hands("client", chained),
+    }
 
 
 def reconnect(cluster, attempt, source):
@@ -153,6 +175,7 @@ def reconnect(cluster, attempt, source):
             with contextlib.suppress(OSError, wire.WireError):
                 attempt(node, source)
             time.sleep(0.03)
+
     # A real abuser has its own machine, so this one gets only the time that the nodes and the victim leave.
     os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
     for index in range(ABUSER_THREADS):
@@ -171,8 +194,10 @@ def abusing(cluster, abuser, source, is_paced):
         process.start()
     try:
         for node in cluster.nodes.values() if is_paced else []:
-            harness.wait_for(f"node {node.number} paces {source}", lambda node=node: re.search(
-                rf"(client_paced|connection_refused) .*{source}:", node.log.read_text()))
+            harness.wait_for(
+                f"node {node.number} paces {source}",
+                lambda node=node: re.search(rf"(client_paced|connection_refused) .*{source}:", node.log.read_text()),
+            )
         time.sleep(3 if is_load else 2)  # Let the abuser use up the rest of its burst.
         yield
         if (process.poll() if is_load else process.exitcode) is not None:
@@ -184,6 +209,7 @@ def abusing(cluster, abuser, source, is_paced):
 
 def abuse(options):
     """One abusive client raises the p99 latency of another by at most 2 times, and causes no election."""
+
     def p99():
         """Return the median of each second's p99, in ms, because one stall of the disk would dominate an overall p99."""
         seconds = report(cluster, f"{VICTIM} --duration={options.seconds or 5}s")["append"]["over_time"]
@@ -192,8 +218,12 @@ def abuse(options):
     with cluster_up(3, True) as cluster:
         cluster.type("user", "quota", "abuser", *QUOTA.split()).check_returncode()
         p99()
-        abusers = {"bulk writes": f"--topic=victim {BULK} --threads=4", "small writes": "--topic=victim --async=256 --threads=8",
-                   "random reads": "--topic=filled --mode=read --order=random --batch=1000 --threads=16", **connection_abusers(cluster)}
+        abusers = {
+            "bulk writes": f"--topic=victim {BULK} --threads=4",
+            "small writes": "--topic=victim --async=256 --threads=8",
+            "random reads": "--topic=filled --mode=read --order=random --batch=1000 --threads=16",
+            **connection_abusers(cluster),
+        }
         for number, name in enumerate(filter(options.only.search, abusers)):
             source = f"127.0.1.{number + 1}"  # An abuser must not inherit the debt of the one before.
             is_paced = callable(abusers[name]) and name not in ("compressed zeros", "logins", "handshakes with 30 certificates")
@@ -203,8 +233,10 @@ def abuse(options):
                 with abusing(cluster, abusers[name], source, is_paced):
                     pairs.append((before, p99()))
             before, during = (statistics.median(column) for column in zip(*pairs))
-            print(f"{name}: p99 {before:.1f} ms before and {during:.1f} ms meanwhile, {during / before:.2f} times; "
-                  f"{elections(cluster) - earlier} elections")
+            print(
+                f"{name}: p99 {before:.1f} ms before and {during:.1f} ms meanwhile, {during / before:.2f} times; "
+                f"{elections(cluster) - earlier} elections"
+            )
 
 
 def bursts(options):
@@ -216,8 +248,10 @@ def bursts(options):
             for name in filter(options.only.search, BURSTS):
                 earlier = elections(cluster)
                 rates = [report(cluster, f"--topic=burst {BURSTS[name]}")["append"]["records_per_second"] for _ in range(options.runs)]
-                print(f"{name}, {'TLS' if is_secure else 'plaintext'}: {elections(cluster) - earlier} elections in {options.runs} bursts "
-                      f"of {statistics.median(rates):,.0f} records/s")
+                print(
+                    f"{name}, {'TLS' if is_secure else 'plaintext'}: {elections(cluster) - earlier} elections in {options.runs} bursts "
+                    f"of {statistics.median(rates):,.0f} records/s"
+                )
 
 
 SCENARIOS = [tls, abuse, bursts]

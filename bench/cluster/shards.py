@@ -13,6 +13,7 @@ rate, and the costs of all nodes together per 1,000 records. Each figure is the 
 
 The costs can be compared even if the machine has fewer cores than shards. Use --dir=/dev/shm to leave out the device.
 """
+
 import contextlib
 import json
 import re
@@ -26,8 +27,12 @@ from common.programs import LOAD, SECONDS, execute
 
 SHARD_COUNTS = (1, 2, 4, 8)
 LOCKS = r'\{site="(?!mailbox|job_queue)'
-METRICS = {"lock waits": ("waits_total" + LOCKS, 1), "lock wait us": ("wait_seconds_total" + LOCKS, 1e6),
-           "messages": (r'wait_acquisitions_total\{site="mailbox"', 1), "file ops": ("io_operations_total", 1)}
+METRICS = {
+    "lock waits": ("waits_total" + LOCKS, 1),
+    "lock wait us": ("wait_seconds_total" + LOCKS, 1e6),
+    "messages": (r'wait_acquisitions_total\{site="mailbox"', 1),
+    "file ops": ("io_operations_total", 1),
+}
 
 
 def read_costs(node):
@@ -38,18 +43,31 @@ def read_costs(node):
             threads += path.read_text()
     with node.get("/metrics", 10) as response:
         page = response.read().decode()
-    return {"cpu us": time.clock_gettime_ns(~pid << 3 | 2) / 1e3,  # Linux's id of the CPU clock of a process.
-            "sleeps": sum(map(int, re.findall(r"\nvoluntary_ctxt_switches:\s*(\d+)", threads))),
-            **{name: scale * sum(map(float, re.findall(rf"\npyralog_{pattern}.* (\S+)", page))) for name, (pattern, scale) in METRICS.items()}}
+    return {
+        "cpu us": time.clock_gettime_ns(~pid << 3 | 2) / 1e3,  # Linux's id of the CPU clock of a process.
+        "sleeps": sum(map(int, re.findall(r"\nvoluntary_ctxt_switches:\s*(\d+)", threads))),
+        **{name: scale * sum(map(float, re.findall(rf"\npyralog_{pattern}.* (\S+)", page))) for name, (pattern, scale) in METRICS.items()},
+    }
 
 
 def measure(cluster, load, seconds):
     before = [read_costs(node) for node in cluster.nodes.values()]
-    records = json.loads(execute([harness.program().with_name(LOAD), f"--cluster={cluster.nodes[1].client}", "--json",
-                                  f"--duration={round(seconds * 1000)}ms", *load.split()]))["append"]["records"]
+    records = json.loads(
+        execute(
+            [
+                harness.program().with_name(LOAD),
+                f"--cluster={cluster.nodes[1].client}",
+                "--json",
+                f"--duration={round(seconds * 1000)}ms",
+                *load.split(),
+            ]
+        )
+    )["append"]["records"]
     after = [read_costs(node) for node in cluster.nodes.values()]
-    return {"records/s": records / seconds,
-            **{name: sum(new[name] - old[name] for old, new in zip(before, after)) * 1000 / records for name in before[0]}}
+    return {
+        "records/s": records / seconds,
+        **{name: sum(new[name] - old[name] for old, new in zip(before, after)) * 1000 / records for name in before[0]},
+    }
 
 
 def compare(options, node_count, load_of):
@@ -57,8 +75,10 @@ def compare(options, node_count, load_of):
     for shards in SHARD_COUNTS:
         # The WAL has the same total size for any number of shards, and is small enough for the warm-up to create its files.
         settings = {"storage.shards": shards, "storage.wal.file_bytes": f"{16 // shards}MiB", **options.settings}
-        with tempfile.TemporaryDirectory(dir=options.dir) as directory, \
-                harness.Cluster(node_count, settings, with_proxy=False, keep=Path(directory, "nodes")) as cluster:
+        with (
+            tempfile.TemporaryDirectory(dir=options.dir) as directory,
+            harness.Cluster(node_count, settings, with_proxy=False, keep=Path(directory, "nodes")) as cluster,
+        ):
             cluster.start()
             cluster.type("topic", "create", "load", "--partitions=16").check_returncode()
             _, *runs = [measure(cluster, load_of(shards), seconds) for _ in range(1 + options.runs)]

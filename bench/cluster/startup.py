@@ -6,6 +6,7 @@
 
 The client sends the requests of an idempotent Kafka producer with acks=all, and never retries. The data is in $TMPDIR.
 """
+
 import json
 import statistics
 import subprocess
@@ -30,7 +31,9 @@ def steps(node):
         producer = connection.call("init_producer_id", 1)["producer_id"]
         yield "producer id"
         batch = wire.batch_of([b"hello"], (producer, 0, 0))
-        response = connection.call("produce", 9, acks=-1, timeout_ms=10000, topic_data=[{"name": "new", "partition_data": [{"records": batch}]}])
+        response = connection.call(
+            "produce", 9, acks=-1, timeout_ms=10000, topic_data=[{"name": "new", "partition_data": [{"records": batch}]}]
+        )
         assert response["responses"][0]["partition_responses"][0]["error_code"] == 0, response
         yield "acknowledged"
 

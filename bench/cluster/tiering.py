@@ -3,6 +3,7 @@
 
 The S3 server shares the CPUs with the nodes. The references therefore make it do the same work, with the same request sizes.
 """
+
 import base64
 import collections
 import contextlib
@@ -58,8 +59,18 @@ def create(cluster, topic, *settings):
 
 def load(cluster, topic, words):
     """Run pyralog-load with the options @words, and return its report."""
-    return json.loads(subprocess.check_output([harness.program().with_name("pyralog-load"), f"--cluster={cluster.nodes[1].client}",
-                                               f"--topic={topic}", "--json", "--quiet", *words.split()]))
+    return json.loads(
+        subprocess.check_output(
+            [
+                harness.program().with_name("pyralog-load"),
+                f"--cluster={cluster.nodes[1].client}",
+                f"--topic={topic}",
+                "--json",
+                "--quiet",
+                *words.split(),
+            ]
+        )
+    )
 
 
 def mib_per_s(report, mode):
@@ -92,14 +103,17 @@ def requests(cluster):
 def summarize(what, pairs, target):
     ratios = [value / reference for value, reference in pairs]
     value, reference = map(statistics.median, zip(*pairs))
-    print(f"{what}: {value:.0f} MiB/s against {reference:.0f} MiB/s, ratio {statistics.median(ratios):.2f} "
-          f"({min(ratios):.2f} to {max(ratios):.2f}); the target is {target}")
+    print(
+        f"{what}: {value:.0f} MiB/s against {reference:.0f} MiB/s, ratio {statistics.median(ratios):.2f} "
+        f"({min(ratios):.2f} to {max(ratios):.2f}); the target is {target}"
+    )
 
 
 def produce(options):
     """Row T1: producing to a tiered topic reaches 0.8 times an untiered topic beside an equal upload by another program."""
     count, body, pairs = options.mib * MIB // RECORD_BYTES, os.urandom(OBJECT_BYTES), []
     with cluster_up(options) as (cluster, s3), ThreadPoolExecutor(8) as pool:
+
         def put(key):
             digest = base64.b64encode(hashlib.md5(body, usedforsecurity=False).digest()).decode()
             assert s3.request("PUT", key, body, {"Content-MD5": digest})[0] == 200
@@ -127,6 +141,7 @@ def read(options):
     """Row T1: with 30 ms added to each request, a consumer of remote data reaches 0.7 times a plain parallel download."""
     count, pairs = options.mib * MIB // RECORD_BYTES, []
     with cluster_up(options, delay_ms=DELAY_MS) as (cluster, s3), ThreadPoolExecutor(PARALLEL_GETS) as pool:
+
         def get(block):
             status, body = s3.request("GET", block[0], headers={"Range": f"bytes={block[1]}-{block[1] + BLOCK_BYTES - 1}"})
             assert status == 206, body
@@ -136,8 +151,11 @@ def read(options):
         load(cluster, "old", f"{BULK} --count={count}")
         await_offset(cluster, "old", LOCAL_START, count - 2 * MIB // RECORD_BYTES)
         listing = s3.request("GET", "", query={"list-type": 2, "prefix": "bench/topics/"})[1].decode()
-        blocks = [(key, at) for key, size in re.findall(r"<Key>([^<]*)</Key>.*?<Size>(\d+)", listing)
-                  for at in range(0, int(size) - BLOCK_BYTES + 1, BLOCK_BYTES)]
+        blocks = [
+            (key, at)
+            for key, size in re.findall(r"<Key>([^<]*)</Key>.*?<Size>(\d+)", listing)
+            for at in range(0, int(size) - BLOCK_BYTES + 1, BLOCK_BYTES)
+        ]
         for _ in range(options.runs):
             cluster.stop()  # To empty the cache.
             cluster.start()
@@ -151,6 +169,7 @@ def read(options):
 @contextlib.contextmanager
 def phase(cluster, name, total_bytes):
     """Print the speed, the requests and the largest node's memory during the body, and fail if the memory keeps growing."""
+
     def sample():
         while not done.wait(0.1):
             pages = [Path(f"/proc/{node.process.pid}/status").read_text() for node in cluster.nodes.values()]
@@ -164,7 +183,7 @@ def phase(cluster, name, total_bytes):
     finally:
         done.set()
     rate = total_bytes / MIB / (time.monotonic() - begun)
-    peaks = [max(samples[len(samples) * part // 4:len(samples) * (part + 1) // 4]) for part in range(4)]
+    peaks = [max(samples[len(samples) * part // 4 : len(samples) * (part + 1) // 4]) for part in range(4)]
     costs = ", ".join(f"{count * GIB / total_bytes:.0f} {verb}" for verb, count in (requests(cluster) - before).items())
     print(f"{name}: {rate:.0f} MiB/s; peak memory in each quarter: {peaks} MiB; requests per GiB: {costs}", flush=True)
     if peaks[3] > max(peaks[:2]) + 128:  # The upload buffers come and go.

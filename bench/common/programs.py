@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Build the benchmark programs, and run one case of one program."""
+
 import json
 import os
 import socket
@@ -35,8 +36,16 @@ def shorten(value):
 def execute(words, seconds_max=None, environment=None):
     """Run @words and return its stdout."""
     try:
-        done = subprocess.run(words, cwd=ROOT, capture_output=True, stdin=subprocess.DEVNULL, text=True, timeout=seconds_max,
-                              check=False, env={**os.environ, **(environment or {})})
+        done = subprocess.run(
+            words,
+            cwd=ROOT,
+            capture_output=True,
+            stdin=subprocess.DEVNULL,
+            text=True,
+            timeout=seconds_max,
+            check=False,
+            env={**os.environ, **(environment or {})},
+        )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise Failure(f"{words[0]}: {error}") from error
     if done.returncode != 0:
@@ -101,13 +110,16 @@ def run_load(case, directory, environment, seconds, wrapper):
     totals = report.get("append") or report["read"]
     fields = {"p50": "p50", "p99": "p99", "p999": "p99.9", "worst": "max"}
     shared = {"sync": report.get("sync"), **{name: totals["latency_ns"][field] / 1e3 for name, field in fields.items()}}
-    return [{"case": "rate", "value": totals["records_per_second"], "unit": "records/s", **shared},
-            {"case": "bandwidth", "value": totals["bytes_per_second"], "unit": "bytes/s", **shared},
-            {"case": "p50", "value": shared["p50"], "unit": "us", **shared}]
+    return [
+        {"case": "rate", "value": totals["records_per_second"], "unit": "records/s", **shared},
+        {"case": "bandwidth", "value": totals["bytes_per_second"], "unit": "bytes/s", **shared},
+        {"case": "p50", "value": shared["p50"], "unit": "us", **shared},
+    ]
 
 
 def run_tcp(seconds):
     """Measure the bandwidth of one loopback connection. Messages have 1 MiB, so that the time is spent in the kernel."""
+
     def send(address):
         message = os.urandom(1 << 20)
         with socket.create_connection(address) as connection:

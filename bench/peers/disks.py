@@ -4,6 +4,7 @@
 Each run of each side starts a new server on a new disk, and measures the load there. For the figures of a used node, it then
 measures the load again with a new topic. Before that, the node has taken more than its disk can write for one or two runs.
 """
+
 import collections
 import contextlib
 import statistics
@@ -66,8 +67,12 @@ class Node:
         seconds += self._drain()
         counts = self.disk.counts() - before
         more = more | self._requests(counts, seconds)
-        return {"rate": more | kafka.figure(payload_bytes / seconds, "bytes/s") | {"against": "the device", "against_value": self.disk.model.bytes_per_s},
-                "bytes written per byte": more | kafka.figure(counts.written_bytes / payload_bytes, "bytes/byte")}
+        return {
+            "rate": more
+            | kafka.figure(payload_bytes / seconds, "bytes/s")
+            | {"against": "the device", "against_value": self.disk.model.bytes_per_s},
+            "bytes written per byte": more | kafka.figure(counts.written_bytes / payload_bytes, "bytes/byte"),
+        }
 
     def _steady(self, topic, *load):
         """Run a @load of DiskLoad.java after a lead-in. Return its results, and what the device has received meanwhile."""

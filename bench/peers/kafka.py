@@ -5,6 +5,7 @@ An experiment runs once against one side, and returns its figures by name. The s
 all experiments that need warm servers, and one of them is idle at any time. "Synced Kafka" is the same Kafka cluster with
 flush.messages=1 on the topic.
 """
+
 import collections
 import contextlib
 import functools
@@ -31,8 +32,12 @@ HUNDRED, POSIX = "100 partitions", "the POSIX backend"
 LOADS = {"1 producer": 1, "32 producers": 1, "bulk, 100 B": 1, "bulk, 1 KB": 16, "20,000 records/s": 1, "one batch": 1}
 # The loads of Pipeline.java: partitions, records per second (0 is full speed), keys, and topic settings.
 RETENTION = {"segment.ms": "5000", "retention.ms": "5000"}  # Short enough that segments are deleted within a run.
-PIPELINES = {"full speed": (100, 0, 1 << 20, RETENTION), "5,000 records/s": (100, 5000, 1 << 20, RETENTION),
-             "one active partition": (1000, 500, 1, None), "rolling restart": (12, 500, 1 << 20, None)}
+PIPELINES = {
+    "full speed": (100, 0, 1 << 20, RETENTION),
+    "5,000 records/s": (100, 5000, 1 << 20, RETENTION),
+    "one active partition": (1000, 500, 1, None),
+    "rolling restart": (12, 500, 1 << 20, None),
+}
 # The loads of K13. They run for longer, because Pyralog flushes each of so many partitions only every 30 s.
 # Kafka creates a topic with at most 10,000 metadata records, one of which is for the topic itself.
 MANY_PARTITIONS = {f"{count:,} active partitions": (min(count, 9990), 5000, 1 << 20, None) for count in (2000, 10000)}
@@ -84,8 +89,13 @@ class Servers(contextlib.ExitStack):
         self.numbers, self.is_kafka = range(1, count + 1), side == UNSYNCED
         if self.is_kafka:
             # Without any delay, Kafka 4.4 fails fetches whose segment it has just deleted.
-            settings = {"min.insync.replicas": min(count, 2), "log.segment.delete.delay.ms": 1000, "log.initial.task.delay.ms": 0,
-                        "log.retention.check.interval.ms": 1000, "add.partitions.to.txn.retry.backoff.ms": 2}
+            settings = {
+                "min.insync.replicas": min(count, 2),
+                "log.segment.delete.delay.ms": 1000,
+                "log.initial.task.delay.ms": 0,
+                "log.retention.check.interval.ms": 1000,
+                "add.partitions.to.txn.retry.backoff.ms": 2,
+            }
             self.cluster = self.enter_context(apache_kafka.Cluster(count, settings, apache_kafka.JVM_FOR_BENCHMARKS, directory))
             relay = self.relay_brokers() if apart_ms else None
             self.cluster.format()
@@ -110,10 +120,16 @@ class Servers(contextlib.ExitStack):
             self.callback(port.holder.close)
             path, relayed = self.cluster.directory / f"{number}.properties", relay.ports[number % len(ports) + 1, number]
             settings = dict(line.split("=", 1) for line in path.read_text().splitlines())
-            apache_kafka.write_properties(path, settings | {
-                "listeners": f"{settings['listeners']},PEER://{port}", "inter.broker.listener.name": "PEER",
-                "advertised.listeners": f"PLAINTEXT://{self.cluster.ports[number]},PEER://{harness.HOST}:{relayed}",
-                "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,PEER:PLAINTEXT"})
+            apache_kafka.write_properties(
+                path,
+                settings
+                | {
+                    "listeners": f"{settings['listeners']},PEER://{port}",
+                    "inter.broker.listener.name": "PEER",
+                    "advertised.listeners": f"PLAINTEXT://{self.cluster.ports[number]},PEER://{harness.HOST}:{relayed}",
+                    "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,PEER:PLAINTEXT",
+                },
+            )
         return relay
 
     def restart(self, number):
@@ -124,10 +140,15 @@ class Servers(contextlib.ExitStack):
         else:
             self.cluster.stop(number)
         self.cluster.launch(number)
-        harness.wait_for(f"node {number} is ready", lambda: self.cluster.is_ready(number) if self.is_kafka else self.cluster.nodes[number].is_ready())
+        harness.wait_for(
+            f"node {number} is ready", lambda: self.cluster.is_ready(number) if self.is_kafka else self.cluster.nodes[number].is_ready()
+        )
 
     def pids(self):
-        return [one.pid for one in (self.cluster.processes.values() if self.is_kafka else (node.process for node in self.cluster.nodes.values()))]
+        return [
+            one.pid
+            for one in (self.cluster.processes.values() if self.is_kafka else (node.process for node in self.cluster.nodes.values()))
+        ]
 
     def cpu_ns(self):
         return sum(map(cpu_ns_of, self.pids()))
@@ -148,22 +169,33 @@ class Servers(contextlib.ExitStack):
         """Create a topic with up to three replicas, and return its name. The last node leads partition 0, because the first is
         also Kafka's only controller."""
         name, count = f"{TOPIC_PREFIX}-{next(TOPIC_NUMBERS)}", len(self.numbers)
-        topic = {"Name": name, "NumPartitions": -1, "ReplicationFactor": -1,
-                 "Configs": [{"Name": key, "Value": value} for key, value in (configs or {}).items()],
-                 "Assignments": [{"PartitionIndex": index, "BrokerIds": [self.numbers[(index + place - 1) % count] for place in range(min(count, 3))]}
-                                 for index in range(partition_count)]}
+        topic = {
+            "Name": name,
+            "NumPartitions": -1,
+            "ReplicationFactor": -1,
+            "Configs": [{"Name": key, "Value": value} for key, value in (configs or {}).items()],
+            "Assignments": [
+                {"PartitionIndex": index, "BrokerIds": [self.numbers[(index + place - 1) % count] for place in range(min(count, 3))]}
+                for index in range(partition_count)
+            ],
+        }
 
         def exists():
             response = self.call(self.numbers[0], "CreateTopics", 4, Topics=[topic])
             if (code := response and response["Topics"][0]["ErrorCode"]) in REFUSALS:
-                raise harness.ClusterError(f"{self.bootstrap} refuses to create {name} ({REFUSALS[code]}): {response['Topics'][0]['ErrorMessage']}")
+                raise harness.ClusterError(
+                    f"{self.bootstrap} refuses to create {name} ({REFUSALS[code]}): {response['Topics'][0]['ErrorMessage']}"
+                )
             return code in (0, TOPIC_EXISTS)
+
         harness.wait_for(f"{name} is created", exists, SLOW_SECONDS_MAX)
         return name
 
     def partitions(self, topics):
         """Return the metadata of each (topic, partition)."""
-        response = self.call(self.numbers[0], "Metadata", 4, Topics=[{"Name": topic} for topic in topics], AllowAutoTopicCreation=False) or {"Topics": []}
+        response = self.call(
+            self.numbers[0], "Metadata", 4, Topics=[{"Name": topic} for topic in topics], AllowAutoTopicCreation=False
+        ) or {"Topics": []}
         return {(topic["Name"], one["PartitionIndex"]): one for topic in response["Topics"] for one in topic["Partitions"]}
 
     def write_everywhere(self, counts, data=None):
@@ -178,15 +210,21 @@ class Servers(contextlib.ExitStack):
                     requests[one["LeaderId"]][topic].append({"Index": index, "Records": data})
             for node, topics in requests.items():
                 for topic, partitions in topics.items():
-                    response = self.call(node, "Produce", 7, Acks=-1, TimeoutMs=30000, TopicData=[{"Name": topic, "PartitionData": partitions}])
+                    response = self.call(
+                        node, "Produce", 7, Acks=-1, TimeoutMs=30000, TopicData=[{"Name": topic, "PartitionData": partitions}]
+                    )
                     results = response["Responses"][0]["PartitionResponses"] if response else []
                     pending.difference_update((topic, one["Index"]) for one in results if one["ErrorCode"] == 0)
             time.sleep(len(pending) / 5000)  # Leave the CPU to the servers.
             return not pending
+
         harness.wait_for("every partition has acknowledged a record", is_done, SLOW_SECONDS_MAX)
 
     def wait_in_sync(self, topic):
-        harness.wait_for(f"{topic} is in sync", lambda: {len(one["IsrNodes"]) for one in self.partitions([topic]).values()} == {min(len(self.numbers), 3)})
+        harness.wait_for(
+            f"{topic} is in sync",
+            lambda: {len(one["IsrNodes"]) for one in self.partitions([topic]).values()} == {min(len(self.numbers), 3)},
+        )
 
     @contextlib.contextmanager
     def topic(self, partition_count=1, configs=None, megabytes=0):
@@ -234,10 +272,15 @@ def for_existing(entries, options):
     ours, theirs = (len(ExistingServers(address).numbers) for address in (options.pyralog, options.kafka))
     if ours != theirs or ours == 2:
         raise harness.ClusterError(f"the clusters have {ours} and {theirs} nodes; they need the same number, either one or at least three")
-    return [entry | ({"aim": "", "writes": None} if "writes" in entry else {}) for entry in entries
-            if entry.get("experiment", [""])[0] in ("produce", "pipeline", "queue", "consume") and "cold" not in entry["experiment"]
-            and entry["against"] != POSIX and entry["figure"] not in ("server CPU", "memory")
-            and (entry["nodes"], entry["apart_ms"]) == (min(ours, 3), 0)]
+    return [
+        entry | ({"aim": "", "writes": None} if "writes" in entry else {})
+        for entry in entries
+        if entry.get("experiment", [""])[0] in ("produce", "pipeline", "queue", "consume")
+        and "cold" not in entry["experiment"]
+        and entry["against"] != POSIX
+        and entry["figure"] not in ("server CPU", "memory")
+        and (entry["nodes"], entry["apart_ms"]) == (min(ours, 3), 0)
+    ]
 
 
 class Clients:
@@ -253,23 +296,36 @@ class Clients:
 
     def client(self, servers, topic, case, seconds):
         """Run a case of kafka.c. Return its figures, and the most memory that the servers used meanwhile."""
-        environment = {"PYRALOG_BOOTSTRAP": servers.bootstrap, "PYRALOG_TOPIC": topic, "PYRALOG_PROCESSES": ",".join(map(str, servers.pids()))}
+        environment = {
+            "PYRALOG_BOOTSTRAP": servers.bootstrap,
+            "PYRALOG_TOPIC": topic,
+            "PYRALOG_PROCESSES": ",".join(map(str, servers.pids())),
+        }
         memory = []
-        with subprocess.Popen([self.build / "bench" / "peer_kafka", f"--case={case}", f"--seconds={seconds}"], env=os.environ | environment,
-                              stdout=subprocess.PIPE) as process:
+        with subprocess.Popen(
+            [self.build / "bench" / "peer_kafka", f"--case={case}", f"--seconds={seconds}"],
+            env=os.environ | environment,
+            stdout=subprocess.PIPE,
+        ) as process:
             while not memory or process.poll() is None:
                 memory.append(servers.resident_mib())
                 time.sleep(0.2)
             lines = [json.loads(line) for line in process.stdout]
         if process.returncode != 0:
             raise harness.ClusterError(f"peer_kafka --case='{case}' exited with status {process.returncode}")
-        return {"rate": lines[0], "memory": figure(max(memory), "MiB")} | latency_figures(lines[0]) | {line["case"]: line for line in lines[1:]}
+        return (
+            {"rate": lines[0], "memory": figure(max(memory), "MiB")}
+            | latency_figures(lines[0])
+            | {line["case"]: line for line in lines[1:]}
+        )
 
     def use_java(self, source):
         """Make the program @source the Java client. It keeps running, so that it stays warm."""
         if source not in self.jvms:
             words = apache_kafka.java(Path(__file__).with_name(source), jvm=["-Xms1g", "-Xmx1g", "-Dorg.slf4j.simpleLogger.log.org=error"])
-            self.jvms[source] = self.closing.enter_context(subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
+            self.jvms[source] = self.closing.enter_context(
+                subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+            )
         self.java = self.jvms[source]
 
     def ask_java(self, *words):
@@ -322,15 +378,17 @@ class Experiments(Clients):
         """If @case calls for it, give half of the cores to the server, and the others to the clients."""
         cores, own = sorted(os.sched_getaffinity(0)), [os.getpid(), *([self.java.pid] if self.java else [])]
         if case in PINNED and len(servers.pids()) == 1 and len(cores) > 1:
-            pin(own, cores[:len(cores) // 2])
-            pin(servers.pids(), cores[len(cores) // 2:])
+            pin(own, cores[: len(cores) // 2])
+            pin(servers.pids(), cores[len(cores) // 2 :])
         yield
         pin(own + servers.pids(), cores)
 
     def produce(self, side, case, seconds=None):
         servers = self.servers(side)
         with servers.topic(LOADS[case], {"flush.messages": "1"} if side == SYNCED else None) as topic, self.pinned(servers, case):
-            return self.client(servers, topic, case, seconds or self.options.seconds or (self.options.bulk_seconds if "bulk" in case else SECONDS))
+            return self.client(
+                servers, topic, case, seconds or self.options.seconds or (self.options.bulk_seconds if "bulk" in case else SECONDS)
+            )
 
     def pipeline(self, side, case, seconds=None, meanwhile=None):
         """Run a load of Pipeline.java for @seconds, or until the function @meanwhile returns, which gets the servers and the topic."""
@@ -355,9 +413,12 @@ class Experiments(Clients):
             on_error.pop_all()
         if not line["records"]:
             raise harness.ClusterError(f"{side}: a group read no record within {seconds} s")
-        return latency_figures(line) | {"rate": line | figure(line["records"] * 1e9 / line["ns"], "records/s"),
-                                        "commits": line | figure(line["records"] / TRANSACTION_RECORDS * 1e9 / line["ns"], "commits/s"),
-                                        "server CPU": figure(cpu_ns / line["records"], "ns/record"), "memory": memory}
+        return latency_figures(line) | {
+            "rate": line | figure(line["records"] * 1e9 / line["ns"], "records/s"),
+            "commits": line | figure(line["records"] / TRANSACTION_RECORDS * 1e9 / line["ns"], "commits/s"),
+            "server CPU": figure(cpu_ns / line["records"], "ns/record"),
+            "memory": memory,
+        }
 
     def queue(self, side, consumer_count, warm_up_seconds=0):
         """Have a share group work off a backlog, and repeat that until @warm_up_seconds have passed."""
@@ -370,11 +431,13 @@ class Experiments(Clients):
 
     def rolling_restart(self, side):
         """Restart the nodes in turn under a light load. The first is left out, because it is Kafka's only controller."""
+
         def restart(servers, topic):
             for number in servers.numbers[1:]:
                 servers.restart(number)
                 servers.wait_in_sync(topic)
                 time.sleep(3)  # The clients' longest backoff is 1 s.
+
         return self.pipeline(side, "rolling restart", meanwhile=restart)
 
     def consume(self, side, source):
@@ -391,12 +454,15 @@ class Experiments(Clients):
 
     def failover(self, side):
         import rdkafka  # Loads the library, which the other rows of bench/run do not need.
+
         servers = self.servers(side)
         with servers.topic() as topic, rdkafka.Producer(servers.bootstrap, {"enable.idempotence": True}) as producer:
+
             def write():
                 producer.produce(topic, bytes(100))
                 if error := producer.flush()[0].error:
                     raise harness.ClusterError(f"{side}: a write failed with {error}")
+
             for _ in range(100):
                 write()
             leader, begin = servers.partitions([topic])[topic, 0]["LeaderId"], time.monotonic()
@@ -433,7 +499,10 @@ class Experiments(Clients):
             time.sleep(self.seconds)
             figures["idle CPU"] = figure((servers.cpu_ns() - before_ns) / 1e9 / self.seconds, "cores")
             figures["memory"] = figure(servers.resident_mib(), "MiB")
-            figures["disk"] = figure(int(subprocess.run(["du", "-sk", servers.cluster.directory], capture_output=True, check=False).stdout.split()[0]) / 1024, "MiB")
+            figures["disk"] = figure(
+                int(subprocess.run(["du", "-sk", servers.cluster.directory], capture_output=True, check=False).stdout.split()[0]) / 1024,
+                "MiB",
+            )
             servers.cluster.kill(*servers.numbers)
             begin = time.monotonic()
             servers.cluster.launch()
@@ -453,12 +522,15 @@ class Experiments(Clients):
                     return wire.encode("FETCH", {"log": log, "offset": offset, "bytes_max": len(data), "level": 1})
             else:
                 connection, byte_order = kafka_wire.Connection(servers.bootstrap), "big"
-                produce = kafka_wire.frame("Produce", 11, {"Acks": -1, "TimeoutMs": 30000, "TopicData": [
-                    {"Name": topic, "PartitionData": [{"Records": data}]}]})
+                produce = kafka_wire.frame(
+                    "Produce", 11, {"Acks": -1, "TimeoutMs": 30000, "TopicData": [{"Name": topic, "PartitionData": [{"Records": data}]}]}
+                )
 
                 def fetch(offset):
-                    return kafka_wire.frame("Fetch", 12, {"Topics": [
-                        {"Topic": topic, "Partitions": [{"FetchOffset": offset, "PartitionMaxBytes": len(data)}]}]})
+                    return kafka_wire.frame(
+                        "Fetch", 12, {"Topics": [{"Topic": topic, "Partitions": [{"FetchOffset": offset, "PartitionMaxBytes": len(data)}]}]}
+                    )
+
             with contextlib.closing(connection):
                 exchange = functools.partial(self.exchange, servers, connection.socket, byte_order)
                 count, produce_ns = exchange([produce] * IN_FLIGHT, 0)
@@ -478,7 +550,7 @@ class Experiments(Clients):
                 for _ in requests:
                     while (prefix := source.read(4)) == bytes(4):  # An empty frame is a keepalive of the native protocol.
                         pass
-                    if source.readinto(memoryview(space)[:int.from_bytes(prefix, byte_order)]) <= response_bytes_min:
+                    if source.readinto(memoryview(space)[: int.from_bytes(prefix, byte_order)]) <= response_bytes_min:
                         raise harness.ClusterError("a response is missing or too short")
                 count += len(requests)
         return count, (servers.cpu_ns() - before_ns) / count
@@ -506,8 +578,12 @@ def measure_group(experiments, group, options, log):
             log(f"{group[0]['row']}: {group[0]['case']}: {side}: run {number + 1}")
             sides[side] = getattr(experiments, name)(side, *arguments)
         for entry, pairs in zip(group, runs):
-            pairs.append((sides[OURS][entry["figure"]] | {"sync": "as configured" if options.pyralog else "always"} | allowance(entry, options),
-                          sides[entry["against"]][entry["figure"]]))
+            pairs.append(
+                (
+                    sides[OURS][entry["figure"]] | {"sync": "as configured" if options.pyralog else "always"} | allowance(entry, options),
+                    sides[entry["against"]][entry["figure"]],
+                )
+            )
     yield from zip(group, runs)
 
 

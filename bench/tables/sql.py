@@ -4,6 +4,7 @@
 A query's budget is three times the time of plain SQLite, plus one scan of the rows that it needs. The query and the scan are each
 timed as a whole `pyralog sql` process. Both systems must return the same result.
 """
+
 import json
 import random
 import resource
@@ -35,23 +36,38 @@ QUERIES = {
 
 def make_tables():
     rng = random.Random(1)
-    sales = [{"customer": f"c{rng.randrange(CUSTOMERS)}", "day": rng.randrange(365), "units": rng.randrange(9),
-              "price": rng.randrange(10000) / 100, "shop": {"id": number % 50, "kind": "outlet"},
-              **({"coupon": "XMAS"} if number > 0.9 * SALES and number % 5 == 0 else {})} for number in range(SALES)]
-    return {"sales": {f"s{number:06}": json.dumps(sale) for number, sale in enumerate(sales)},
-            "customers": {f"c{number}": json.dumps({"name": f"Customer {number}", "city": f"city{number % 40}"}) for number in range(CUSTOMERS)}}
+    sales = [
+        {
+            "customer": f"c{rng.randrange(CUSTOMERS)}",
+            "day": rng.randrange(365),
+            "units": rng.randrange(9),
+            "price": rng.randrange(10000) / 100,
+            "shop": {"id": number % 50, "kind": "outlet"},
+            **({"coupon": "XMAS"} if number > 0.9 * SALES and number % 5 == 0 else {}),
+        }
+        for number in range(SALES)
+    ]
+    return {
+        "sales": {f"s{number:06}": json.dumps(sale) for number, sale in enumerate(sales)},
+        "customers": {
+            f"c{number}": json.dumps({"name": f"Customer {number}", "city": f"city{number % 40}"}) for number in range(CUSTOMERS)
+        },
+    }
 
 
 def timed(action, *arguments):
     """Return the elapsed and the CPU milliseconds of @action, and its result. The CPU time does not include the node's."""
+
     def clocks():
         return time.monotonic(), time.process_time() + sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+
     before, result = clocks(), action(*arguments)
     return *(1000 * (end - start) for start, end in zip(before, clocks())), result
 
 
 def run(program, server):
     """Fill tables on the node @server, and yield a result for each query."""
+
     def pyralog(*words, lines=""):
         return subprocess.run([program, *words, f"--server={server}"], input=lines, stdout=subprocess.PIPE, text=True, check=True).stdout
 
@@ -63,10 +79,15 @@ def run(program, server):
         plain.executemany(f"INSERT INTO {table} VALUES (?, ?)", rows.items())
     paths = {field: f"{table}.value ->> '$.{field}'" for table, fields in FIELDS.items() for field in fields}
     for case, (query, needed) in QUERIES.items():
-        rounds = [(timed(pyralog, "sql", "-fcsv", query.format(**{field: field for field in paths})),
-                   timed(lambda text: plain.execute(text).fetchall(), query.format(**paths)),
-                   timed(pyralog, "sql", ";".join(f"SELECT count(value) FROM {rows}" for rows in needed))) for _ in range(ROUNDS)]
-        assert rounds[0][0][2].split()[-len(rounds[0][1][2]):] == [",".join(map(str, row)) for row in rounds[0][1][2]], rounds[0]
+        rounds = [
+            (
+                timed(pyralog, "sql", "-fcsv", query.format(**{field: field for field in paths})),
+                timed(lambda text: plain.execute(text).fetchall(), query.format(**paths)),
+                timed(pyralog, "sql", ";".join(f"SELECT count(value) FROM {rows}" for rows in needed)),
+            )
+            for _ in range(ROUNDS)
+        ]
+        assert rounds[0][0][2].split()[-len(rounds[0][1][2]) :] == [",".join(map(str, row)) for row in rounds[0][1][2]], rounds[0]
         for clock, name in (1, "client CPU"), (0, "elapsed"):
             ours, theirs, scan = (statistics.median(one[clock] for one in side) for side in zip(*rounds))
             print(f"{case}, {name}: {ours:.0f} ms, plain SQLite {theirs:.0f} ms, scan {scan:.0f} ms", file=sys.stderr)
