@@ -8,6 +8,7 @@ The library is compiled in build/python. To link an existing one instead, set PY
 absolute path of its meson build directory. tools/package.sh also sets PYRALOG_BUNDLE to a directory
 with the static server program and its licenses, which then become part of the wheel.
 """
+
 import os
 import re
 import shlex
@@ -38,8 +39,10 @@ def run(*command, stdin=""):
         reason = "\n".join((error.stdout + error.stderr).splitlines()[-30:])
     except OSError as error:
         reason = str(error)
-    sys.exit(f"{reason}\npyralog: `{shlex.join(map(str, command))}` failed. "
-             f"To install the compiler and the libraries that Pyralog needs, run: {ROOT}/tools/setup.sh run")
+    sys.exit(
+        f"{reason}\npyralog: `{shlex.join(map(str, command))}` failed. "
+        f"To install the compiler and the libraries that Pyralog needs, run: {ROOT}/tools/setup.sh run"
+    )
 
 
 def build_library():
@@ -52,8 +55,9 @@ def build_library():
         run("ninja", "-C", build, "src/lib/libpyralog.a")
     if not archive.exists():
         sys.exit(f"pyralog: {archive} does not exist. Build it, or unset PYRALOG_BUILD to have it built.")
-    libraries = shlex.split(run("pkg-config", "--static", "--libs-only-l", "--libs-only-other", "--with-path",
-                                build / "meson-private", "pyralog"))
+    libraries = shlex.split(
+        run("pkg-config", "--static", "--libs-only-l", "--libs-only-other", "--with-path", build / "meson-private", "pyralog")
+    )
     if os.environ.get("PYRALOG_BUNDLE"):
         libraries.append("-lstdc++")  # For Snappy, whose static library does not name it.
     return [str(archive), "-Wl,--exclude-libs,ALL", *(word for word in libraries if word != "-lpyralog")]
@@ -75,9 +79,11 @@ def bundled_files():
     if not os.environ.get("PYRALOG_BUNDLE"):
         return []
     bundle = Path(os.path.relpath(os.environ["PYRALOG_BUNDLE"]))
-    return [("bin", [str(bundle / "pyralog")]),
-            ("share/doc/pyralog", [str(bundle / "LICENSE"), str(bundle / "components.json")]),
-            ("share/doc/pyralog/licenses", sorted(map(str, bundle.glob("licenses/*"))))]
+    return [
+        ("bin", [str(bundle / "pyralog")]),
+        ("share/doc/pyralog", [str(bundle / "LICENSE"), str(bundle / "components.json")]),
+        ("share/doc/pyralog/licenses", sorted(map(str, bundle.glob("licenses/*")))),
+    ]
 
 
 class BuildExtension(build_ext):
@@ -94,13 +100,20 @@ class BuildExtension(build_ext):
 
 
 if not (INCLUDE / "pyralog.h").exists():
-    sys.exit(f"pyralog: {INCLUDE}/pyralog.h does not exist. This package must be built inside a clone of "
-             "Pyralog: run `pip install ./bindings/python` there, with pip 21.3 or later.")
+    sys.exit(
+        f"pyralog: {INCLUDE}/pyralog.h does not exist. This package must be built inside a clone of "
+        "Pyralog: run `pip install ./bindings/python` there, with pip 21.3 or later."
+    )
 WORK.mkdir(parents=True, exist_ok=True)
 shutil.rmtree(WORK / "build", ignore_errors=True)  # It may have files for another architecture.
-setup(version=re.search(r"\bversion: '(.*?)'", (ROOT / "meson.build").read_text())[1],
-      ext_modules=[Extension("pyralog._native", [], include_dirs=[str(INCLUDE)], extra_compile_args=["-O1", "-g0"], py_limited_api=True)],
-      data_files=bundled_files(),
-      cmdclass={"build_ext": BuildExtension},
-      options={"build": {"build_base": str(WORK / "build"), "force": True}, "egg_info": {"egg_base": str(WORK)},
-               "bdist_wheel": {"py_limited_api": "cp311"}})
+setup(
+    version=re.search(r"\bversion: '(.*?)'", (ROOT / "meson.build").read_text())[1],
+    ext_modules=[Extension("pyralog._native", [], include_dirs=[str(INCLUDE)], extra_compile_args=["-O1", "-g0"], py_limited_api=True)],
+    data_files=bundled_files(),
+    cmdclass={"build_ext": BuildExtension},
+    options={
+        "build": {"build_base": str(WORK / "build"), "force": True},
+        "egg_info": {"egg_base": str(WORK)},
+        "bdist_wheel": {"py_limited_api": "cp311"},
+    },
+)

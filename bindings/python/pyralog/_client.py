@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The cluster client, producers and consumers."""
+
 import warnings
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -19,33 +20,45 @@ class Producer(Resource):
 
     def __init__(self, client: Resource, topic: str, options: Mapping[str, Option]) -> None:
         keep: list[object] = []
-        super().__init__("producer", client, lib.pyr_producer_open, encode_name(topic),
-                         make_options("pyr_producer_options", options, keep), flush=lib.pyr_producer_flush, keep=keep)
+        super().__init__(
+            "producer",
+            client,
+            lib.pyr_producer_open,
+            encode_name(topic),
+            make_options("pyr_producer_options", options, keep),
+            flush=lib.pyr_producer_flush,
+            keep=keep,
+        )
 
-    def append(self, value: Data | None, *, key: Data | None = None, headers: Headers = (), timestamp_ms: int = 0,
-               partition: int | None = None) -> Receipt:
+    def append(
+        self, value: Data | None, *, key: Data | None = None, headers: Headers = (), timestamp_ms: int = 0, partition: int | None = None
+    ) -> Receipt:
         """Append one record and wait for its acknowledgement. After TimedOutError, the outcome is unknown."""
         return self.append_batch([Record(encode(value), encode(key), headers, timestamp_ms)], partition=partition)
 
-    def append_batch(self, records: Iterable[Record | Data], *, partition: int | None = None,
-                     expected_end: int | None = None) -> Receipt:
+    def append_batch(self, records: Iterable[Record | Data], *, partition: int | None = None, expected_end: int | None = None) -> Receipt:
         """Append records atomically to one partition, by default that of the first record. See Log.append_batch."""
         keep: list[object] = []
         array, receipt = records_to_c(records, keep), ffi.new("struct pyr_receipt *")
-        request = ffi.new("struct pyr_append *", {
-            "records": array, "record_count": len(array),
-            "partition": lib.PYR_PARTITION_ANY if partition is None else partition,
-            "expected_end": lib.PYR_END_ANY if expected_end is None else expected_end})
+        request = ffi.new(
+            "struct pyr_append *",
+            {
+                "records": array,
+                "record_count": len(array),
+                "partition": lib.PYR_PARTITION_ANY if partition is None else partition,
+                "expected_end": lib.PYR_END_ANY if expected_end is None else expected_end,
+            },
+        )
         self._handle.call(lib.pyr_producer_append_if, request, receipt)
         return receipt_from_c(receipt)
 
-    def send(self, value: Data | None, *, key: Data | None = None, headers: Headers = (), timestamp_ms: int = 0,
-             partition: int | None = None) -> None:
+    def send(
+        self, value: Data | None, *, key: Data | None = None, headers: Headers = (), timestamp_ms: int = 0, partition: int | None = None
+    ) -> None:
         """Append one record without waiting. The next flush() or close() raises an error if the append failed."""
         keep: list[object] = []
         array = records_to_c([Record(encode(value), encode(key), headers, timestamp_ms)], keep)
-        self._handle.call(lib.pyr_producer_start, lib.PYR_PARTITION_ANY if partition is None else partition,
-                          array, ffi.NULL, ffi.NULL)
+        self._handle.call(lib.pyr_producer_start, lib.PYR_PARTITION_ANY if partition is None else partition, array, ffi.NULL, ffi.NULL)
 
     def flush(self) -> None:
         """Wait for all records that were sent, and raise the first error since the last flush."""
@@ -66,8 +79,7 @@ class Consumer(Resource):
 
     def assign(self, topic: str, partition: int | None = None, offset: int = FIRST) -> None:
         """Read one partition, or all, from `offset`. For a partition that is already assigned, this is a seek."""
-        self._handle.call(lib.pyr_consumer_assign, encode_name(topic),
-                          lib.PYR_PARTITION_ALL if partition is None else partition, offset)
+        self._handle.call(lib.pyr_consumer_assign, encode_name(topic), lib.PYR_PARTITION_ALL if partition is None else partition, offset)
 
     def subscribe(self, *topics: str, group: str, **options: Option) -> None:
         """Join `group`, whose members share the topics. `options` are the fields of struct pyr_group_options."""
@@ -105,8 +117,10 @@ class Consumer(Resource):
 
 def _gap_error(batch: Any) -> GapError:
     topic, is_lost = ffi.string(batch.topic).decode(), batch.gap == lib.PYR_GAP_LOST
-    error = GapError(f"{topic}-{batch.partition}: records from offset {batch.gap_first} were "
-                     f"{'lost' if is_lost else 'deleted'}; the next poll continues at offset {batch.offset_next}")
+    error = GapError(
+        f"{topic}-{batch.partition}: records from offset {batch.gap_first} were "
+        f"{'lost' if is_lost else 'deleted'}; the next poll continues at offset {batch.offset_next}"
+    )
     error.topic, error.partition, error.is_lost = topic, batch.partition, is_lost
     error.offset, error.offset_next = batch.gap_first, batch.offset_next
     return error
@@ -115,6 +129,7 @@ def _gap_error(batch: Any) -> GapError:
 @dataclass(frozen=True)
 class Setting:
     """The value of a topic setting, whether it was set on the topic, and whether Pyralog applies it."""
+
     value: str
     is_set: bool
     has_effect: bool
@@ -141,26 +156,42 @@ class Client(Resource):
     def __init__(self, addresses: str | None = None, **options: Option) -> None:
         keep: list[object] = []
         default = ffi.NULL if "profile" in options else b"127.0.0.1:9192"
-        super().__init__("client", None, lib.pyr_client_open, default if addresses is None else encode_name(addresses),
-                         make_options("pyr_client_options", options, keep), keep=keep)
+        super().__init__(
+            "client",
+            None,
+            lib.pyr_client_open,
+            default if addresses is None else encode_name(addresses),
+            make_options("pyr_client_options", options, keep),
+            keep=keep,
+        )
 
-    def create_topic(self, name: str, *, exist_ok: bool = False, configs: Mapping[str, object] | None = None,
-                     **options: Option) -> None:
+    def create_topic(self, name: str, *, exist_ok: bool = False, configs: Mapping[str, object] | None = None, **options: Option) -> None:
         """Create a topic with the settings `configs`. `options` are the fields of struct pyr_topic_options."""
         keep: list[object] = []
         rows = _configs_to_c(configs or {}, keep)
-        self._handle.call(lib.pyr_topic_create_with, encode_name(name),
-                          make_options("pyr_topic_options", options, keep), rows, len(rows),
-                          allow=lib.PYR_ERR_EXISTS if exist_ok else lib.PYR_OK)
+        self._handle.call(
+            lib.pyr_topic_create_with,
+            encode_name(name),
+            make_options("pyr_topic_options", options, keep),
+            rows,
+            len(rows),
+            allow=lib.PYR_ERR_EXISTS if exist_ok else lib.PYR_OK,
+        )
 
-    def create_table(self, name: str, *, exist_ok: bool = False, table: Mapping[str, Option] | None = None,
-                     indexes: Iterable[Index] = (), configs: Mapping[str, object] | None = None,
-                     **options: Option) -> None:
+    def create_table(
+        self,
+        name: str,
+        *,
+        exist_ok: bool = False,
+        table: Mapping[str, Option] | None = None,
+        indexes: Iterable[Index] = (),
+        configs: Mapping[str, object] | None = None,
+        **options: Option,
+    ) -> None:
         """Create a served table, like create_topic. `table` has the fields of struct pyr_table_options."""
         if setting := ",".join(map(index_to_setting, indexes)):
             table = dict(indexes=setting, **(table or {}))
-        self.create_topic(name, exist_ok=exist_ok, configs=configs, table={**(table or {}), "is_enabled": True},
-                          **options)
+        self.create_topic(name, exist_ok=exist_ok, configs=configs, table={**(table or {}), "is_enabled": True}, **options)
 
     def configure_topic(self, name: str, configs: Mapping[str, object]) -> None:
         """Change settings of a topic, such as {"retention.ms": 60000}. None resets a setting to its default."""
@@ -172,8 +203,10 @@ class Client(Resource):
         rows, count = ffi.new("struct pyr_topic_setting **"), ffi.new("size_t *")
         self._handle.call(lib.pyr_topic_settings_read, encode_name(name), rows, count)
         try:
-            return {ffi.string(row.name).decode(): Setting(ffi.string(row.value).decode(), row.is_set, row.has_effect)
-                    for row in rows[0][0:count[0]]}
+            return {
+                ffi.string(row.name).decode(): Setting(ffi.string(row.value).decode(), row.is_set, row.has_effect)
+                for row in rows[0][0 : count[0]]
+            }
         finally:
             lib.pyr_topic_settings_free(rows[0])
 

@@ -10,6 +10,7 @@ The garbage collector and signal handlers can run between any two statements, so
 deadlock. This module relies on the order of operations under the GIL instead: a call registers
 itself before it checks the mark, and closing sets the mark before it checks for calls.
 """
+
 import math
 import os
 import threading
@@ -64,6 +65,7 @@ class Handle:
         def open_child(pointer: Any) -> None:
             parent._children.add(self)
             self.run(lambda _: call(function, pointer, *arguments, self._slot))
+
         parent.run(open_child)
 
     def run(self, body: Callable[[Any], T]) -> T:
@@ -87,10 +89,12 @@ class Handle:
 
     def consume(self, function: Any, *arguments: Any) -> None:
         """Call a C function that frees the handle whether or not it succeeds. The handle must not be shared."""
+
         def hand_over(pointer: Any, *rest: Any) -> Any:
             self.is_closed = True
             self._slot[0] = ffi.NULL
             return function(pointer, *rest)
+
         self.call(hand_over, *arguments)
 
     def wait(self, attempt: Callable[[Any, int], T | None], timeout: float | None) -> T | None:
@@ -153,8 +157,16 @@ class Handle:
 class Resource:
     """An object that is closed by close(), a `with` block, garbage collection or the end of the program."""
 
-    def __init__(self, kind: str, parent: "Resource | None", function: Any, *arguments: Any,
-                 is_shared: bool = True, flush: Any = None, keep: object = None) -> None:
+    def __init__(
+        self,
+        kind: str,
+        parent: "Resource | None",
+        function: Any,
+        *arguments: Any,
+        is_shared: bool = True,
+        flush: Any = None,
+        keep: object = None,
+    ) -> None:
         self._parent = parent  # The parent must not be collected while this object is in use.
         self._handle: Handle = Handle(kind, None if parent is None else parent._handle, is_shared, flush, keep)
         weakref.finalize(self, self._handle.close)

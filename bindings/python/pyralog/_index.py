@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Definitions of secondary indexes."""
+
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Literal
@@ -20,6 +21,7 @@ class Index:
     The kinds "text" and "number" index a `field` of JSON values, such as "address.city". It defaults to the name.
     The kind "bytes" indexes `length` bytes of each value, starting at `offset`.
     """
+
     name: str
     kind: Kind = "text"
     field: str = ""
@@ -41,9 +43,20 @@ def indexes_to_c(indexes: Sequence[Index], keep: list[object]) -> tuple[Any, int
 
     def text(value: str) -> Any:
         return to_c(encode_name(value) + b"\0", keep)[0]
-    array = ffi.new("struct pyr_kv_index[]", [
-        {"name": text(index.name), "kind": KINDS.index(index.kind), "first": index.offset, "bytes": index.length,
-         "field": text(index.field) if index.field else ffi.NULL} for index in indexes])
+
+    array = ffi.new(
+        "struct pyr_kv_index[]",
+        [
+            {
+                "name": text(index.name),
+                "kind": KINDS.index(index.kind),
+                "first": index.offset,
+                "bytes": index.length,
+                "field": text(index.field) if index.field else ffi.NULL,
+            }
+            for index in indexes
+        ],
+    )
     keep.append(array)
     return array, len(array)
 

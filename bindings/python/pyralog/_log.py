@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The embedded log."""
+
 import os
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
@@ -13,8 +14,16 @@ from ._records import FIRST, Data, Headers, Receipt, Record, encode, receipt_fro
 class Reader(Resource, Iterator[Record]):
     """The iterator of Log.read and Table.watch. After it has stopped, it can be iterated again for newer records."""
 
-    def __init__(self, kind: str, parent: Resource, *arguments: Any, topic: str, partition_of: Callable[[Any], int],
-                 timeout: float | None, keep: object = None) -> None:
+    def __init__(
+        self,
+        kind: str,
+        parent: Resource,
+        *arguments: Any,
+        topic: str,
+        partition_of: Callable[[Any], int],
+        timeout: float | None,
+        keep: object = None,
+    ) -> None:
         super().__init__(kind, parent, getattr(lib, f"pyr_{kind}_open"), *arguments, is_shared=False, keep=keep)
         self._next = getattr(lib, f"pyr_{kind}_next")
         self._topic, self._partition_of, self._timeout = topic, partition_of, timeout
@@ -39,8 +48,7 @@ class Log(Resource):
         super().__init__("log", store, lib.pyr_store_log, topic, partition, options, flush=lib.pyr_log_sync)
         self._topic, self._partition = topic.decode(), partition
 
-    def append(self, value: Data | None, *, key: Data | None = None, headers: Headers = (),
-               timestamp_ms: int = 0) -> Receipt:
+    def append(self, value: Data | None, *, key: Data | None = None, headers: Headers = (), timestamp_ms: int = 0) -> Receipt:
         """Append one record, and wait until it is as durable as the sync policy requires."""
         return self.append_batch([Record(encode(value), encode(key), headers, timestamp_ms)])
 
@@ -65,10 +73,12 @@ class Log(Resource):
     @property
     def offsets(self) -> range:
         """The offsets from the log start to the log end."""
+
         def read(log: Any) -> range:
             stat = ffi.new("struct pyr_log_stat *")
             lib.pyr_log_stat(log, stat)
             return range(stat.offset_first, stat.offset_end)
+
         return self._handle.run(read)
 
     def sync(self) -> None:

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Fills the option structs of the C library from keyword arguments, using the field names of its headers."""
+
 import os
 from collections.abc import Mapping
 from typing import Any, TypeAlias

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Records and receipts, and their conversion to and from C."""
+
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
@@ -18,6 +19,7 @@ Headers = Sequence[tuple[str, bytes | None]]
 @dataclass(frozen=True, slots=True)
 class Record:
     """A record. None is a null key or value, which differs from b"". Appends ignore the last three fields."""
+
     value: bytes | None
     key: bytes | None = None
     headers: Headers = ()
@@ -30,6 +32,7 @@ class Record:
 @dataclass(frozen=True, slots=True)
 class Receipt:
     """Where records were written, and how many replicas are known to have them."""
+
     offset: int
     offset_end: int
     partition: int
@@ -81,13 +84,22 @@ def records_to_c(records: Iterable[Record | Data], keep: list[object]) -> Any:
 
 
 def record_from_c(record: Any, topic: str, partition: int) -> Record:
-    headers = tuple((copy_bytes(header.key, header.key_bytes).decode(errors="surrogateescape"),
-                     copy_nullable(header.value, header.value_bytes))
-                    for header in (record.headers[index] for index in range(record.header_count)))
-    return Record(copy_nullable(record.value, record.value_bytes), copy_nullable(record.key, record.key_bytes),
-                  headers, record.timestamp_ms, record.offset, partition, topic)
+    headers = tuple(
+        (copy_bytes(header.key, header.key_bytes).decode(errors="surrogateescape"), copy_nullable(header.value, header.value_bytes))
+        for header in (record.headers[index] for index in range(record.header_count))
+    )
+    return Record(
+        copy_nullable(record.value, record.value_bytes),
+        copy_nullable(record.key, record.key_bytes),
+        headers,
+        record.timestamp_ms,
+        record.offset,
+        partition,
+        topic,
+    )
 
 
 def receipt_from_c(receipt: Any) -> Receipt:
-    return Receipt(receipt.offset, receipt.offset_end, receipt.partition, receipt.epoch,
-                   receipt.replicas_in_memory, receipt.replicas_durable)
+    return Receipt(
+        receipt.offset, receipt.offset_end, receipt.partition, receipt.epoch, receipt.replicas_in_memory, receipt.replicas_durable
+    )

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The embedded store."""
+
 import os
 from collections.abc import Sequence
 
@@ -19,8 +20,7 @@ class Store(Resource):
 
     def __init__(self, path: "str | os.PathLike[str]", **options: Option) -> None:
         keep: list[object] = []
-        super().__init__("store", None, lib.pyr_store_open, encode_name(path),
-                         make_options("pyr_store_options", options, keep), keep=keep)
+        super().__init__("store", None, lib.pyr_store_open, encode_name(path), make_options("pyr_store_options", options, keep), keep=keep)
 
     def log(self, topic: str, partition: int = 0, **options: Option) -> Log:
         """Open or create a log. `options` are the fields of struct pyr_log_options."""

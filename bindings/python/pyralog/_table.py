@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Key-value tables, embedded or served."""
+
 import math
 import os
 from collections.abc import Callable, ItemsView, Iterator, Mapping, MutableMapping, Sequence, ValuesView
@@ -18,6 +19,7 @@ from .errors import ConditionError, InvalidError, UnsupportedError
 @dataclass(frozen=True, slots=True)
 class Entry:
     """A key and its value. The version is the offset of the record that last wrote the key."""
+
     key: bytes
     value: bytes
     version: int
@@ -78,10 +80,12 @@ class Transaction(Resource, MutableMapping[bytes, bytes]):
 
     def _run(self, body: Callable[[Any], T]) -> T:
         """Return body(pointer), or raise the transaction's error, so that a failed read never looks like a miss."""
+
         def checked(txn: Any) -> T:
             result = body(txn)
             call(lib.pyr_kv_txn_error, txn)
             return result
+
         try:
             return self._handle.run(checked)
         except ConditionError as error:
@@ -97,8 +101,9 @@ class Transaction(Resource, MutableMapping[bytes, bytes]):
         c_key, entry = _key_to_c(key, keep), ffi.new("struct pyr_kv_entry *")
         return self._run(lambda txn: _entry_from_c(entry) if lib.pyr_kv_txn_get(txn, *c_key, entry) else None)
 
-    def scan(self, prefix: Data = b"", *, first: Data = b"", end: Data = b"", reverse: bool = False,
-             limit: int = 0, keys_only: bool = False) -> list[Entry]:
+    def scan(
+        self, prefix: Data = b"", *, first: Data = b"", end: Data = b"", reverse: bool = False, limit: int = 0, keys_only: bool = False
+    ) -> list[Entry]:
         """Like Table.scan, but reads the whole range at once. Another writer's insert into it is a conflict."""
         keep: list[object] = []
         key_range = _range_to_c(prefix, first, end, keep, is_backward=reverse, limit=limit, is_keys_only=keys_only)
@@ -109,6 +114,7 @@ class Transaction(Resource, MutableMapping[bytes, bytes]):
             while lib.pyr_kv_txn_next(txn, entry):
                 entries.append(_entry_from_c(entry))
             return entries
+
         return self._run(read)
 
     def publish(self, event: Data) -> None:
@@ -170,8 +176,7 @@ class Table(Resource, MutableMapping[bytes, bytes]):
     len() scans all keys. The inherited methods update, pop, setdefault and clear are not atomic.
     """
 
-    def __init__(self, parent: Resource, function: Any, name: str, options: Mapping[str, Option],
-                 indexes: Sequence[Index] = ()) -> None:
+    def __init__(self, parent: Resource, function: Any, name: str, options: Mapping[str, Option], indexes: Sequence[Index] = ()) -> None:
         keep: list[object] = []
         c_options = make_options("pyr_kv_options", options, keep)
         c_options.indexes, c_options.index_count = indexes_to_c(indexes, keep)
@@ -196,10 +201,10 @@ class Table(Resource, MutableMapping[bytes, bytes]):
                 return _entry_from_c(entry) if is_found else None
             finally:
                 lib.pyr_kv_reader_close(reader[0])
+
         return self._handle.run(get)
 
-    def put(self, key: Data, value: Data, *, ttl: float | None = None, if_absent: bool = False,
-            if_version: int | None = None) -> int:
+    def put(self, key: Data, value: Data, *, ttl: float | None = None, if_absent: bool = False, if_version: int | None = None) -> int:
         """Set `key`, for `ttl` seconds if given, and return its version. Raises ConditionError if a condition fails."""
         if value is None:
             raise TypeError("a value must be bytes or str; use `del table[key]` to delete a key")
@@ -207,10 +212,8 @@ class Table(Resource, MutableMapping[bytes, bytes]):
             raise InvalidError("if_absent and if_version cannot be used together")
         if ttl is not None and ttl <= 0:
             raise InvalidError(f"ttl is {ttl}; it must be positive, or None for a key that never expires")
-        condition = (lib.PYR_KV_IF_ABSENT if if_absent else
-                     lib.PYR_KV_ALWAYS if if_version is None else lib.PYR_KV_IF_VERSION)
-        return self._write({key: value}, ttl_ms=math.ceil(1000 * (ttl or 0)), condition=condition,
-                           version=if_version or 0).offset
+        condition = lib.PYR_KV_IF_ABSENT if if_absent else lib.PYR_KV_ALWAYS if if_version is None else lib.PYR_KV_IF_VERSION
+        return self._write({key: value}, ttl_ms=math.ceil(1000 * (ttl or 0)), condition=condition, version=if_version or 0).offset
 
     def write(self, changes: Mapping[bytes, Data | None] | Mapping[str, Data | None]) -> Receipt:
         """Apply all changes atomically; None deletes a key. In a served table, the keys must share a partition."""
@@ -233,8 +236,17 @@ class Table(Resource, MutableMapping[bytes, bytes]):
         self._handle.call(lib.pyr_kv_add, *_key_to_c(key, keep), amount, total)
         return int(total[0])
 
-    def scan(self, prefix: Data = b"", *, first: Data = b"", end: Data = b"", reverse: bool = False,
-             limit: int = 0, keys_only: bool = False, index: str | None = None) -> Scan:
+    def scan(
+        self,
+        prefix: Data = b"",
+        *,
+        first: Data = b"",
+        end: Data = b"",
+        reverse: bool = False,
+        limit: int = 0,
+        keys_only: bool = False,
+        index: str | None = None,
+    ) -> Scan:
         """Iterate over the keys that have `prefix`, from `first` up to but excluding `end`. A `limit` of 0 is none.
 
         With `index`, the three bounds refer to the field of that secondary index. Write a number as text: "17.5".
@@ -248,10 +260,12 @@ class Table(Resource, MutableMapping[bytes, bytes]):
     @property
     def indexes(self) -> list[Index]:
         """The secondary indexes that the table had when it was opened."""
+
         def describe(table: Any) -> list[Index]:
             info = ffi.new("struct pyr_kv_info *")
             lib.pyr_kv_describe(table, info)
             return [index_from_c(info.indexes[number]) for number in range(info.index_count)]
+
         return self._handle.run(describe)
 
     def transaction(self) -> Transaction:
@@ -276,19 +290,29 @@ class Table(Resource, MutableMapping[bytes, bytes]):
 
     def backup(self, path: "str | os.PathLike[str]") -> None:
         """Copy an embedded table into the store at `path`, like Log.backup."""
+
         def copy(table: Any) -> None:
             log = lib.pyr_kv_log(table)
             if not log:
                 raise UnsupportedError(f"{self._name!r} is a served table; back it up with the command `pyralog backup`")
             call(lib.pyr_log_backup, log, encode_name(path))
+
         self._handle.run(copy)
 
     def watch(self, prefix: Data = b"", *, version: int = END, timeout: float | None = None) -> Reader:
         """Iterate over the changes from `version` on; a deletion has the value None. `timeout` is as for Log.read."""
         keep: list[object] = []
         key_range = ffi.new("struct pyr_kv_range *", {"prefix": to_c(prefix, keep)})
-        return Reader("kv_watch", self, key_range, version, topic=self._name,
-                      partition_of=lib.pyr_kv_watch_partition, timeout=timeout, keep=[key_range, keep])
+        return Reader(
+            "kv_watch",
+            self,
+            key_range,
+            version,
+            topic=self._name,
+            partition_of=lib.pyr_kv_watch_partition,
+            timeout=timeout,
+            keep=[key_range, keep],
+        )
 
     def __getitem__(self, key: Data) -> bytes:
         entry = self.entry(key)

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The fixture that pytest offers once this package is installed."""
+
 from collections.abc import Iterator
 
 import pytest

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """A throwaway node for tests. pytest users can ask for the fixture `pyralog_node` instead."""
+
 import json
 import os
 import shutil
@@ -32,8 +33,10 @@ def temporary_node(settings: Mapping[str, str | int | bool] | None = None) -> It
         raise FileNotFoundError(f"cannot find the program '{name}'; install Pyralog, or set PYRALOG_PROGRAM to its path")
     options = [f"--set={key}={value if isinstance(value, str) else json.dumps(value)}" for key, value in (settings or {}).items()]
     # The shell stops the node when its input ends, which also happens if this process is killed.
-    with (subprocess.Popen([program, "dev", "--temporary", *options], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE) as node,
-          subprocess.Popen(["/bin/sh", "-c", f"read line; kill {node.pid}"], stdin=subprocess.PIPE) as guard):
+    with (
+        subprocess.Popen([program, "dev", "--temporary", *options], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE) as node,
+        subprocess.Popen(["/bin/sh", "-c", f"read line; kill {node.pid}"], stdin=subprocess.PIPE) as guard,
+    ):
         try:
             if not (line := node.stdout and node.stdout.readline()):
                 raise RuntimeError(f"'{program} dev --temporary' did not start; the reason is on standard error")

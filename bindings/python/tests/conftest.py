@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Fixtures. The tests use the installed package, and start the pyralog program of PYRALOG_BUILD."""
+
 import sys
 import uuid
 from pathlib import Path

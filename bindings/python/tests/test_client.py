@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Producers and consumers, and the examples of the README."""
+
 import re
 import subprocess
 import sys
@@ -100,6 +101,7 @@ def test_readme_examples_print_what_their_comments_say(address, tmp_path):
     examples = re.findall(r"^```python\n(.*?)^```", (Path(__file__).parents[1] / "README.md").read_text(), re.M | re.S)
     assert len(examples) == 3
     for example in examples:
-        output = subprocess.check_output([sys.executable, "-c", example.replace("127.0.0.1:9192", address)],
-                                         cwd=tmp_path, text=True, timeout=SECONDS_MAX)
+        output = subprocess.check_output(
+            [sys.executable, "-c", example.replace("127.0.0.1:9192", address)], cwd=tmp_path, text=True, timeout=SECONDS_MAX
+        )
         assert output.splitlines() == re.findall(r"print\(.*  # (.*)", example)

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """No order of closing, collecting and calling may reach a freed handle, or leave a store open."""
+
 import copy
 import gc
 import itertools
@@ -71,8 +72,13 @@ def test_close_while_threads_are_calling(tmp_path):
     store = open_store(tmp_path)
     log, table = store.log("events", sync="os"), store.table("users", sync="os")
     table["a"] = "1"
-    uses = [lambda: log.append("x"), lambda: list(log.read(timeout=None)), lambda: table["a"],
-            lambda: list(table.items()), lambda: table.add("count")]
+    uses = [
+        lambda: log.append("x"),
+        lambda: list(log.read(timeout=None)),
+        lambda: table["a"],
+        lambda: list(table.items()),
+        lambda: table.add("count"),
+    ]
     started = threading.Semaphore(0)
 
     def repeat(use):
@@ -80,6 +86,7 @@ def test_close_while_threads_are_calling(tmp_path):
         with pytest.raises(pyralog.ClosedError):
             while True:
                 use()
+
     with ThreadPoolExecutor(len(uses)) as pool:
         futures = [pool.submit(repeat, use) for use in uses]
         for _ in uses:

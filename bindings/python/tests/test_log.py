@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The embedded log, options and errors."""
+
 import pyralog
 import pytest
 from pyralog import Record
@@ -56,13 +57,17 @@ def test_errors_have_the_code_and_message_of_the_library(store):
     assert {kind.code for kind in pyralog.Error.__subclasses__()} <= set(ffi.typeof("enum pyr_err").relements)
 
 
-@pytest.mark.parametrize("options, error, text", [
-    ({"sink": "os"}, TypeError, "unknown option 'sink'"),
-    ({"sync": "never"}, ValueError, "allowed: always, batch, default, os"),
-    ({"memory_max_size": "1GiB"}, TypeError, "uint64_t"),
-    ({"memory_max_size": -1}, OverflowError, None),
-    ({"index_count": 1}, TypeError, "unknown option"),
-    ({"indexes": 1}, TypeError, "cannot be set")])
+@pytest.mark.parametrize(
+    "options, error, text",
+    [
+        ({"sink": "os"}, TypeError, "unknown option 'sink'"),
+        ({"sync": "never"}, ValueError, "allowed: always, batch, default, os"),
+        ({"memory_max_size": "1GiB"}, TypeError, "uint64_t"),
+        ({"memory_max_size": -1}, OverflowError, None),
+        ({"index_count": 1}, TypeError, "unknown option"),
+        ({"indexes": 1}, TypeError, "cannot be set"),
+    ],
+)
 def test_invalid_options(store, options, error, text):
     with pytest.raises(error, match=text):
         store.table("users", **options)

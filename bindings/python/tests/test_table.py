@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tables. The same tests run on an embedded and on a served table."""
+
 import pyralog
 import pytest
 
@@ -75,8 +76,11 @@ def test_index_of_a_served_table(client, name):
 
 @pytest.mark.parametrize("is_served", [False, True])
 def test_each_kind_of_index(store, client, name, is_served):
-    indexes = [pyralog.Index("city", field="home.city"), pyralog.Index("age", "number"),
-               pyralog.Index("digit", "bytes", offset=7, length=1)]
+    indexes = [
+        pyralog.Index("city", field="home.city"),
+        pyralog.Index("age", "number"),
+        pyralog.Index("digit", "bytes", offset=7, length=1),
+    ]
     if is_served:
         client.create_table(name, indexes=indexes)
     table = client.table(name) if is_served else store.table(name, indexes=indexes)
@@ -125,6 +129,7 @@ def test_transact_retries_only_its_own_conflicts(table):
             table["a"] = str(len(seen))
         txn["b"] = txn["a"]
         return len(seen)
+
     with pytest.raises(pyralog.ConditionError):
         table.transact(copy, attempts=2)
     assert len(seen) == 2 and "b" not in table
@@ -145,7 +150,7 @@ def test_failed_and_abandoned_transactions(store):
 
 def test_backup(store, client, name, tmp_path):
     table, log = store.table("users", compression="auto"), store.log("events")
-    digits = str(7 ** 4000).encode()  # Only zstd can compress these.
+    digits = str(7**4000).encode()  # Only zstd can compress these.
     table.update(a="1", b=digits)
     table.backup(tmp_path / "backup")
     del table["a"]

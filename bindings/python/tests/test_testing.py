@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The throwaway node."""
+
 import os
 import subprocess
 import sys
