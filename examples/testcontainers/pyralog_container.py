@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """Pyralog for Testcontainers. Needs `pip install testcontainers confluent-kafka`.
 
-    python pyralog_container.py
+python pyralog_container.py
 """
+
 from confluent_kafka import Producer
 from testcontainers.core.container import DockerContainer
 from testcontainers.core.wait_strategies import HttpWaitStrategy
