@@ -8,6 +8,7 @@
 To change a page, change the help text or the header's comment. In a comment, a paragraph that is indented by four
 spaces is code, lines that are indented by two are a list, and "-- Title --" starts a subsection.
 """
+
 import re
 import shutil
 import subprocess
@@ -17,8 +18,11 @@ from pathlib import Path
 
 COMMENT = r"/\*(?:(?!\*/).)*\*/"
 # A top-level comment, and the declaration or the macros that directly follow it. Either can be missing.
-ITEM = re.compile(rf"^(?P<comment>{COMMENT}\n)?"
-                  r"(?P<code>(?:struct|enum) \w+ \{.*?\n\};|(?:PYR_API|typedef) [^;]*;|(?:#define PYR_[^\n]*\n)+)?", re.M | re.S)
+ITEM = re.compile(
+    rf"^(?P<comment>{COMMENT}\n)?"
+    r"(?P<code>(?:struct|enum) \w+ \{.*?\n\};|(?:PYR_API|typedef) [^;]*;|(?:#define PYR_[^\n]*\n)+)?",
+    re.M | re.S,
+)
 # A field or an enum constant, with its comment above it or beside it.
 MEMBER = re.compile(rf"\s*({COMMENT})?\s*(\w[^/]*?)[;,](?: +({COMMENT}))?\n", re.S)
 
@@ -58,8 +62,17 @@ def tagged_list(items):
 
 
 def write_page(path, version, summary, body, related):
-    lines = [f'.TH {path.stem.upper()} {path.suffix[1:]} "" "Pyralog {version}" "Pyralog Manual"', ".nr HY 0", ".nh", ".ad l",
-             ".SH NAME", rf"{escape(path.stem)} \- {escape(summary)}", *body, ".SH SEE ALSO", escape(", ".join(related))]
+    lines = [
+        f'.TH {path.stem.upper()} {path.suffix[1:]} "" "Pyralog {version}" "Pyralog Manual"',
+        ".nr HY 0",
+        ".nh",
+        ".ad l",
+        ".SH NAME",
+        rf"{escape(path.stem)} \- {escape(summary)}",
+        *body,
+        ".SH SEE ALSO",
+        escape(", ".join(related)),
+    ]
     # A heading already starts a paragraph.
     path.write_text(re.sub(r"^(\.S[HS] .*\n)\.PP\n", r"\1", "\n".join(lines) + "\n", flags=re.M))
 
@@ -116,8 +129,9 @@ def declaration(code, text):
     head, _, members = re.sub(r"PYR_API |PYR_MUST_CHECK |(?<=\()\s+", "", code).partition(" {")
     heads = head.splitlines() if head.startswith("#") else [head]
     description = paragraphs(text)[1:]
-    description += tagged_list((member, f"{comment_text(above)} {comment_text(beside)}")
-                               for above, member, beside in MEMBER.findall(members))
+    description += tagged_list(
+        (member, f"{comment_text(above)} {comment_text(beside)}") for above, member, beside in MEMBER.findall(members)
+    )
     return [".PP", "\n.br\n".join(map(bold, heads)), ".RS 4", *description, ".RE"]
 
 
@@ -129,8 +143,14 @@ def header_page(directory, version, header, related):
     _license, (opening, _), *items = filter(any, ITEM.findall(header.read_text()))
     summary, _, overview = comment_text(opening).partition("\n\n")
     name = page_name(header)
-    body = [".SH SYNOPSIS", bold("#include <pyralog.h>"), ".PP", prose("Compile and link with `pkg-config --cflags --libs pyralog`."),
-            ".SH DESCRIPTION", *paragraphs(overview)]
+    body = [
+        ".SH SYNOPSIS",
+        bold("#include <pyralog.h>"),
+        ".PP",
+        prose("Compile and link with `pkg-config --cflags --libs pyralog`."),
+        ".SH DESCRIPTION",
+        *paragraphs(overview),
+    ]
     for comment, code in items:
         text = comment_text(comment)
         if not code or text.startswith("--"):

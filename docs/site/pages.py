@@ -4,6 +4,7 @@
 The documentation is written to be read in the repository, so it links to source files and directories. The site gets a page under
 source/ for each of those, and therefore needs no repository or network.
 """
+
 import os
 import re
 from pathlib import Path
@@ -48,6 +49,7 @@ def markdown_of(path):
 
 def adapt_tables(text):
     """Remove the backslash that GitHub needs before a bar in the code of a table cell. MkDocs would show it."""
+
     def adapt_row(row):
         return re.sub(r"`[^`]*`", lambda code: code[0].replace(r"\|", "|"), row[0])
 
@@ -160,6 +162,9 @@ class Site:
                 label = re.match(r"- (\w[\w ]*): ", line)
                 section += [{label[1]: entries}] if label else entries
         tabs = [entry for entry in tabs if all(entry.values())]
-        self.problems += [f"{path.relative_to(ROOT)}: docs/README.md does not list this page"
-                          for path in sorted(DOCS.rglob("*.md")) if repr(name_of(path)) not in repr(tabs)]
+        self.problems += [
+            f"{path.relative_to(ROOT)}: docs/README.md does not list this page"
+            for path in sorted(DOCS.rglob("*.md"))
+            if repr(name_of(path)) not in repr(tabs)
+        ]
         return tabs

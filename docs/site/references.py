@@ -4,6 +4,7 @@
 Each public function returns the text to append to its page in docs/reference, and a dict of the pages below that one, by name.
 The help texts and headers are parsed as for the man pages, by docs/man/generate.py.
 """
+
 import collections
 import json
 import re
@@ -44,6 +45,7 @@ def join(blocks):
 
 
 # -- Commands --
+
 
 def read_help(*words):
     return subprocess.run(words, stdout=subprocess.PIPE, text=True, check=True).stdout
@@ -103,6 +105,7 @@ def commands(programs):
 
 # -- The C API --
 
+
 def comment_blocks(text):
     blocks = []
     for paragraph in filter(None, text.split("\n\n")):
@@ -112,8 +115,9 @@ def comment_blocks(text):
             blocks.append(fenced(paragraph, "c"))
         else:
             blocks.append(prose(re.split(r"^  ", paragraph, flags=re.M)[0]))
-            blocks.append("\n".join(f"- {prose(about)}" if term == "-" else f"- `{term}` {prose(about)}"
-                                    for term, about in man.list_items(paragraph)))
+            blocks.append(
+                "\n".join(f"- {prose(about)}" if term == "-" else f"- `{term}` {prose(about)}" for term, about in man.list_items(paragraph))
+            )
     return blocks
 
 
@@ -152,6 +156,7 @@ def c_api(headers):
 
 
 # -- The HTTP API --
+
 
 def type_of(schema):
     if "$ref" in schema:
@@ -206,18 +211,27 @@ def http_api(path):
         kind, name = item["$ref"].split("/")[-2:]
         return components[kind][name]
 
-    requests = ["# HTTP requests", f"All paths start with `{document['servers'][0]['url']}`.",
-                *body_blocks("Response to any request that fails", {"content": components["responses"]["Error"]["content"]})]
+    requests = [
+        "# HTTP requests",
+        f"All paths start with `{document['servers'][0]['url']}`.",
+        *body_blocks("Response to any request that fails", {"content": components["responses"]["Error"]["content"]}),
+    ]
     index = []
     for route, operations in document["paths"].items():
         for method, operation in operations.items():
             title = f"{method.upper()} {route}"
             anchor = re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-")
             index.append((f"[`{title}`](http-api/requests.md#{anchor})", prose(operation["summary"].partition(". ")[0].rstrip(".") + ".")))
-            rows = [(*field_row(one["name"], one["schema"], one.get("description", ""), one.get("required")), one["in"])
-                    for one in map(resolve, operation.get("parameters", []))]
-            requests += [f"## `{title}`", prose(operation["summary"]), prose(operation.get("description", "")),
-                         table(["Parameter", "Type", "Description", "In"], rows)]
+            rows = [
+                (*field_row(one["name"], one["schema"], one.get("description", ""), one.get("required")), one["in"])
+                for one in map(resolve, operation.get("parameters", []))
+            ]
+            requests += [
+                f"## `{title}`",
+                prose(operation["summary"]),
+                prose(operation.get("description", "")),
+                table(["Parameter", "Type", "Description", "In"], rows),
+            ]
             if "requestBody" in operation:
                 requests += body_blocks("Request", operation["requestBody"])
             for status, response in operation["responses"].items():
@@ -226,6 +240,10 @@ def http_api(path):
 
     objects = ["# HTTP objects", "[Topic configuration](../topic-configuration.md) lists the fields of [TopicConfigs](#topicconfigs)."]
     for name, schema in components["schemas"].items():
-        objects += [f"## {name}", prose(schema.get("description", "")), f"Type: {type_of(schema)}.",
-                    table(["Field", "Type", "Description"], list(field_rows(schema)))]
+        objects += [
+            f"## {name}",
+            prose(schema.get("description", "")),
+            f"Type: {type_of(schema)}.",
+            table(["Field", "Type", "Description"], list(field_rows(schema))),
+        ]
     return table(["Request", "Purpose"], index), {"Requests": join(requests), "Objects": join(objects)}
