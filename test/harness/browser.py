@@ -4,6 +4,7 @@
 With --remote-debugging-pipe, Chromium reads commands from descriptor 3 and writes responses and events to descriptor 4,
 as JSON messages that each end with a NUL byte. It exits when the pipe closes, so a killed test leaves no browser behind.
 """
+
 import base64
 import contextlib
 import json
@@ -18,9 +19,21 @@ SECONDS_MAX = 120
 KEY_CODES = {"Tab": 9, "Enter": 13, "Escape": 27, "ArrowLeft": 37, "ArrowUp": 38, "ArrowRight": 39, "ArrowDown": 40}
 CONTROL = 2
 # The sandbox does not work as root. The browser only visits the test's own cluster.
-FLAGS = ["--headless", "--remote-debugging-pipe", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage",
-         "--no-first-run", "--no-proxy-server", "--disable-background-networking", "--disable-component-update",
-         "--disable-extensions", "--hide-scrollbars", "--disable-lcd-text", "--font-render-hinting=none"]
+FLAGS = [
+    "--headless",
+    "--remote-debugging-pipe",
+    "--no-sandbox",
+    "--disable-gpu",
+    "--disable-dev-shm-usage",
+    "--no-first-run",
+    "--no-proxy-server",
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-extensions",
+    "--hide-scrollbars",
+    "--disable-lcd-text",
+    "--font-render-hinting=none",
+]
 
 
 class BrowserError(Exception):
@@ -34,8 +47,12 @@ class Browser:
         self.profile = tempfile.TemporaryDirectory(prefix="pyralog-browser-", ignore_cleanup_errors=True)
         self.process = subprocess.Popen(
             ["sh", "-c", 'exec chromium "$@" 3<&0 4>&1 </dev/null >&2', "sh", *FLAGS, f"--user-data-dir={self.profile.name}"],
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, start_new_session=True,
-            env={**os.environ, "TZ": "UTC", "HOME": self.profile.name})
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+            start_new_session=True,
+            env={**os.environ, "TZ": "UTC", "HOME": self.profile.name},
+        )
         self.received, self.last_id, self.session = b"", 0, {}
         self.problems, self.requests = [], []
         target = self.call("Target.createTarget", url="about:blank")["targetId"]
@@ -113,13 +130,16 @@ class Browser:
 
     def click(self, selector, text=""):
         """Click with the mouse on the first enabled, visible element that matches @selector and contains @text."""
-        x, y = self.wait(f"'{text}' in {selector}", lambda: self.evaluate(f"""(() => {{
+        x, y = self.wait(
+            f"'{text}' in {selector}",
+            lambda: self.evaluate(f"""(() => {{
             const element = [...document.querySelectorAll({json.dumps(selector)})]
                 .find((e) => e.checkVisibility() && !e.disabled && e.textContent.includes({json.dumps(text)}));
             element?.scrollIntoView({{block: "nearest"}});
             const box = element?.getBoundingClientRect();
             return box && [box.x + box.width / 2, box.y + box.height / 2];
-        }})()"""))
+        }})()"""),
+        )
         for kind in ("mousePressed", "mouseReleased"):
             self.call("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", clickCount=1)
 
@@ -128,8 +148,14 @@ class Browser:
         for key in keys:
             text = "\r" if key == "Enter" else key if len(key) == 1 and not modifiers else ""
             for kind in ("keyDown", "keyUp"):
-                self.call("Input.dispatchKeyEvent", type=kind, key=key, modifiers=modifiers,
-                          text=text if kind == "keyDown" else "", windowsVirtualKeyCode=KEY_CODES.get(key, 0))
+                self.call(
+                    "Input.dispatchKeyEvent",
+                    type=kind,
+                    key=key,
+                    modifiers=modifiers,
+                    text=text if kind == "keyDown" else "",
+                    windowsVirtualKeyCode=KEY_CODES.get(key, 0),
+                )
 
     def fill(self, scope, **values):
         """Set the controls inside the element @scope, by name."""

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Issues certificates for tests, with the openssl command."""
+
 import ssl
 import subprocess
 import tempfile
@@ -20,11 +21,35 @@ def redate(cert, key, ca_cert, ca_key, from_s, until_s):
     with tempfile.TemporaryDirectory() as directory:
         config, index = Path(directory, "config"), Path(directory, "index")
         index.touch()
-        config.write_text(f'[ca]\ndatabase = "{index}"\nrand_serial = yes\npolicy = names\ncopy_extensions = copy\n'
-                          "[names]\ncommonName = supplied\n")
-        Path(f"{cert}.new").write_bytes(openssl("ca", "-batch", "-notext", "-config", config, "-name", "ca", "-md", "sha256", "-outdir", directory,
-                                                "-cert", ca_cert, "-keyfile", ca_key, "-startdate", start, "-enddate", end, "-in", "/dev/stdin",
-                                                stdin=request))
+        config.write_text(
+            f'[ca]\ndatabase = "{index}"\nrand_serial = yes\npolicy = names\ncopy_extensions = copy\n[names]\ncommonName = supplied\n'
+        )
+        Path(f"{cert}.new").write_bytes(
+            openssl(
+                "ca",
+                "-batch",
+                "-notext",
+                "-config",
+                config,
+                "-name",
+                "ca",
+                "-md",
+                "sha256",
+                "-outdir",
+                directory,
+                "-cert",
+                ca_cert,
+                "-keyfile",
+                ca_key,
+                "-startdate",
+                start,
+                "-enddate",
+                end,
+                "-in",
+                "/dev/stdin",
+                stdin=request,
+            )
+        )
     Path(f"{cert}.new").replace(cert)
 
 
@@ -55,8 +80,21 @@ class Authority:
     def __init__(self, directory, name="ca"):
         self.directory = Path(directory)
         self.cert, self.key = self.directory / f"{name}.crt", self.directory / f"{name}.key"
-        openssl("req", "-x509", *NEW_KEY, "-days", 1000, "-subj", f"/CN={name}", "-keyout", self.key, "-out", self.cert,
-                "-addext", "keyUsage=keyCertSign")
+        openssl(
+            "req",
+            "-x509",
+            *NEW_KEY,
+            "-days",
+            1000,
+            "-subj",
+            f"/CN={name}",
+            "-keyout",
+            self.key,
+            "-out",
+            self.cert,
+            "-addext",
+            "keyUsage=keyCertSign",
+        )
 
     def issue(self, name, node=None, host="IP:127.0.0.1", days=100):
         """Write a certificate for CN=@name. With @days=-1, it has expired."""
@@ -67,6 +105,5 @@ class Authority:
         # OpenSSL 3.4 added these options, and refuses a negative number of days.
         if days < 0 and tuple(map(int, openssl("version").split()[1].split(b".")[:2])) >= (3, 4):
             validity = ["-not_before", "20200101000000Z", "-not_after", "20200102000000Z"]
-        openssl("x509", "-req", "-CA", self.cert, "-CAkey", self.key, *validity, "-copy_extensions", "copy", "-out", cert,
-                stdin=request)
+        openssl("x509", "-req", "-CA", self.cert, "-CAkey", self.key, *validity, "-copy_extensions", "copy", "-out", cert, stdin=request)
         return Identity(self.cert, cert, key)

@@ -6,6 +6,7 @@ several batches in flight and retries them in order until each gets a response. 
 each batch once. A consumer follows one partition at one read level. Its session lasts for the whole run, except
 that a local reader starts a new one on each connection.
 """
+
 import itertools
 import os
 import random
@@ -31,8 +32,19 @@ DELETED_SHARE = 0.02
 RETIRED_SHARE = 0.01  # Of the writes that are a key's last, so that old records survive compaction.
 RESCAN_PAUSE_S = 0.5
 # Errors after which a retry may succeed, on this node or another.
-RETRIABLE = {"PYR_ERR_NOT_LEADER", "PYR_ERR_BUSY", "PYR_ERR_TIMEOUT", "PYR_ERR_CLOSED", "PYR_ERR_NOT_FOUND",
-           "PYR_ERR_DISK_FULL", "PYR_ERR_FAILED", "PYR_ERR_NO_MEMORY", "PYR_ERR_NO_FILES", "PYR_ERR_IO", "PYR_ERR_LOCKED"}
+RETRIABLE = {
+    "PYR_ERR_NOT_LEADER",
+    "PYR_ERR_BUSY",
+    "PYR_ERR_TIMEOUT",
+    "PYR_ERR_CLOSED",
+    "PYR_ERR_NOT_FOUND",
+    "PYR_ERR_DISK_FULL",
+    "PYR_ERR_FAILED",
+    "PYR_ERR_NO_MEMORY",
+    "PYR_ERR_NO_FILES",
+    "PYR_ERR_IO",
+    "PYR_ERR_LOCKED",
+}
 
 
 def error_of(fields):
@@ -134,8 +146,15 @@ class Producer(Client):
         for operation in self.pending:
             if operation["correlation"] is None:
                 operation["correlation"] = self.connection.send(
-                    "PRODUCE", operation["batch"], log=self.log, acks=ACKS_ALL, timeout_ms=REQUEST_TIMEOUT_MS,
-                    token=-1, expected_end=-1, is_strict=1)
+                    "PRODUCE",
+                    operation["batch"],
+                    log=self.log,
+                    acks=ACKS_ALL,
+                    timeout_ms=REQUEST_TIMEOUT_MS,
+                    token=-1,
+                    expected_end=-1,
+                    is_strict=1,
+                )
         if self.pending:
             self.take(self.connection.response())
             time.sleep(self.pause_s)
@@ -157,8 +176,13 @@ class Producer(Client):
             fields["keys"] = [key.decode() for key, _ in records]
         batch = wire.batch_of(records, identity)
         begun_ns = time.monotonic_ns()
-        number = self.recorder.begin("produce", self.log_name, quorum=min(QUORUM, len(self.cluster.nodes)),
-                                     records=[history.name_of(*record) for record in records], **fields)
+        number = self.recorder.begin(
+            "produce",
+            self.log_name,
+            quorum=min(QUORUM, len(self.cluster.nodes)),
+            records=[history.name_of(*record) for record in records],
+            **fields,
+        )
         return {"number": number, "batch": batch, "correlation": None, "begun_ns": begun_ns}
 
     def take(self, message):
@@ -168,8 +192,14 @@ class Producer(Client):
             return
         fields, error = message.fields, error_of(message.fields)
         if error is None:
-            self.recorder.end(operation["number"], "ok", offset=fields["offset"], epoch=fields["epoch"],
-                              copies=fields["replicas_in_memory"], durable=fields["replicas_durable"])
+            self.recorder.end(
+                operation["number"],
+                "ok",
+                offset=fields["offset"],
+                epoch=fields["epoch"],
+                copies=fields["replicas_in_memory"],
+                durable=fields["replicas_durable"],
+            )
             self.acknowledged, self.last_begun_ns = self.acknowledged + 1, operation["begun_ns"]
             self.pending.remove(operation)
         elif not self.has_id:
@@ -253,11 +283,19 @@ class Consumer(Client):
 
     def read(self, **marks):
         """Fetch once from the current position and return the high watermark."""
-        number = self.recorder.begin("read", self.log_name, level=self.level, scan=f"{self.name}/{self.scan}",
-                                     **{"from": self.position}, **marks)
-        fields, payload = self.connection.ask("FETCH", log=self.log, offset=self.position, bytes_max=FETCH_BYTES,
-                                              bytes_min=1, wait_ms=FETCH_WAIT_MS, level=LEVELS[self.level],
-                                              cleaned_to=self.cleaned_to)
+        number = self.recorder.begin(
+            "read", self.log_name, level=self.level, scan=f"{self.name}/{self.scan}", **{"from": self.position}, **marks
+        )
+        fields, payload = self.connection.ask(
+            "FETCH",
+            log=self.log,
+            offset=self.position,
+            bytes_max=FETCH_BYTES,
+            bytes_min=1,
+            wait_ms=FETCH_WAIT_MS,
+            level=LEVELS[self.level],
+            cleaned_to=self.cleaned_to,
+        )
         error = error_of(fields)
         if error == "PYR_ERR_OUT_OF_RANGE" and fields["offset_start"] > self.position:
             self.position = fields["offset_start"]  # The records were deleted; skip to the log start.
@@ -273,8 +311,9 @@ class Consumer(Client):
             raise ConnectionError(f"{error}: {fields['message']}")
         records, position = [], max(self.position, fields["offset_next"])
         for batch in segments.batches_in(payload, self.cluster.checked):
-            records += [[offset, history.name_of(key, value)] for offset, key, value in
-                        segments.records_of(batch.data) if offset >= self.position]
+            records += [
+                [offset, history.name_of(key, value)] for offset, key, value in segments.records_of(batch.data) if offset >= self.position
+            ]
             position = max(position, batch.end)
         self.recorder.end(number, "ok", records=records, next=position, visible=fields["offset_committed"])
         self.position, self.cleaned_to = position, fields["cleaned_to"]
@@ -324,8 +363,14 @@ def create_topic(cluster, name, partitions, settings=None, seconds_max=120):
     while time.monotonic() < give_up:
         try:
             with cluster.connect(node, RESPONSE_TIMEOUT_S) as client:
-                client.call("TOPIC_CREATE", request=request, name=name, partition_count=partitions,
-                            configs=wire.config_rows(settings or {}), timeout_ms=REQUEST_TIMEOUT_MS)
+                client.call(
+                    "TOPIC_CREATE",
+                    request=request,
+                    name=name,
+                    partition_count=partitions,
+                    configs=wire.config_rows(settings or {}),
+                    timeout_ms=REQUEST_TIMEOUT_MS,
+                )
                 return
         except (OSError, wire.WireError) as error:
             problem = error

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """An HTTP endpoint that keeps the traces or profiles that nodes post to it."""
+
 import http.server
 import json
 import threading
@@ -28,10 +29,18 @@ class Collector(http.server.ThreadingHTTPServer):
 
     def spans(self, trace_id=None):
         """Return the spans of all traces or of one. Each has its resource's `node`, a `start` and an `end`."""
-        return [{**span, "node": int(attributes(group["resource"])["service.instance.id"]),
-                 "start": int(span["startTimeUnixNano"]), "end": int(span["endTimeUnixNano"])}
-                for body in list(self.bodies) for group in json.loads(body)["resourceSpans"]
-                for span in group["scopeSpans"][0]["spans"] if trace_id in (None, span["traceId"])]
+        return [
+            {
+                **span,
+                "node": int(attributes(group["resource"])["service.instance.id"]),
+                "start": int(span["startTimeUnixNano"]),
+                "end": int(span["endTimeUnixNano"]),
+            }
+            for body in list(self.bodies)
+            for group in json.loads(body)["resourceSpans"]
+            for span in group["scopeSpans"][0]["spans"]
+            if trace_id in (None, span["traceId"])
+        ]
 
 
 def attributes(item):

@@ -6,6 +6,7 @@ the parent has no processes of its own unless it is the root.
 
 Files in a tmpfs count as the memory of the group that wrote them, so the node's data must be on a real disk.
 """
+
 import contextlib
 import os
 import re

@@ -4,6 +4,7 @@
 The loop device's image is a FUSE file, which a child process serves. Reading the bad sector fails with EIO, and writing it heals
 it, as on a disk that remaps sectors. The structures below are those of <linux/fuse.h>.
 """
+
 import contextlib
 import ctypes
 import errno
@@ -89,7 +90,7 @@ class FailingDisk:
         """Make the sector at byte @position of the file @path unreadable, and drop the file from the page cache."""
         with open(path, "rb") as file:
             os.fsync(file)
-            block, = struct.unpack("i", fcntl.ioctl(file, FIBMAP, struct.pack("i", position // BLOCK_BYTES)))
+            (block,) = struct.unpack("i", fcntl.ioctl(file, FIBMAP, struct.pack("i", position // BLOCK_BYTES)))
             self.bad_sector.value = block * BLOCK_BYTES + position % BLOCK_BYTES // SECTOR_BYTES * SECTOR_BYTES
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """An imitation of S3 and of the services that issue its credentials. It records requests, and does not check signatures."""
+
 import base64
 import hashlib
 import http.server
@@ -28,8 +29,14 @@ def environment(variables):
 
 def run_store_tests(url, variables):
     """Run the unit tests that every store must pass."""
-    done = subprocess.run([harness.program().parents[2] / "test/unit/objstore/test_objstore", "any_store"], capture_output=True, text=True,
-                          env=environment(variables | {"PYRALOG_TEST_BUCKET": url}), timeout=200, check=False)
+    done = subprocess.run(
+        [harness.program().parents[2] / "test/unit/objstore/test_objstore", "any_store"],
+        capture_output=True,
+        text=True,
+        env=environment(variables | {"PYRALOG_TEST_BUCKET": url}),
+        timeout=200,
+        check=False,
+    )
     assert done.returncode == 0 and "ok 3" in done.stdout, done.stdout + done.stderr
 
 
@@ -57,7 +64,10 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if (self.command, self.path) == ("PUT", "/latest/api/token") and self.headers["X-aws-ec2-metadata-token-ttl-seconds"]:
             return 200, PASS
         if [form.get(name) for name in ("Action", "RoleArn", "WebIdentityToken")] == ["AssumeRoleWithWebIdentity", "arn:role/a", PASS]:
-            return 200, f"<AccessKeyId>{key_id}</AccessKeyId><SecretAccessKey>{SECRET}</SecretAccessKey><SessionToken>{TOKEN}</SessionToken>"
+            return (
+                200,
+                f"<AccessKeyId>{key_id}</AccessKeyId><SecretAccessKey>{SECRET}</SecretAccessKey><SessionToken>{TOKEN}</SessionToken>",
+            )
         keys = json.dumps({"AccessKeyId": key_id, "SecretAccessKey": SECRET, "Token": TOKEN})
         if self.headers["Authorization" if self.path == "/container" else "X-aws-ec2-metadata-token"] == PASS:
             return 200, {ROLES: "role\n", ROLES + "role": keys, "/container": keys}[self.path]
@@ -88,7 +98,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         first, last = map(int, re.findall(r"\d+", self.headers["Range"]))
         if first >= len(objects[key]):
             return error(416, "InvalidRange")
-        data = objects[key][first:last + 1]
+        data = objects[key][first : last + 1]
         if key in self.server.garbled:
             self.server.garbled.remove(key)
             data = data[:-1] + bytes([data[-1] ^ 1])
@@ -108,6 +118,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
 class Server(http.server.ThreadingHTTPServer):
     """Serves s3://bucket, over TLS if given an SSL @context. `responses` maps a verb to the status and body that it gets instead.
     The next download of each key in `garbled` has a flipped bit."""
+
     request_queue_size = 64
 
     def __init__(self, context=None):

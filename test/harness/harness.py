@@ -12,6 +12,7 @@ so a killed test leaves none behind. PYRALOG_BUILD selects the build directory.
 A TCP port is reserved by binding the UDP port with the same number. Concurrent tests then avoid it even while its
 node is down.
 """
+
 import base64
 import contextlib
 import fcntl
@@ -181,7 +182,9 @@ class Disk:
         finally:
             os.close(descriptor)
         # io_uring closes the files of a dead process in the background.
-        wait_for(f"{self.place} is unmounted", lambda: subprocess.run(["umount", self.place], capture_output=True, check=False).returncode == 0)
+        wait_for(
+            f"{self.place} is unmounted", lambda: subprocess.run(["umount", self.place], capture_output=True, check=False).returncode == 0
+        )
         subprocess.run(["mount", "-o", "loop,discard", self.image, self.place], check=True)
 
     def close(self):
@@ -197,12 +200,19 @@ class Security:
         self.password_file.write_text(PASSWORD)
         self.native = self.authority.issue("native")
         self.context = self.native.context()
-        self.kafka_settings = {"security.protocol": "SASL_SSL", "ssl.ca.location": self.native.ca, "sasl.mechanism": "SCRAM-SHA-512",
-                               "sasl.username": "kafka", "sasl.password": PASSWORD}
+        self.kafka_settings = {
+            "security.protocol": "SASL_SSL",
+            "ssl.ca.location": self.native.ca,
+            "sasl.mechanism": "SCRAM-SHA-512",
+            "sasl.username": "kafka",
+            "sasl.password": PASSWORD,
+        }
 
     def settings(self, node):
         return self.authority.issue(f"node{node.number}", node=node.number).settings() | {
-            "auth.enabled": True, "auth.admin_password_file": str(self.password_file)}
+            "auth.enabled": True,
+            "auth.admin_password_file": str(self.password_file),
+        }
 
     def options(self, user="admin"):
         """Return the options with which pyralog and pyralog-load log in as @user."""
@@ -237,10 +247,18 @@ class Node:
     def configure(self, peers, settings):
         """Write the configuration file. @peers is {number: address}. A setting may be a function of the node."""
         config = {
-            "node": {"node_id": self.number, "data_dir": str(self.data),
-                     "cluster_nodes": [{"id": number, "address": str(address)} for number, address in peers.items()]},
-            "network": {"peer_address": str(self.peer), "client_address": str(self.client),
-                        "http_address": str(self.http), "kafka_address": self.kafka_address}}
+            "node": {
+                "node_id": self.number,
+                "data_dir": str(self.data),
+                "cluster_nodes": [{"id": number, "address": str(address)} for number, address in peers.items()],
+            },
+            "network": {
+                "peer_address": str(self.peer),
+                "client_address": str(self.client),
+                "http_address": str(self.http),
+                "kafka_address": self.kafka_address,
+            },
+        }
         for key, value in (settings | (self.security.settings(self) if self.security else {})).items():
             *sections, last = key.split(".")
             place = config
@@ -269,8 +287,9 @@ class Node:
             log.write(f"-- launched at {time.monotonic():.3f}\n".encode())
             log.flush()
             self.log_position = log.tell()
-            self.process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.directory,
-                                            env=self.environment)
+            self.process = subprocess.Popen(
+                words, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.directory, env=self.environment
+            )
 
     def is_running(self):
         return self.process is not None and self.process.poll() is None
@@ -285,8 +304,9 @@ class Node:
         if not self.security:
             return urllib.request.urlopen(f"http://{self.http}{path}", timeout=timeout_s)
         login = {"Authorization": "Basic " + base64.b64encode(f"admin:{PASSWORD}".encode()).decode()}
-        return urllib.request.urlopen(urllib.request.Request(f"https://{self.http}{path}", headers=login), timeout=timeout_s,
-                                      context=self.security.context)
+        return urllib.request.urlopen(
+            urllib.request.Request(f"https://{self.http}{path}", headers=login), timeout=timeout_s, context=self.security.context
+        )
 
     def is_ready(self):
         """Return whether /ready succeeds. Raises ClusterError if the process has exited."""
@@ -365,8 +385,7 @@ class Cluster:
         if with_proxy and count > 1:
             self.network = proxy.Network({number: node.peer.number for number, node in self.nodes.items()})
         for number, node in self.nodes.items():
-            node.configure({other: self.address(number, other) for other in self.nodes} if count > 1 else {},
-                           settings)
+            node.configure({other: self.address(number, other) for other in self.nodes} if count > 1 else {}, settings)
 
     def address(self, source, target):
         """Return the address at which node @source reaches node @target."""

@@ -6,6 +6,7 @@
 
 Cluster.type() reports each command here. README.md says how a fault test uses the rules.
 """
+
 import json
 import re
 import subprocess
@@ -20,8 +21,10 @@ USAGE, UNHEALTHY = 2, 4  # Exit statuses.
 CLIENT_COMMAND = re.compile(r"produce|consume|kv |topic create")
 CLIENT_MISTAKE = re.compile(r"denied|login|not found|does not exist|already exists|invalid|out of range")
 # A command ends with its clause. The commands that only look at the cluster are no remedy.
-REMEDY = re.compile(r"\bpyralog (?!why|top\b|slow|profile|topic describe|user (?:list|state))([a-z]+ [a-z].*?)"
-                    r"(?=`|[,.;:](?: |$)| (?:and|or|to|with|for) |$)")
+REMEDY = re.compile(
+    r"\bpyralog (?!why|top\b|slow|profile|topic describe|user (?:list|state))([a-z]+ [a-z].*?)"
+    r"(?=`|[,.;:](?: |$)| (?:and|or|to|with|for) |$)"
+)
 EMPTY_DIRECTORY = "start it with an empty one"
 RESTART = "and restart node"
 START = re.compile(f"systemctl start|{RESTART}")
@@ -79,8 +82,10 @@ class Health:
             if self.problems() != []:
                 outage.since, outage.was_called_healthy = self.clock(), False
             elif outage.was_called_healthy:  # The first verdict may have come just after a recovery.
-                raise HealthError(f"pyralog why says that the cluster is healthy, but `{' '.join(words)}` has been failing "
-                                  f"for {self.clock() - outage.since:.0f} s: {error}")
+                raise HealthError(
+                    f"pyralog why says that the cluster is healthy, but `{' '.join(words)}` has been failing "
+                    f"for {self.clock() - outage.since:.0f} s: {error}"
+                )
             else:
                 outage.was_called_healthy = True
         outage.last = self.clock()

@@ -27,6 +27,7 @@ one pass over the log have the same `scan`.
 
     history.py DIR orders-0 4711      print all operations on offset 4711, and the faults
 """
+
 import hashlib
 import itertools
 import json
@@ -49,7 +50,7 @@ def name_of(key, value):
 
 def value_of(name, count):
     """Return a value of about @count bytes that is unique to @name."""
-    return (f"{name}:".encode() * (count // (len(name) + 1) + 1))[:max(count, len(name) + 1)]
+    return (f"{name}:".encode() * (count // (len(name) + 1) + 1))[: max(count, len(name) + 1)]
 
 
 class Recorder:

@@ -6,6 +6,7 @@
 A message is a dict with the field names of messages.def. A missing field has its default, and tagged fields are skipped.
 A struct may also be given as bytes, already encoded.
 """
+
 import collections
 import functools
 import io
@@ -18,10 +19,15 @@ import harness
 SOURCES = harness.ROOT / "src" / "protocol" / "kafka"
 NUMBERS = {"BOOL": ">?", "INT8": ">b", "INT16": ">h", "INT32": ">i", "INT64": ">q", "UUID": "16s"}
 Field = collections.namedtuple("Field", "shape kind name options")
-STRUCTS = {text.partition(",")[0]: [Field(*one) for one in re.findall(r"(FIELD|ARRAY|ROWS)\((\w+), (\w+), (.*)", text)]
-           for path in SOURCES.glob("messages*.def") for text in path.read_text().split("\nSTRUCT(")[1:]}
-APIS = {name: (int(key), int(last), int(flexible or 127))
-        for key, name, last, flexible in re.findall(r"(?m)^API\((\d+), \w+, (\w+), \d+, (\d+), (\d*)", (SOURCES / "apis.def").read_text())}
+STRUCTS = {
+    text.partition(",")[0]: [Field(*one) for one in re.findall(r"(FIELD|ARRAY|ROWS)\((\w+), (\w+), (.*)", text)]
+    for path in SOURCES.glob("messages*.def")
+    for text in path.read_text().split("\nSTRUCT(")[1:]
+}
+APIS = {
+    name: (int(key), int(last), int(flexible or 127))
+    for key, name, last, flexible in re.findall(r"(?m)^API\((\d+), \w+, (\w+), \d+, (\d+), (\d*)", (SOURCES / "apis.def").read_text())
+}
 
 
 @functools.cache
@@ -39,8 +45,12 @@ class Codec(io.BytesIO):
         self.version, self.is_flexible = version, version >= APIS[api][2]
 
     def fields(self, kind):
-        return [one for one in STRUCTS[kind] if "TAGGED" not in one.options
-                and option(one, r"^(?:SINCE|BETWEEN)\(", 0) <= self.version <= option(one, r"^(?:UNTIL\(|BETWEEN\(\d+, )", 127)]
+        return [
+            one
+            for one in STRUCTS[kind]
+            if "TAGGED" not in one.options
+            and option(one, r"^(?:SINCE|BETWEEN)\(", 0) <= self.version <= option(one, r"^(?:UNTIL\(|BETWEEN\(\d+, )", 127)
+        ]
 
     def put_length(self, value, kind):
         count = -1 if value is None else len(value)
@@ -50,7 +60,11 @@ class Codec(io.BytesIO):
         if kind in NUMBERS:
             return struct.pack(NUMBERS[kind], value)
         if kind in STRUCTS:
-            return value if isinstance(value, bytes) else b"".join(self.put_field(one, value) for one in self.fields(kind)) + b"\0" * self.is_flexible
+            return (
+                value
+                if isinstance(value, bytes)
+                else b"".join(self.put_field(one, value) for one in self.fields(kind)) + b"\0" * self.is_flexible
+            )
         value = value.encode() if isinstance(value, str) else value
         return self.put_length(value, kind) + (value or b"")
 
@@ -123,7 +137,10 @@ class Connection:
         def receive(field_count=None):
             if not (response := self.input.read(int.from_bytes(self.input.read(4), "big"))):
                 raise ConnectionError("the node closed the connection")
-            return Codec(api, codec.version, response[4 + (codec.is_flexible and api != "api_versions"):]).get(f"{api}_response", field_count)
+            return Codec(api, codec.version, response[4 + (codec.is_flexible and api != "api_versions") :]).get(
+                f"{api}_response", field_count
+            )
+
         return receive
 
     def call(self, api, version=None, **fields):

@@ -11,6 +11,7 @@
 A link is two TUN devices and a thread that relays between them, because not every kernel has netem. A namespace has no name and no
 mount, so it ends with its last process.
 """
+
 import collections
 import contextlib
 import ctypes

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Runs `pyralog migrate` in the background."""
+
 import json
 import subprocess
 import tempfile
@@ -38,9 +39,11 @@ class Migration:
 
     def await_progress(self, what, condition):
         """Wait for a new progress report that meets @condition, and return it."""
+
         def find(seen=len(self.lines())):
             assert self.process.poll() is None, f"status {self.process.returncode}: {self.errors()}"
             return next(filter(condition, self.lines()[seen:]), None)
+
         return harness.wait_for(what, find, SECONDS_MAX)
 
     def await_no_lag(self):

@@ -9,6 +9,7 @@
 
 The loop device's image is a FUSE file, which modeled_disk.c serves from memory. Only the blocks that were written take memory.
 """
+
 import collections
 import contextlib
 import os
@@ -27,6 +28,7 @@ CARD = Model(500, 15 << 20, 500, 3000, 16 << 30)  # The flash card of a gateway.
 
 class Counts(collections.namedtuple("Counts", "reads writes flushes read_bytes written_bytes")):
     """The requests that a device has received: struct counts of modeled_disk.c."""
+
     LAYOUT = struct.Struct("5Q")
 
     def __sub__(self, earlier):
@@ -62,8 +64,13 @@ class ModeledDisk:
                 descriptors = [channel.fileno(), image, self.shared.fileno()]
                 numbers = [*descriptors, model.operations_per_s, model.bytes_per_s, model.latency_us, model.flush_us]
                 # In a session of its own, it outlives an interrupted test until the file system is unmounted.
-                subprocess.run(["setsid", "--fork", program, *map(str, numbers)], pass_fds=descriptors, stdin=subprocess.DEVNULL,
-                               stdout=subprocess.DEVNULL, check=True)
+                subprocess.run(
+                    ["setsid", "--fork", program, *map(str, numbers)],
+                    pass_fds=descriptors,
+                    stdin=subprocess.DEVNULL,
+                    stdout=subprocess.DEVNULL,
+                    check=True,
+                )
             device = run("losetup", "--find", "--show", "--direct-io=on", file)
             temporary.callback(run, "losetup", "--detach", device)
             # A loop device remembers if an earlier user has turned off its flushes.

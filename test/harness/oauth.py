@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """An OAuth issuer for tests. It signs tokens with the openssl command."""
+
 import base64
 import contextlib
 import http.server
@@ -31,14 +32,18 @@ class Key:
             self.algorithm, self.public = "RS256", {"kid": name, "kty": "RSA", "e": "AQAB", "n": encode(modulus)}
         else:
             openssl("ecparam", "-name", f"P-{bits}", "-genkey", "-out", self.path)
-            point = openssl("ec", "-in", self.path, "-pubout", "-outform", "DER")[-2 * self.size:]
+            point = openssl("ec", "-in", self.path, "-pubout", "-outform", "DER")[-2 * self.size :]
             self.algorithm = f"ES{min(bits, 512)}"
-            self.public = {"kid": name, "kty": "EC", "crv": f"P-{bits}", "x": encode(point[:self.size]), "y": encode(point[self.size:])}
+            self.public = {"kid": name, "kty": "EC", "crv": f"P-{bits}", "x": encode(point[: self.size]), "y": encode(point[self.size :])}
 
     def token(self, header=None, **claims):
         """Return a valid token, except for the given @header fields and @claims. None removes one."""
         header = present({"alg": self.algorithm, "kid": self.name} | (header or {}))
-        text = encode(header) + "." + encode(present({"iss": "issuer", "aud": "pyralog", "sub": "ann", "exp": int(time.time()) + 3600} | claims))
+        text = (
+            encode(header)
+            + "."
+            + encode(present({"iss": "issuer", "aud": "pyralog", "sub": "ann", "exp": int(time.time()) + 3600} | claims))
+        )
         padding = ["-sigopt", "rsa_padding_mode:pss", "-sigopt", "rsa_pss_saltlen:digest"] if header["alg"][0] == "P" else []
         signature = openssl("dgst", f"-sha{header['alg'][2:]}", "-sign", self.path, *padding, stdin=text.encode())
         if self.public["kty"] == "EC":

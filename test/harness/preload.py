@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """LD_PRELOAD shims that inject faults into a node's C library calls. Only HUNG_RING affects io_uring."""
+
 import re
 import subprocess
 

@@ -19,6 +19,7 @@ reads one JSON command per line from stdin, responds to each, and exits at end o
     {"nodes": {"1": 7001, "2": 7002}}                        first command; returns {"1>2": port, ...}
     {"from": 1, "to": 2, "state": "cut", "delay_ms": 0}      returns {}
 """
+
 import asyncio
 import collections
 import json
@@ -138,7 +139,8 @@ class Links:
         loop, ports = asyncio.get_running_loop(), {}
         for source, target in self.flows:
             server = await loop.create_server(
-                lambda pair=(source, target): Pump(self.flows[pair], lambda pump: self.accept(pump, *pair)), HOST, 0)
+                lambda pair=(source, target): Pump(self.flows[pair], lambda pump: self.accept(pump, *pair)), HOST, 0
+            )
             ports[f"{source}>{target}"] = server.sockets[0].getsockname()[1]
         return ports
 
@@ -194,12 +196,12 @@ class Network:
 
     def __init__(self, ports):
         """Start proxying between the nodes given as {number: port}."""
-        self.process = subprocess.Popen([sys.executable, __file__], stdin=subprocess.PIPE,
-                                        stdout=subprocess.PIPE, text=True, start_new_session=True)
+        self.process = subprocess.Popen(
+            [sys.executable, __file__], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True
+        )
         self.lock = threading.Lock()
         self.nodes = sorted(ports)
-        self.ports = {tuple(map(int, link.split(">"))): port
-                      for link, port in self.command({"nodes": ports}).items()}
+        self.ports = {tuple(map(int, link.split(">"))): port for link, port in self.command({"nodes": ports}).items()}
 
     def command(self, row):
         with self.lock:

@@ -12,6 +12,7 @@
 The binding needs no Python package, so it works with whichever python3 runs the tests. For a function that is not
 wrapped here, use call(). Errors are librdkafka's names, such as "UNKNOWN_TOPIC_OR_PART" or "_TIMED_OUT".
 """
+
 import collections
 import contextlib
 import ctypes
@@ -37,14 +38,30 @@ class KafkaError(Exception):
 
 
 class Message(ctypes.Structure):
-    _fields_ = [("err", c_int), ("topic", c_void_p), ("partition", c_int32), ("value", c_void_p),
-                ("value_bytes", c_size_t), ("key", c_void_p), ("key_bytes", c_size_t), ("offset", c_int64),
-                ("tag", c_void_p)]
+    _fields_ = [
+        ("err", c_int),
+        ("topic", c_void_p),
+        ("partition", c_int32),
+        ("value", c_void_p),
+        ("value_bytes", c_size_t),
+        ("key", c_void_p),
+        ("key_bytes", c_size_t),
+        ("offset", c_int64),
+        ("tag", c_void_p),
+    ]
 
 
 class Partition(ctypes.Structure):
-    _fields_ = [("topic", c_char_p), ("partition", c_int32), ("offset", c_int64), ("metadata", c_void_p),
-                ("metadata_bytes", c_size_t), ("opaque", c_void_p), ("err", c_int), ("private", c_void_p)]
+    _fields_ = [
+        ("topic", c_char_p),
+        ("partition", c_int32),
+        ("offset", c_int64),
+        ("metadata", c_void_p),
+        ("metadata_bytes", c_size_t),
+        ("opaque", c_void_p),
+        ("err", c_int),
+        ("private", c_void_p),
+    ]
 
 
 class PartitionList(ctypes.Structure):
@@ -93,9 +110,17 @@ def record_of(message):
             headers.append((name.value.decode(), bytes_at(value.value, count.value)))
     fields = message.contents
     topic = call("topic_name", c_void_p(fields.topic), returns=c_char_p).decode() if fields.topic else None
-    return Record(error_name(fields.err), topic, fields.partition, fields.offset, bytes_at(fields.key, fields.key_bytes),
-                  bytes_at(fields.value, fields.value_bytes), call("message_timestamp", message, None, returns=c_int64),
-                  headers, fields.tag or 0)
+    return Record(
+        error_name(fields.err),
+        topic,
+        fields.partition,
+        fields.offset,
+        bytes_at(fields.key, fields.key_bytes),
+        bytes_at(fields.value, fields.value_bytes),
+        call("message_timestamp", message, None, returns=c_int64),
+        headers,
+        fields.tag or 0,
+    )
 
 
 @contextlib.contextmanager
@@ -112,7 +137,7 @@ def partition_list(offsets):
 
 def offsets_of(handle):
     """The inverse of partition_list. Raises KafkaError if a partition has an error."""
-    items = handle.contents.items[:handle.contents.count]
+    items = handle.contents.items[: handle.contents.count]
     for item in items:
         check(item.err)
     return {(item.topic.decode(), item.partition): item.offset for item in items}
@@ -179,8 +204,24 @@ class Producer(Client):
 
     def produce(self, topic, value, key=None, partition=ANY_PARTITION, timestamp=0, headers=(), tag=0):
         """Queue one record. @headers is a list of (name, value). A @timestamp of 0 means now."""
-        fields = [V_TOPIC, topic, V_PARTITION, partition, V_FLAGS, FLAG_COPY, V_VALUE, value, c_size_t(len(value or b"")),
-                  V_KEY, key, c_size_t(len(key or b"")), V_TIMESTAMP, c_int64(timestamp), V_OPAQUE, c_void_p(tag)]
+        fields = [
+            V_TOPIC,
+            topic,
+            V_PARTITION,
+            partition,
+            V_FLAGS,
+            FLAG_COPY,
+            V_VALUE,
+            value,
+            c_size_t(len(value or b"")),
+            V_KEY,
+            key,
+            c_size_t(len(key or b"")),
+            V_TIMESTAMP,
+            c_int64(timestamp),
+            V_OPAQUE,
+            c_void_p(tag),
+        ]
         for name, data in headers:
             fields += [V_HEADER, name, data, c_ssize_t(len(data or b""))]
         check(call("producev", self.handle, *fields, V_END))
@@ -309,8 +350,14 @@ class Consumer(Client):
 
 def kcat(bootstrap, *words, lines=""):
     """Run kcat with @lines as its input, and return its standard output. Raises KafkaError if it fails."""
-    done = subprocess.run(["kcat", "-b", bootstrap, "-m", str(SECONDS_MAX), *map(str, words)], input=lines, text=True,
-                          capture_output=True, timeout=2 * SECONDS_MAX, check=False)
+    done = subprocess.run(
+        ["kcat", "-b", bootstrap, "-m", str(SECONDS_MAX), *map(str, words)],
+        input=lines,
+        text=True,
+        capture_output=True,
+        timeout=2 * SECONDS_MAX,
+        check=False,
+    )
     if done.returncode != 0:
         raise KafkaError(f"kcat {' '.join(map(str, words))} exited with status {done.returncode}: {done.stderr}")
     return done.stdout

@@ -11,6 +11,7 @@ harness.margin runs only in the module `margins`, or if CASE selects it.
 A module whose cases mostly wait for timeouts can set PARALLEL_COUNT, to run that many of them at once in separate
 processes. The cases of a class that has a setUpClass stay together and in order.
 """
+
 import concurrent.futures
 import contextlib
 import io
@@ -22,8 +23,9 @@ import unittest
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-DIRECTORIES = [ROOT / name for name in ("test/harness", "test/chaos", "test/cluster", "test/cli", "test/install",
-                                        "test/guest", "tools/test")]
+DIRECTORIES = [
+    ROOT / name for name in ("test/harness", "test/chaos", "test/cluster", "test/cli", "test/install", "test/guest", "tools/test")
+]
 sys.dont_write_bytecode = not sys.pycache_prefix
 
 

@@ -4,6 +4,7 @@
 install() unpacks conda-forge's build of SeaweedFS, unless `weed` is on the PATH, and installs botocore, which signs the requests
 that tests send themselves.
 """
+
 import contextlib
 import hashlib
 import http.client
@@ -57,9 +58,16 @@ class Server:
         self.ports = {f"{part}.{kind}": harness.Port() for part in ("master", "volume", "filer", "s3") for kind in ("port", "port.grpc")}
         self.port, self.endpoint = self.ports["s3.port"].number, f"http://{self.ports['s3.port']}"
         self.env = {"AWS_ACCESS_KEY_ID": KEY_ID, "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_ENDPOINT_URL": self.endpoint}
-        (self.directory / "s3.json").write_text(json.dumps({"identities": [
-            {"name": key, "credentials": [{"accessKey": key, "secretKey": SECRET}], "actions": actions}
-            for key, actions in ((KEY_ID, ["Admin"]), (USER_ID, ["Read", "List", "Write"]), (READER_ID, ["Read", "List"]))]}))
+        (self.directory / "s3.json").write_text(
+            json.dumps(
+                {
+                    "identities": [
+                        {"name": key, "credentials": [{"accessKey": key, "secretKey": SECRET}], "actions": actions}
+                        for key, actions in ((KEY_ID, ["Admin"]), (USER_ID, ["Read", "List", "Write"]), (READER_ID, ["Read", "List"]))
+                    ]
+                }
+            )
+        )
 
     def __enter__(self):
         with contextlib.ExitStack() as failing:
@@ -78,10 +86,27 @@ class Server:
         """Start or restart the server, and wait until it accepts writes."""
         with open(self.directory / "weed.log", "a") as log:
             self.process = subprocess.Popen(
-                [self.weed, "server", f"-ip={harness.HOST}", f"-ip.bind={harness.HOST}", "-dir=.", "-s3", "-s3.config=s3.json",
-                 "-s3.port.iceberg=0", "-volume.max=100", "-volume.minFreeSpace=0", "-master.volumeSizeLimitMB=1024",
-                 "-master.peers=none", "-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock",
-                 *(f"-{name}={port.number}" for name, port in self.ports.items())], cwd=self.directory, stdout=log, stderr=log)
+                [
+                    self.weed,
+                    "server",
+                    f"-ip={harness.HOST}",
+                    f"-ip.bind={harness.HOST}",
+                    "-dir=.",
+                    "-s3",
+                    "-s3.config=s3.json",
+                    "-s3.port.iceberg=0",
+                    "-volume.max=100",
+                    "-volume.minFreeSpace=0",
+                    "-master.volumeSizeLimitMB=1024",
+                    "-master.peers=none",
+                    "-filer.localSocket=filer.sock",
+                    "-s3.localSocket=s3.sock",
+                    *(f"-{name}={port.number}" for name, port in self.ports.items()),
+                ],
+                cwd=self.directory,
+                stdout=log,
+                stderr=log,
+            )
         time.sleep(16)  # For its first 15 seconds, the server may accept some uploads and then hold the others.
         harness.wait_for("SeaweedFS accepts writes", self.is_ready, 120)
 
@@ -102,6 +127,7 @@ class Server:
     def request(self, method, key, body=b"", headers=None, query=None):
         """Send a signed request for @key of the bucket. Return the status and the body of the response."""
         from botocore import auth, awsrequest, credentials
+
         path = f"/{BUCKET}/{urllib.parse.quote(key)}?{urllib.parse.urlencode(query or {}, quote_via=urllib.parse.quote)}".rstrip("?")
         request = awsrequest.AWSRequest(method, self.endpoint + path, {"X-Amz-Content-SHA256": "UNSIGNED-PAYLOAD"} | (headers or {}))
         auth.SigV4Auth(credentials.Credentials(KEY_ID, SECRET), "s3", "us-east-1").add_auth(request)

@@ -8,6 +8,7 @@ rewritten: it may have gaps, and the records that remain in it must be those tha
 
     segments.py DIR...      compare the replicas of one log, such as data1/orders-0 data2/orders-0
 """
+
 import hashlib
 import re
 import struct
@@ -86,7 +87,7 @@ def part(data, at):
     count, at = varint(data, at)
     if count < 0:
         return None, at
-    return bytes(data[at:at + count]), at + count
+    return bytes(data[at : at + count]), at + count
 
 
 def records_of(batch):
@@ -153,7 +154,7 @@ def batches_of(path, checked, is_last):
     data = path.read_bytes()
     batches, at = [], 0
     while at < len(data):
-        if not any(data[at:at + HEADER_BYTES]):
+        if not any(data[at : at + HEADER_BYTES]):
             if any(data[at:]) and not is_last:
                 raise Damaged(f"{path}: zeros at {at}, and data behind them")
             break
@@ -180,7 +181,7 @@ def cleaned_end(path):
     data = digest.read_bytes() if digest.exists() else b""
     if len(data) < DIGEST_ENTRY.size or not DIGEST_FLAGS.unpack_from(data)[0] & CLEANED:
         return None
-    offset, position, flags = DIGEST_ENTRY.unpack(data[-DIGEST_ENTRY.size:])
+    offset, position, flags = DIGEST_ENTRY.unpack(data[-DIGEST_ENTRY.size :])
     if not flags & END or position != path.stat().st_size:
         raise Damaged(f"{path}: its size is not the one in its digest file")
     return offset
@@ -197,8 +198,7 @@ class Replica(list):
 def read_log(directory, checked=None):
     """Return all batches of the replica in @directory, in order. Raises Damaged on a gap or corruption."""
     checked = {} if checked is None else checked
-    paths = sorted(path for path in Path(directory).glob("*.log")
-                   if re.fullmatch(r"\d{20}\.log", path.name))
+    paths = sorted(path for path in Path(directory).glob("*.log") if re.fullmatch(r"\d{20}\.log", path.name))
     batches, expected, epoch, internal_count = Replica(), None, -1, None
     for path in paths:
         first, end = int(path.stem), cleaned_end(path)
@@ -246,8 +246,10 @@ def disagreements(replicas):
         for batch in batches:
             other = seen.setdefault(batch.base, (name, batch))
             if not is_same(other[1], batch):
-                yield (f"offset {batch.base}: {other[0]} has epoch {other[1].epoch}, end {other[1].end}; "
-                       f"{name} has epoch {batch.epoch}, end {batch.end}, and other bytes")
+                yield (
+                    f"offset {batch.base}: {other[0]} has epoch {other[1].epoch}, end {other[1].end}; "
+                    f"{name} has epoch {batch.epoch}, end {batch.end}, and other bytes"
+                )
                 break
             if other[1].is_cleaned:  # Prefer the original, which can be compared with more.
                 seen[batch.base] = (name, batch)
@@ -255,8 +257,11 @@ def disagreements(replicas):
     for name, bases in bounds.items():
         first, last = min(bases), max(bases)
         for other, others in bounds.items():
-            missing = sorted(base for base in others - bases if first <= base <= last
-                             and not any(low <= base < end for low, end in replicas[name].cleaned))
+            missing = sorted(
+                base
+                for base in others - bases
+                if first <= base <= last and not any(low <= base < end for low, end in replicas[name].cleaned)
+            )
             if missing:
                 yield f"offset {missing[0]}: {other} has a batch there, {name} has none"
 

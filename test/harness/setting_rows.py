@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The rows of src/wire/topic_config.def, each with a value that a topic with one replica accepts."""
+
 import re
 from collections import namedtuple
 from pathlib import Path

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests that health.py catches a `pyralog why` that breaks its rules."""
+
 import json
 import subprocess
 import unittest

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests each link state of proxy.py."""
+
 import socket
 import threading
 import time

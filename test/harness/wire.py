@@ -19,6 +19,7 @@ omission in that document makes the tests fail. Use in tests:
     response, batches = client.call("FETCH", log=log, offset=0, bytes_max=65536, level=1)
     [record.value for record in wire.records_of(batches)]
 """
+
 import collections
 import json
 import os
@@ -53,6 +54,7 @@ class WireError(Exception):
 
 # -- Parsing wire.md --
 
+
 def rows_of(text):
     """Return the cells of the rows of the first table in @text."""
     rows = re.search(r"^\|[- |]+\|\n((?:\|.*\n)*)", text, re.M)[1].splitlines()
@@ -73,19 +75,20 @@ class Tables:
         self.version = int(re.search(r"^The newest version is (\d+)", text, re.M)[1])
         parts = re.split(r"^##+ (.*)\n", text, flags=re.M)
         parts = dict(zip(parts[1::2], parts[2::2]))
-        kinds = [Kind(int(row[0]), row[1], re.match(r"\[(\w+)\]", row[2])[1], bool(row[3]), int(row[4]))
-                 for row in rows_of(parts["Kinds"])]
+        kinds = [Kind(int(row[0]), row[1], re.match(r"\[(\w+)\]", row[2])[1], bool(row[3]), int(row[4])) for row in rows_of(parts["Kinds"])]
         self.errors = {int(row[0]): row[1] for row in rows_of(parts["Errors"])}
         self.kinds = {kind.name: kind for kind in kinds}
         self.numbers = {kind.number: kind for kind in kinds}
-        self.bodies = {name: [field_of(row) for row in rows_of(part)]
-                       for name, part in parts.items() if re.search(r"^\| field \| type \|", part, re.M)}
+        self.bodies = {
+            name: [field_of(row) for row in rows_of(part)] for name, part in parts.items() if re.search(r"^\| field \| type \|", part, re.M)
+        }
 
 
 TABLES = Tables()
 
 
 # -- Frames --
+
 
 def put_fields(body, values, version):
     """Encode the dict @values. Missing fields are zero or empty."""
@@ -122,8 +125,7 @@ def encode(kind, fields, payload=b"", version=1, shard=0, correlation=0, sender=
     body = put_fields(row.body, fields, version)
     behind = (SENDER.pack(*sender) if sender else b"") + body
     flags = HAS_SENDER if sender else 0
-    head = HEADER.pack(HEADER.size - 4 + len(behind) + len(payload), version, flags, row.number, 0, shard, correlation,
-                       len(body))
+    head = HEADER.pack(HEADER.size - 4 + len(behind) + len(payload), version, flags, row.number, 0, shard, correlation, len(body))
     crc = crc32c(head[:8] + head[12:] + behind)
     return head[:8] + struct.pack("<I", crc) + head[12:] + behind + payload
 
@@ -138,7 +140,7 @@ class Reader:
         if count > len(self.data) - self.at:
             raise WireError(f"{count} bytes wanted at {self.at} of {len(self.data)}")
         self.at += count
-        return self.data[self.at - count:self.at]
+        return self.data[self.at - count : self.at]
 
     def number(self, form):
         return struct.unpack(form, self.take(struct.calcsize(form)))[0]
@@ -182,6 +184,7 @@ def decode(frame):
 
 
 # -- Uncompressed batches (docs/reference/formats/batch.md) --
+
 
 def varint(value):
     value = (value << 1) ^ (value >> 63)
@@ -254,6 +257,7 @@ def records_of(batches):
 
 # -- A client --
 
+
 def config_rows(settings):
     """Return the field `configs` of a request that gives a topic the @settings, a map from names to values."""
     return [{"name": name, "value": str(value), "action": ENSURE} for name, value in settings.items()]
@@ -276,8 +280,7 @@ class Client:
         self.correlation, self.version = 0, 1
         self.keepalive_time = time.monotonic()
         self.shard_key = 0  # Must be set to reach a log on a node that has several shards.
-        self.hello, _ = self.call("CLIENT_HELLO", version_min=1, version_max=version_max or TABLES.version,
-                                  client="wire.py")
+        self.hello, _ = self.call("CLIENT_HELLO", version_min=1, version_max=version_max or TABLES.version, client="wire.py")
         self.version = self.hello["version"]
 
     def __enter__(self):
@@ -356,6 +359,7 @@ def connect_many(count, connect):
 
 # -- Command line --
 
+
 def lines_of(fields, body, path=""):
     """Yield (field, " name=value") in the format of the C message printer."""
     for field in TABLES.bodies[body]:
@@ -378,8 +382,7 @@ def lines_of(fields, body, path=""):
 def text_of(message):
     node = f" node={message.sender.node}" if message.sender else ""
     text = f"{message.kind} v{message.version} #{message.correlation} shard={message.shard}{node}"
-    text += "".join(part for field, part in lines_of(message.fields, TABLES.kinds[message.kind].body)
-                    if field.since <= message.version)
+    text += "".join(part for field, part in lines_of(message.fields, TABLES.kinds[message.kind].body) if field.since <= message.version)
     return text + (f" payload={len(message.payload)} bytes" if message.payload else "")
 
 
@@ -388,8 +391,7 @@ def check_samples(path):
     lines = Path(path).read_text().splitlines()
     for text, frame in zip(lines[::2], lines[1::2]):
         message = decode(bytes.fromhex(frame))
-        again = encode(message.kind, message.fields, message.payload, message.version, message.shard,
-                       message.correlation, message.sender)
+        again = encode(message.kind, message.fields, message.payload, message.version, message.shard, message.correlation, message.sender)
         problem = "" if text_of(message) == text else f"decoded {text_of(message)}, expected {text}"
         yield " ".join(text.split()[:2]), problem or ("" if again.hex() == frame else f"encoded {again.hex()}")
 
@@ -401,8 +403,7 @@ def show(client, words):
         print(json.dumps(found, indent=2, default=bytes.hex))
     elif what == "create":
         count = int(words[1]) if len(words) > 1 else 1
-        found, _ = client.call("TOPIC_CREATE", request=os.urandom(16), name=words[0], partition_count=count,
-                               timeout_ms=10000)
+        found, _ = client.call("TOPIC_CREATE", request=os.urandom(16), name=words[0], partition_count=count, timeout_ms=10000)
         print(found["topic"].hex())
     elif what == "produce":
         log = client.partition(words[0], int(words[1]))["log"]

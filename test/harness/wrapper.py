@@ -7,6 +7,7 @@
 The program gets an empty TMPDIR in the build directory, because /tmp may be a tmpfs, where fsync does nothing.
 PYRALOG_SCRATCH=memory asks for a tmpfs instead, and PYRALOG_SCRATCH_DIR names another place for all tests.
 """
+
 import os
 import shutil
 import signal
