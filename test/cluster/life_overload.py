@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The overload phase of test_ordinary_life.py. It compares timings, so the machine's other load must be steady."""
+
 import json
 import re
 import subprocess
@@ -19,8 +20,20 @@ REQUESTED = re.compile("transferred the leadership|returns to the preferred lead
 
 def append(cluster, *options):
     """Append records of 1 KiB with pyralog-load, and return their rate and their median latency in milliseconds."""
-    done = subprocess.run([harness.program().with_name("pyralog-load"), f"--cluster={cluster.nodes[1].client}", "--topic=overload",
-                           "--size=1KiB", "--json", "--quiet", *options], capture_output=True, text=True, check=False)
+    done = subprocess.run(
+        [
+            harness.program().with_name("pyralog-load"),
+            f"--cluster={cluster.nodes[1].client}",
+            "--topic=overload",
+            "--size=1KiB",
+            "--json",
+            "--quiet",
+            *options,
+        ],
+        capture_output=True,
+        text=True,
+        check=False,
+    )
     if done.returncode != 0:
         raise AssertionError(f"pyralog-load {' '.join(options)}: {done.stderr}")
     result = json.loads(done.stdout)["append"]
@@ -51,8 +64,10 @@ def check_overload(case, cluster, partition_count=100):
     time.sleep(max(RECOVERY_S - late_s, 0))
     _, recovered_ms = append(cluster, "--rate=100", "--duration=2s")
 
-    print(f"# overload: {rate:.0f} of at most {peak:.0f} records/s, and all were answered {late_s:.1f} s after its end; "
-          f"p50 of {normal_ms:.1f} ms before, {overloaded_ms:.0f} ms during, and {recovered_ms:.1f} ms after")
+    print(
+        f"# overload: {rate:.0f} of at most {peak:.0f} records/s, and all were answered {late_s:.1f} s after its end; "
+        f"p50 of {normal_ms:.1f} ms before, {overloaded_ms:.0f} ms during, and {recovered_ms:.1f} ms after"
+    )
     case.assertGreater(rate, 0.8 * peak)
     case.assertEqual(unrequested_leader_changes(cluster) - changes, set())
     case.assertLess(late_s, RECOVERY_S)

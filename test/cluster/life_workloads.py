@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The workloads of test_ordinary_life.py. None retries, beyond what the client libraries do with their default settings."""
+
 import collections
 import contextlib
 import itertools
@@ -73,6 +74,7 @@ class Workload(threading.Thread):
 
 class Stream(Workload):
     """A Kafka producer, and a group of two consumers, on a topic with retention. Each record holds the offset that it must get."""
+
     RECORD_BYTES = 16 << 10
 
     def __init__(self, cluster, topic, options, bytes_per_s, settings):
@@ -119,6 +121,7 @@ class Stream(Workload):
 
 class Compaction(Workload):
     """Overwrites and deletes the keys of a compacted topic."""
+
     RECORDS_PER_STEP = 50
 
     def __init__(self, cluster):
@@ -150,8 +153,11 @@ class Table(Workload):
 
     def step(self):
         keys = sorted(f"user{number}" for number in random.sample(range(2000), 200))
-        command(self.cluster, "kv import users --key-field=id",
-                "".join(json.dumps({"id": key, "step": self.steps, "text": os.urandom(250).hex()}) + "\n" for key in keys))
+        command(
+            self.cluster,
+            "kv import users --key-field=id",
+            "".join(json.dumps({"id": key, "step": self.steps, "text": os.urandom(250).hex()}) + "\n" for key in keys),
+        )
         expect(sorted(command(self.cluster, f"kv scan users --keys-only --index=step --first={self.steps}").split()), keys, "the new rows")
         expect(int(command(self.cluster, "kv incr users visits")), self.steps + 1, "the counter")
 
@@ -195,6 +201,7 @@ class Transactions(Workload):
 
 class RawClient(Workload):
     """A client of the group and the topic @name, for APIs that Debian's librdkafka lacks. It retries what Kafka's clients retry."""
+
     RETRIABLE = (3, 5, 6, 7, 14, 15, 16, 41, 100, 122, 133)
 
     def check(self, result, field="error_code"):
@@ -207,6 +214,7 @@ class RawClient(Workload):
         def guarded():
             with contextlib.suppress(ConnectionError):
                 return attempt()
+
         return harness.wait_for(f"a request of the group {self.name} succeeds", guarded)
 
     def connect(self, number):
@@ -220,9 +228,11 @@ class RawClient(Workload):
 
     def ask_coordinator(self, api, version=None, select=lambda response: response, **fields):
         """Return the part of the response that @select picks, once its error code is 0."""
+
         def attempt():
             with self.connect(self.check(self.ask_any("find_coordinator", 3, key=self.name))["node_id"]) as connection:
                 return self.check(select(connection.call(api, version, group_id=self.name, **fields)))
+
         return self.retry(attempt)
 
 
@@ -238,8 +248,15 @@ class Rebalances(RawClient):
         return {number for topic in self.owned[member] for number in topic["partitions"]}
 
     def heartbeat(self, member):
-        response = self.ask_coordinator("consumer_group_heartbeat", member_id=member, member_epoch=self.epochs[member], rebalance_timeout_ms=300000,
-                                        subscribed_topic_names=[], subscribed_topic_regex="visit.*", topic_partitions=self.owned[member])
+        response = self.ask_coordinator(
+            "consumer_group_heartbeat",
+            member_id=member,
+            member_epoch=self.epochs[member],
+            rebalance_timeout_ms=300000,
+            subscribed_topic_names=[],
+            subscribed_topic_regex="visit.*",
+            topic_partitions=self.owned[member],
+        )
         self.epochs[member], self.owned[member] = response["member_epoch"], response["assignment"]["topic_partitions"]
         return self.partitions(member)
 
@@ -256,11 +273,22 @@ class Rebalances(RawClient):
         harness.wait_for("the group is balanced", is_balanced)
         for member in "host", guest:
             rows = [{"partition_index": number, "committed_offset": self.steps} for number in self.partitions(member)]
-            self.ask_coordinator("offset_commit", 9, lambda response: response["topics"][0]["partitions"][0], member_id=member,
-                                 generation_id_or_member_epoch=self.epochs[member], topics=[{"name": self.name, "partitions": rows}])
+            self.ask_coordinator(
+                "offset_commit",
+                9,
+                lambda response: response["topics"][0]["partitions"][0],
+                member_id=member,
+                generation_id_or_member_epoch=self.epochs[member],
+                topics=[{"name": self.name, "partitions": rows}],
+            )
         # If the request has to be repeated, the member may be unknown by then.
-        self.ask_coordinator("consumer_group_heartbeat", None, lambda response: {"error_code": 0} if response["error_code"] == 25 else response,
-                             member_id=guest, member_epoch=-1)
+        self.ask_coordinator(
+            "consumer_group_heartbeat",
+            None,
+            lambda response: {"error_code": 0} if response["error_code"] == 25 else response,
+            member_id=guest,
+            member_epoch=-1,
+        )
 
     def verify(self):
         with rdkafka.Consumer(self.cluster.kafka_bootstrap, {"group.id": self.name}) as consumer:
@@ -269,13 +297,17 @@ class Rebalances(RawClient):
 
 class Queue(RawClient):
     """A share group that rejects the first record of each step, which makes it a dead letter, and accepts the others."""
+
     PARTITIONS, RECORDS_PER_STEP, ACCEPT, REJECT = 3, 20, 1, 3
 
     def __init__(self, cluster):
         super().__init__(cluster, "jobs", 1)
         command(cluster, "topic create failed-jobs --partitions=1 --config=errors.deadletterqueue.group.enable=true")
-        command(cluster, "group config jobs --set=share.auto.offset.reset=earliest --set=errors.deadletterqueue.topic.name=failed-jobs "
-                         "--set=errors.deadletterqueue.copy.record.enable=true --set=share.delivery.count.limit=25")
+        command(
+            cluster,
+            "group config jobs --set=share.auto.offset.reset=earliest --set=errors.deadletterqueue.topic.name=failed-jobs "
+            "--set=errors.deadletterqueue.copy.record.enable=true --set=share.delivery.count.limit=25",
+        )
         command(cluster, f"topic create jobs --partitions={self.PARTITIONS}")  # A node that knows it also knows the settings.
         self.producer = self.clients.enter_context(rdkafka.Producer(cluster.kafka_bootstrap, {"enable.idempotence": True}))
         self.epoch, self.delivered, self.confirmed = 0, set(), set()
@@ -285,36 +317,65 @@ class Queue(RawClient):
         topic = self.check(self.ask_any("metadata", 12, topics=[{"name": self.name}])["topics"][0])
         member = os.urandom(8).hex()
         with self.connect(topic["partitions"][number]["leader_id"]) as connection:
+
             def call(api, epoch, batches):
                 topics = [{"topic_id": topic["topic_id"], "partitions": [{"partition_index": number, "acknowledgement_batches": batches}]}]
-                response = connection.call(api, group_id=self.name, member_id=member, share_session_epoch=epoch, topics=topics,
-                                           max_wait_ms=200, max_bytes=1 << 20, max_records=500)
+                response = connection.call(
+                    api,
+                    group_id=self.name,
+                    member_id=member,
+                    share_session_epoch=epoch,
+                    topics=topics,
+                    max_wait_ms=200,
+                    max_bytes=1 << 20,
+                    max_records=500,
+                )
                 return [row for one in self.check(response)["responses"] for row in one["partitions"]]
 
-            offsets = [offset for row in call("share_fetch", 0, []) for run in self.check(row)["acquired_records"]
-                       for offset in range(run["first_offset"], run["last_offset"] + 1)]
+            offsets = [
+                offset
+                for row in call("share_fetch", 0, [])
+                for run in self.check(row)["acquired_records"]
+                for offset in range(run["first_offset"], run["last_offset"] + 1)
+            ]
             records = {(number, offset) for offset in offsets}
             expect(records & self.confirmed, set(), "records that were delivered after their acknowledgement")
             self.delivered |= records
-            for row in call("share_acknowledge", -1, [{"first_offset": offset, "last_offset": offset, "acknowledge_types": [
-                    self.ACCEPT if offset % self.RECORDS_PER_STEP else self.REJECT]} for offset in offsets]):
+            for row in call(
+                "share_acknowledge",
+                -1,
+                [
+                    {
+                        "first_offset": offset,
+                        "last_offset": offset,
+                        "acknowledge_types": [self.ACCEPT if offset % self.RECORDS_PER_STEP else self.REJECT],
+                    }
+                    for offset in offsets
+                ],
+            ):
                 if row["error_code"] != 121:  # The locks are gone if the leadership has moved away and back.
                     self.check(row)
                     self.confirmed |= records
 
     def step(self):
         rounds, number = divmod(self.steps, self.PARTITIONS)
-        self.epoch = self.ask_coordinator("share_group_heartbeat", member_id="worker", member_epoch=self.epoch,
-                                          subscribed_topic_names=[self.name])["member_epoch"]
+        self.epoch = self.ask_coordinator(
+            "share_group_heartbeat", member_id="worker", member_epoch=self.epoch, subscribed_topic_names=[self.name]
+        )["member_epoch"]
         for _ in range(self.RECORDS_PER_STEP):
             self.producer.produce(self.name, b"%d" % self.steps, partition=number)
         flush(self.producer)
 
         def is_finished():
             self.work(number)
-            group = self.ask_coordinator("describe_share_group_offsets", None, lambda response: response["groups"][0], groups=[
-                {"group_id": self.name, "topics": [{"topic_name": self.name, "partitions": [number]}]}])
+            group = self.ask_coordinator(
+                "describe_share_group_offsets",
+                None,
+                lambda response: response["groups"][0],
+                groups=[{"group_id": self.name, "topics": [{"topic_name": self.name, "partitions": [number]}]}],
+            )
             return group["topics"][0]["partitions"][0]["start_offset"] == (rounds + 1) * self.RECORDS_PER_STEP
+
         self.retry(is_finished)
         expect(len(self.delivered), (self.steps + 1) * self.RECORDS_PER_STEP, "delivered records")
 
@@ -325,6 +386,7 @@ class Queue(RawClient):
 
 class OldReader(RawClient):
     """Reads records of a tiered Stream that are only in the object store, and trims the oldest."""
+
     LOCAL_START, RECORDS_PER_STEP, RECORDS_KEPT = -4, 16, 192
     RETRIABLE = (*RawClient.RETRIABLE, 56, 78)  # A leader that has just started does not know its offsets yet.
 
@@ -334,8 +396,12 @@ class OldReader(RawClient):
         self.consumer = self.clients.enter_context(rdkafka.Consumer(cluster.kafka_bootstrap, {"auto.offset.reset": "error"}))
 
     def local_start(self, partition):
-        topics = [{"name": self.topic, "partitions": [{"partition_index": partition, "current_leader_epoch": -1, "timestamp": self.LOCAL_START}]}]
-        return self.retry(lambda: self.check(self.ask_any("list_offsets", replica_id=-1, topics=topics)["topics"][0]["partitions"][0]))["offset"]
+        topics = [
+            {"name": self.topic, "partitions": [{"partition_index": partition, "current_leader_epoch": -1, "timestamp": self.LOCAL_START}]}
+        ]
+        return self.retry(lambda: self.check(self.ask_any("list_offsets", replica_id=-1, topics=topics)["topics"][0]["partitions"][0]))[
+            "offset"
+        ]
 
     def poll(self):
         record = self.consumer.poll()
@@ -399,6 +465,7 @@ class Sql(Workload):
 
 class Schemas(Workload):
     """Evolves the Avro schema of a topic that requires it, reads the records as JSON and with SQL, and deletes old versions."""
+
     VERSIONS_KEPT = 3
 
     def __init__(self, cluster):

@@ -3,6 +3,7 @@
 
 Covers admin/attach, cli/cluster/attach.c and tier/host/attach.c.
 """
+
 import json
 import re
 import shutil
@@ -34,6 +35,7 @@ class Attach(unittest.TestCase):
         def saved():
             rows = map(json.loads, cluster.type(*self.attach, "--json").stdout.splitlines())
             return {f"{row['topic']}-{row['partition']}": [row["start"], row["end"]] for row in rows}
+
         wait_for(f"the store has {expected}", lambda: saved() == expected)
 
     def check_fails(self, cluster, text, *words):
@@ -51,21 +53,21 @@ class Attach(unittest.TestCase):
         run(old, "topic", "create", TIERED, "--partitions=3", "--local-retention-ms=1h", "orders")
         run(old, "produce", "-p0", "orders", lines=numbered(100))
         run(old, "topic", "trim", "--before=10", "orders-0")
-        for batch, end in (sparse([], 2 ** 31 - 1), 0), (sparse([0], 0), 2 ** 31):
+        for batch, end in (sparse([], 2**31 - 1), 0), (sparse([0], 0), 2**31):
             self.assertEqual(produce(old, "orders", batch, 1, RESTORE, end), "PYR_OK")
-        saved = {"orders-0": [10, 100], "orders-1": [0, 2 ** 31 + 1], "orders-2": [0, 0]}
+        saved = {"orders-0": [10, 100], "orders-1": [0, 2**31 + 1], "orders-2": [0, 0]}
         self.await_saved(new, saved)
         before = [objects(old, "consume", f"-p{number}", "orders") for number in range(3)]
         old.kill(1)
 
-        manifests, = self.store.glob("topics/*/00000002/m")
+        (manifests,) = self.store.glob("topics/*/00000002/m")
         manifests.rename(self.store / "lost")
         for words in [], ["--topic=orders"]:
             self.check_fails(new, "00000002/d/ have no manifest", *self.attach, "--yes", *words)
         self.assertEqual(len(list(self.store.glob("owner/0*"))), 1)
         (self.store / "lost").rename(manifests)
 
-        data, = self.store.glob("topics/*/00000002/d")
+        (data,) = self.store.glob("topics/*/00000002/d")
         last = max(data.glob("0*"))
         last.rename(self.store / "lost")
         files = set(self.store.rglob("*"))
@@ -80,8 +82,9 @@ class Attach(unittest.TestCase):
             self.assertIn("orders-0: offsets 10 to 99 were saved", run(new, *self.attach, "--yes"))
         self.assertEqual([partition_state(new, "orders", number) for number in range(3)], list(saved.values()))
         self.assertEqual([objects(new, "consume", f"-p{number}", "orders") for number in range(3)], before)
-        self.assertLessEqual({"retention.ms=-1", "local.retention.ms=3600000"},
-                             set(run(new, "topic", "describe", "--settings", "orders").splitlines()))
+        self.assertLessEqual(
+            {"retention.ms=-1", "local.retention.ms=3600000"}, set(run(new, "topic", "describe", "--settings", "orders").splitlines())
+        )
         self.assertIn("segment size  128", run(new, "topic", "describe", "orders"))
         run(new, "topic", "alter", "--partitions=4", "orders")
         for number in 0, 3:
@@ -99,6 +102,7 @@ class Attach(unittest.TestCase):
 
     def test_schema_ids(self):
         """attach: a new schema gets no id that the attached records have, and a backup can still bring theirs"""
+
         def register(cluster, subject, field):
             schema = json.dumps({"type": "record", "name": "R", "fields": [{"name": field, "type": "long"}]})
             return run(cluster, "schema", "register", "--type=avro", subject, "-", lines=schema)
@@ -150,7 +154,9 @@ class Attach(unittest.TestCase):
             shutil.move(self.store / name, moved)
         cluster.start()
         for words in ["why"], ["doctor", "--seconds=1", f"--http={cluster.nodes[1].http}"]:
-            wait_for(f"{words[0]} says so", lambda words=words: "does not hold this cluster's data" in cluster.type(*words, "--json").stdout)
+            wait_for(
+                f"{words[0]} says so", lambda words=words: "does not hold this cluster's data" in cluster.type(*words, "--json").stdout
+            )
         cluster.kill(1)
         shutil.copytree(moved, self.store, dirs_exist_ok=True)
         cluster.start()
@@ -170,7 +176,7 @@ class Attach(unittest.TestCase):
         run(new, *self.attach, "--yes", "--topic=c")
         self.await_saved(new, {"a-0": [0, 0], "b-0": [0, 0], "c-0": [0, 1]})
 
-        lost, = re.findall(r"'a' \(ID (\w+)\): a newer topic", new.type(*self.attach).stderr)
+        (lost,) = re.findall(r"'a' \(ID (\w+)\): a newer topic", new.type(*self.attach).stderr)
         self.check_fails(new, "already has it", *self.attach, "--yes", "--topic=a", "--as=saved")
         for _ in range(2):
             run(new, *self.attach, "--yes", f"--topic={lost}", "--as=saved")
@@ -188,7 +194,7 @@ class Attach(unittest.TestCase):
         for name in "good", "damaged", "purged":
             run(old, "topic", "create", TIERED, name)
             self.await_saved(new, {f"{topic}-0": [0, 0] for topic in (*topics, name)})
-            topics[name], = set(self.store.glob("topics/*")) - set(topics.values())
+            (topics[name],) = set(self.store.glob("topics/*")) - set(topics.values())
         with Migration(local.command("migrate", f"--from={old.kafka_bootstrap}", "-tgood")) as migration:
             wait_for("the copy exists", lambda: local.type("topic", "describe", "good").returncode == 0)
             wait_for("the warning appears", lambda: "remote.storage.enable is not copied" in migration.errors())
@@ -215,9 +221,13 @@ class Attach(unittest.TestCase):
 
         def create(*words):
             command = new.command("topic", "create", *words)
-            return subprocess.run([str(word).replace("=admin", "=creator") for word in command], capture_output=True, text=True, check=False)
+            return subprocess.run(
+                [str(word).replace("=admin", "=creator") for word in command], capture_output=True, text=True, check=False
+            )
 
         wait_for("the user may create topics", lambda: create("--if-not-exists", "own").returncode == 0)
-        self.assertRegex(create(TIERED, f"--config=pyralog.remote.source={topics['good'].name}:2:0:1", "stolen").stderr, "(?i)alter.*cluster")
+        self.assertRegex(
+            create(TIERED, f"--config=pyralog.remote.source={topics['good'].name}:2:0:1", "stolen").stderr, "(?i)alter.*cluster"
+        )
         (self.store / "owner" / "00000001").unlink()  # As in a copy of only topics/.
         run(new, *self.attach, "--yes", "--topic=good")

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Logins, ACLs, quotas and the audit log on real nodes, with kcat and with an independent SCRAM client."""
+
 import base64
 import contextlib
 import functools
@@ -83,6 +84,7 @@ class Case(test_tls.Case):
             with contextlib.suppress(OSError, wire.WireError), cls.log_in("admin") as admin:
                 return admin.call("ACCESS_LIST")
             return None
+
         harness.wait_for("the node is the controller", is_up)
 
     @classmethod
@@ -92,6 +94,7 @@ class Case(test_tls.Case):
         def exchange(message):
             (messages if messages is not None else []).append(message)
             return client.call("LOGIN", mechanism="SCRAM-SHA-256", message=message)[0]["reply"]
+
         scram(exchange, user)
         return client
 
@@ -102,16 +105,23 @@ class Case(test_tls.Case):
                 admin.call("TOPIC_CREATE", name=topic, partition_count=1, timeout_ms=30000)
 
     def kcat(self, user, mechanism, *words, password=None):
-        options = {"security.protocol": "SASL_SSL" if self.context else "SASL_PLAINTEXT", "ssl.ca.location": self.alice.ca,
-                   "sasl.mechanism": mechanism, "sasl.username": user, "sasl.password": password or password_of(user),
-                   "fetch.wait.max.ms": 10}
+        options = {
+            "security.protocol": "SASL_SSL" if self.context else "SASL_PLAINTEXT",
+            "ssl.ca.location": self.alice.ca,
+            "sasl.mechanism": mechanism,
+            "sasl.username": user,
+            "sasl.password": password or password_of(user),
+            "fetch.wait.max.ms": 10,
+        }
         return ["kcat", "-b", self.node.kafka_address, *(f"-X{key}={value}" for key, value in options.items()), *words]
 
     def audited(self, **wanted):
         """Wait for an audit event whose fields contain the @wanted texts."""
+
         def find():
             lines = (self.node.directory / "audit.log").read_text().split("\n")[:-1]
             return any(all(text in event.get(name, "") for name, text in wanted.items()) for event in map(json.loads, lines))
+
         harness.wait_for(f"the audit log has {wanted}", find, 30)
 
 
@@ -149,8 +159,11 @@ class WithTls(Case):
         names = {f"bulk{number}" for number in range(4096)}
         entries = [allow("bulk", READ, TOPIC, name) for name in names]
         self.add(*entries)
-        harness.wait_for("the audit log has all ACLs", lambda: names == set(
-            re.findall(r"set: allow bulk to read topic '(\w+)'", (self.node.directory / "audit.log").read_text())), 30)
+        harness.wait_for(
+            "the audit log has all ACLs",
+            lambda: names == set(re.findall(r"set: allow bulk to read topic '(\w+)'", (self.node.directory / "audit.log").read_text())),
+            30,
+        )
         self.add(*(entry | {"is_deletion": True} for entry in entries))
 
     def test_wrong_password(self):
@@ -170,6 +183,7 @@ class WithTls(Case):
                     client.call("LOGIN", mechanism="PLAIN", message=f"\0eve\0{password_of('eve')}")
                 else:
                     scram(lambda message: client.call("LOGIN", mechanism="SCRAM-SHA-256", message=message)[0]["reply"], "eve")
+
         self.add(*credentials("eve"))
         with ThreadPoolExecutor(100) as pool:
             list(pool.map(log_in, range(500)))
@@ -243,8 +257,13 @@ class WithTls(Case):
                 list(pool.map(lambda call: call[0](*call[1:]), calls))
             self.assertGreater(time.monotonic() - start, (count - 1) * len(batch) / rate - 1)
 
-        self.add(*credentials("fox"), allow("fox", WRITE, TOPIC, "many"), allow("fox", READ, TOPIC, "many"),
-                 *({"kind": QUOTA, "user": "fox", "type": kind, "number": rate} for kind in (0, 1)), topic="many")
+        self.add(
+            *credentials("fox"),
+            allow("fox", WRITE, TOPIC, "many"),
+            allow("fox", READ, TOPIC, "many"),
+            *({"kind": QUOTA, "user": "fox", "type": kind, "number": rate} for kind in (0, 1)),
+            topic="many",
+        )
         log = self.open_log("fox", "many")[1]
         kafka_writes = [(ask_kafka, *open_kafka()) for _ in range(count // 2)]
         check_throttled(kafka_writes + [(produce, client) for client in open_native(count // 2)])
@@ -290,13 +309,16 @@ class StalledAuditLog(Case):
         self.start({"storage.shards": 1, "log.level": "info"}, has_tls=False, audit_file=str(pipe))
         self.add(*credentials("ann"), *credentials("bob"), allow("bob", DELETE, TOPIC, "orders"), topic="orders")
         ann, bob, admin = (self.enterContext(self.log_in(user)) for user in ("ann", "bob", "admin"))
-        trim = {"log": harness.wait_for("the topic has a leader", lambda: (row := admin.partition("orders", 0))["leader"] and row["log"]),
-                "timeout_ms": 30000}
+        trim = {
+            "log": harness.wait_for("the topic has a leader", lambda: (row := admin.partition("orders", 0))["leader"] and row["log"]),
+            "timeout_ms": 30000,
+        }
 
         def flood(client):
             for _ in range(250):
                 client.send("LOG_TRIM", **trim)
             return [client.response().fields for _ in range(250)]
+
         ann.call("TOPIC_CREATE", name="__offsets", timeout_ms=30000)  # Needs no ACL, so it must not add to the backlog.
         refusals = sum("permission denied" in response["message"] for _ in range(8) for response in flood(ann))
         responses = []
@@ -316,10 +338,15 @@ class StalledAuditLog(Case):
             while piece := source.read(1 << 16):
                 text.extend(piece)
             events = list(map(json.loads, text.split(b"\n")[:-1]))
-            return (sum(event.get("text", "").startswith("delete_records") for event in events),
-                    sum(event.get("lines", 1) for event in events if "access_denied" in (event["event"], event.get("about"))),
-                    sum(event["event"] == "login_failed" for event in events))
-        harness.wait_for(f"the log has {changes} changes, {refusals} refusals and a failed login", lambda: counts() == (changes, refusals, 1), 30)
+            return (
+                sum(event.get("text", "").startswith("delete_records") for event in events),
+                sum(event.get("lines", 1) for event in events if "access_denied" in (event["event"], event.get("about"))),
+                sum(event["event"] == "login_failed" for event in events),
+            )
+
+        harness.wait_for(
+            f"the log has {changes} changes, {refusals} refusals and a failed login", lambda: counts() == (changes, refusals, 1), 30
+        )
         self.assertNotIn(b"__offsets", text)
         admin.call("LOG_TRIM", **trim)
 
@@ -339,9 +366,11 @@ class WithoutTls(Case):
     def test_bare_messages(self):
         """auth: after version 0 of SaslHandshake, SASL messages have no Kafka header"""
         with connect(self.node.kafka) as connection, connection.makefile("rb") as source:
+
             def exchange(message):
                 connection.sendall(struct.pack(">i", len(message)) + message)
                 return source.read(int.from_bytes(source.read(4), "big"))
+
             self.assertEqual(exchange(struct.pack(">hhihh", 17, 0, 1, -1, 13) + b"SCRAM-SHA-256")[4:6], b"\0\0")
             scram(lambda message: exchange(message.encode()).decode(), "admin")
             self.assertIn(harness.HOST.encode(), exchange(struct.pack(">hhihi", 3, 1, 2, -1, 0)))
@@ -349,18 +378,25 @@ class WithoutTls(Case):
     def test_pending_failures(self):
         """auth: the pending failed logins of one address do not count against another in the same hash bucket"""
         hosts = [f"127.0.1.{number}" for number in range(1, 200)]
-        guesser, other = next((one, two) for one in hosts for two in hosts
-                              if one != two and (wire.crc32c(one.encode()) ^ wire.crc32c(two.encode())) % 64 == 0)
+        guesser, other = next(
+            (one, two) for one in hosts for two in hosts if one != two and (wire.crc32c(one.encode()) ^ wire.crc32c(two.encode())) % 64 == 0
+        )
         with contextlib.ExitStack() as held:
-            *guesses, client = [held.enter_context(wire.Client(str(self.node.client), 60, source=host)) for host in [guesser] * 16 + [other]]
+            *guesses, client = [
+                held.enter_context(wire.Client(str(self.node.client), 60, source=host)) for host in [guesser] * 16 + [other]
+            ]
             for guess in guesses:
                 guess.send("LOGIN", mechanism="SCRAM-SHA-256", message="malformed")
             scram(lambda message: client.call("LOGIN", mechanism="SCRAM-SHA-256", message=message)[0]["reply"], "admin")
 
     def test_limits(self):
         """auth: before a login, a client may send only a few small requests"""
-        for port, data in ((self.node.client, struct.pack("<I", 5000)), (self.node.client, wire.encode("PING", {}) * 17),
-                           (self.node.client, bytes(4 * 17)), (self.node.kafka, struct.pack(">i", 5000))):
+        for port, data in (
+            (self.node.client, struct.pack("<I", 5000)),
+            (self.node.client, wire.encode("PING", {}) * 17),
+            (self.node.client, bytes(4 * 17)),
+            (self.node.kafka, struct.pack(">i", 5000)),
+        ):
             with self.logs(self.node, "client_dropped .*requires a login"), connect(port) as connection:
                 connection.sendall(data)
                 connection.shutdown(socket.SHUT_WR)

@@ -3,6 +3,7 @@
 
 Covers admin/backup, and the validation of restored batches.
 """
+
 import contextlib
 import gzip
 import json
@@ -33,8 +34,16 @@ def sparse(deltas, last_delta, attributes=0, producer=(-1, -1, -1)):
     """Return a batch that covers @last_delta + 1 offsets, with a record that has a header at each of @deltas."""
     records = b""
     for delta in deltas:
-        record = (b"\0" + wire.varint(delta % 7) + wire.varint(delta) + wire.field_bytes(b"k%d" % delta) + wire.field_bytes(b"v")
-                  + wire.varint(1) + wire.field_bytes(b"header") + wire.field_bytes(b"h"))
+        record = (
+            b"\0"
+            + wire.varint(delta % 7)
+            + wire.varint(delta)
+            + wire.field_bytes(b"k%d" % delta)
+            + wire.field_bytes(b"v")
+            + wire.varint(1)
+            + wire.field_bytes(b"header")
+            + wire.field_bytes(b"h")
+        )
         records += wire.varint(len(record)) + record
     records = gzip.compress(records) if attributes & GZIP else records
     checked = struct.pack(">hiqqqhii", attributes, last_delta, 1000, 2000, *producer, len(deltas)) + records
@@ -54,6 +63,7 @@ def objects(cluster, *words):
 
 def produce(cluster, topic, batch, number=0, acks=2, end=-1):
     """Send @batch to the leader until it is accepted or refused as invalid, and return the name of the result."""
+
     def attempt():
         row = clients.find_partition(cluster, topic, number)
         with cluster.connect(row["leader"], SECONDS_MAX) as client:
@@ -67,6 +77,7 @@ def produce(cluster, topic, batch, number=0, acks=2, end=-1):
 
 def partition_state(cluster, topic, number=0):
     """Return the start and end offsets of a partition."""
+
     def attempt():
         row = clients.find_partition(cluster, topic, number)
         with contextlib.suppress(OSError, wire.WireError), cluster.connect(row["leader"]) as client:
@@ -135,14 +146,18 @@ class Backup(unittest.TestCase):
         source, target = self.source, self.target
         run(source, "topic", "create", "--partitions=3", "--retention-ms=48h", "--compression-type=lz4", "--sync=batch", "orders")
         run(source, "produce", "-p0", "orders", lines="".join(f"order {n}\n" for n in range(500)))
-        for batch, end in [(sparse([], 2 ** 31 - 1), 0), (sparse([1, 5], 9, GZIP), 2 ** 31), (sparse([0, 3], 3, APPEND_TIME), 2 ** 31 + 10)]:
+        for batch, end in [(sparse([], 2**31 - 1), 0), (sparse([1, 5], 9, GZIP), 2**31), (sparse([0, 3], 3, APPEND_TIME), 2**31 + 10)]:
             self.assertEqual(produce(source, "orders", batch, 1, RESTORE, end), "PYR_OK")
         run(source, "topic", "trim", "--before=123", "orders-0")
-        run(source, "topic", "trim", f"--before={2 ** 31 + 3}", "orders-1")
+        run(source, "topic", "trim", f"--before={2**31 + 3}", "orders-1")
         run(source, "group", "reset", "--to=200", "billing", "orders-0")
         run(source, "group", "reset", "--to=end", "billing", "orders-1")
-        clients.create_topic(source, "users", 1, {**COMPACTED, "pyralog.table": "true", "pyralog.table.partitioner": "crc32",
-                                                  "pyralog.table.indexes": "all:text"})
+        clients.create_topic(
+            source,
+            "users",
+            1,
+            {**COMPACTED, "pyralog.table": "true", "pyralog.table.partitioner": "crc32", "pyralog.table.indexes": "all:text"},
+        )
         self.write("users", [(b"hot", b"0"), (b"cold", b"1"), (b"gone", b"2"), (b"hot", b"3")])
 
         def is_compacted():
@@ -163,7 +178,7 @@ class Backup(unittest.TestCase):
             wanted = settings_of(source, name) | dict.fromkeys(("pyralog.write.quorum", "pyralog.read.quorum", "min.insync.replicas"), "2")
             self.assertEqual(settings_of(target, name), wanted)
             self.assertEqual(objects(target, "topic", "describe", name)[0]["replication_factor"], 3)
-        self.assertEqual(self.group_offsets("billing"), [200, 2 ** 31 + 14])
+        self.assertEqual(self.group_offsets("billing"), [200, 2**31 + 14])
         for is_restarted in (False, True):
             if is_restarted:
                 target.kill(*target.nodes)
@@ -174,7 +189,9 @@ class Backup(unittest.TestCase):
                 self.assertEqual(partition_state(target, *place), partition_state(source, *place))
         for cluster in (source, target):
             run(cluster, "kv", "put", "users", "new", "1")
-        self.assertEqual(*([(row["key"], row["version"]) for row in objects(cluster, "kv", "scan", "users")] for cluster in (source, target)))
+        self.assertEqual(
+            *([(row["key"], row["version"]) for row in objects(cluster, "kv", "scan", "users")] for cluster in (source, target))
+        )
 
         shutil.rmtree(self.directory)
         run(target, "backup", "create", "-t", "users", self.directory)
@@ -186,8 +203,15 @@ class Backup(unittest.TestCase):
 
     def test_kafka_configs(self):
         """backup: the configurations that only Kafka clients can set come back, and do not limit the restored records"""
-        configs = {"max.message.bytes": "100", "segment.ms": "3600000", "message.timestamp.type": "LogAppendTime",
-                   "message.timestamp.after.max.ms": "5", "flush.ms": "7", "cleanup.policy": "compact", "pyralog.table": "true"}
+        configs = {
+            "max.message.bytes": "100",
+            "segment.ms": "3600000",
+            "message.timestamp.type": "LogAppendTime",
+            "message.timestamp.after.max.ms": "5",
+            "flush.ms": "7",
+            "cleanup.policy": "compact",
+            "pyralog.table": "true",
+        }
         run(self.source, "topic", "create", "configured")
         self.write("configured", [(b"key", bytes(500))], 1000)
         with Admin(self.source.kafka_bootstrap) as admin:
@@ -196,10 +220,12 @@ class Backup(unittest.TestCase):
         self.restore("configured")
         self.assertEqual(records(self.target, "configured"), records(self.source, "configured"))
         with Admin(self.target.kafka_bootstrap) as admin:
+
             def is_restored():
                 with contextlib.suppress(rdkafka.KafkaError):
                     return configs.items() <= {name: value for name, (value, _) in admin.describe("configured").items()}.items()
                 return False
+
             harness.wait_for("the configurations are back", is_restored, SECONDS_MAX)
 
     def test_users(self):
@@ -334,6 +360,7 @@ class Backup(unittest.TestCase):
 
     def test_changed_history(self):
         """backup: a log that was truncated, recreated or purged of tombstones keeps its old copy until --replace"""
+
         def check_noticed(text):
             before = self.verify().stdout
             self.check_fails(self.source.type("backup", "create", "-t", "history", self.directory), text, "--replace")
@@ -384,13 +411,20 @@ class Backup(unittest.TestCase):
 
         expected = records(self.source, "long")
         for victim in ("restore", "leader"):
-            with subprocess.Popen(self.target.command("backup", "restore", "-t", "long", "--replicas=3", "--resume", "--timeout=120s", self.directory),
-                                  stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as process:
+            with subprocess.Popen(
+                self.target.command("backup", "restore", "-t", "long", "--replicas=3", "--resume", "--timeout=120s", self.directory),
+                stdout=subprocess.DEVNULL,
+                stderr=subprocess.PIPE,
+                text=True,
+            ) as process:
                 harness.wait_for("the topic exists", lambda: "long" in topics_of(self.target), SECONDS_MAX)
                 before = partition_state(self.target, "long")[1] if victim == "leader" else 0
                 leader = clients.find_partition(self.target, "long", 0)["leader"]
-                harness.wait_for("the restore advances", lambda: process.poll() is not None or partition_state(self.target, "long")[1] > before,
-                                 SECONDS_MAX)
+                harness.wait_for(
+                    "the restore advances",
+                    lambda: process.poll() is not None or partition_state(self.target, "long")[1] > before,
+                    SECONDS_MAX,
+                )
                 process.kill() if victim == "restore" else self.target.kill(leader)
                 errors = process.communicate(timeout=SECONDS_MAX)[1]
         self.target.launch(leader)
@@ -411,14 +445,16 @@ class Backup(unittest.TestCase):
         self.check_fails(self.source.type(*restore), "did not write")
 
     def offline(self, *words):
-        return subprocess.run([harness.program(), "backup", *words, self.directory], capture_output=True, text=True,
-                              timeout=SECONDS_MAX, check=False)
+        return subprocess.run(
+            [harness.program(), "backup", *words, self.directory], capture_output=True, text=True, timeout=SECONDS_MAX, check=False
+        )
 
     def runs(self):
         return [row["run"] for row in json.loads(self.offline("list", "--json").stdout)["runs"]]
 
     def use_s3(self, on_put):
         """Back up to an imitation of S3, which calls @on_put with the path and its handler before each upload."""
+
         class Handler(fake_aws.Handler):
             def do_PUT(self):
                 on_put(self.path, self)
@@ -426,7 +462,9 @@ class Backup(unittest.TestCase):
 
         aws = self.enterContext(fake_aws.Server())
         aws.RequestHandlerClass, self.directory = Handler, "s3://bucket/p"
-        self.enterContext(unittest.mock.patch.dict(os.environ, fake_aws.environment(fake_aws.KEYS | {"AWS_ENDPOINT_URL": aws.endpoint}), clear=True))
+        self.enterContext(
+            unittest.mock.patch.dict(os.environ, fake_aws.environment(fake_aws.KEYS | {"AWS_ENDPOINT_URL": aws.endpoint}), clear=True)
+        )
         return aws.objects
 
     def test_keep(self):
@@ -505,12 +543,15 @@ class Backup(unittest.TestCase):
 
     def test_tiered(self):
         """backup: a tiered topic is restored with or without a store, and its upload backlog is reported while the store is down"""
+
         def remote():
             return objects(self.source, "topic", "describe", "copy")[0]["partitions"][0].get("remote", {})
 
         def metric(name):
             with self.source.nodes[1].get("/metrics", SECONDS_MAX) as page:
-                return sum(float(line.split()[-1]) for line in page.read().decode().splitlines() if line.startswith("pyralog_remote_" + name))
+                return sum(
+                    float(line.split()[-1]) for line in page.read().decode().splitlines() if line.startswith("pyralog_remote_" + name)
+                )
 
         def findings():
             return [row for row in json.loads(self.source.type("why", "--json").stdout)["findings"] if row["kind"] == "upload_delayed"]
@@ -548,14 +589,28 @@ class Backup(unittest.TestCase):
         """backup: a node accepts gaps only in a well-formed restored batch at the expected offset"""
         clients.create_topic(self.source, "strict", 1, {"cleanup.policy": "compact"})
         clients.create_topic(self.source, "served", 1, {"pyralog.table": "true"})
-        invalid = [sparse([2, 1], 5), sparse([1, 1], 5), sparse([6], 5), sparse([], -1), sparse([], 5, GZIP), sparse([1], 5, CONTROL),
-                   sparse([1], 5, TRANSACTIONAL), sparse([1], 5, producer=(7, 0, 0)), wire.batch_of([b"no key"]),
-                   wire.seal(b"garbage garbage", 1, 1)]
+        invalid = [
+            sparse([2, 1], 5),
+            sparse([1, 1], 5),
+            sparse([6], 5),
+            sparse([], -1),
+            sparse([], 5, GZIP),
+            sparse([1], 5, CONTROL),
+            sparse([1], 5, TRANSACTIONAL),
+            sparse([1], 5, producer=(7, 0, 0)),
+            wire.batch_of([b"no key"]),
+            wire.seal(b"garbage garbage", 1, 1),
+        ]
         for batch in invalid:
             self.assertEqual(produce(self.source, "strict", batch, acks=RESTORE, end=0), "PYR_ERR_INVALID", batch)
-        for topic, acks, end, error in [("strict", 2, 0, "INVALID"), ("strict", 4, 0, "INVALID"), ("strict", RESTORE, -1, "INVALID"),
-                                        ("strict", RESTORE, 2 ** 53 - 3, "INVALID"), ("strict", RESTORE, 1, "CONDITION"),
-                                        ("served", RESTORE, 0, "INVALID")]:
+        for topic, acks, end, error in [
+            ("strict", 2, 0, "INVALID"),
+            ("strict", 4, 0, "INVALID"),
+            ("strict", RESTORE, -1, "INVALID"),
+            ("strict", RESTORE, 2**53 - 3, "INVALID"),
+            ("strict", RESTORE, 1, "CONDITION"),
+            ("served", RESTORE, 0, "INVALID"),
+        ]:
             self.assertEqual(produce(self.source, topic, sparse([1], 5), acks=acks, end=end), "PYR_ERR_" + error)
         self.assertEqual(produce(self.source, "strict", sparse([1], 5), acks=RESTORE, end=0), "PYR_OK")
         self.assertEqual(partition_state(self.source, "strict"), [0, 6])

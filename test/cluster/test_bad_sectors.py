@@ -3,6 +3,7 @@
 
 Each case takes a few seconds, so only the nightly run has all of them.
 """
+
 import itertools
 import os
 import random
@@ -57,15 +58,18 @@ class BadSectors(unittest.TestCase):
             self.values.append(value_of(next(self.numbers)))
             self.assertEqual(self.cluster.type("produce", "--compression=none", "orders", lines=self.values[-1] + "\n").stderr, "")
         last = self.values[-1].encode()
-        harness.wait_for("the flush", lambda: self.disk.has_bad_sector() or
-                         any(last in path.read_bytes() for path in self.node.data.glob("orders-0/*.log")))
+        harness.wait_for(
+            "the flush",
+            lambda: self.disk.has_bad_sector() or any(last in path.read_bytes() for path in self.node.data.glob("orders-0/*.log")),
+        )
 
     def break_sector(self, pattern, where):
         """Make a sector of a file that matches @pattern unreadable."""
         number = random.Random(harness.seed(76)).randrange(RECORDS // 2 - 1) + (RECORDS // 2 if where == "new" else 0)
         wanted = b"" if where == "first" else value_of(number).encode()
-        path, position = next((path, position) for path in sorted(self.node.data.glob(pattern))
-                              if (position := path.read_bytes().find(wanted)) >= 0)
+        path, position = next(
+            (path, position) for path in sorted(self.node.data.glob(pattern)) if (position := path.read_bytes().find(wanted)) >= 0
+        )
         self.disk.break_sector(path, position)
         with self.assertRaisesRegex(OSError, "Input/output error"):
             path.read_bytes()

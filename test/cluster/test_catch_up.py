@@ -4,6 +4,7 @@ and short scheduler time slices. Also tests that a consumer of old records leave
 
 bench/cluster/failover.py measures their effect.
 """
+
 import ctypes
 import mmap
 import os
@@ -29,7 +30,7 @@ def cached(path, bytes_count, first=MIB):
     with open(path, "rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_COPY) as mapping:
         address = ctypes.c_void_p(ctypes.addressof(ctypes.c_char.from_buffer(mapping)))
         assert ctypes.CDLL(None).mincore(address, ctypes.c_size_t(len(pages) * mmap.PAGESIZE), pages) == 0
-    found = pages[first // mmap.PAGESIZE:]
+    found = pages[first // mmap.PAGESIZE :]
     return sum(page & 1 for page in found) / len(found)
 
 
@@ -60,9 +61,20 @@ class CatchUp(unittest.TestCase):
         """catch-up: reads for a follower that lags far behind bypass the page cache"""
         self.assertEqual(self.cluster.type("topic", "create", "orders").returncode, 0)
         self.cluster.stop(3)
-        subprocess.run([harness.program().with_name("pyralog-load"), f"--cluster={self.cluster.nodes[1].client}", "--topic=orders",
-                        f"--count={BEHIND_MIB << 10}", "--size=1KiB", "--batch=40", "--async=8"],
-                       stdout=subprocess.DEVNULL, check=True, timeout=SECONDS_MAX)
+        subprocess.run(
+            [
+                harness.program().with_name("pyralog-load"),
+                f"--cluster={self.cluster.nodes[1].client}",
+                "--topic=orders",
+                f"--count={BEHIND_MIB << 10}",
+                "--size=1KiB",
+                "--batch=40",
+                "--async=8",
+            ],
+            stdout=subprocess.DEVNULL,
+            check=True,
+            timeout=SECONDS_MAX,
+        )
         self.cluster.stop(1, 2)  # Restarting them empties their write caches.
         segments = [min(self.cluster.nodes[number].data.glob("orders-0/*.log")) for number in (1, 2)]
         far_bytes = (BEHIND_MIB - FAR_MIB - AHEAD_MIB) * MIB
@@ -96,11 +108,24 @@ class Replay(unittest.TestCase):
 
     def test_caches(self):
         """replay: a consumer frees the pages that it has loaded, and evicts nothing from the page cache or the write cache"""
-        cluster = self.enterContext(harness.Cluster(1, {"storage.cache_config.max_size": 16 * MIB, "storage.cache_config.max_buffer_time_ms": 1}))
+        cluster = self.enterContext(
+            harness.Cluster(1, {"storage.cache_config.max_size": 16 * MIB, "storage.cache_config.max_buffer_time_ms": 1})
+        )
         node = cluster.nodes[1]
         cluster.start()
-        subprocess.run([harness.program().with_name("pyralog-load"), f"--cluster={node.client}", "--topic=orders", "--count=1600",
-                        "--size=40KiB", "--async=32"], stdout=subprocess.DEVNULL, check=True, timeout=SECONDS_MAX)
+        subprocess.run(
+            [
+                harness.program().with_name("pyralog-load"),
+                f"--cluster={node.client}",
+                "--topic=orders",
+                "--count=1600",
+                "--size=40KiB",
+                "--async=32",
+            ],
+            stdout=subprocess.DEVNULL,
+            check=True,
+            timeout=SECONDS_MAX,
+        )
         cluster.stop()
         cluster.start()
         harness.wait_for("a leader is elected", lambda: cluster.type("produce", "orders", lines="newest\n").returncode == 0, SECONDS_MAX)

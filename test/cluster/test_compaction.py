@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests compacted topics on real nodes: consumers and backups behind purged markers and tombstones."""
+
 import json
 import unittest
 
@@ -26,6 +27,7 @@ class Compaction(unittest.TestCase):
 
     def call(self, topic, number, kind, payload=b"", **fields):
         """Send a request to the leader of a partition until it succeeds, and return the response."""
+
         def attempt():
             try:
                 row = clients.find_partition(self.cluster, topic, number)
@@ -39,8 +41,16 @@ class Compaction(unittest.TestCase):
 
     def write(self, records):
         """Append {key: value} as one batch. A value of None deletes its key."""
-        receipt = self.call("states", 0, "PRODUCE", wire.batch_of(list(records.items()), (-1, -1, -1)),
-                            acks=clients.ACKS_ALL, timeout_ms=30000, token=-1, expected_end=-1)
+        receipt = self.call(
+            "states",
+            0,
+            "PRODUCE",
+            wire.batch_of(list(records.items()), (-1, -1, -1)),
+            acks=clients.ACKS_ALL,
+            timeout_ms=30000,
+            token=-1,
+            expected_end=-1,
+        )
         for offset, (key, value) in enumerate(records.items(), receipt["offset"]):
             self.state[key.decode()] = value and (offset, value.decode())
         self.state = {key: row for key, row in self.state.items() if row}
@@ -53,6 +63,7 @@ class Compaction(unittest.TestCase):
 
     def delete_until_purged(self, key, nodes):
         """Delete @key, and overwrite other keys until @nodes have neither its record nor its tombstone."""
+
         def is_purged():
             self.write({b"hot%d" % number: b"%d" % len(self.state) * 500 for number in range(KEYS)})
             return not any(self.files_have(number, key) for number in nodes)
@@ -62,6 +73,7 @@ class Compaction(unittest.TestCase):
 
     def check_leader(self, number):
         """Make node @number the leader, and check that a consumer gets the expected keys at their offsets."""
+
         def leads():
             self.call("states", 0, "LEADER_MOVE", node=number)
             return clients.find_partition(self.cluster, "states", 0)["leader"] == number
@@ -77,6 +89,7 @@ class Compaction(unittest.TestCase):
 
     def test_purged_markers(self):
         """compaction: purged markers stop no lagging consumer or backup, also after a copy and a restart"""
+
         def is_purged():
             self.write({b"hot": b"x" * 10_000})
             return all(self.files_have(number, b"later") and not self.files_have(number, b"pyr.txn") for number in (1, 2))

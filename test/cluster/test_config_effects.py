@@ -5,6 +5,7 @@ Each key has a test value and a probe. The probe sets up the cluster and returns
 become true with the value set, and must stay false for the same length of time without it. A key that can change at run time
 must have the same effect when `pyralog config set` sets it.
 """
+
 import collections
 import gzip
 import concurrent.futures
@@ -43,9 +44,11 @@ CHANGEABLE = re.findall(r'(?m)^CLUSTER_CONFIG\(\w+, "([^"]*)"', (harness.ROOT / 
 
 def key(name, value, nodes=1, beside=None):
     """Register a probe for key @name. Both runs use @nodes nodes and the extra settings @beside."""
+
     def note(probe):
         PROBES[name] = (value, nodes, beside or {}, probe)
         return probe
+
     return note
 
 
@@ -77,6 +80,7 @@ def says(pattern):
     def probe(cluster):
         cluster.launch()
         return lambda: re.search(pattern, cluster.nodes[1].log.read_text())
+
     return probe
 
 
@@ -84,6 +88,7 @@ def has_files(pattern, count=1, kib=1, times=1):
     def probe(cluster):
         node = begin(cluster, kib, times)
         return lambda: len(list(node.directory.glob(pattern))) >= count
+
     return probe
 
 
@@ -130,8 +135,10 @@ key("schemas.registry_url", "registry:8081")(says("schemas.registry_url"))
 key("schemas.registry_login_file", "missing.txt", beside=REGISTRY)(says("missing.txt"))
 key("schemas.registry_ca_file", "missing.pem", beside=REGISTRY)(says("missing.pem"))
 key("auth.oauth.ca_file", "missing.pem", beside=OAUTH | {"auth.oauth.jwks_url": "https://127.0.0.1:1/"})(says("missing.pem"))
-OAUTH |= {"network.kafka_address": "off",
-          "network.kafka_listeners": lambda node: [{"name": "a", "address": node.kafka_address, "mechanisms": "OAUTHBEARER"}]}
+OAUTH |= {
+    "network.kafka_address": "off",
+    "network.kafka_listeners": lambda node: [{"name": "a", "address": node.kafka_address, "mechanisms": "OAUTHBEARER"}],
+}
 
 
 def uploads(cluster):
@@ -162,7 +169,9 @@ def token_lasts(ms_max, **claims):
         def lasts():
             with contextlib.suppress(OSError), test_listeners.Client(node.kafka) as client:
                 return client.bearer(signer.token(**claims)) <= ms_max
+
         return cluster.launch() or lasts
+
     return probe
 
 
@@ -186,6 +195,7 @@ def denies_admin(cluster):
             test_auth.scram(lambda text: client.call("LOGIN", mechanism="SCRAM-SHA-256", message=text)[0]["reply"], "admin")
             client.ask("ACCESS_LIST")
         return "access_denied" in cluster.nodes[1].log.read_text()
+
     return cluster.launch() or is_denied
 
 
@@ -237,6 +247,7 @@ def saves_profiles(holds=bool, prepare=lambda node: None):
         prepare(node)
         cluster.start()
         return lambda: holds(sorted(node.directory.glob("profiles/cpu-node1-*")))
+
     return probe
 
 
@@ -264,9 +275,11 @@ key("profiling.directory", "profiles", beside={"profiling.interval_ms": 1000})(s
 key("profiling.interval_ms", 1000, beside={**PROFILING, "profiling.interval_ms": 3600000})(saves_profiles())
 # A pprof message ends with its period, here 10^9 ns.
 key("profiling.hz", 1, beside=PROFILING)(
-    saves_profiles(lambda paths: paths and gzip.decompress(paths[0].read_bytes()).endswith(b"\x60\x80\x94\xeb\xdc\x03")))
+    saves_profiles(lambda paths: paths and gzip.decompress(paths[0].read_bytes()).endswith(b"\x60\x80\x94\xeb\xdc\x03"))
+)
 key("profiling.retention_ms", 3600000, beside=PROFILING)(
-    saves_profiles(lambda paths: paths and "-19990101T" not in paths[0].name, plant_old_profile))
+    saves_profiles(lambda paths: paths and "-19990101T" not in paths[0].name, plant_old_profile)
+)
 
 
 @key("profiling.overhead_max_ppm", 1, beside={**PROFILING, "profiling.hz": 1000, "profiling.overhead_max_ppm": 0})
@@ -274,6 +287,7 @@ def lowers_the_sampling_rate(cluster):
     def rate():
         with urllib.request.urlopen(f"http://{cluster.nodes[1].http}/metrics", timeout=SECONDS_MAX) as response:
             return int(re.search(rb"(?m)^pyralog_profiling_hertz (\d+)", response.read())[1])
+
     cluster.start()
     typed(cluster, "topic", "create", "--compression-type=gzip", "t")  # This gives the node work to sample.
     lines = os.urandom(256 * KIB).hex("\n", 500)
@@ -294,8 +308,9 @@ def pins_only_the_shards(cluster):
     def is_pinned():
         with contextlib.suppress(OSError):  # A thread has just ended.
             return "shard_pinned" in node.log.read_text() and all(
-                os.sched_getaffinity(int(task.name)) == expected(task)
-                for task in Path(f"/proc/{node.process.pid}/task").iterdir())
+                os.sched_getaffinity(int(task.name)) == expected(task) for task in Path(f"/proc/{node.process.pid}/task").iterdir()
+            )
+
     return is_pinned
 
 
@@ -327,6 +342,7 @@ def serves_another_name(cluster):
         with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=SECONDS_MAX)) as connection:
             connection.request("GET", "/status", headers={"Host": "console.example:80"})
             return connection.getresponse().status == 200
+
     return is_served
 
 
@@ -338,7 +354,9 @@ def is_known_by_name(cluster):
 
 def kafka_metadata(cluster, *words):
     """Return what kcat prints about the cluster."""
-    return subprocess.run(["kcat", "-b", cluster.kafka_bootstrap, "-L", *words], capture_output=True, text=True, timeout=SECONDS_MAX, check=False).stdout
+    return subprocess.run(
+        ["kcat", "-b", cluster.kafka_bootstrap, "-L", *words], capture_output=True, text=True, timeout=SECONDS_MAX, check=False
+    ).stdout
 
 
 @key("network.kafka_advertised_address", lambda node: f"localhost:{node.kafka.number}")
@@ -371,16 +389,26 @@ def keeps_topics(cluster):
 def limits_fetches(cluster):
     begin(cluster, times=4)
     topics = [{"topic": "t", "partitions": [{"partition": 0, "current_leader_epoch": -1, "partition_max_bytes": MIB}]}]
-    return lambda: KIB < len(kafka_call(cluster, "fetch", version=11, replica_id=-1, max_bytes=MIB, session_epoch=-1, topics=topics)
-                             ["responses"][0]["partitions"][0]["records"]) <= 2 * KIB
+    return lambda: (
+        KIB
+        < len(
+            kafka_call(cluster, "fetch", version=11, replica_id=-1, max_bytes=MIB, session_epoch=-1, topics=topics)["responses"][0][
+                "partitions"
+            ][0]["records"]
+        )
+        <= 2 * KIB
+    )
 
 
 @key("transactions.timeout_max_ms", 1000)
 def limits_transactions(cluster):
     def is_refused():
         kafka_call(cluster, "find_coordinator", key_type=1, coordinator_keys=["id"])
-        response = kafka_call(cluster, "init_producer_id", transactional_id="id", transaction_timeout_ms=1001, producer_id=-1, producer_epoch=-1)
+        response = kafka_call(
+            cluster, "init_producer_id", transactional_id="id", transaction_timeout_ms=1001, producer_id=-1, producer_epoch=-1
+        )
         return response["error_code"] == 50
+
     return cluster.start() or is_refused
 
 
@@ -396,7 +424,10 @@ def returns_leaders(cluster):
 def limits_share_sessions(cluster):
     def refuses_the_second():
         with kafka_raw.Connection(cluster.kafka_bootstrap) as one, kafka_raw.Connection(cluster.kafka_bootstrap) as other:
-            return [kafka.call("share_fetch", group_id="g", member_id=member * 22)["error_code"] for kafka, member in ((one, "A"), (other, "Q"))] == [0, 133]
+            return [
+                kafka.call("share_fetch", group_id="g", member_id=member * 22)["error_code"] for kafka, member in ((one, "A"), (other, "Q"))
+            ] == [0, 133]
+
     return cluster.start() or refuses_the_second
 
 
@@ -405,6 +436,7 @@ def group_default(name, value=7000):
         with kafka_raw.Connection(cluster.kafka_bootstrap) as kafka:
             response = kafka.call("describe_configs", resources=[{"resource_type": 32, "resource_name": "g", "configuration_keys": [name]}])
         return [one["value"] for one in response["results"][0]["configs"]] == [str(value)]
+
     return lambda cluster: cluster.start() or (lambda: has_value(cluster))
 
 
@@ -418,18 +450,35 @@ key("groups.share_deliveries_max", 7)(group_default("share.delivery.count.limit"
 
 def refuses_group_setting(name):
     resource = {"resource_type": 32, "resource_name": "g", "configs": [{"name": name, "value": "7000"}]}
-    return lambda cluster: cluster.start() or (
-        lambda: kafka_call(cluster, "incremental_alter_configs", resources=[resource])["responses"][0]["error_code"] == 40)
+    return lambda cluster: (
+        cluster.start()
+        or (lambda: kafka_call(cluster, "incremental_alter_configs", resources=[resource])["responses"][0]["error_code"] == 40)
+    )
 
 
 def join_group(cluster, kind, member):
     """Let @member join the group g with the protocol @kind, and return the error code."""
     kafka_call(cluster, "find_coordinator", coordinator_keys=["g"])
     if kind == "classic":
-        return kafka_call(cluster, "join_group", group_id="g", group_instance_id=member, session_timeout_ms=7000, rebalance_timeout_ms=4000,
-                          protocol_type="consumer", protocols=[{"name": "range", "metadata": bytes(10)}])["error_code"]
-    return kafka_call(cluster, f"{kind}_group_heartbeat", group_id="g", member_id=member, rebalance_timeout_ms=7000,
-                      subscribed_topic_names=["t"], topic_partitions=[])["error_code"]
+        return kafka_call(
+            cluster,
+            "join_group",
+            group_id="g",
+            group_instance_id=member,
+            session_timeout_ms=7000,
+            rebalance_timeout_ms=4000,
+            protocol_type="consumer",
+            protocols=[{"name": "range", "metadata": bytes(10)}],
+        )["error_code"]
+    return kafka_call(
+        cluster,
+        f"{kind}_group_heartbeat",
+        group_id="g",
+        member_id=member,
+        rebalance_timeout_ms=7000,
+        subscribed_topic_names=["t"],
+        topic_partitions=[],
+    )["error_code"]
 
 
 def joins_give(errors, *kinds):
@@ -440,9 +489,20 @@ def delays_the_second_assignment(kind):
     def joins_at_the_same_epoch(cluster):
         group = f"g{time.monotonic_ns()}"
         kafka_call(cluster, "find_coordinator", coordinator_keys=[group])
-        first, second = (kafka_call(cluster, f"{kind}_group_heartbeat", group_id=group, member_id=member, rebalance_timeout_ms=7000,
-                                    subscribed_topic_names=["t"], topic_partitions=[])["member_epoch"] for member in "ab")
+        first, second = (
+            kafka_call(
+                cluster,
+                f"{kind}_group_heartbeat",
+                group_id=group,
+                member_id=member,
+                rebalance_timeout_ms=7000,
+                subscribed_topic_names=["t"],
+                topic_partitions=[],
+            )["member_epoch"]
+            for member in "ab"
+        )
         return first == second > 0
+
     return lambda cluster: cluster.start() or (lambda: joins_at_the_same_epoch(cluster))
 
 
@@ -463,6 +523,7 @@ def refuses_and_hides_consumer_groups(cluster):
     def described():
         resource = {"resource_type": 4, "resource_name": "1", "configuration_keys": ["group.coordinator.rebalance.protocols"]}
         return kafka_call(cluster, "describe_configs", resources=[resource])["results"][0]["configs"][0]["value"]
+
     is_refused = joins_give([35, 0], "consumer", "share")(cluster)
     return lambda: is_refused() and described() == "classic,share"
 
@@ -480,6 +541,7 @@ def delays_the_first_rebalance(cluster):
     def is_delayed():
         begun = time.monotonic()
         return join_group(cluster, "classic", "first") == 0 and time.monotonic() - begun > 2.9
+
     cluster.start()
     kafka_call(cluster, "find_coordinator", coordinator_keys=["g"])
     return is_delayed
@@ -500,6 +562,7 @@ def rejects_connections(cluster):
                 held.enter_context(cluster.connect(1)).ask("PING")
             return False
         return True
+
     return cluster.start() or is_refused
 
 
@@ -549,14 +612,14 @@ def bypasses_the_wal(cluster):
         with contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.http.number, timeout=SECONDS_MAX)) as connection:
             connection.request("GET", "/metrics")
             return re.search(rb"(?m)^\w*wal_bypassed_bytes_total\S* [1-9]", connection.getresponse().read()) is not None
+
     return has_bypassed
 
 
 @key("storage.wal.file_bytes", 2 * MIB)
 def has_larger_files(cluster):
     node = begin(cluster)  # WAL files start small and reach their full size under load.
-    return lambda: append(cluster, 8 * KIB) and any(
-        file.stat().st_size == 2 * MIB for file in node.data.glob("wal/*/*.wal"))
+    return lambda: append(cluster, 8 * KIB) and any(file.stat().st_size == 2 * MIB for file in node.data.glob("wal/*/*.wal"))
 
 
 @key("storage.cache_config.enabled", False, beside=UNHURRIED)
@@ -618,9 +681,15 @@ def drops_damaged_records(cluster):
 
 # -- Replication --
 
-key("replication.quorum.replication_factor", 1, nodes=2)(lambda cluster: begin(cluster) and (lambda: append(cluster)["replicas_in_memory"] == 1))
-key("replication.quorum.unclean_election", True, nodes=3,
-    beside={"replication.quorum.replication_factor": 3, "replication.quorum.write_quorum": 1, "replication.quorum.read_quorum": 1})(says("may also lose"))
+key("replication.quorum.replication_factor", 1, nodes=2)(
+    lambda cluster: begin(cluster) and (lambda: append(cluster)["replicas_in_memory"] == 1)
+)
+key(
+    "replication.quorum.unclean_election",
+    True,
+    nodes=3,
+    beside={"replication.quorum.replication_factor": 3, "replication.quorum.write_quorum": 1, "replication.quorum.read_quorum": 1},
+)(says("may also lose"))
 
 
 def without_a_follower(*words):
@@ -628,6 +697,7 @@ def without_a_follower(*words):
         begin(cluster)
         cluster.stop(partition(cluster)["leader"] % 3 + 1)
         return lambda: cluster.type(*words, "--timeout=3s", "t", lines="x\n").returncode != 0
+
     return probe
 
 
@@ -655,6 +725,7 @@ def sends_frequent_heartbeats(cluster):
         time.sleep(0.5)
         after = node.status()
         return after["bytes_sent"] - before["bytes_sent"] > 30 * len(after["shards"]) * (after["uptime_ms"] - before["uptime_ms"])
+
     node = begin(cluster)
     return is_often
 
@@ -682,13 +753,16 @@ def delays_sync(cluster):
     def seconds(client):
         """Return the time until an appended record becomes readable."""
         begun = time.monotonic()
-        receipt, _ = client.ask("PRODUCE", wire.batch_of([b"x"]), log=log, acks=clients.ACKS_ALL, token=-1, expected_end=-1, timeout_ms=10000)
+        receipt, _ = client.ask(
+            "PRODUCE", wire.batch_of([b"x"]), log=log, acks=clients.ACKS_ALL, token=-1, expected_end=-1, timeout_ms=10000
+        )
         client.ask("FETCH", log=log, offset=receipt["offset"], bytes_max=KIB, level=clients.LEVELS["leader"])
         return time.monotonic() - begun
 
     def is_late():
         with cluster.connect(1) as client:
             return all(seconds(client) > 0.019 for _ in range(15))
+
     begin(cluster)
     log = clients.find_partition(cluster, "t", 0)["log"]
     return is_late
@@ -702,8 +776,11 @@ def deletes_old_records(cluster):
 
 
 @key("topics.defaults.cleanup_policy", "compact", beside=SEGMENTS)
-@key("storage.compaction.bytes_per_s", 0,
-     beside={**SEGMENTS, "topics.defaults.cleanup_policy": "compact", "storage.compaction.bytes_per_s": KIB})
+@key(
+    "storage.compaction.bytes_per_s",
+    0,
+    beside={**SEGMENTS, "topics.defaults.cleanup_policy": "compact", "storage.compaction.bytes_per_s": KIB},
+)
 def compacts(cluster):
     def log_bytes():
         total = 0
@@ -711,6 +788,7 @@ def compacts(cluster):
             with contextlib.suppress(FileNotFoundError):  # Compaction replaces files.
                 total += path.stat().st_size
         return total
+
     directory = begin(cluster, 10, 12).data / "t-0"
     # Segments are named after their first offset, so the last one shows that the records were flushed.
     return lambda: any(int(path.stem) > 100 for path in directory.glob("*.log")) and log_bytes() < 60 * KIB
@@ -718,6 +796,7 @@ def compacts(cluster):
 
 def reaches_topic(setting, value):
     """Register a probe for a compaction setting. test/unit/partition/test_compaction.c tests what it does to a log."""
+
     @key(f"topics.defaults.{setting}", value)
     def probe(cluster):
         begin(cluster)
@@ -731,6 +810,7 @@ reaches_topic("min_cleanable_dirty_ratio", 0.77)
 
 def reaches_topic_config(name, setting, value):
     """Register a probe for a default whose effect test_kafka_admin.py tests."""
+
     @key(f"topics.defaults.{name}", value)
     def probe(cluster):
         begin(cluster)
@@ -779,14 +859,17 @@ def seconds_until(probe, nodes, settings, seconds_max):
 
 def after_config_set(probe, name, value):
     """Return a probe like @probe, which sets @name on the running cluster after it has started."""
+
     def wrapped(cluster):
         def start():
             harness.Cluster.start(cluster)
             given = value(cluster.nodes[1]) if callable(value) else value
             typed(cluster, "config", "set", f"{name}={str(given).lower() if isinstance(given, bool) else given}")
             harness.wait_for("the setting is applied", lambda: "setting_changed" in cluster.nodes[1].log.read_text())
+
         cluster.start = start
         return probe(cluster)
+
     return wrapped
 
 
@@ -812,6 +895,7 @@ class Probes(unittest.TestCase):
 @harness.margin
 class TimedKeys(Probes):
     """These probes measure a rate or a delay."""
+
     NAMES = ["groups.classic_delay_ms", "replication.heartbeat_ms", "topics.defaults.sync_interval_ms"]
 
 
@@ -827,6 +911,7 @@ class Keys(Probes):
 def case_of(name):
     def test(self):
         self.assertEqual(self.faults[name].result(), "")
+
     test.__doc__ = f"keys: {name} changes what a node does"
     return test
 

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests command output for a wrong address, an unformed cluster, and a partition without a leader."""
+
 import json
 import subprocess
 import unittest
@@ -12,8 +13,14 @@ NOT_FORMED = "cluster not formed yet: waiting for {} (all nodes must be up for t
 
 def run(address, *words, timeout="1h"):
     """Run a command against @address. By default it must end long before its own --timeout."""
-    return subprocess.run([harness.program(), *words, f"--server={address}", f"--timeout={timeout}"],
-                          stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False, timeout=HANG_SECONDS)
+    return subprocess.run(
+        [harness.program(), *words, f"--server={address}", f"--timeout={timeout}"],
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        check=False,
+        timeout=HANG_SECONDS,
+    )
 
 
 class Connect(unittest.TestCase):

@@ -3,6 +3,7 @@
 
 If PYRALOG_SCREENSHOTS names a directory, the tests save screenshots there, in the light and the dark theme.
 """
+
 import base64
 import contextlib
 import json
@@ -26,8 +27,9 @@ START_MS = 1_700_000_000_000  # 2023-11-14 22:13:20 UTC
 
 
 def api(node, route, body=None):
-    request = urllib.request.Request(f"http://{node.http}/api/v1/{route}", body and json.dumps(body).encode(),
-                                     {"Content-Type": "application/json"})
+    request = urllib.request.Request(
+        f"http://{node.http}/api/v1/{route}", body and json.dumps(body).encode(), {"Content-Type": "application/json"}
+    )
     with urllib.request.urlopen(request, timeout=harness.READY_SECONDS_MAX) as response:
         return json.load(response)
 
@@ -43,9 +45,17 @@ class Console(unittest.TestCase):
         # Record n is in partition n % 2, at offset n // 2, and is an hour later than record n - 1.
         api(cls.node, "topics", {"topic": "orders", "partition_count": 2, "replication_factor": 3})
         for partition in range(2):
-            api(cls.node, "topics/orders/records", {"partition": partition, "records": [
-                {"key": f"order-{n}", "value": json.dumps({"order": n, "status": "paid"}), "timestamp_ms": START_MS + n * HOUR_MS}
-                for n in range(partition, 240, 2)]})
+            api(
+                cls.node,
+                "topics/orders/records",
+                {
+                    "partition": partition,
+                    "records": [
+                        {"key": f"order-{n}", "value": json.dumps({"order": n, "status": "paid"}), "timestamp_ms": START_MS + n * HOUR_MS}
+                        for n in range(partition, 240, 2)
+                    ],
+                },
+            )
 
     def setUp(self):
         self.browser.problems.clear()
@@ -95,7 +105,9 @@ class Console(unittest.TestCase):
 
     def test_overview(self):
         """the overview draws the history from before it was opened, and then follows the load"""
-        harness.wait_for("three samples", lambda: all(len(api(self.node, f"nodes/{id}/history")["samples"]) >= 3 for id in self.cluster.nodes))
+        harness.wait_for(
+            "three samples", lambda: all(len(api(self.node, f"nodes/{id}/history")["samples"]) >= 3 for id in self.cluster.nodes)
+        )
         first_ms = min(api(self.node, f"nodes/{id}/history")["samples"][0]["time_ms"] for id in self.cluster.nodes)
         browser = self.open("")
         browser.evaluate("""window.firstTimes = []; { const draw = Dygraph.prototype.drawGraph_;
@@ -159,7 +171,7 @@ class Console(unittest.TestCase):
         self.capture("produce")
         self.submit(key="k", partition="1", value="héllo", headers="source=a=b")
         browser.wait_text(".toast", "partition 1 at offset 0")
-        record, = api(self.node, "topics/audit/partitions/1/records?offset=0")["records"]
+        (record,) = api(self.node, "topics/audit/partitions/1/records?offset=0")["records"]
         self.assertEqual((record["key"], record["value"], record["headers"]), ("k", "héllo", [{"key": "source", "value": "a=b"}]))
 
         browser.click("button", "Delete")
@@ -170,6 +182,7 @@ class Console(unittest.TestCase):
 
     def test_record_search(self):
         """records are found by age, offset, time and key, and partitions are merged by timestamp"""
+
         def expect(numbers):
             self.wait_column(4, [f"order-{n}" for n in numbers])
 
@@ -196,6 +209,7 @@ class Console(unittest.TestCase):
 
     def test_sql(self):
         """the SQL page shows columns, results, plans and errors, and exports CSV; the slow log has the slow queries"""
+
         def run(statement, action="Run"):
             browser.fill("main", statement=statement)
             browser.click("button", action)
@@ -208,8 +222,10 @@ class Console(unittest.TestCase):
         self.capture("sql")
         browser.evaluate("URL.createObjectURL = (blob) => { window.saved = blob; }; HTMLAnchorElement.prototype.click = () => {}; 0")
         browser.click("button", "Export CSV")
-        self.assertEqual(browser.evaluate("delete HTMLAnchorElement.prototype.click; saved.text()").splitlines()[:2],
-                         ['"key","big","text","none"', '"order-6",9007199254740993,"\'=a,""b",'])
+        self.assertEqual(
+            browser.evaluate("delete HTMLAnchorElement.prototype.click; saved.text()").splitlines()[:2],
+            ['"key","big","text","none"', '"order-6",9007199254740993,"\'=a,""b",'],
+        )
         run(statement, "Explain")
         browser.wait_text("td", "planning")
         run("SELECT FROM")
@@ -227,8 +243,13 @@ class Console(unittest.TestCase):
 
     def test_tables(self):
         """a table is created and searched, and its keys are added, edited and deleted without losing a concurrent write"""
+
         def put(number, age):
-            api(self.node, "tables/people/batch", {"changes": [{"key": f"user-{number:02}", "value": json.dumps({"name": f"User {number}", "age": age})}]})
+            api(
+                self.node,
+                "tables/people/batch",
+                {"changes": [{"key": f"user-{number:02}", "value": json.dumps({"name": f"User {number}", "age": age})}]},
+            )
 
         def search(numbers, **values):
             browser.fill("main form", **values)
@@ -279,16 +300,24 @@ class Console(unittest.TestCase):
         browser.click("button", "Live tail")
         browser.wait_text(".badge", "Live")
         values = [HOSTILE, '{"<b>":12345678901234567891}', "a\u202eb\x9b", "[" * 20_000 + "]" * 20_000, "x" * 500_000, None]
-        api(self.node, "topics/hostile/records", {"records": [
-            *({"key": HOSTILE, "value": value, "headers": [{"key": HOSTILE, "value": HOSTILE}]} for value in values),
-            {"value": base64.b64encode(b"\xff\x00<i>").decode(), "value_encoding": "base64"}]})
+        api(
+            self.node,
+            "topics/hostile/records",
+            {
+                "records": [
+                    *({"key": HOSTILE, "value": value, "headers": [{"key": HOSTILE, "value": HOSTILE}]} for value in values),
+                    {"value": base64.b64encode(b"\xff\x00<i>").decode(), "value_encoding": "base64"},
+                ]
+            },
+        )
         self.wait_column(3, list("6543210"))
         self.capture("tail")
-        for offset, expected in enumerate([HOSTILE, '{\n  "<b>": 12345678901234567891\n}', "a\\u202eb\\u009b", "[\n  [",
-                                           "xxx", "null", "00000000  ff 00 3c 69 3e"]):
+        for offset, expected in enumerate(
+            [HOSTILE, '{\n  "<b>": 12345678901234567891\n}', "a\\u202eb\\u009b", "[\n  [", "xxx", "null", "00000000  ff 00 3c 69 3e"]
+        ):
             browser.click(f"tbody tr:nth-child({7 - offset}) td")
             browser.wait_text("dialog h2", f"Record {offset}")
-            self.assertEqual(browser.texts("dialog pre")[-1][:len(expected)], expected)
+            self.assertEqual(browser.texts("dialog pre")[-1][: len(expected)], expected)
             self.assertEqual(browser.texts("dialog dd").count(HOSTILE), offset < 6)
             self.assertEqual(browser.texts("main img, dialog img, body script, pre b, pre i"), [])
             if offset == 1:
@@ -318,8 +347,11 @@ class Console(unittest.TestCase):
         browser.click("td a", name)
         self.wait_column(5, ["20", "20"])
         self.capture("group")
-        for values, lags in (({"to": "start", "partition": "1"}, ["20", "120"]), ({"to": "offset", "offset": "7"}, ["113", "113"]),
-                             ({"to": "time", "time": "2023-11-24T18:00"}, ["2", "2"])):
+        for values, lags in (
+            ({"to": "start", "partition": "1"}, ["20", "120"]),
+            ({"to": "offset", "offset": "7"}, ["113", "113"]),
+            ({"to": "time", "time": "2023-11-24T18:00"}, ["2", "2"]),
+        ):
             browser.click("button", "Reset offsets")
             self.submit(**values)
             self.wait_column(5, lags)
@@ -371,9 +403,23 @@ class Console(unittest.TestCase):
 
     def test_search_and_clear(self):
         """a key is found as it is shown, a search also filters the live tail, and a topic is cleared"""
+
         def produce(number, source):
-            api(self.node, "topics/visits/records", {"partition": number % 2, "key_schema": "latest", "records": [
-                {"key": json.dumps({"id": number, "site": "a b"}), "value": f"visit {number}", "headers": [{"key": "source", "value": source}]}]})
+            api(
+                self.node,
+                "topics/visits/records",
+                {
+                    "partition": number % 2,
+                    "key_schema": "latest",
+                    "records": [
+                        {
+                            "key": json.dumps({"id": number, "site": "a b"}),
+                            "value": f"visit {number}",
+                            "headers": [{"key": "source", "value": source}],
+                        }
+                    ],
+                },
+            )
 
         def search(numbers, **values):
             browser.fill("main form", **values)
@@ -382,7 +428,9 @@ class Console(unittest.TestCase):
 
         api(self.node, "topics", {"topic": "visits", "partition_count": 2})
         self.addCleanup(self.cluster.type, "topic", "delete", "visits")
-        schema = json.dumps({"type": "record", "name": "Visit", "fields": [{"name": "id", "type": "long"}, {"name": "site", "type": "string"}]})
+        schema = json.dumps(
+            {"type": "record", "name": "Visit", "fields": [{"name": "id", "type": "long"}, {"name": "site", "type": "string"}]}
+        )
         self.cluster.type("schema", "register", "--type=avro", "visits-key", "-", lines=schema).check_returncode()
         produce(0, "web")
         produce(1, "app=2")
@@ -412,10 +460,15 @@ class Console(unittest.TestCase):
 
     def test_tail_follows_changes(self):
         """the live tail follows a search as it is typed and drops cleared records, and a compacted topic has no Clear"""
+
         def produce(source):
             api(self.node, "topics/clicks/records", {"records": [{"value": source, "headers": [{"key": "src", "value": source}]}]})
 
-        for name, words in ("clicks", ["topic", "create"]), ("latest", ["topic", "create", "--config=cleanup.policy=compact"]), ("stock", ["kv", "create"]):
+        for name, words in (
+            ("clicks", ["topic", "create"]),
+            ("latest", ["topic", "create", "--config=cleanup.policy=compact"]),
+            ("stock", ["kv", "create"]),
+        ):
             self.cluster.type(*words, name).check_returncode()
             self.addCleanup(self.cluster.type, "topic", "delete", name)
         browser = self.open("topics/clicks")
@@ -424,7 +477,10 @@ class Console(unittest.TestCase):
         browser.click("input[name=header]")
         browser.press(*"src=zzz")
         # The browser records requests only while it is asked something.
-        browser.wait("a tail with the typed header", lambda: browser.texts(".badge") and any(url.endswith("tail?header=src%3Dzzz") for url in browser.requests))
+        browser.wait(
+            "a tail with the typed header",
+            lambda: browser.texts(".badge") and any(url.endswith("tail?header=src%3Dzzz") for url in browser.requests),
+        )
         browser.wait_text(".badge", "matches only")
         produce("web")
         produce("zzz")
@@ -450,7 +506,11 @@ class Console(unittest.TestCase):
             self.addCleanup(self.cluster.type, "group", "delete", group)
         source = {"group": "senders", "topic": "jobs", "topic.id": api(self.node, "topics/jobs")["id"], "partition": "0", "offset": "0"}
         api(self.node, "topics/jobs/records", {"value": "job"})
-        api(self.node, "topics/jobs-failed/records", {"headers": [{"key": f"__dlq.errors.{name}", "value": value} for name, value in source.items()]})
+        api(
+            self.node,
+            "topics/jobs-failed/records",
+            {"headers": [{"key": f"__dlq.errors.{name}", "value": value} for name, value in source.items()]},
+        )
         browser = self.open("groups/senders")
         browser.wait_text("td", "jobs-failed")
         browser.click("button", "Send dead letters back")
@@ -463,6 +523,7 @@ class Console(unittest.TestCase):
 
     def test_phone(self):
         """at a phone's width the menu is one line until it is opened, and no page scrolls sideways"""
+
         def menu_height():
             return self.browser.evaluate("document.querySelector('aside').offsetHeight")
 
@@ -539,6 +600,7 @@ class Console(unittest.TestCase):
 
     def test_profiler(self):
         """a CPU profile becomes a flame graph that zooms and highlights"""
+
         def take_profile():
             browser.click("button", "Take profile")
             browser.wait_text("button.primary:enabled")
@@ -563,8 +625,11 @@ class Console(unittest.TestCase):
 
         def produce_slowly():
             api(self.node, "topics/large/records", {"value": "x" * 2_000_000})
-            return any((entry["operation"], entry["partition"]) == ("produce", "large-0")
-                       for id in self.cluster.nodes for entry in api(self.node, f"nodes/{id}/debug/slow")["latest"])
+            return any(
+                (entry["operation"], entry["partition"]) == ("produce", "large-0")
+                for id in self.cluster.nodes
+                for entry in api(self.node, f"nodes/{id}/debug/slow")["latest"]
+            )
 
         harness.wait_for("a slow produce", produce_slowly)
         browser = self.open("slow")
@@ -623,6 +688,7 @@ class Login(test_http_auth.Secured):
             with contextlib.suppress(BrowserError):  # The reload may interrupt the evaluation.
                 return any(self.browser.texts(selector))
             return False
+
         self.browser.wait(selector, is_shown)
 
     def log_in(self, user, secret):
@@ -666,14 +732,16 @@ class Login(test_http_auth.Secured):
         browser.click(".tabs a", "Tokens")
         browser.click("button", "Create token")
         self.submit(user="alice", name="laptop")
-        token, = browser.wait("the token", lambda: browser.texts("dialog pre"))
+        (token,) = browser.wait("the token", lambda: browser.texts("dialog pre"))
         browser.press("Escape")
 
         browser.click("#user")
         self.log_in("", token)
         self.wait_reloaded("#user")
         browser.wait_text(".empty", "Permission needed")
-        self.assertEqual(browser.texts("aside nav a"), ["Overview", "Nodes", "Topics", "Tables", "Schemas", "SQL", "Consumer groups", "Transactions"])
+        self.assertEqual(
+            browser.texts("aside nav a"), ["Overview", "Nodes", "Topics", "Tables", "Schemas", "SQL", "Consumer groups", "Transactions"]
+        )
         browser.click("aside a", "Overview")
         browser.wait_text(".stat", "1 of 1")
         self.capture("overview-limited")

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests recovery from possible data loss: the cluster waits for the operator, explains why, and reports lost records
 to consumers."""
+
 import json
 import shutil
 import signal
@@ -30,13 +31,19 @@ class Loss(unittest.TestCase):
 
     def elect_without(self, nodes):
         """Retry a forced election until it is accepted. The missing nodes must be detected as down first."""
-        harness.wait_for("the forced election is accepted", lambda: "orders-0: node 1 continues" in self.cluster.type(
-            "cluster", "elect", f"--without={nodes}", "--accept-loss").stdout, SECONDS_MAX)
+        harness.wait_for(
+            "the forced election is accepted",
+            lambda: "orders-0: node 1 continues" in self.cluster.type("cluster", "elect", f"--without={nodes}", "--accept-loss").stdout,
+            SECONDS_MAX,
+        )
 
     def create_relaxed_topic(self):
         self.succeed("topic", "create", "--sync=batch", "--sync-interval-ms=20ms", "orders")
-        harness.wait_for("a receipt from memory", lambda: json.loads(self.succeed(
-            "produce", "--json", "orders", lines="a\n").splitlines()[0])["replicas_durable"] < 2, SECONDS_MAX)
+        harness.wait_for(
+            "a receipt from memory",
+            lambda: json.loads(self.succeed("produce", "--json", "orders", lines="a\n").splitlines()[0])["replicas_durable"] < 2,
+            SECONDS_MAX,
+        )
 
     def test_unsynced_acks(self):
         """loss: after all nodes crash with unsynced acknowledgements, replicas wait for the last node or a forced
@@ -50,8 +57,11 @@ class Loss(unittest.TestCase):
         self.cluster.kill(1, 2, 3)
         self.cluster.launch(*({1, 2, 3} - {gone}))
 
-        harness.wait_for("why says what is waited for",
-                         lambda: "acknowledging unsynced writes" in self.cluster.type("why", "--json", "orders").stdout, SECONDS_MAX)
+        harness.wait_for(
+            "why says what is waited for",
+            lambda: "acknowledging unsynced writes" in self.cluster.type("why", "--json", "orders").stdout,
+            SECONDS_MAX,
+        )
         self.assertIn("replica_recovering", self.cluster.nodes[1].log_tail())
         self.elect_without(gone)
         self.succeed("produce", "orders", lines="b\n")
@@ -87,13 +97,21 @@ class Loss(unittest.TestCase):
         self.succeed("topic", "create", "orders")
         self.succeed("topic", "create", "unused")
         # `cluster check` counts lag in records, so it does not wait for the first internal entry of an empty topic.
-        harness.wait_for("node 3 has the first entry of the empty topic", lambda: any(
-            row["topic"] == "unused" and row["bytes"] > 0 for row in self.cluster.nodes[3].status()["partitions"]), SECONDS_MAX)
+        harness.wait_for(
+            "node 3 has the first entry of the empty topic",
+            lambda: any(row["topic"] == "unused" and row["bytes"] > 0 for row in self.cluster.nodes[3].status()["partitions"]),
+            SECONDS_MAX,
+        )
         self.empty(1, 2)  # The client contacts these empty nodes first.
         self.wait_why("only node 3 is available", "Node 1 is up but has lost its replica", "cluster elect --without=1,2")
-        harness.wait_for("why says the same of a topic without records", lambda: any(
-            "unused-0" in str(finding) and "has lost its replica" in str(finding)
-            for finding in json.loads(self.cluster.type("why", "--json", "unused").stdout or "{}").get("findings", [])), SECONDS_MAX)
+        harness.wait_for(
+            "why says the same of a topic without records",
+            lambda: any(
+                "unused-0" in str(finding) and "has lost its replica" in str(finding)
+                for finding in json.loads(self.cluster.type("why", "--json", "unused").stdout or "{}").get("findings", [])
+            ),
+            SECONDS_MAX,
+        )
         refused = self.cluster.type("cluster", "elect", "--without=2,3", "--accept-loss")
         self.assertEqual(refused.returncode, 1)
         self.assertIn("node 3 is not lost", refused.stderr)
@@ -115,8 +133,9 @@ class Loss(unittest.TestCase):
         self.wait_healthy()
         self.cluster.stop(1)
         self.succeed("produce", "orders", lines="lost\n")
-        with subprocess.Popen(self.cluster.command("consume", "--follow", "orders"), stdout=subprocess.PIPE,
-                              stderr=subprocess.PIPE, text=True) as reader:
+        with subprocess.Popen(
+            self.cluster.command("consume", "--follow", "orders"), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+        ) as reader:
             try:
                 self.assertEqual([reader.stdout.readline(), reader.stdout.readline()], ["kept\n", "lost\n"])
                 reader.send_signal(signal.SIGSTOP)

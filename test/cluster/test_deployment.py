@@ -3,6 +3,7 @@
 
 Covers admin/deploy, cli/deployer.c and cli/cluster/ready.c.
 """
+
 import json
 import os
 import re
@@ -45,8 +46,13 @@ class Deployment(unittest.TestCase):
 
     def events(self, name):
         """Return the lines about @name that the nodes have logged since their last launch."""
-        return [line for node in self.cluster.nodes.values() if node.log.exists()
-                for line in node.log.read_bytes()[node.log_position:].decode().splitlines() if f" {name} " in line]
+        return [
+            line
+            for node in self.cluster.nodes.values()
+            if node.log.exists()
+            for line in node.log.read_bytes()[node.log_position :].decode().splitlines()
+            if f" {name} " in line
+        ]
 
     def await_event(self, name, count=1):
         return harness.wait_for(name, lambda: len(self.events(name)) >= count and self.events(name))
@@ -65,13 +71,22 @@ class Deployment(unittest.TestCase):
             "tables": [{"name": "customers", "configs": {"pyralog.table.indexes": "by_age:number:age"}}],
             "users": [{"name": "shop", "password_file": str(self.password)}],
             "acls": [{"user": "shop", "producer": True, "topics": ["orders"]}],
-            "schemas": [{"subject": "money", "type": "avro", "file": str(self.directory / "money.avsc")},
-                        schema("shop.Order", ORDER, references={"Money": "money"})]}
+            "schemas": [
+                {"subject": "money", "type": "avro", "file": str(self.directory / "money.avsc")},
+                schema("shop.Order", ORDER, references={"Money": "money"}),
+            ],
+        }
         self.prepare(deployment, 3, is_secure=True)
         self.cluster.launch()
         self.cluster.wait_ready(1)
-        shop = [harness.program(), "produce", f"--tls-ca={self.cluster.security.native.ca}", "--user=shop",
-                f"--password-file={self.password}", f"--server={self.node.client}"]
+        shop = [
+            harness.program(),
+            "produce",
+            f"--tls-ca={self.cluster.security.native.ca}",
+            "--user=shop",
+            f"--password-file={self.password}",
+            f"--server={self.node.client}",
+        ]
         for topic, status in (("orders", 0), ("customers", 1)):
             done = subprocess.run([*shop, "--key=k", topic], input="a\n", text=True, capture_output=True, check=False)
             self.assertEqual(done.returncode, status, done.stderr)
@@ -95,9 +110,15 @@ class Deployment(unittest.TestCase):
         self.prepare({"topics": [{"name": "orders"}, {"name": "old"}], "schemas": [schema("money", MONEY)]})
         self.cluster.start()
         wider = MONEY | {"fields": [*MONEY["fields"], {"name": "currency", "type": "string", "default": "EUR"}]}
-        self.restart({"topics": [{"name": "orders", "partition_count": 3, "configs": {"retention.ms": 1}}, {"name": "new"}],
-                      "schemas": [schema("money", wider)]})
-        self.assertEqual(re.findall(r"'orders' exists with (\S+),", "".join(self.events("deployment_differs"))), ["partition_count=1", "retention.ms=-1"])
+        self.restart(
+            {
+                "topics": [{"name": "orders", "partition_count": 3, "configs": {"retention.ms": 1}}, {"name": "new"}],
+                "schemas": [schema("money", wider)],
+            }
+        )
+        self.assertEqual(
+            re.findall(r"'orders' exists with (\S+),", "".join(self.events("deployment_differs"))), ["partition_count=1", "retention.ms=-1"]
+        )
         self.assertLessEqual({"new", "old", "orders"}, set(self.typed("topic", "list").split()))
         self.assertIn("unlimited", self.typed("topic", "describe", "orders"))
         self.restart({"schemas": [schema("money", MONEY)]})
@@ -116,8 +137,15 @@ class Deployment(unittest.TestCase):
         self.prepare({"schemas": [schema("money", MONEY)]})
         self.cluster.start()
         for deployment, reason in (
-                ({"topics": [{"name": "fine"}, {"name": "wide", "replication_factor": 3}]}, r"node.json:\d+:\d+: deployment.topics\[1\]: 3 replicas"),
-                ({"topics": [{"name": "fine"}], "schemas": [schema("other", MONEY), schema("money", "string")]}, r"schemas\[1\]: .* incompatible")):
+            (
+                {"topics": [{"name": "fine"}, {"name": "wide", "replication_factor": 3}]},
+                r"node.json:\d+:\d+: deployment.topics\[1\]: 3 replicas",
+            ),
+            (
+                {"topics": [{"name": "fine"}], "schemas": [schema("other", MONEY), schema("money", "string")]},
+                r"schemas\[1\]: .* incompatible",
+            ),
+        ):
             self.cluster.stop()
             self.declare(deployment)
             self.cluster.launch()
@@ -137,21 +165,23 @@ class Deployment(unittest.TestCase):
 
     def test_mistakes(self):
         """deployment: the first mistake of each item is reported with its place, and the node does not start"""
-        rows = [('"topics": [{"name": "a b"},', r"topics\[0\]: .*name"),
-                ('{"name": "a", "partitions": 3},', r"topics\[1\].partitions: unknown key; allowed: name, partition_count"),
-                ('{"name": "a", "partition_count": 0},', r"topics\[2\].partition_count: "),
-                ('{"name": "a", "configs": {"retention": 1}},', r"topics\[3\].configs.retention: unknown setting"),
-                ('{"name": "a", "configs": {"retention.ms": "soon"}},', r"topics\[4\].configs.retention.ms: "),
-                ('{"name": "a", "name": "b"},', r"topics\[5\].name: duplicate key"),
-                ('{"name": "a"}, {"name": "a"}],', r"topics\[7\]: 'a' is already declared at "),
-                ('"tables": [{"name": "t", "configs": {"cleanup.policy": "delete"}}],', r"tables\[0\]: a table must have"),
-                ('"users": [{"name": "u", "password": "secret"},', r"users\[0\].password: unknown key"),
-                ('{"name": "u", "password_file": "missing"}],', r"users\[1\].password_file: .*/missing"),
-                ('"acls": [{"user": "u", "topics": ["a"]},', r"acls\[0\]: no operation"),
-                ('{"user": "u", "operations": ["fly"]},', r"acls\[1\].operations: "),
-                ('{"user": "u", "consumer": true}],', r"acls\[2\]: no resource"),
-                ('"schemas": [{"subject": "s", "type": "avro", "schema": "{}"},', r"schemas\[0\]: "),
-                ('{"subject": "s", "type": "json", "schema": "{}", "references": {"x": "y"}}]', r"schemas\[1\].references.x: ")]
+        rows = [
+            ('"topics": [{"name": "a b"},', r"topics\[0\]: .*name"),
+            ('{"name": "a", "partitions": 3},', r"topics\[1\].partitions: unknown key; allowed: name, partition_count"),
+            ('{"name": "a", "partition_count": 0},', r"topics\[2\].partition_count: "),
+            ('{"name": "a", "configs": {"retention": 1}},', r"topics\[3\].configs.retention: unknown setting"),
+            ('{"name": "a", "configs": {"retention.ms": "soon"}},', r"topics\[4\].configs.retention.ms: "),
+            ('{"name": "a", "name": "b"},', r"topics\[5\].name: duplicate key"),
+            ('{"name": "a"}, {"name": "a"}],', r"topics\[7\]: 'a' is already declared at "),
+            ('"tables": [{"name": "t", "configs": {"cleanup.policy": "delete"}}],', r"tables\[0\]: a table must have"),
+            ('"users": [{"name": "u", "password": "secret"},', r"users\[0\].password: unknown key"),
+            ('{"name": "u", "password_file": "missing"}],', r"users\[1\].password_file: .*/missing"),
+            ('"acls": [{"user": "u", "topics": ["a"]},', r"acls\[0\]: no operation"),
+            ('{"user": "u", "operations": ["fly"]},', r"acls\[1\].operations: "),
+            ('{"user": "u", "consumer": true}],', r"acls\[2\]: no resource"),
+            ('"schemas": [{"subject": "s", "type": "avro", "schema": "{}"},', r"schemas\[0\]: "),
+            ('{"subject": "s", "type": "json", "schema": "{}", "references": {"x": "y"}}]', r"schemas\[1\].references.x: "),
+        ]
         path = self.directory / "node.json"
         path.write_text("\n".join(['{"deployment": { // A comment.', *(text for text, _ in rows), "}}"]))
         for words in (["config", "check", path], ["serve", "--config", path]):
@@ -168,20 +198,30 @@ class Deployment(unittest.TestCase):
         serve = [harness.program(), "serve", "--kafka-variables", "--config", self.node.config]
         done = subprocess.run(serve, env={"KAFKA_CREATE_TOPICS": "a:1:1,b:x:1"}, text=True, capture_output=True, timeout=120, check=False)
         self.assertIn("KAFKA_CREATE_TOPICS: 'b:x:1': the partitions: ", done.stderr)
-        with subprocess.Popen(serve, env={"KAFKA_CREATE_TOPICS": "a:3:1, b:1:1:compact,c:1:1:compact,delete,deleted,\n"}, stderr=subprocess.DEVNULL) as process:
+        with subprocess.Popen(
+            serve, env={"KAFKA_CREATE_TOPICS": "a:3:1, b:1:1:compact,c:1:1:compact,delete,deleted,\n"}, stderr=subprocess.DEVNULL
+        ) as process:
             try:
                 harness.wait_for("readiness", lambda: self.cluster.type("cluster", "ready", f"--http={self.node.http}").returncode == 0)
                 self.assertEqual(json.loads(self.typed("topic", "describe", "a", "--json"))["partition_count"], 3)
                 self.assertIn("compacted", self.typed("topic", "describe", "b"))
                 self.assertEqual(json.loads(self.typed("topic", "describe", "c", "--json"))["cleanup_policy"], "compact,delete")
-                self.assertEqual([row["topic"] for row in json.loads(self.typed("topic", "list", "--json"))["topics"]], ["a", "b", "c", "deleted"])
+                self.assertEqual(
+                    [row["topic"] for row in json.loads(self.typed("topic", "list", "--json"))["topics"]], ["a", "b", "c", "deleted"]
+                )
             finally:
                 process.terminate()
 
     def test_ready_address(self):
         """deployment: cluster ready checks the node that -b names"""
+
         def check(number):
-            return subprocess.run([harness.program(), "cluster", "ready", "-b", str(self.cluster.nodes[number].client)], text=True, capture_output=True, check=False)
+            return subprocess.run(
+                [harness.program(), "cluster", "ready", "-b", str(self.cluster.nodes[number].client)],
+                text=True,
+                capture_output=True,
+                check=False,
+            )
 
         self.prepare({"topics": [{"name": "wide", "replication_factor": 5}]}, 3)
         self.node.config.write_text(json.dumps(json.loads(self.node.config.read_text()) | {"deployment": {}}))
@@ -206,10 +246,22 @@ class Deployment(unittest.TestCase):
         path = self.directory / "deployment.json"
         dev = [harness.program(), "dev", "--temporary"]
         env = os.environ | {"TMPDIR": str(self.directory)}
-        path.write_text(json.dumps({"deployment": {"topics": [{"name": "orders"}], "schemas": [schema("money", MONEY)],
-                                                   "users": [{"name": "shop", "password_file": str(self.password)}]}}))
-        for options, variables in (([f"--config={path}", "--nodes=3"], {}), ([f"--set=node.deployment_file={path}", "--secure"], {}),
-                                   ([], {"PYRALOG_NODE_DEPLOYMENT_FILE": str(path)})):
+        path.write_text(
+            json.dumps(
+                {
+                    "deployment": {
+                        "topics": [{"name": "orders"}],
+                        "schemas": [schema("money", MONEY)],
+                        "users": [{"name": "shop", "password_file": str(self.password)}],
+                    }
+                }
+            )
+        )
+        for options, variables in (
+            ([f"--config={path}", "--nodes=3"], {}),
+            ([f"--set=node.deployment_file={path}", "--secure"], {}),
+            ([], {"PYRALOG_NODE_DEPLOYMENT_FILE": str(path)}),
+        ):
             with self.subTest(options), subprocess.Popen(dev + options, env=env | variables, stdout=subprocess.PIPE) as process:
                 try:
                     found = json.loads(process.stdout.readline())
@@ -220,7 +272,9 @@ class Deployment(unittest.TestCase):
                     process.terminate()
         path.write_text(json.dumps({"deployment": {"topics": [{"name": "wide", "replication_factor": 3}]}}))
         for file, reason in ("/nonexistent", "open '/nonexistent'"), (path, "3 replicas are declared"):
-            done = subprocess.run([*dev, f"--set=node.deployment_file={file}"], env=env, text=True, capture_output=True, timeout=120, check=False)
+            done = subprocess.run(
+                [*dev, f"--set=node.deployment_file={file}"], env=env, text=True, capture_output=True, timeout=120, check=False
+            )
             self.assertEqual((done.returncode != 0, done.stdout), (True, ""))
             self.assertIn(reason, done.stderr)
         self.assertEqual(list(self.directory.glob("pyralog-*")), [])
@@ -229,5 +283,7 @@ class Deployment(unittest.TestCase):
         """deployment: a command that is given the Kafka port names the right one"""
         self.prepare({})
         self.cluster.start()
-        done = subprocess.run([harness.program(), "topic", "list", "-b", self.node.kafka_address], text=True, capture_output=True, check=False)
+        done = subprocess.run(
+            [harness.program(), "topic", "list", "-b", self.node.kafka_address], text=True, capture_output=True, check=False
+        )
         self.assertIn("(default 9192), not its Kafka port", done.stderr)

@@ -5,6 +5,7 @@ Covers cli/cluster/why.c, cli/cluster/reassignments.c, admin/health/diagnosis.c,
 admin/rates.c, cli/cluster/check.c, cli/cluster/transfer.c, cli/cluster/top.c, cli/cluster/top_render.c,
 cli/common/terminal.c, cli/common/interrupt.c and monitor/host/memory_holders.c.
 """
+
 import fcntl
 import json
 import os
@@ -34,9 +35,15 @@ class Screen:
         self.keys, self.side = pty.openpty()
         self.resize(rows, columns)
         self.modes = termios.tcgetattr(self.side)
-        self.process = subprocess.Popen(words, stdin=self.side, stdout=self.side, stderr=self.side,
-                                        env={**os.environ, "TERM": "xterm"}, start_new_session=True,
-                                        preexec_fn=lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0))
+        self.process = subprocess.Popen(
+            words,
+            stdin=self.side,
+            stdout=self.side,
+            stderr=self.side,
+            env={**os.environ, "TERM": "xterm"},
+            start_new_session=True,
+            preexec_fn=lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0),
+        )
         self.output = ""
 
     def resize(self, rows, columns):
@@ -81,24 +88,26 @@ class Diagnostics(unittest.TestCase):
 
     def run_one(self, *words, status=0):
         """Run a command, check that it exits with @status, and return its parsed JSON output."""
-        process = subprocess.run([harness.program(), *words, "--json", self.server], capture_output=True, text=True,
-                                 check=False, timeout=SECONDS_MAX)
+        process = subprocess.run(
+            [harness.program(), *words, "--json", self.server], capture_output=True, text=True, check=False, timeout=SECONDS_MAX
+        )
         self.assertEqual((process.stderr, process.returncode), ("", status), process.stdout)
         return json.loads(process.stdout)
 
     def findings(self, *words):
         """Return the set of finding kinds that `pyralog why` reports, and the findings as text."""
-        process = subprocess.run([harness.program(), "why", *words, "--json", self.server], capture_output=True,
-                                 text=True, check=False, timeout=SECONDS_MAX)
+        process = subprocess.run(
+            [harness.program(), "why", *words, "--json", self.server], capture_output=True, text=True, check=False, timeout=SECONDS_MAX
+        )
         found = json.loads(process.stdout)
         self.assertEqual(process.returncode, 0 if found["is_healthy"] else WRONG, process.stderr)
         return {one["kind"] for one in found["findings"]}, json.dumps(found["findings"])
 
     def wait_well(self):
         def is_healthy():
-            process = subprocess.run([harness.program(), "why", self.server], check=False, capture_output=True,
-                                     timeout=SECONDS_MAX)
+            process = subprocess.run([harness.program(), "why", self.server], check=False, capture_output=True, timeout=SECONDS_MAX)
             return process.returncode == 0
+
         harness.wait_for("a cluster that is well", is_healthy)
 
     def test_shell(self):
@@ -120,8 +129,11 @@ class Diagnostics(unittest.TestCase):
 
     def records(self):
         """Return the number of readable records in the topic."""
-        return len(subprocess.run([harness.program(), "consume", self.server, "orders"], capture_output=True, text=True,
-                                  check=True).stdout.splitlines())
+        return len(
+            subprocess.run(
+                [harness.program(), "consume", self.server, "orders"], capture_output=True, text=True, check=True
+            ).stdout.splitlines()
+        )
 
     def test_node_failures(self):
         """diagnostics: failed nodes and their impact are reported until they recover"""
@@ -144,8 +156,13 @@ class Diagnostics(unittest.TestCase):
         moves = self.run_one("cluster", "transfer", "--to=3", "orders-0", status=1)["moves"]
         self.assertEqual(moves[0]["error"], "the partition has no leader; see `pyralog why orders-0`")
 
-        process = subprocess.run([harness.program(), "consume", "--timeout=3s", f"--server={self.cluster.nodes[3].client}",
-                                  "orders"], capture_output=True, text=True, check=False, timeout=SECONDS_MAX)
+        process = subprocess.run(
+            [harness.program(), "consume", "--timeout=3s", f"--server={self.cluster.nodes[3].client}", "orders"],
+            capture_output=True,
+            text=True,
+            check=False,
+            timeout=SECONDS_MAX,
+        )
         self.assertRegex(process.stderr, r"^pyralog: consume: orders-0 has no leader: are enough of its nodes up\?.*\n$")
 
         self.cluster.resume(2)
@@ -160,8 +177,14 @@ class Diagnostics(unittest.TestCase):
         self.cluster.wait_ready(3)
         self.assertIn("The clock of node 3 is 365 days ahead of the other nodes.", self.findings()[1])
         self.run_one("cluster", "transfer", "--to=3", "orders-0")
-        subprocess.run([harness.program(), "produce", "-p0", self.server, "orders"], input="x\n", text=True, check=True,
-                       capture_output=True, timeout=SECONDS_MAX)
+        subprocess.run(
+            [harness.program(), "produce", "-p0", self.server, "orders"],
+            input="x\n",
+            text=True,
+            check=True,
+            capture_output=True,
+            timeout=SECONDS_MAX,
+        )
         self.assertEqual(self.records(), 1)
 
     def test_broken_link(self):
@@ -190,8 +213,9 @@ class Diagnostics(unittest.TestCase):
 
         self.assertEqual(kinds - {"link_slow"}, {"replica_missing"})  # On a busy machine, the proxy is slow.
         self.assertIn("Node 3 is missing its replica of late-0.", text)
-        shown = subprocess.run([harness.program(), "cluster", "status", self.server], capture_output=True, text=True,
-                               check=False, timeout=SECONDS_MAX).stdout
+        shown = subprocess.run(
+            [harness.program(), "cluster", "status", self.server], capture_output=True, text=True, check=False, timeout=SECONDS_MAX
+        ).stdout
         self.assertIn("  node 2: 1 file in quarantine/\n  node 2: 1 file in orders-1/quarantine/\n", shown)
 
         for name in "late", "orders":  # These topics would block the removal of a node.
@@ -201,32 +225,68 @@ class Diagnostics(unittest.TestCase):
         for node in self.cluster.nodes.values():
             if node.number != host:
                 (node.data / "lone-0").write_text("in the way", encoding="utf-8")
-        with subprocess.Popen([harness.program(), "cluster", "remove", str(host), self.server],
-                              stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as removal:
+        with subprocess.Popen(
+            [harness.program(), "cluster", "remove", str(host), self.server], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
+        ) as removal:
             self.addCleanup(removal.kill)
-            harness.wait_for("a partition on its way", lambda: any(
-                one.get("leaving") == [host] for one in self.run_one("topic", "describe", "lone")["partitions"]))
+            harness.wait_for(
+                "a partition on its way",
+                lambda: any(one.get("leaving") == [host] for one in self.run_one("topic", "describe", "lone")["partitions"]),
+            )
             removal.kill()
         for words in (["cluster", "status"], ["why", "lone"]):
-            shown = subprocess.run([harness.program(), *words, self.server], capture_output=True, text=True, check=False,
-                                   timeout=SECONDS_MAX).stdout
-            self.assertRegex(shown, rf"reassignments in progress:\n  lone-0: from node {host} to node \d, "
-                                    "which has no data yet\n")
+            shown = subprocess.run(
+                [harness.program(), *words, self.server], capture_output=True, text=True, check=False, timeout=SECONDS_MAX
+            ).stdout
+            self.assertRegex(
+                shown,
+                rf"reassignments in progress:\n  lone-0: from node {host} to node \d, "
+                "which has no data yet\n",
+            )
 
     def test_json(self):
         """diagnostics: concurrent topic changes succeed, and every JSON field is documented"""
-        said = subprocess.run(["bash", "-c", 'for hours in {1..24}; do "$0" topic alter --retention-ms=${hours}h "$1" orders & done; wait',
-                               harness.program(), self.server], check=True, capture_output=True, timeout=SECONDS_MAX)
+        said = subprocess.run(
+            [
+                "bash",
+                "-c",
+                'for hours in {1..24}; do "$0" topic alter --retention-ms=${hours}h "$1" orders & done; wait',
+                harness.program(),
+                self.server,
+            ],
+            check=True,
+            capture_output=True,
+            timeout=SECONDS_MAX,
+        )
         self.assertEqual(said.stderr, b"")
         page = (pathlib.Path(__file__).parents[2] / "docs" / "reference" / "json-output.md").read_text(encoding="utf-8")
         self.wait_well()
-        subprocess.run([harness.program(), "produce", "--header=a=b", self.server, "orders"], input="x\n", text=True,
-                       check=True, capture_output=True, timeout=SECONDS_MAX)
-        printed = [self.run_one(*words.split()) for words in (
-            "topic list", "topic describe orders", "cluster status", "cluster check", "cluster transfer --from=1",
-            "cluster rebalance --dry-run", "why",
-            "top", "consume orders", "consume --group=care orders", "group list", "group describe care",
-            "group reset care orders-0")]
+        subprocess.run(
+            [harness.program(), "produce", "--header=a=b", self.server, "orders"],
+            input="x\n",
+            text=True,
+            check=True,
+            capture_output=True,
+            timeout=SECONDS_MAX,
+        )
+        printed = [
+            self.run_one(*words.split())
+            for words in (
+                "topic list",
+                "topic describe orders",
+                "cluster status",
+                "cluster check",
+                "cluster transfer --from=1",
+                "cluster rebalance --dry-run",
+                "why",
+                "top",
+                "consume orders",
+                "consume --group=care orders",
+                "group list",
+                "group describe care",
+                "group reset care orders-0",
+            )
+        ]
         names = set(re.findall(r'"(\w+)":', json.dumps(printed)))
         page += (pathlib.Path(__file__).parents[2] / "docs/reference/topic-configuration.md").read_text("utf-8")
         self.assertGreater(len(names), 40)

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests the disk budget on small ext4 volumes. Only the nightly run has the cases that take more than a few seconds."""
+
 import json
 import os
 import random
@@ -84,6 +85,7 @@ class DiskBudget(unittest.TestCase):
         self.check_edge(1)
 
     if os.environ.get("PYRALOG_TEST_PERCENT", "100") == "100":
+
         def test_three_nodes(self):
             """disk budget: three nodes stay within limits.disk, and keep accepting records"""
             self.check_edge(3)

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests what users see when a disk is full or fails, and that a rolling restart does not affect them."""
+
 import contextlib
 import json
 import re
@@ -42,9 +43,11 @@ class DiskErrors(unittest.TestCase):
         cluster.stop()
         cluster.start()  # Recovery would quarantine an unknown directory.
         cluster.stop()
-        for words in ([harness.program(), "log", "verify", data],
-                      [harness.program(), "cluster", "init", f"--dir={init}", "localhost"],
-                      [harness.program().with_name("pyralog-load"), f"--embedded={store}", "--count=1"]):
+        for words in (
+            [harness.program(), "log", "verify", data],
+            [harness.program(), "cluster", "init", f"--dir={init}", "localhost"],
+            [harness.program().with_name("pyralog-load"), f"--embedded={store}", "--count=1"],
+        ):
             subprocess.run(words, stdout=subprocess.DEVNULL, check=True)
 
         self.assertEqual([volume for volume in volumes if not (volume / "lost+found").is_dir()], [])
@@ -66,6 +69,7 @@ class DiskErrors(unittest.TestCase):
                 with contextlib.suppress(HealthError):
                     return cluster.health.expect("disk_full", "produce", "--timeout=1s", "orders", lines="second\n")
             return None
+
         problems = harness.wait_for("a full disk that pyralog why reports", fill)
         self.assertRegex(cluster.nodes[1].log.read_text(), r"warn.*disk_(low|full)")
         self.assertEqual(len(problems), 1, problems)
@@ -74,9 +78,14 @@ class DiskErrors(unittest.TestCase):
         cluster.disks[1].fill()
         harness.wait_for("a finding", lambda: "has been full" in cluster.type("why").stdout)
         with self.assertRaises(urllib.error.HTTPError) as refusal:
-            urllib.request.urlopen(urllib.request.Request(f"http://{cluster.nodes[1].http}/api/v1/topics/orders/records",
-                                                          b'{"records": [{"value": "x"}]}', {"Content-Type": "application/json"}),
-                                   timeout=14)  # A write that waited for space would take 15 s.
+            urllib.request.urlopen(
+                urllib.request.Request(
+                    f"http://{cluster.nodes[1].http}/api/v1/topics/orders/records",
+                    b'{"records": [{"value": "x"}]}',
+                    {"Content-Type": "application/json"},
+                ),
+                timeout=14,
+            )  # A write that waited for space would take 15 s.
         self.assertEqual(refusal.exception.code, 507)
         self.assertIn("is full", cluster.type("kv", "put", "--timeout=1s", "users", "key", "value").stderr)
 
@@ -125,8 +134,10 @@ class DiskErrors(unittest.TestCase):
             cluster.type("produce", f"--partition={partition}", "bulk", lines=("x" * 999 + "\n") * 22000).check_returncode()
         cluster.type("cluster", "remove", "--cancel", "2").check_returncode()
         # The size of a partition does not yet include the records that were just written.
-        harness.wait_for("the plan knows that node 2 is too small",
-                         lambda: "node 2 has too little free disk space" in cluster.type("cluster", "rebalance", "--dry-run").stdout)
+        harness.wait_for(
+            "the plan knows that node 2 is too small",
+            lambda: "node 2 has too little free disk space" in cluster.type("cluster", "rebalance", "--dry-run").stdout,
+        )
         cluster.type("topic", "alter", "--replicas=2", "bulk").check_returncode()
         harness.wait_for("a full disk", lambda: "has been full" in cluster.type("why").stdout)
         cluster.stop(2)  # Flushes the write cache.
@@ -188,14 +199,16 @@ class DiskErrors(unittest.TestCase):
         backup = cluster.directory / "backup"
         self.assertNotEqual(cluster.type("backup", "create", backup).returncode, 0)
         self.assertEqual(cluster.type("backup", "restore", "--topic=orders", "--as=copy", backup).returncode, 0)
-        advice = harness.wait_for("a finding", lambda: re.search(r"the record at offset 0.*`pyralog (topic accept-loss \S+)`",
-                                                                 " ".join(cluster.type("why").stdout.split())))
+        advice = harness.wait_for(
+            "a finding",
+            lambda: re.search(r"the record at offset 0.*`pyralog (topic accept-loss \S+)`", " ".join(cluster.type("why").stdout.split())),
+        )
         self.assertIn("dropping the damaged record at offset 0", cluster.type(*advice[1].split()).stdout)
 
         self.assertEqual(cluster.type("consume", "sole").stdout, later)
         self.assertEqual(rdkafka.kcat(cluster.kafka_bootstrap, "-C", "-e", "-t", "sole"), later)
         self.assertEqual(cluster.type("why").returncode, 0)
-        saved, = cluster.nodes[1].data.glob("sole-0/quarantine/*")
+        (saved,) = cluster.nodes[1].data.glob("sole-0/quarantine/*")
         self.assertIn(b"xx?xx", saved.read_bytes())
 
     def test_fill_from_backup(self):
@@ -263,7 +276,7 @@ class DiskErrors(unittest.TestCase):
         self.assertEqual(cluster.type("consume", "--from=3", "orders").stdout, lines[2] + "new\n")
         self.assertIn("saved: filled in 1 record", cluster.type("backup", "fill", backup).stdout)
         self.assertEqual(cluster.type("consume", "saved").stdout, "".join(lines))
-        problem, = harness.wait_for("a finding", cluster.health.problems)
+        (problem,) = harness.wait_for("a finding", cluster.health.problems)
         self.assertRegex(problem["what"], "orders-0 is damaged: .* the record at offset 2,")
         cluster.health.follow_advice()
         self.assertEqual(cluster.type("consume", "orders").stdout, "first\n" + lines[0] + lines[2] + "new\n")
@@ -279,21 +292,25 @@ class DiskErrors(unittest.TestCase):
             self.assertEqual(cluster.type("produce", "--compression=none", "sole", lines=line).stderr, "")
 
         def lose_segment():
-            first, = (path for path in directory.glob("*.log") if b"x" * 100 in path.read_bytes())
+            (first,) = (path for path in directory.glob("*.log") if b"x" * 100 in path.read_bytes())
             for path in directory.glob(first.stem + ".*"):
                 path.unlink()
 
         # The checkpoint has a copy of the last segment, which is shorter than a block.
-        for lose, lost, left in ((lose_segment, "the record at offset 0", "".join(lines[1:])),
-                                 (lambda: shutil.rmtree(directory), "the records at offsets 0 to 2", "new\n")):
+        for lose, lost, left in (
+            (lose_segment, "the record at offset 0", "".join(lines[1:])),
+            (lambda: shutil.rmtree(directory), "the records at offsets 0 to 2", "new\n"),
+        ):
             cluster.stop()
             lose()
             for path in directory.parent.glob("wal/*/*.wal"):
                 path.unlink()
             cluster.start()
             self.assertEqual(cluster.type("produce", "sole", lines="new\n").stderr, "")
-            advice = harness.wait_for("a finding", lambda lost=lost: re.search(
-                lost + r".*`pyralog (topic accept-loss \S+)`", " ".join(cluster.type("why").stdout.split())))
+            advice = harness.wait_for(
+                "a finding",
+                lambda lost=lost: re.search(lost + r".*`pyralog (topic accept-loss \S+)`", " ".join(cluster.type("why").stdout.split())),
+            )
             cluster.type(*advice[1].split()).check_returncode()
             self.assertEqual(cluster.type("consume", "sole").stdout, left + "new\n")
             harness.wait_for("health", lambda: cluster.type("why").returncode == 0)
@@ -358,14 +375,15 @@ class DiskErrors(unittest.TestCase):
     def test_bad_sector_in_recent_records(self):
         """disk errors: a bad sector in a leader's records since its last checkpoint does not stop consumers"""
         # The records must leave the write cache, and the damaged replica must still lead when they are read.
-        cluster, node, disk = self.start_with_failing_disk({"storage.cache_config.max_size": "256KiB",
-                                                            "replication.balance_leaders": False})
+        cluster, node, disk = self.start_with_failing_disk(
+            {"storage.cache_config.max_size": "256KiB", "replication.balance_leaders": False}
+        )
         cluster.type("topic", "create", "orders").check_returncode()
         cluster.type("cluster", "transfer", "--to=1", "orders-0").check_returncode()
         lines = ("x" * 999 + "\n") * 100
         for _ in range(10):
             cluster.type("produce", "--compression=none", "orders", lines=lines).check_returncode()
-        segment, = harness.wait_for("the segment", lambda: list(node.data.glob("orders-0/*.log")))
+        (segment,) = harness.wait_for("the segment", lambda: list(node.data.glob("orders-0/*.log")))
         harness.wait_for("the flush", lambda: segment.read_bytes().count(b"x" * 999) == 1000)
         disk.break_sector(segment, 10000)
 
@@ -380,7 +398,7 @@ class DiskErrors(unittest.TestCase):
         cluster.type("topic", "create", "--segment-bytes=256KiB", "orders").check_returncode()
         lines = [f"{number:0999}\n" for number in range(400)]
         for first in range(0, len(lines), 50):
-            cluster.type("produce", "--compression=none", "orders", lines="".join(lines[first:first + 50])).check_returncode()
+            cluster.type("produce", "--compression=none", "orders", lines="".join(lines[first : first + 50])).check_returncode()
         harness.wait_for("all records on node 1", lambda: len(lines) in [row["end"] for row in node.status()["partitions"]])
         cluster.stop()  # Writes a checkpoint, and empties the write caches.
         cluster.start()
@@ -404,8 +422,9 @@ class DiskErrors(unittest.TestCase):
             cluster.type("produce", "--compression=none", "orders", lines=lines[-1]).check_returncode()
 
         append_to_node()
-        active, = harness.wait_for("the flush", lambda: [path for path in node.data.glob("orders-0/*.log")
-                                                         if lines[-1].strip().encode() in path.read_bytes()])
+        (active,) = harness.wait_for(
+            "the flush", lambda: [path for path in node.data.glob("orders-0/*.log") if lines[-1].strip().encode() in path.read_bytes()]
+        )
         disk.break_sector(active, len(active.read_bytes().rstrip(b"\0")) - 1)
         repairs = node.log.read_text().count("log_repaired")
         append_to_node()
@@ -458,8 +477,9 @@ class DiskErrors(unittest.TestCase):
         """disk errors: a rolling restart under load loses no records, and the replicas' digests match"""
         cluster = harness.Cluster(3, SMALL)
         self.start(cluster)
-        producer = subprocess.Popen(cluster.command("produce", "orders"), stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                                    stderr=subprocess.PIPE, text=True)
+        producer = subprocess.Popen(
+            cluster.command("produce", "orders"), stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+        )
         self.addCleanup(producer.kill)
         sent, is_over = ["first"], threading.Event()
 
@@ -483,8 +503,11 @@ class DiskErrors(unittest.TestCase):
 
         def written():
             rows = [row for node in cluster.nodes.values() for row in node.status()["partitions"] if row["topic"] == "orders"]
-            return len(rows) == 3 and all(row.get("digest_offset", 0) == rows[0].get("digest_offset") > row["end"] == len(sent)
-                                          for row in rows) and rows
+            return (
+                len(rows) == 3
+                and all(row.get("digest_offset", 0) == rows[0].get("digest_offset") > row["end"] == len(sent) for row in rows)
+                and rows
+            )
 
         rows = harness.wait_for("all is in segments", written)
         self.assertEqual(len({(row["digest"], row["bytes"]) for row in rows}), 1)

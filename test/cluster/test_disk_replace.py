@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests recovery from lost, rolled-back and corrupted disks, and adding a node to a cluster."""
+
 import contextlib
 import json
 import re
@@ -91,7 +92,12 @@ class Disk(unittest.TestCase):
         self.assertFalse(self.cluster.nodes[3].is_ready())
         self.produce(2 * RECORDS)  # The other nodes continue, and node 3 redirects clients to them.
         with self.cluster.connect(3) as client:
-            asked = {"log": clients.find_partition(self.cluster, "orders", 0)["log"], "acks": clients.ACKS_ALL, "token": -1, "expected_end": -1}
+            asked = {
+                "log": clients.find_partition(self.cluster, "orders", 0)["log"],
+                "acks": clients.ACKS_ALL,
+                "token": -1,
+                "expected_end": -1,
+            }
             fields, _ = client.ask("PRODUCE", wire.batch_of([b"x"]), timeout_ms=1000, **asked)
         # A node with stale metadata may never open the replica. Either error makes a client try another node.
         self.assertEqual(wire.TABLES.errors[fields["error"]], "PYR_ERR_NOT_LEADER")
@@ -101,8 +107,10 @@ class Disk(unittest.TestCase):
 
     def blamed(self):
         """Return the kind of each problem that `why` reports, and the node that it names."""
-        return [(problem["kind"], int(named[1]) if (named := re.search(r"[Nn]ode (\d+)", problem["what"])) else None)
-                for problem in self.cluster.health.problems() or []]
+        return [
+            (problem["kind"], int(named[1]) if (named := re.search(r"[Nn]ode (\d+)", problem["what"])) else None)
+            for problem in self.cluster.health.problems() or []
+        ]
 
     def roll_back_majority(self):
         """Write two rounds, and stop all nodes. Nodes 2 and 3 are then restored to a snapshot that has only the first."""
@@ -160,8 +168,9 @@ class Disk(unittest.TestCase):
         answers, until = set(), time.monotonic() + SECONDS_MAX
         while time.monotonic() < until:
             with contextlib.suppress(OSError, wire.WireError), self.cluster.connect(number) as client:
-                fields, _ = client.ask("PRODUCE", wire.batch_of([b"x"]), timeout_ms=200, log=log, acks=clients.ACKS_ALL,
-                                       token=-1, expected_end=-1)
+                fields, _ = client.ask(
+                    "PRODUCE", wire.batch_of([b"x"]), timeout_ms=200, log=log, acks=clients.ACKS_ALL, token=-1, expected_end=-1
+                )
                 answers.add(wire.TABLES.errors[fields["error"]])
                 until = min(until, time.monotonic() + TRIES_SECONDS)
             time.sleep(0.01)
@@ -190,20 +199,25 @@ class Disk(unittest.TestCase):
 
     def test_old_backup_of_sole_replica(self):
         """disk: a restored backup of a sole replica does not lead after the topic has grown to three replicas"""
+
         def grow(_, __):
             self.assertEqual(self.run_one("topic", "alter", "--replicas=3", "orders").returncode, 0)
             harness.wait_for("all nodes have a copy", lambda: len(self.holders()) == 3 and self.is_healthy(), SECONDS_MAX)
+
         self.put_back_alone(grow)
 
     def test_old_backup_of_moved_replica(self):
         """disk: a restored backup of a sole replica does not lead after the partition has moved"""
+
         def move(row, number):
             def has_moved():
                 for node in self.cluster.nodes:
                     with contextlib.suppress(OSError, wire.WireError), self.cluster.connect(node) as client:
                         client.ask("PARTITION_MOVE", log=row["log"], moves=row["moves"], nodes=[{"node": number % 3 + 1}], timeout_ms=1000)
                 return not (Path(self.cluster.nodes[number].data) / "orders-0").exists()
+
             harness.wait_for("the copy has moved", has_moved, SECONDS_MAX)
+
         self.put_back_alone(move)
 
     def test_sole_replica_starts_isolated(self):
@@ -257,8 +271,13 @@ class Disk(unittest.TestCase):
         self.cluster.stop(2)  # This writes a checkpoint. The other nodes have the same data only in their WALs.
         self.produce(RECORDS)
         self.cluster.launch(2)
-        with subprocess.Popen([harness.program(), "produce", "orders", self.server], stdin=subprocess.PIPE, text=True,
-                              stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as producer:
+        with subprocess.Popen(
+            [harness.program(), "produce", "orders", self.server],
+            stdin=subprocess.PIPE,
+            text=True,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+        ) as producer:
             for number in range(200000):
                 producer.stdin.write(f"{number}\n")
             self.cluster.kill(1, 2, 3)

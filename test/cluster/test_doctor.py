@@ -3,6 +3,7 @@
 
 Covers admin/health/readings.c, admin/health/findings.c and cli/cluster/bundle.c.
 """
+
 import contextlib
 import http.server
 import json
@@ -22,11 +23,33 @@ import preload
 FINDINGS = 4  # Exit status if there are findings.
 MIB, GIB = 1 << 20, 1 << 30
 FSYNC, READ = "wal_fsync_duration_seconds", "pyralog_read_duration_seconds"
-LIVE = {"node_unreachable", "too_many_shards", "fsync_slow", "fsync_per_write", "fsync_spikes", "slow_writes", "cache_disabled",
-        "small_writes", "wal_rotation", "small_segments", "compaction_backlog", "cache_misses", "compression_cpu",
-        "large_records", "cpu_contended", "replication_lag", "write_errors"}
-BUSY_DISK = {"disk_busy_seconds": [0, 1], "disk_request_seconds": [0, 8], "disk_reads": 0, "disk_read_bytes": 0,
-             FSYNC + "_count": [0, 2], FSYNC + "_sum": [0, 0.02]}  # test_slow_disks.py has these findings on real nodes too.
+LIVE = {
+    "node_unreachable",
+    "too_many_shards",
+    "fsync_slow",
+    "fsync_per_write",
+    "fsync_spikes",
+    "slow_writes",
+    "cache_disabled",
+    "small_writes",
+    "wal_rotation",
+    "small_segments",
+    "compaction_backlog",
+    "cache_misses",
+    "compression_cpu",
+    "large_records",
+    "cpu_contended",
+    "replication_lag",
+    "write_errors",
+}
+BUSY_DISK = {
+    "disk_busy_seconds": [0, 1],
+    "disk_request_seconds": [0, 8],
+    "disk_reads": 0,
+    "disk_read_bytes": 0,
+    FSYNC + "_count": [0, 2],
+    FSYNC + "_sum": [0, 0.02],
+}  # test_slow_disks.py has these findings on real nodes too.
 # The other findings need a certain host or a certain share of its CPU. Each is provoked by editing a real reading: a number is
 # the value in both readings, and a list has the values in two readings that are one second apart.
 EDITS = {
@@ -37,33 +60,60 @@ EDITS = {
     "disk_bandwidth": BUSY_DISK | {"disk_writes": [0, 500], "disk_written_bytes": [0, 125 * MIB]},
     "disk_operations": BUSY_DISK | {"disk_writes": [0, 3000], "disk_written_bytes": [0, 12 * MIB]},
     "slow_recovery": {"recovery_seconds": 42},
-    "compaction_heavy": {"pyralog_compaction_processed_bytes_total": [0, 100 * MIB], FSYNC + "_count": [0, 100],
-                         FSYNC + '_bucket{le="0.025"': [0, 80], FSYNC + '_bucket{le="0.25"': [0, 100]},
+    "compaction_heavy": {
+        "pyralog_compaction_processed_bytes_total": [0, 100 * MIB],
+        FSYNC + "_count": [0, 100],
+        FSYNC + '_bucket{le="0.025"': [0, 80],
+        FSYNC + '_bucket{le="0.25"': [0, 100],
+    },
     "job_queue": {'pyralog_waits_total{site="job_queue"': [0, 30], 'pyralog_wait_seconds_total{site="job_queue"': [0, 30]},
     "cpu_saturated": {"pyralog_cpu_seconds_total": [0, 3.8]},
     "shard_saturated": {"pyralog_shard_cpu_seconds_total": [5, 6], "pyralog_cpu_seconds_total": [0, 1.2]},
     "cpu_quota": {"quota_periods": [0, 10], "quota_periods_throttled": [0, 5]},
     "cpu_stolen": {"machine_steal_seconds": [0, 1]},
     "cpu_overheated": {"thermal_throttles": [4, 6]},
-    "small_batches": {"pyralog_shard_cpu_seconds_total": [0, 0.8], "pyralog_writes_total": [0, 30000],
-                      "pyralog_written_records_total": [0, 30000]},
-    "lock_contention": {'pyralog_waits_total{site="transport"': [0, 3000], 'pyralog_wait_seconds_total{site="transport"': [0, 0.8],
-                        'pyralog_wait_acquisitions_total{site="transport"': [0, 10000]},
-    "memory_limit": {"pyralog_memory_state_bytes": 90 * MIB, "pyralog_memory_state_free_bytes": 10 * MIB,
-                     'pyralog_memory_charged_bytes{use="offsets"': 80 * MIB},
+    "small_batches": {
+        "pyralog_shard_cpu_seconds_total": [0, 0.8],
+        "pyralog_writes_total": [0, 30000],
+        "pyralog_written_records_total": [0, 30000],
+    },
+    "lock_contention": {
+        'pyralog_waits_total{site="transport"': [0, 3000],
+        'pyralog_wait_seconds_total{site="transport"': [0, 0.8],
+        'pyralog_wait_acquisitions_total{site="transport"': [0, 10000],
+    },
+    "memory_limit": {
+        "pyralog_memory_state_bytes": 90 * MIB,
+        "pyralog_memory_state_free_bytes": 10 * MIB,
+        'pyralog_memory_charged_bytes{use="offsets"': 80 * MIB,
+    },
     "swapping": {"swapped_bytes": 200 * MIB},
     "out_of_memory": {"machine_available_bytes": 100 * MIB},
     "memory_growth": {'pyralog_memory_bytes{subsystem="group"': [7 * GIB, 7 * GIB + MIB], "pyralog_memory_used_bytes": 7 * GIB},
     "memory_fragmented": {"anonymous_bytes": 8 * GIB},
-    "page_cache_misses": {'pyralog_cache_misses_total{cache="page"': [0, 90], READ + "_count": [0, 90], READ + "_sum": [0, 3],
-                          READ + '_bucket{le="0.25"': [0, 90]},
+    "page_cache_misses": {
+        'pyralog_cache_misses_total{cache="page"': [0, 90],
+        READ + "_count": [0, 90],
+        READ + "_sum": [0, 3],
+        READ + '_bucket{le="0.25"': [0, 90],
+    },
     "network_saturated": {"link_bytes_per_s": 125e6, "link_sent_bytes": [0, 1e6], "link_received_bytes": [0, 120e6]},
     "packet_loss": {"tcp_segments_sent": [0, 10000], "tcp_segments_resent": [0, 500]},
     "slow_reads": {READ + "_count": [0, 10], READ + "_sum": [0, 4], READ + '_bucket{le="0.25"': [0, 2]},
 }
-IDLE_HOST = {"time_ns": [0, 10**9], "cores": 4, "machine_cores": 4, "machine_idle_seconds": [0, 4], "swapped_bytes": 0,
-             "recovery_seconds": 0.1, "machine_memory_bytes": 32 * GIB, "machine_available_bytes": 16 * GIB,
-             "pyralog_memory_budget_bytes": 8 * GIB, "anonymous_bytes": 20 * MIB, "pyralog_disk_free_bytes": 1024 * GIB}
+IDLE_HOST = {
+    "time_ns": [0, 10**9],
+    "cores": 4,
+    "machine_cores": 4,
+    "machine_idle_seconds": [0, 4],
+    "swapped_bytes": 0,
+    "recovery_seconds": 0.1,
+    "machine_memory_bytes": 32 * GIB,
+    "machine_available_bytes": 16 * GIB,
+    "pyralog_memory_budget_bytes": 8 * GIB,
+    "anonymous_bytes": 20 * MIB,
+    "pyralog_disk_free_bytes": 1024 * GIB,
+}
 
 
 def page(node, path):
@@ -78,8 +128,13 @@ def without_warnings(report):
 
 def doctor(*words):
     """Run a deep diagnosis for one second, and return its problems and recommendations."""
-    done = subprocess.run([harness.program(), "why", "--seconds=1", "--json", *words], capture_output=True, text=True,
-                          timeout=harness.READY_SECONDS_MAX, check=False)
+    done = subprocess.run(
+        [harness.program(), "why", "--seconds=1", "--json", *words],
+        capture_output=True,
+        text=True,
+        timeout=harness.READY_SECONDS_MAX,
+        check=False,
+    )
     assert done.stdout, done.stderr
     findings = without_warnings(json.loads(done.stdout))
     assert done.returncode == (FINDINGS if findings else 0), done
@@ -159,6 +214,7 @@ class Doctor(unittest.TestCase):
                     self.check_texts(finding)
                     missing.remove(finding["kind"])
             return not missing
+
         harness.wait_for(f"the findings {kinds}", examine, 60)
 
     def test_every_rule_is_covered(self):
@@ -218,16 +274,26 @@ class Doctor(unittest.TestCase):
 
     def test_saved_metrics(self):
         """doctor: examines two files of metrics, and refuses files that do not fit"""
+
         def save(name, seconds, count):
             path = pathlib.Path(directory, name)
-            path.write_text(f'pyralog_uptime_seconds {seconds}\n{FSYNC}_count{{shard="0"}} {count}\n{FSYNC}_sum{{shard="0"}} {count / 20}\n'
-                            f'{FSYNC}_bucket{{shard="0",le="0.025"}} 0\n')
+            path.write_text(
+                f'pyralog_uptime_seconds {seconds}\n{FSYNC}_count{{shard="0"}} {count}\n{FSYNC}_sum{{shard="0"}} {count / 20}\n'
+                f'{FSYNC}_bucket{{shard="0",le="0.025"}} 0\n'
+            )
             return f"--metrics={path}"
+
         with tempfile.TemporaryDirectory() as directory:
             before, after = save("before", 10, 0), save("after", 20, 100)
-            self.assertEqual([(one["kind"], one["evidence"]) for one in doctor(before, after)],
-                             [("fsync_slow", "100% of 100 WAL fsyncs took longer than 25 ms. The mean was 50.0 ms.")])
-            for words, message in ([after, before], "must be saved after"), ([before], "twice"), ([before, f"--metrics={__file__}"], "not contain"):
+            self.assertEqual(
+                [(one["kind"], one["evidence"]) for one in doctor(before, after)],
+                [("fsync_slow", "100% of 100 WAL fsyncs took longer than 25 ms. The mean was 50.0 ms.")],
+            )
+            for words, message in (
+                ([after, before], "must be saved after"),
+                ([before], "twice"),
+                ([before, f"--metrics={__file__}"], "not contain"),
+            ):
                 done = subprocess.run([harness.program(), "why", *words], capture_output=True, text=True, check=False)
                 self.assertIn(message, done.stderr)
 
@@ -245,8 +311,14 @@ class Doctor(unittest.TestCase):
     @harness.margin
     def test_small_buffers(self):
         """doctor: finds files, buffers and limits that are too small"""
-        cluster = self.start({"storage.wal.file_bytes": "256KiB", "storage.cache_config.max_size": "1MiB",
-                              "storage.cache_config.max_buffer_time_ms": 1, "storage.compaction.bytes_per_s": "1KiB"})
+        cluster = self.start(
+            {
+                "storage.wal.file_bytes": "256KiB",
+                "storage.cache_config.max_size": "1MiB",
+                "storage.cache_config.max_buffer_time_ms": 1,
+                "storage.compaction.bytes_per_s": "1KiB",
+            }
+        )
         cluster.start()
         self.create(cluster, "--segment-bytes=4KiB", "--compact", "load")
         with load(cluster, "--size=3KiB", "--keys=100", "--rate=1000", "--async=8"):
@@ -257,15 +329,19 @@ class Doctor(unittest.TestCase):
     @harness.margin
     def test_costly_records(self):
         """doctor: finds slow compression, large records and a disabled cache"""
-        cluster = self.start({"storage.cache_config.enabled": False, "topics.defaults.retention_bytes": "16MiB",
-                              "storage.segment_config.max_size": "16MiB"})
+        cluster = self.start(
+            {"storage.cache_config.enabled": False, "topics.defaults.retention_bytes": "16MiB", "storage.segment_config.max_size": "16MiB"}
+        )
         cluster.start()
         self.create(cluster, "--compression-type=gzip", "packed")
         with load(cluster, "--rate=500"):
             self.expect(cluster, "cache_disabled")
-        with background(["basenc", "--base16", "--wrap=4000", "/dev/urandom"], stdout=subprocess.PIPE) as text, \
-                background(["kcat", "-P", "-b", cluster.kafka_bootstrap, "-t", "packed", "-X", "queue.buffering.max.kbytes=16384"],
-                           stdin=text.stdout):
+        with (
+            background(["basenc", "--base16", "--wrap=4000", "/dev/urandom"], stdout=subprocess.PIPE) as text,
+            background(
+                ["kcat", "-P", "-b", cluster.kafka_bootstrap, "-t", "packed", "-X", "queue.buffering.max.kbytes=16384"], stdin=text.stdout
+            ),
+        ):
             self.expect(cluster, "compression_cpu")
         with load(cluster, "--size=2MiB", "--rate=5"):
             self.expect(cluster, "large_records")
@@ -301,8 +377,7 @@ class Doctor(unittest.TestCase):
 
     def test_healthy_cluster_and_bundle(self):
         """doctor: a healthy cluster has no findings, and the archive is written while nodes are down"""
-        with harness.Cluster(3, {"storage.shards": 1, "tracing.otlp_url": "http://127.0.0.1:1/?key=SECRET"},
-                             with_proxy=False) as cluster:
+        with harness.Cluster(3, {"storage.shards": 1, "tracing.otlp_url": "http://127.0.0.1:1/?key=SECRET"}, with_proxy=False) as cluster:
             cluster.start()
             self.assertEqual(cluster.type("topic", "create", "--partitions=3", "load").returncode, 0)
             self.assertEqual([one for one in doctor(server(cluster)) if one["source"] != "host"], [])
@@ -316,8 +391,10 @@ class Doctor(unittest.TestCase):
             cluster.kill(3)
             archive = cluster.directory / "one.tar.gz"
             findings = doctor(server(cluster), f"--output={archive}")
-            self.assertEqual([(one["kind"], one["node"]) for one in findings if one["kind"].startswith("node_")],
-                             [("node_down", 3), ("node_unreachable", 3)])
+            self.assertEqual(
+                [(one["kind"], one["node"]) for one in findings if one["kind"].startswith("node_")],
+                [("node_down", 3), ("node_unreachable", 3)],
+            )
             with tarfile.open(archive) as tar:
                 files = {one.name.removeprefix("pyralog-bundle/"): tar.extractfile(one).read() for one in tar}
                 self.assertEqual({one.mode for one in tar} | {archive.stat().st_mode & 0o777}, {0o600})

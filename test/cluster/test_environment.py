@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests three nodes with default settings under a CPU quota, with a name server that hangs, and with a wrong MTU."""
+
 import contextlib
 import json
 import subprocess

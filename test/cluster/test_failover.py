@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests that a leader failure is invisible to producers and consumers and loses no acknowledged record."""
+
 import json
 import subprocess
 import threading
@@ -10,7 +11,7 @@ import harness
 
 SECONDS_MAX = 120
 RECORDS_EACH = 100  # Acknowledgements to wait for before and after the failure.
-PAUSE_S = 0.002     # Delay between lines, so that each is a separate append.
+PAUSE_S = 0.002  # Delay between lines, so that each is a separate append.
 
 
 class Failover(unittest.TestCase):
@@ -29,8 +30,9 @@ class Failover(unittest.TestCase):
         return process
 
     def run_one(self, *words):
-        return subprocess.run([harness.program(), *words, self.server], check=True, capture_output=True, text=True,
-                              timeout=SECONDS_MAX).stdout
+        return subprocess.run(
+            [harness.program(), *words, self.server], check=True, capture_output=True, text=True, timeout=SECONDS_MAX
+        ).stdout
 
     def feed(self, process):
         """Write consecutive numbers to @process until stopped, and store their count in self.written."""
@@ -52,8 +54,15 @@ class Failover(unittest.TestCase):
 
     def test_many_nodes(self):
         """failover: a cluster of 18 nodes serves every partition, also after kill -9 of a node"""
-        self.begin(18, {"storage.shards": 1, "storage.cache_config.max_size": "32MiB",
-                        "replication.heartbeat_ms": 200, "replication.election_timeout_ms": 1000})
+        self.begin(
+            18,
+            {
+                "storage.shards": 1,
+                "storage.cache_config.max_size": "32MiB",
+                "replication.heartbeat_ms": 200,
+                "replication.election_timeout_ms": 1000,
+            },
+        )
         self.run_one("topic", "create", "orders", "--partitions=18")
         lines = "".join(f"{number}\n" for number in range(180))
         self.cluster.kill(1)
@@ -117,8 +126,9 @@ class Failover(unittest.TestCase):
 
         self.acknowledged(producer, receipts, lambda: len(receipts) >= RECORDS_EACH)
         node = int(receipts[-1]["epoch"].split(".")[1])
-        self.assertEqual(json.loads(self.run_one("cluster", "remove", "--json", str(node))),
-                         {"node": node, "is_leaving": True, "held": 0, "deleted": 0})
+        self.assertEqual(
+            json.loads(self.run_one("cluster", "remove", "--json", str(node))), {"node": node, "is_leaving": True, "held": 0, "deleted": 0}
+        )
         self.cluster.kill(node)
         count = len(receipts)
         self.acknowledged(producer, receipts, lambda: len(receipts) >= count + RECORDS_EACH)

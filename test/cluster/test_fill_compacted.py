@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests `pyralog backup fill` for damage in the compacted part of a topic or a table."""
+
 import json
 import shutil
 import unittest
@@ -37,13 +38,17 @@ class FillCompacted(unittest.TestCase):
 
     def compact_until(self, condition):
         """Roll segments until every replica has compacted them, so that @condition holds for their bytes."""
+
         def is_compacted():
             self.write(["filler"], "f" * 70000)
             try:
-                return all(condition(b"".join(path.read_bytes() for path in node.data.glob("users-0/*.log")))
-                           for node in self.cluster.nodes.values())
+                return all(
+                    condition(b"".join(path.read_bytes() for path in node.data.glob("users-0/*.log")))
+                    for node in self.cluster.nodes.values()
+                )
             except FileNotFoundError:
                 return False
+
         harness.wait_for("the compaction", is_compacted, 120)
 
     def start(self, count, *options):
@@ -81,7 +86,9 @@ class FillCompacted(unittest.TestCase):
         before = self.records()
         self.damage(is_deleted)
 
-        self.assertRegex(self.cluster.type("backup", "fill", "--accept-loss", self.stale).stderr, "could bring back deleted keys; use a newer one")
+        self.assertRegex(
+            self.cluster.type("backup", "fill", "--accept-loss", self.stale).stderr, "could bring back deleted keys; use a newer one"
+        )
         self.assertRegex(self.succeed("backup", "fill", self.recent), r"users: filled in [\d,]+ records")
 
         self.assertEqual(self.records(), before)

@@ -3,6 +3,7 @@
 
 Covers admin/forward and admin/forwarders.c.
 """
+
 import contextlib
 import json
 import os
@@ -36,7 +37,7 @@ def wait_for(what, condition):
 
 
 def write(cluster, topic, values, partition=0, **fields):
-    with rdkafka.Producer(cluster.kafka_bootstrap, {"message.max.bytes": 2 ** 24}) as producer:
+    with rdkafka.Producer(cluster.kafka_bootstrap, {"message.max.bytes": 2**24}) as producer:
         for value in values:
             producer.produce(topic, value, partition=partition, **fields)
         assert not any(report.error for report in producer.flush())
@@ -45,7 +46,9 @@ def write(cluster, topic, values, partition=0, **fields):
 def read(bootstrap, topic, count, settings=None):
     """Return the committed records of @topic, which must be @count."""
     with rdkafka.Consumer(bootstrap, {"fetch.wait.max.ms": 20} | (settings or {})) as consumer:
-        partitions = json.loads(rdkafka.kcat(bootstrap, "-LJ", "-t", topic, *(f"-X{key}={value}" for key, value in (settings or {}).items())))
+        partitions = json.loads(
+            rdkafka.kcat(bootstrap, "-LJ", "-t", topic, *(f"-X{key}={value}" for key, value in (settings or {}).items()))
+        )
         consumer.assign({(topic, row["partition"]): rdkafka.OFFSET_BEGINNING for row in partitions["topics"][0]["partitions"]})
         found = consumer.take(count, SECONDS_MAX)
         extra = consumer.poll(0.3)
@@ -167,6 +170,7 @@ class ForwardCase(unittest.TestCase):
         def has_message():
             self.assertIsNone(forwarder.process.poll(), forwarder.errors())
             return text in forwarder.errors()
+
         try:
             wait_for(f"the forwarder says '{text}'", has_message)
         except harness.ClusterError as error:
@@ -179,6 +183,7 @@ class ForwardCase(unittest.TestCase):
         def find():
             findings = json.loads(self.site.type("why", "--json").stdout)["findings"]
             return next((one for one in findings if one["kind"] == kind and f"'{name}'" in one["what"]), None)
+
         return wait_for(f"why reports {kind}", find)
 
 
@@ -200,8 +205,10 @@ class Forward(ForwardCase):
             original, copy = (read(bootstrap, "mixed", 5004) for bootstrap in (self.site.kafka_bootstrap, self.to))
             producer.abort()
         for partition in 0, 2:
-            self.assertEqual([(one.key, one.value, one.timestamp, one.headers[:-2]) for one in copy if one.partition == partition],
-                             [(one.key, one.value, one.timestamp, one.headers) for one in original if one.partition == partition])
+            self.assertEqual(
+                [(one.key, one.value, one.timestamp, one.headers[:-2]) for one in copy if one.partition == partition],
+                [(one.key, one.value, one.timestamp, one.headers) for one in original if one.partition == partition],
+            )
         self.assertEqual({dict(one.headers)["pyralog.site"] for one in copy}, {b"mixed"})
         self.assertEqual(len(first_copies(copy)), 5004)
         self.assertNotIn("retention.ms=360000000000", run(self.center, "topic", "describe", "--settings", "mixed"))
@@ -234,7 +241,9 @@ class Forward(ForwardCase):
         self.create("twice", numbered(0, 10))
         first = self.forward("twice")
         self.await_no_lag(first, 10)
-        wait_for("the position is stored", lambda: objects(self.site, "group", "describe", "forward.twice")[0]["partitions"][0]["offset"] == 10)
+        wait_for(
+            "the position is stored", lambda: objects(self.site, "group", "describe", "forward.twice")[0]["partitions"][0]["offset"] == 10
+        )
         second = self.forward("twice")
         self.assertIn("another forwarder with the name 'twice' has taken over", first.finish(succeeds=False).errors())
         write(self.site, "twice", numbered(10, 20))
@@ -294,8 +303,10 @@ class Forward(ForwardCase):
                 run(self.center, "topic", "alter", topic, "--cleanup-policy=delete")
                 self.await_message(forwarder, f"{topic}-0 is no longer stopped")
                 self.await_no_lag(forwarder, 1)
-                self.assertEqual(list(dict.fromkeys(value for value in self.values(topic) if value != b"other")),
-                                 [*numbered(0, 700), *numbered(701, 1000), b"no key"])
+                self.assertEqual(
+                    list(dict.fromkeys(value for value in self.values(topic) if value != b"other")),
+                    [*numbered(0, 700), *numbered(701, 1000), b"no key"],
+                )
                 self.stop(forwarder)
 
     def test_small_batches(self):
@@ -327,19 +338,40 @@ class Forward(ForwardCase):
         path = self.site.directory / "forward.json"
         path.with_name("center.properties").write_text("compression.type=lz4\n")
         path.with_name("broken.properties").write_text("security.protocol=SSL\nssl.ca.location=/nonexistent\n")
-        for text, message in [('{"to": "a:1", "to_config": "broken.properties"}', "--to-config: ssl.ca.location failed"),
-                              ('{"to": "a:1",\n "topics": []}', "forward.json:2:2: unknown key 'topics'"),
-                              ('{"bandwidth": "fast"}', "forward.json:1:2: --bandwidth"),
-                              ('{"exactly_once": "yes"}', "expected true or false"), ('{"to": }', "forward.json:1:8"),
-                              ("{}", "--to is missing"), (json.dumps({"to": self.site.kafka_bootstrap}), "is the site itself")]:
+        for text, message in [
+            ('{"to": "a:1", "to_config": "broken.properties"}', "--to-config: ssl.ca.location failed"),
+            ('{"to": "a:1",\n "topics": []}', "forward.json:2:2: unknown key 'topics'"),
+            ('{"bandwidth": "fast"}', "forward.json:1:2: --bandwidth"),
+            ('{"exactly_once": "yes"}', "expected true or false"),
+            ('{"to": }', "forward.json:1:8"),
+            ("{}", "--to is missing"),
+            (json.dumps({"to": self.site.kafka_bootstrap}), "is the site itself"),
+        ]:
             path.write_text(text)
             done = self.site.type("forward", f"--config={path}")
             self.assertEqual(done.returncode, 2, done.stderr)
             self.assertIn(message, done.stderr)
-        run(self.site, "group", "delete", next(row["group"] for row in objects(self.site, "group", "list")[0]["groups"] if ".site-" in row["group"]))
+        run(
+            self.site,
+            "group",
+            "delete",
+            next(row["group"] for row in objects(self.site, "group", "list")[0]["groups"] if ".site-" in row["group"]),
+        )
 
-        path.write_text("// A comment.\n" + json.dumps({"to": self.to, "to_config": "center.properties", "site": "configured", "prefix": "file.",
-                                                        "topic": ["configured"], "exactly_once": True, "bandwidth": 1000000}))
+        path.write_text(
+            "// A comment.\n"
+            + json.dumps(
+                {
+                    "to": self.to,
+                    "to_config": "center.properties",
+                    "site": "configured",
+                    "prefix": "file.",
+                    "topic": ["configured"],
+                    "exactly_once": True,
+                    "bandwidth": 1000000,
+                }
+            )
+        )
         self.await_no_lag(self.enterContext(Migration(self.site.command("forward", f"--config={path}", "--prefix=line."))), 10)
         self.assertEqual(self.values("line.configured"), numbered(0, 10))
 
@@ -367,14 +399,21 @@ class Outages(ForwardCase):
         self.assertRegex(run(self.site, "status"), r"backlog +waiting +100 ")
         status = next(row for row in objects(self.site, "status")[0]["forwarders"] if row["site"] == "backlog")
         self.assertGreater(status["lag_ms"], 0)
-        wait_for("the metrics have the lag", lambda: re.search(r'group_lag_records\{[^}]*forward.backlog[^}]*\} 100\n', urllib.request.urlopen(
-            f"http://{self.site.nodes[1].http}/metrics").read().decode()))
+        wait_for(
+            "the metrics have the lag",
+            lambda: re.search(
+                r"group_lag_records\{[^}]*forward.backlog[^}]*\} 100\n",
+                urllib.request.urlopen(f"http://{self.site.nodes[1].http}/metrics").read().decode(),
+            ),
+        )
 
         run(self.site, "topic", "trim", "backlog-0", "--before=40")
         self.link.is_up = True
         self.await_no_lag(forwarder, 60)
-        self.assertEqual([line for line in forwarder.lines() if "lost_first" in line],
-                         [{"topic": "backlog", "partition": 0, "lost_first": 0, "lost_last": 39}])
+        self.assertEqual(
+            [line for line in forwarder.lines() if "lost_first" in line],
+            [{"topic": "backlog", "partition": 0, "lost_first": 0, "lost_last": 39}],
+        )
         self.assertIn("offsets 0 to 39 of backlog-0", self.await_finding("forwarder_loss", "backlog")["why"])
         self.assertEqual(self.values("backlog"), numbered(40, 100))
         wait_for("status shows no backlog", lambda: re.search("backlog +running +0 ", run(self.site, "status")))
@@ -397,6 +436,7 @@ class Outages(ForwardCase):
 
     def test_waiting_is_cheap(self):
         """forward: waiting for a slow link takes little CPU time"""
+
         def cpu_seconds():
             fields = Path(f"/proc/{forwarder.process.pid}/stat").read_text().split()
             return (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
@@ -463,8 +503,12 @@ class Schemas(ForwardCase):
         for number in range(3):  # The site's ids mean something else at the center.
             self.register(self.center, f"other{number}-value", {"type": "fixed", "name": "Other", "size": number + 1})
         self.register(self.site, "money", {"type": "record", "name": "Money", "fields": [{"name": "cents", "type": "long"}]})
-        schema_id = self.register(self.site, "priced-value", {"type": "record", "name": "Item", "fields": [{"name": "price", "type": "Money"}]},
-                                  "--reference=Money=money")
+        schema_id = self.register(
+            self.site,
+            "priced-value",
+            {"type": "record", "name": "Item", "fields": [{"name": "price", "type": "Money"}]},
+            "--reference=Money=money",
+        )
         framing = struct.pack(">bi", 0, schema_id)
         number_key, unknown_id = framing + b"\x80\x80\x01", struct.pack(">bi", 0, 999) + b"\x02"
         self.create("priced")
@@ -486,17 +530,23 @@ class Schemas(ForwardCase):
         self.assertIn("a.money", run(self.center, "schema", "list"))
 
         write(self.site, "priced", [framing + b"\xff"])
-        self.await_message(forwarder, "priced-0 is stopped at offset 3: the value starts like a schema id of 'priced-value', but does not decode")
+        self.await_message(
+            forwarder, "priced-0 is stopped at offset 3: the value starts like a schema id of 'priced-value', but does not decode"
+        )
         self.stop(forwarder)
         self.await_no_lag(self.forward("priced", "--prefix=a.", "--raw=priced"), 1)
         self.assertEqual(read(self.to, "a.priced", 4)[-1].value, framing + b"\xff")
 
     def test_history(self):
         """forward: versions arrive in the site's order, and a short value of another subject is not taken for a number"""
-        ids = [self.register(self.site, "grown-value", {"type": "record", "name": "Grown", "fields": [{"name": "count", "type": kind}]})
-               for kind in ("int", "long")]
+        ids = [
+            self.register(self.site, "grown-value", {"type": "record", "name": "Grown", "fields": [{"name": "count", "type": kind}]})
+            for kind in ("int", "long")
+        ]
         ids.append(self.register(self.site, "com.acme.Unit", "string"))
-        self.create("grown", [struct.pack(">bi", 0, one) + data for one, data in ((ids[1], b"\x02"), (ids[0], b"\x04"), (ids[2], b"\x04kg"))])
+        self.create(
+            "grown", [struct.pack(">bi", 0, one) + data for one, data in ((ids[1], b"\x02"), (ids[0], b"\x04"), (ids[2], b"\x04kg"))]
+        )
         forwarder = self.forward("grown", f"--to-registry=http://{self.center.nodes[1].http}")
         self.await_message(forwarder, f"grown-0 is stopped at offset 2: the value decodes with schema {ids[2]}")
         wait_for("the others arrive", lambda: run(self.center, "consume", "grown").split() == ['{"count":1}', '{"count":2}'])
@@ -512,17 +562,33 @@ class Permissions(unittest.TestCase):
         center.wait_ready()
         run(center, "user", "create", "plant7", f"--new-password-file={center.security.password_file}")
         run(center, "topic", "create", "plant7.closed")
-        for acl in ("write,read,create --topic=plant7.open --prefix", "describe --topic=plant7.closed", "read --group=pyralog-forward.plant7. --prefix",
-                    "write --transactional-id=pyralog-forward.plant7. --prefix"):
+        for acl in (
+            "write,read,create --topic=plant7.open --prefix",
+            "describe --topic=plant7.closed",
+            "read --group=pyralog-forward.plant7. --prefix",
+            "write --transactional-id=pyralog-forward.plant7. --prefix",
+        ):
             run(center, *f"acl add plant7 --operation={acl}".split())
         properties = site.directory / "center.properties"
-        properties.write_text("".join(f"{key}={value}\n" for key, value in (center.security.kafka_settings | {"sasl.username": "plant7"}).items()))
+        properties.write_text(
+            "".join(f"{key}={value}\n" for key, value in (center.security.kafka_settings | {"sasl.username": "plant7"}).items())
+        )
         for topic in "open", "closed", "hidden":
             run(site, "topic", "create", topic)
             write(site, topic, numbered(0, 10))
 
-        forwarder = self.enterContext(Migration(site.command("forward", f"--to={center.kafka_bootstrap}", f"--to-config={properties}",
-                                                             "--site=plant7", "--prefix=plant7.", "--exactly-once")))
+        forwarder = self.enterContext(
+            Migration(
+                site.command(
+                    "forward",
+                    f"--to={center.kafka_bootstrap}",
+                    f"--to-config={properties}",
+                    "--site=plant7",
+                    "--prefix=plant7.",
+                    "--exactly-once",
+                )
+            )
+        )
         forwarder.await_progress("two partitions are stopped", lambda line: line["stopped_partitions"] == 2 and line["lag"] == 20)
         self.assertRegex(forwarder.errors(), r"closed-0 is stopped at offset 0: .*[aA]uthorization")
         run(center, *"acl add plant7 --operation=write,read,create --topic=plant7. --prefix".split())

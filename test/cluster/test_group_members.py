@@ -3,6 +3,7 @@
 
 Covers group/host/members.c and protocol/kafka/groups_heartbeat.c.
 """
+
 import harness
 import kafka_raw
 import test_auth
@@ -16,17 +17,25 @@ LONG_MS = 1800000  # Longer than the test may take.
 
 def ask(connection, api, version=None, **fields):
     """Repeat a request until the coordinator serves it."""
+
     def served():
         response = connection.call(api, version, **fields)
         return f"'error_code': {NOT_COORDINATOR}" not in str(response) and response
+
     return harness.wait_for(f"{api} is served", served)
 
 
 class Member:
     def __init__(self, test, kind="consumer", user="admin", **fields):
         self.test, self.kind, self.connection = test, kind, test.connect(user)
-        self.fields = {"group_id": test.name, "member_id": "member", "member_epoch": 0, "rebalance_timeout_ms": LONG_MS,
-                       "subscribed_topic_names": [test.name], "topic_partitions": []} | fields
+        self.fields = {
+            "group_id": test.name,
+            "member_id": "member",
+            "member_epoch": 0,
+            "rebalance_timeout_ms": LONG_MS,
+            "subscribed_topic_names": [test.name],
+            "topic_partitions": [],
+        } | fields
 
     def beat(self, version=None, **fields):
         response = ask(self.connection, f"{self.kind}_group_heartbeat", version, **self.fields | fields)
@@ -41,6 +50,7 @@ class Member:
         def has_them():
             self.test.assertEqual(self.beat(), 0)
             return {one["topic_id"]: one["partitions"] for one in self.fields["topic_partitions"]} == wanted
+
         harness.wait_for(f"the member has {suffixes}", has_them)
         return self
 
@@ -71,8 +81,13 @@ class Members(test_auth.Case):
         return ask(self.admin, api, version, group_id=self.name, **fields)
 
     def write(self, api="offset_commit", version=9, member="", epoch=-1):
-        response = self.ask(api, version, member_id=member, generation_id_or_member_epoch=epoch,
-                            topics=[{"name": self.name, "partitions": [{"committed_offset": 7}]}])
+        response = self.ask(
+            api,
+            version,
+            member_id=member,
+            generation_id_or_member_epoch=epoch,
+            topics=[{"name": self.name, "partitions": [{"committed_offset": 7}]}],
+        )
         return response.get("error_code") or response["topics"][0]["partitions"][0]["error_code"]
 
     def fetch(self, **fields):
@@ -80,7 +95,9 @@ class Members(test_auth.Case):
         return group["error_code"] or [topic["partitions"][0]["committed_offset"] for topic in group["topics"]]
 
     def join_classic(self):
-        return self.ask("join_group", 5, session_timeout_ms=LONG_MS, group_instance_id="old", protocol_type="consumer", protocols=[{"name": "range"}])
+        return self.ask(
+            "join_group", 5, session_timeout_ms=LONG_MS, group_instance_id="old", protocol_type="consumer", protocols=[{"name": "range"}]
+        )
 
     def remove(self, instance):
         self.assertEqual(self.ask("leave_group", members=[{"group_instance_id": instance}])["members"][0]["error_code"], 0)
@@ -107,8 +124,10 @@ class Members(test_auth.Case):
         self.assertEqual([self.fetch(member_id="member", member_epoch=one) for one in (epoch, epoch - 1)], [[7], STALE_EPOCH])
         self.assertEqual([self.fetch(member_id=one, member_epoch=-1) for one in (None, "")], [[7], UNKNOWN_MEMBER])
         self.assertEqual([self.write(version=version, member="member", epoch=epoch) for version in (8, 9)], [OLD_VERSION, 0])
-        self.assertEqual([self.write(), self.write("offset_delete", 0), self.delete(), self.join_classic()["error_code"]],
-                         [UNKNOWN_MEMBER, SUBSCRIBED, NOT_EMPTY, OTHER_PROTOCOL])
+        self.assertEqual(
+            [self.write(), self.write("offset_delete", 0), self.delete(), self.join_classic()["error_code"]],
+            [UNKNOWN_MEMBER, SUBSCRIBED, NOT_EMPTY, OTHER_PROTOCOL],
+        )
         self.remove("new")
         self.assertEqual([member.beat(), self.listed()], [UNKNOWN_MEMBER, [("consumer", "Empty")]])
         self.assertGreater(self.join_classic()["generation_id"], epoch)
@@ -116,17 +135,29 @@ class Members(test_auth.Case):
 
     def leader_epoch(self, suffix, above=0):
         def find():
-            rows = self.admin.call("metadata", topics=[{"name": self.name + suffix}], allow_auto_topic_creation=False)["topics"][0]["partitions"]
+            rows = self.admin.call("metadata", topics=[{"name": self.name + suffix}], allow_auto_topic_creation=False)["topics"][0][
+                "partitions"
+            ]
             return rows and rows[0]["leader_epoch"] > above and rows[0]["leader_epoch"]
+
         return harness.wait_for("a leader", find)
 
     def test_recreated_topic(self):
         """group members: an offset in a deleted topic is not stored for its successor, but one in a restored topic is"""
+
         def commit(offset, epoch, *suffixes):
             """Return the offsets that the topics have afterward."""
-            topics = [{"name": self.name + one, "partition_indexes": [0],
-                       "partitions": [{"committed_offset": offset, "committed_leader_epoch": epoch}]} for one in suffixes]
-            response = self.ask("offset_commit", 9, member_id="member", generation_id_or_member_epoch=member.fields["member_epoch"], topics=topics)
+            topics = [
+                {
+                    "name": self.name + one,
+                    "partition_indexes": [0],
+                    "partitions": [{"committed_offset": offset, "committed_leader_epoch": epoch}],
+                }
+                for one in suffixes
+            ]
+            response = self.ask(
+                "offset_commit", 9, member_id="member", generation_id_or_member_epoch=member.fields["member_epoch"], topics=topics
+            )
             self.assertEqual({one["partitions"][0]["error_code"] for one in response["topics"]}, {0})
             return self.fetch(topics=topics)
 
@@ -156,10 +187,17 @@ class Members(test_auth.Case):
 
     def test_unknown_topic_id(self):
         """group members: a commit for a deleted topic gets the error that lets Java's consumer finish a revocation"""
+
         def commit():
-            response = self.ask("offset_commit", 10, member_id="member", generation_id_or_member_epoch=member.fields["member_epoch"],
-                                topics=[{"topic_id": self.ids[""], "partitions": [{"committed_offset": 7}]}])
+            response = self.ask(
+                "offset_commit",
+                10,
+                member_id="member",
+                generation_id_or_member_epoch=member.fields["member_epoch"],
+                topics=[{"topic_id": self.ids[""], "partitions": [{"committed_offset": 7}]}],
+            )
             return response["topics"][0]["partitions"][0]["error_code"]
+
         member = Member(self).expect("")
         self.admin.call("delete_topics", topics=[{"name": self.name}], timeout_ms=60000)
         self.assertEqual(commit(), UNKNOWN_TOPIC)
@@ -168,7 +206,11 @@ class Members(test_auth.Case):
 
     def test_regex(self):
         """group members: a regular expression follows the topics that its user may describe"""
-        self.add(*test_auth.credentials("ann"), allow("ann", READ, GROUP, self.name), *(allow("ann", READ, TOPIC, self.name + one) for one in "abx"))
+        self.add(
+            *test_auth.credentials("ann"),
+            allow("ann", READ, GROUP, self.name),
+            *(allow("ann", READ, TOPIC, self.name + one) for one in "abx"),
+        )
         member = Member(self, user="ann", subscribed_topic_names=[], subscribed_topic_regex=f"{self.name}[ab]?").expect()
         for suffix in "xab":
             self.create(suffix)
@@ -207,10 +249,16 @@ class Members(test_auth.Case):
     def test_refusals(self):
         """group members: a refused join creates no group"""
         member = Member(self)
-        for error, fields in ((INVALID, {"member_id": ""}), (INVALID, {"member_id": "x" * 257}), (INVALID, {"member_epoch": -2}),
-                              (INVALID, {"topic_partitions": None}), (NOT_FOUND, {"member_epoch": 1}),
-                              (UNKNOWN_MEMBER, {"topic_partitions": None, "rebalance_timeout_ms": -1}),
-                              (UNKNOWN_ASSIGNOR, {"server_assignor": "sticky"}), (INVALID_REGEX, {"subscribed_topic_regex": "("})):
+        for error, fields in (
+            (INVALID, {"member_id": ""}),
+            (INVALID, {"member_id": "x" * 257}),
+            (INVALID, {"member_epoch": -2}),
+            (INVALID, {"topic_partitions": None}),
+            (NOT_FOUND, {"member_epoch": 1}),
+            (UNKNOWN_MEMBER, {"topic_partitions": None, "rebalance_timeout_ms": -1}),
+            (UNKNOWN_ASSIGNOR, {"server_assignor": "sticky"}),
+            (INVALID_REGEX, {"subscribed_topic_regex": "("}),
+        ):
             self.assertEqual(member.beat(**fields), error, fields)
         self.assertEqual(self.describe()["error_code"], NOT_FOUND)
         self.assertEqual(member.beat(0, member_id=""), 0)
@@ -224,17 +272,26 @@ class Members(test_auth.Case):
         first.expect()  # It has been told to give the partition back, but has not confirmed that.
         group = self.describe()
         self.assertEqual([group["assignor_name"], self.listed(types_filter=["classic", "share"])], ["range", []])
-        self.assertEqual([(one["rack_id"], *(len(one[key]["topic_partitions"]) for key in ("assignment", "target_assignment")))
-                          for one in group["members"]], [("east", 1, 0), (None, 0, 1)])
+        self.assertEqual(
+            [
+                (one["rack_id"], *(len(one[key]["topic_partitions"]) for key in ("assignment", "target_assignment")))
+                for one in group["members"]
+            ],
+            [("east", 1, 0), (None, 0, 1)],
+        )
         members = self.ask("describe_groups", groups=[self.name])["groups"][0]["members"]
         self.assertEqual([self.name.encode() in one["member_assignment"] for one in members], [True, False])
 
     def test_share(self):
         """group members: a share group shares its partitions, but not its id"""
         members = [Member(self, "share", member_id=name).expect("") for name in "ab"]
-        self.assertEqual([one["assignment"]["topic_partitions"][0]["topic_name"] for one in self.describe("share")["members"]], [self.name] * 2)
+        self.assertEqual(
+            [one["assignment"]["topic_partitions"][0]["topic_name"] for one in self.describe("share")["members"]], [self.name] * 2
+        )
         self.assertEqual([self.listed(), self.delete()], [[("share", "Stable")], NOT_EMPTY])
         self.assertEqual([one.beat(member_epoch=-1) for one in members], [0, 0])
-        self.assertEqual([Member(self).beat(), self.write(), self.write("offset_delete", 0), self.describe()["error_code"]], [NOT_FOUND] * 4)
+        self.assertEqual(
+            [Member(self).beat(), self.write(), self.write("offset_delete", 0), self.describe()["error_code"]], [NOT_FOUND] * 4
+        )
         self.assertEqual([self.join_classic()["error_code"], self.delete(), self.write()], [OTHER_PROTOCOL, 0, 0])
         self.assertEqual(Member(self, "share").beat(), NOT_FOUND)

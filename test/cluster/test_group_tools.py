@@ -3,6 +3,7 @@
 
 Covers protocol/kafka/consumer_offsets.c.
 """
+
 import itertools
 import json
 import re
@@ -25,8 +26,18 @@ OFFSETS = "__consumer_offsets"
 def heartbeat(connection, kind, group, topic, member="one"):
     """Join @group, and return whether that has succeeded."""
     connection.call("find_coordinator", coordinator_keys=[group])
-    return connection.call(f"{kind}_group_heartbeat", group_id=group, member_id=member, member_epoch=0, rebalance_timeout_ms=LONG_MS,
-                           subscribed_topic_names=[topic], topic_partitions=[])["error_code"] == 0
+    return (
+        connection.call(
+            f"{kind}_group_heartbeat",
+            group_id=group,
+            member_id=member,
+            member_epoch=0,
+            rebalance_timeout_ms=LONG_MS,
+            subscribed_topic_names=[topic],
+            topic_partitions=[],
+        )["error_code"]
+        == 0
+    )
 
 
 def string(text):
@@ -49,8 +60,14 @@ class Tools(unittest.TestCase):
         """Each test has a topic of ten records, and names its group after it."""
         self.name, self.kafka = self.id().rsplit(".", 1)[-1], self.enterContext(kafka_raw.Connection(self.node.kafka_address))
         self.cli("topic", "create", self.name)
-        request = {"acks": -1, "timeout_ms": 60000, "topic_data": [{"name": self.name, "partition_data": [{"records": wire.batch_of([b"job"] * 10)}]}]}
-        harness.wait_for("a produce", lambda: self.kafka.call("produce", 9, **request)["responses"][0]["partition_responses"][0]["error_code"] == 0)
+        request = {
+            "acks": -1,
+            "timeout_ms": 60000,
+            "topic_data": [{"name": self.name, "partition_data": [{"records": wire.batch_of([b"job"] * 10)}]}],
+        }
+        harness.wait_for(
+            "a produce", lambda: self.kafka.call("produce", 9, **request)["responses"][0]["partition_responses"][0]["error_code"] == 0
+        )
 
     def cli(self, *words, cluster=None):
         done = (cluster or self.cluster).type(*words)
@@ -66,7 +83,11 @@ class Tools(unittest.TestCase):
 
     def metric(self, name, label=""):
         with self.node.get("/metrics", 60) as page:
-            return sum(float(line.split()[-1]) for line in page.read().decode().splitlines() if line.startswith(f"pyralog_{name}{{") and label in line)
+            return sum(
+                float(line.split()[-1])
+                for line in page.read().decode().splitlines()
+                if line.startswith(f"pyralog_{name}{{") and label in line
+            )
 
     def wait_metric(self, name, value, label=""):
         harness.wait_for(f"{name} is {value}", lambda: self.metric(name, label) == value)
@@ -79,9 +100,24 @@ class Tools(unittest.TestCase):
         self.join("share")
 
         def call(api, epoch, **row):
-            return self.kafka.call(api, group_id=self.name, member_id="one", share_session_epoch=epoch, max_wait_ms=1000, min_bytes=1, max_bytes=1 << 20, max_records=10,
-                                   topics=[{"topic_id": topic_id, "partitions": [row]}])["responses"]
-        harness.wait_for("all records are acquired", lambda: [run["last_offset"] - run["first_offset"] for run in call("share_fetch", 0)[0]["partitions"][0]["acquired_records"]] == [9])
+            return self.kafka.call(
+                api,
+                group_id=self.name,
+                member_id="one",
+                share_session_epoch=epoch,
+                max_wait_ms=1000,
+                min_bytes=1,
+                max_bytes=1 << 20,
+                max_records=10,
+                topics=[{"topic_id": topic_id, "partitions": [row]}],
+            )["responses"]
+
+        harness.wait_for(
+            "all records are acquired",
+            lambda: (
+                [run["last_offset"] - run["first_offset"] for run in call("share_fetch", 0)[0]["partitions"][0]["acquired_records"]] == [9]
+            ),
+        )
         acks = [{"first_offset": offset, "last_offset": offset, "acknowledge_types": [kind]} for offset, kind in outcomes.items()]
         self.assertEqual(call("share_acknowledge", 1, acknowledgement_batches=acks)[0]["partitions"][0]["error_code"], 0)
         return call
@@ -91,8 +127,13 @@ class Tools(unittest.TestCase):
         call = self.work({0: ACCEPT}, "--set=share.partition.max.record.locks=2")
         self.assertEqual(self.cluster.type("produce", self.name, lines="more\n").returncode, 0)
         epochs, before = itertools.count(2), self.metric("read_duration_seconds_sum")
-        harness.wait_for("the finding", lambda: call("share_fetch", next(epochs)) is not None
-                         and f"waits for offset 1 of {self.name}-0" in self.cluster.type("why", "--json").stdout)
+        harness.wait_for(
+            "the finding",
+            lambda: (
+                call("share_fetch", next(epochs)) is not None
+                and f"waits for offset 1 of {self.name}-0" in self.cluster.type("why", "--json").stdout
+            ),
+        )
         self.assertLess(self.metric("read_duration_seconds_sum") - before, next(epochs) - 2)  # Each fetch has waited a second.
 
     def test_mistakes(self):
@@ -100,12 +141,24 @@ class Tools(unittest.TestCase):
         name = self.name
         self.assertIn("--share", self.cli("group", "reset", "--to=10", name, name))
         commit = [{"name": name, "partitions": [{"committed_offset": 15}]}]
-        harness.wait_for("a commit", lambda: self.kafka.call("offset_commit", 8, group_id=name, generation_id_or_member_epoch=-1, topics=commit)["topics"][0]["partitions"][0]["error_code"] == 0)
+        harness.wait_for(
+            "a commit",
+            lambda: (
+                self.kafka.call("offset_commit", 8, group_id=name, generation_id_or_member_epoch=-1, topics=commit)["topics"][0][
+                    "partitions"
+                ][0]["error_code"]
+                == 0
+            ),
+        )
         harness.wait_for("the finding", lambda: f"is at offset 15 of {name}-0" in self.cluster.type("why", "--json").stdout)
-        for command, text in ((f"group reset --to=11 {name} {name}", "ends at offset 10"), (f"consume -G {name} {name}", "has committed offset 15"),
-                              ("group reset --share other __offsets", "internal topic"), (f"consume {OFFSETS}", "only Kafka clients"),
-                              (f"group config --set=errors.deadletterqueue.topic.name={name} other", "has errors."),
-                              ("group config --set=errors.deadletterqueue.topic.name=missing other", "is created with")):
+        for command, text in (
+            (f"group reset --to=11 {name} {name}", "ends at offset 10"),
+            (f"consume -G {name} {name}", "has committed offset 15"),
+            ("group reset --share other __offsets", "internal topic"),
+            (f"consume {OFFSETS}", "only Kafka clients"),
+            (f"group config --set=errors.deadletterqueue.topic.name={name} other", "has errors."),
+            ("group config --set=errors.deadletterqueue.topic.name=missing other", "is created with"),
+        ):
             self.assertIn(text, self.cluster.type(*command.split()).stderr)
         self.assertIn("30000", self.cli("group", "config", "--set=share.record.lock.duration.ms=30s", "other"))
 
@@ -148,9 +201,17 @@ class Tools(unittest.TestCase):
 
     def test_revoking(self):
         """a KIP-848 member is shown with a partition until it confirms the revocation"""
+
         def beat(epoch, topics, owned):
-            response = self.kafka.call("consumer_group_heartbeat", group_id=self.name, member_id="one", member_epoch=epoch, rebalance_timeout_ms=LONG_MS,
-                                       subscribed_topic_names=topics, topic_partitions=owned)
+            response = self.kafka.call(
+                "consumer_group_heartbeat",
+                group_id=self.name,
+                member_id="one",
+                member_epoch=epoch,
+                rebalance_timeout_ms=LONG_MS,
+                subscribed_topic_names=topics,
+                topic_partitions=owned,
+            )
             return response["assignment"] and len(response["assignment"]["topic_partitions"]) == len(topics) and response
 
         self.cli("group", "reset", "--to=4", self.name, self.name)
@@ -163,9 +224,16 @@ class Tools(unittest.TestCase):
         """a share group's lag counts unfinished records, and a backup keeps its start and settings"""
         self.work({0: ACCEPT, 1: ACCEPT, 5: ACCEPT}, "--set=share.delivery.count.limit=7")
         harness.wait_for("the lag", lambda: self.described() == ("share", 1, [(2, 7, "")]))
-        harness.wait_for("7 locked records, and two members", lambda: all(heartbeat(self.kafka, "share", self.name, self.name, one) for one in ("one", "two"))
-                         and re.search(r" 2 +10 +7 +\S+ \w+ +7 +0 +1,2$", self.cli("group", "describe", self.name)))
-        self.assertRegex(self.cli("group", "describe", self.name), r"START OFFSET +END OFFSET +LAG +TIME LAG +LOCKED +PENDING DEAD LETTERS +MEMBERS\n")
+        harness.wait_for(
+            "7 locked records, and two members",
+            lambda: (
+                all(heartbeat(self.kafka, "share", self.name, self.name, one) for one in ("one", "two"))
+                and re.search(r" 2 +10 +7 +\S+ \w+ +7 +0 +1,2$", self.cli("group", "describe", self.name))
+            ),
+        )
+        self.assertRegex(
+            self.cli("group", "describe", self.name), r"START OFFSET +END OFFSET +LAG +TIME LAG +LOCKED +PENDING DEAD LETTERS +MEMBERS\n"
+        )
         self.wait_metric("group_lag_records", 7, self.name)
         self.wait_metric("share_locked_records", 7)
         self.assertIn("has active members", self.cluster.type("group", "reset", self.name, self.name).stderr)
@@ -200,11 +268,16 @@ class Tools(unittest.TestCase):
                 self.kafka = self.enterContext(kafka_raw.Connection(other.nodes[1].kafka_address))
                 if has_acls:
                     self.kafka.call("sasl_handshake", 1, mechanism="SCRAM-SHA-256")
-                    test_auth.scram(lambda text: self.kafka.call("sasl_authenticate", auth_bytes=text.encode())["auth_bytes"].decode(), "admin")
+                    test_auth.scram(
+                        lambda text: self.kafka.call("sasl_authenticate", auth_bytes=text.encode())["auth_bytes"].decode(), "admin"
+                    )
                 self.cli = lambda *words: Tools.cli(self, *words, *login, cluster=other)
                 self.work({0: REJECT})
                 if has_acls:
-                    harness.wait_for("an outcome", lambda: self.cli("consume", "restored") or "who chose" in " ".join(other.type("why", *login).stdout.split()))
+                    harness.wait_for(
+                        "an outcome",
+                        lambda: self.cli("consume", "restored") or "who chose" in " ".join(other.type("why", *login).stdout.split()),
+                    )
                     self.assertEqual(self.cli("consume", "restored"), "")
                     self.cli("group", "config", self.name, setting)
                 harness.wait_for("the dead letter", lambda: self.cli("consume", "restored") == "job\n")
@@ -214,7 +287,10 @@ class Tools(unittest.TestCase):
         """why reports a dead letter that cannot be written, until it is"""
         self.work({0: REJECT}, "--set=errors.deadletterqueue.topic.name=failed")
         self.wait_metric("dead_letters_pending", 1)
-        harness.wait_for("the count", lambda: json.loads(self.cli("group", "describe", "--json", self.name))["partitions"][0].get("pending_dead_letters") == 1)
+        harness.wait_for(
+            "the count",
+            lambda: json.loads(self.cli("group", "describe", "--json", self.name))["partitions"][0].get("pending_dead_letters") == 1,
+        )
         harness.wait_for("the finding", lambda: f"share group '{self.name}' cannot" in " ".join(self.cluster.type("why").stdout.split()))
         self.cli("topic", "create", "failed", "--config=errors.deadletterqueue.group.enable=true")
         harness.wait_for("the dead letter", lambda: self.cluster.type("consume", "failed").stdout)
@@ -226,7 +302,14 @@ class Tools(unittest.TestCase):
         records = []
         for partition in range(16):
             offset = 0
-            while offset < (row := harness.wait_for("a fetch", lambda: (one := fetch(self.kafka, partition, offset, max_bytes))["error_code"] == 0 and one))["last_stable_offset"]:
+            while (
+                offset
+                < (
+                    row := harness.wait_for(
+                        "a fetch", lambda: (one := fetch(self.kafka, partition, offset, max_bytes))["error_code"] == 0 and one
+                    )
+                )["last_stable_offset"]
+            ):
                 found = list(wire.records_of(row["records"]))
                 offset = 1 + (found[-1].offset if found else struct.unpack_from(">q", row["records"])[0])
                 records += found
@@ -234,8 +317,10 @@ class Tools(unittest.TestCase):
 
     def test_offsets_topic(self):
         """__consumer_offsets has commits, classic groups and tombstones in Kafka's format, and no aborted commit"""
-        with rdkafka.Consumer(self.node.kafka_address, {"group.id": self.name, "client.id": "reader", "enable.auto.commit": "false",
-                                                         "auto.offset.reset": "earliest"}) as consumer:
+        with rdkafka.Consumer(
+            self.node.kafka_address,
+            {"group.id": self.name, "client.id": "reader", "enable.auto.commit": "false", "auto.offset.reset": "earliest"},
+        ) as consumer:
             consumer.subscribe(self.name)
             consumer.take(10)
             consumer.commit({(self.name, 0): 3})
@@ -247,15 +332,19 @@ class Tools(unittest.TestCase):
         harness.wait_for("the group is deleted", lambda: self.cluster.type("group", "delete", self.name).returncode == 0)
         records = self.read_offsets()
         self.assertEqual(self.read_offsets(max_bytes=1), records)
-        commits = [one.value and struct.unpack(">hqihq", one.value)[:4] for one in records if one.key == b"\0\1" + 2 * string(self.name) + bytes(4)]
+        commits = [
+            one.value and struct.unpack(">hqihq", one.value)[:4] for one in records if one.key == b"\0\1" + 2 * string(self.name) + bytes(4)
+        ]
         self.assertEqual(commits, [(3, 3, -1, 0), (3, 5, -1, 0), None])
         states = [one.value for one in records if one.key == b"\0\2" + string(self.name)]
         self.assertIsNone(states.pop())
         state = kafka_raw.Codec("fetch", 0, max(states, key=len))
         version, kind, _, assignor, leader, _, count = map(state.get, "INT16 STRING INT32 STRING STRING INT64 INT32".split())
         member, instance, client, _, rebalance_ms, _, *lists = map(state.get, "STRING STRING STRING STRING INT32 INT32 BYTES BYTES".split())
-        self.assertEqual((version, kind, assignor, leader, count, instance, client, rebalance_ms, state.read()),
-                         (3, "consumer", "range", member, 1, None, "reader", 300000, b""))
+        self.assertEqual(
+            (version, kind, assignor, leader, count, instance, client, rebalance_ms, state.read()),
+            (3, "consumer", "range", member, 1, None, "reader", 300000, b""),
+        )
         self.assertTrue(all(string(self.name) in one for one in lists))
         self.assertEqual(len(rdkafka.kcat(self.node.kafka_address, "-C", "-e", "-t", OFFSETS, "-f", ".")), len(records))
         with self.assertRaisesRegex(rdkafka.KafkaError, "Invalid topic"):
@@ -270,7 +359,10 @@ class Access(test_auth.Case):
         kafka = self.enterContext(kafka_raw.Connection(self.node.kafka_address))
         kafka.call("sasl_handshake", mechanism="SCRAM-SHA-256")
         test_auth.scram(lambda message: kafka.call("sasl_authenticate", auth_bytes=message)["auth_bytes"].decode(), "ann")
-        harness.wait_for("the topic", lambda: kafka.call("metadata", topics=[{"name": OFFSETS}], allow_auto_topic_creation=False)["topics"][0]["partitions"])
+        harness.wait_for(
+            "the topic",
+            lambda: kafka.call("metadata", topics=[{"name": OFFSETS}], allow_auto_topic_creation=False)["topics"][0]["partitions"],
+        )
         self.assertEqual([(one["name"], one["is_internal"]) for one in kafka.call("metadata")["topics"]], [(OFFSETS, True)])
         harness.wait_for("a refusal", lambda: fetch(kafka, 0, 0)["error_code"] == 29)
         self.add(test_auth.allow("ann", test_auth.READ, test_auth.TOPIC, OFFSETS))
@@ -281,8 +373,12 @@ class Access(test_auth.Case):
     def test_share_stat(self):
         """counting a share group's records in flight needs an ACL on the group too"""
         self.start({"storage.shards": 1}, has_tls=False)
-        self.add(*test_auth.credentials("ann"), test_auth.allow("ann", test_auth.READ, test_auth.TOPIC, "jobs"),
-                 test_auth.allow("ann", test_auth.READ, test_auth.GROUP, "mine"), topic="jobs")
+        self.add(
+            *test_auth.credentials("ann"),
+            test_auth.allow("ann", test_auth.READ, test_auth.TOPIC, "jobs"),
+            test_auth.allow("ann", test_auth.READ, test_auth.GROUP, "mine"),
+            topic="jobs",
+        )
 
         def locked(group):
             try:
@@ -290,4 +386,7 @@ class Access(test_auth.Case):
                     return ann.call("SHARE_STAT", log=ann.partition("jobs", 0)["log"], group=group)[0]["locked"]
             except wire.WireError as error:
                 return error.code
-        harness.wait_for("one count and two refusals", lambda: [locked(group) for group in ("mine", "other", "")] == [0, *["PYR_ERR_DENIED"] * 2])
+
+        harness.wait_for(
+            "one count and two refusals", lambda: [locked(group) for group in ("mine", "other", "")] == [0, *["PYR_ERR_DENIED"] * 2]
+        )

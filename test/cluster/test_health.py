@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests the verdict of `pyralog why` and `pyralog cluster status`, and the voters that `cluster check` counts."""
+
 import json
 import socket
 import subprocess
@@ -23,12 +24,17 @@ class Health(unittest.TestCase):
 
     def repeat(self, script, *words):
         """Run the shell @script in a loop, with "$@" set to the pyralog command @words. Return a function that ends the loop."""
-        loop = subprocess.Popen(["bash", "-c", f"until read -t 0; do {script}; done", "loop", *self.cluster.command(*words)],
-                                stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        loop = subprocess.Popen(
+            ["bash", "-c", f"until read -t 0; do {script}; done", "loop", *self.cluster.command(*words)],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+        )
 
         def stop():
             loop.stdin.close()
             loop.wait()
+
         self.addCleanup(stop)
         return stop
 
@@ -53,8 +59,12 @@ class Health(unittest.TestCase):
         """health: a Kafka client that cannot reach the advertised address is a problem, and the advice lets it write"""
         self.start(1, {"network.kafka_advertised_address": "127.0.0.1:1"})
         self.succeed("topic", "create", "orders")
-        producer = subprocess.Popen(["kcat", "-b", self.cluster.kafka_bootstrap, "-P", "-E", "-t", "orders"], text=True,
-                                    stdin=subprocess.PIPE, stderr=subprocess.DEVNULL)
+        producer = subprocess.Popen(
+            ["kcat", "-b", self.cluster.kafka_bootstrap, "-P", "-E", "-t", "orders"],
+            text=True,
+            stdin=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+        )
         self.addCleanup(harness.end_process, producer)
         producer.stdin.write("arrived\n")
         producer.stdin.close()
@@ -98,9 +108,11 @@ class Health(unittest.TestCase):
         def why(node):
             for _ in range(8):
                 self.connect(self.cluster.nodes[2].kafka)
-            done = subprocess.run([harness.program(), "why", f"--server={self.cluster.nodes[node].client}", "--timeout=1s"],
-                                  capture_output=True, text=True)
+            done = subprocess.run(
+                [harness.program(), "why", f"--server={self.cluster.nodes[node].client}", "--timeout=1s"], capture_output=True, text=True
+            )
             return done.stdout + done.stderr
+
         harness.wait_for("a finding", lambda: "It is running, but rejected" in why(1))
         harness.wait_for("an error", lambda: "raise limits.connections" in why(2))
 
@@ -113,6 +125,7 @@ class Health(unittest.TestCase):
             for _ in range(17):
                 self.connect(self.cluster.nodes[1].http).sendall(b"GET /api/v1/topics/orders/tail HTTP/1.1\r\nHost: localhost\r\n\r\n")
             return self.cluster.type("why", "--json").stdout
+
         harness.wait_for("a finding", lambda: "too many concurrent HTTP requests" in why())
 
     def test_voters(self):
@@ -125,10 +138,12 @@ class Health(unittest.TestCase):
         def unsafe():
             rows = json.loads(self.cluster.type("cluster", "check", "--json").stdout or '{"nodes": []}')["nodes"]
             return [row["node"] for row in rows if not row["is_safe"]]
+
         harness.wait_for("the other voters are not safe to stop", lambda: unsafe() == [4, 5, 6])
         self.cluster.kill(4)
 
         def diagnosis():
             with self.cluster.nodes[19].get("/api/v1/why", 60) as response:
                 return response.read().decode()
+
         harness.wait_for("a finding", lambda: "needs 3 of 5 replicas; only nodes 5 and 6 are available" in diagnosis())

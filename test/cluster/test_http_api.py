@@ -4,6 +4,7 @@
 Every JSON response is checked against openapi.json. Covers protocol/http/api.c, protocol/http/records.c,
 protocol/http/tables.c, protocol/http/body.c, protocol/http/route.c, client/admin/call.c, cli/cluster/admin.c and server/http.c.
 """
+
 import base64
 import contextlib
 import gzip
@@ -34,8 +35,10 @@ def resolve(schema):
         _, _, section, name = schema["$ref"].split("/")
         return resolve(SPEC["components"][section][name])
     if "allOf" in schema:
-        return {"type": "object", "properties": {name: field for part in schema["allOf"]
-                                                 for name, field in resolve(part)["properties"].items()}}
+        return {
+            "type": "object",
+            "properties": {name: field for part in schema["allOf"] for name, field in resolve(part)["properties"].items()},
+        }
     return schema
 
 
@@ -73,8 +76,20 @@ class HttpApi(unittest.TestCase):
 
     def curl(self, path, *words, body=None, node=1):
         """Return the status and the body."""
-        words = ["curl", "-sS", "--noproxy", "*", "--path-as-is", "-m", str(SECONDS_MAX), "-w", "%{http_code}", *words,
-                 *(["--data-binary", "@-"] if body is not None else []), f"http://{self.cluster.nodes[node].http}{path}"]
+        words = [
+            "curl",
+            "-sS",
+            "--noproxy",
+            "*",
+            "--path-as-is",
+            "-m",
+            str(SECONDS_MAX),
+            "-w",
+            "%{http_code}",
+            *words,
+            *(["--data-binary", "@-"] if body is not None else []),
+            f"http://{self.cluster.nodes[node].http}{path}",
+        ]
         output = subprocess.run(words, input=body or b"", capture_output=True, check=True).stdout
         return int(output[-3:]), output[:-3]
 
@@ -106,8 +121,10 @@ class HttpApi(unittest.TestCase):
     def test_openapi(self):
         """http: openapi.json describes exactly the routes"""
         routes = re.findall(r'\{"([A-Z]+)",\s+"/api/v1([^"]+)"', "".join(file.read_text() for file in SOURCE.glob("*.c")))
-        self.assertEqual({(method.lower(), path.replace("...", "")) for method, path in routes},
-                         {(method, path) for path, operations in SPEC["paths"].items() for method in operations})
+        self.assertEqual(
+            {(method.lower(), path.replace("...", "")) for method, path in routes},
+            {(method, path) for path, operations in SPEC["paths"].items() for method in operations},
+        )
         served = self.api("GET", "/openapi.json")
         del served["components"]["schemas"]["TopicConfigs"]["properties"]  # test_topic_settings.py checks these.
         self.assertEqual(served, SPEC)
@@ -150,10 +167,23 @@ class HttpApi(unittest.TestCase):
 
     def test_topics(self):
         """http: topics are created, altered, listed and deleted, and look as in the CLI"""
-        settings = {"partition_count": 2, "replication_factor": 2, "write_quorum": 2, "read_quorum": 1, "sync": "batch",
-                    "sync_interval_ms": 70, "compression_type": "lz4", "segment_bytes": 1 << 21, "retention_ms": 1 << 40,
-                    "retention_bytes": 1 << 33, "cleanup_policy": "compact,delete", "min_compaction_lag_ms": 5,
-                    "max_compaction_lag_ms": 600000, "delete_retention_ms": 9000, "min_cleanable_dirty_ratio": 0.3}
+        settings = {
+            "partition_count": 2,
+            "replication_factor": 2,
+            "write_quorum": 2,
+            "read_quorum": 1,
+            "sync": "batch",
+            "sync_interval_ms": 70,
+            "compression_type": "lz4",
+            "segment_bytes": 1 << 21,
+            "retention_ms": 1 << 40,
+            "retention_bytes": 1 << 33,
+            "cleanup_policy": "compact,delete",
+            "min_compaction_lag_ms": 5,
+            "max_compaction_lag_ms": 600000,
+            "delete_retention_ms": 9000,
+            "min_cleanable_dirty_ratio": 0.3,
+        }
         self.assertEqual(settings.keys() | {"table", "configs"}, SPEC["components"]["schemas"]["TopicSettings"]["properties"].keys())
         self.assertLessEqual(settings.items(), self.create("admin", **settings).items())
         self.assertEqual(self.api("POST", "/topics", {"topic": "admin"}, 409)["error"]["code"], "exists")
@@ -173,9 +203,11 @@ class HttpApi(unittest.TestCase):
         """http: records keep every byte, and are found by offset, time and key"""
         self.create("records", partition_count=3)
         binary = bytes(range(256))
-        records = [{"key": "a b/&", "value": '<script>"\\u0000\n\u00e9\U0001f600', "headers": [{"key": "h", "value": None}]},
-                   {"key": None, "value": ""},
-                   *({"key": "k", "value": encoded(binary[-count:]), "value_encoding": "base64"} for count in (1, 2, 3, 256))]
+        records = [
+            {"key": "a b/&", "value": '<script>"\\u0000\n\u00e9\U0001f600', "headers": [{"key": "h", "value": None}]},
+            {"key": None, "value": ""},
+            *({"key": "k", "value": encoded(binary[-count:]), "value_encoding": "base64"} for count in (1, 2, 3, 256)),
+        ]
         start_ms = int(time.time() * 1000)
         records = [{**record, "timestamp_ms": start_ms + index} for index, record in enumerate(records)]
         for partition in range(3):  # The leaders are on different nodes.
@@ -184,16 +216,33 @@ class HttpApi(unittest.TestCase):
             self.assertGreaterEqual(receipt["replicas_durable"], 2)
         path = "/topics/records/partitions/1/records"
         page = self.api("GET", path + "?raw=true", node=2)
-        self.assertEqual(page, {"offset_next": 6, "committed": 6, "is_end": True, "records": [
-            {"topic": "records", "partition": 1, "offset": index, **record} for index, record in enumerate(records)]})
+        self.assertEqual(
+            page,
+            {
+                "offset_next": 6,
+                "committed": 6,
+                "is_end": True,
+                "records": [{"topic": "records", "partition": 1, "offset": index, **record} for index, record in enumerate(records)],
+            },
+        )
         printed = self.cluster.type("consume", "--json", "--raw", "--from=start", "--partition=1", "--count=6", "records").stdout
         self.assertEqual([json.loads(line) for line in printed.split("\n")[:-1]], page["records"])
-        for query, offsets, offset_next in (("offset=1&limit=2", [1, 2], 3), ("offset=-2", [4, 5], 6), ("offset=-99&limit=1", [0], 1),
-                                            (f"time={start_ms + 4}", [4, 5], 6), ("key=a+b%2F%26", [0], 6), ("key=", [], 6),
-                                            ("offset=6", [], 6), ("offset=99", [], 6)):
+        for query, offsets, offset_next in (
+            ("offset=1&limit=2", [1, 2], 3),
+            ("offset=-2", [4, 5], 6),
+            ("offset=-99&limit=1", [0], 1),
+            (f"time={start_ms + 4}", [4, 5], 6),
+            ("key=a+b%2F%26", [0], 6),
+            ("key=", [], 6),
+            ("offset=6", [], 6),
+            ("offset=99", [], 6),
+        ):
             page = self.api("GET", f"{path}?{query}")
-            self.assertEqual(([one["offset"] for one in page["records"]], page["offset_next"], page["is_end"]),
-                             (offsets, offset_next, offset_next == 6), query)
+            self.assertEqual(
+                ([one["offset"] for one in page["records"]], page["offset_next"], page["is_end"]),
+                (offsets, offset_next, offset_next == 6),
+                query,
+            )
         self.api("POST", "/topics/records/records", {"partition": 1, "expected_end": 5, "value": "late"}, 409)
         for _ in range(3):
             self.api("POST", "/topics/records/records", {"partition": 1, "value": "x" * 600000})
@@ -204,8 +253,10 @@ class HttpApi(unittest.TestCase):
         """http: curl follows all partitions of a topic"""
         self.create("tail", partition_count=2)
         self.api("POST", "/topics/tail/records", {"partition": 0, "value": "old"})
-        with subprocess.Popen(["curl", "-sN", "--noproxy", "*", "-m", str(SECONDS_MAX), f"http://{self.cluster.nodes[2].http}/api/v1/topics/tail/tail"],
-                              stdout=subprocess.PIPE) as curl:
+        with subprocess.Popen(
+            ["curl", "-sN", "--noproxy", "*", "-m", str(SECONDS_MAX), f"http://{self.cluster.nodes[2].http}/api/v1/topics/tail/tail"],
+            stdout=subprocess.PIPE,
+        ) as curl:
             self.addCleanup(curl.kill)
             self.assertEqual(curl.stdout.readline(), b":\n")
             events = (json.loads(line[6:]) for line in curl.stdout if line.startswith(b"data: "))
@@ -232,8 +283,10 @@ class HttpApi(unittest.TestCase):
 
     def test_table_keys(self):
         """http: keys are written on conditions, read at every level, counted and deleted"""
-        self.assertEqual(self.create("users", partition_count=3, table={"memory_bytes": 1 << 26})["table"],
-                         {"partitioner": "tagged", "memory_bytes": 1 << 26, "indexes": ""})
+        self.assertEqual(
+            self.create("users", partition_count=3, table={"memory_bytes": 1 << 26})["table"],
+            {"partitioner": "tagged", "memory_bytes": 1 << 26, "indexes": ""},
+        )
         path = "/tables/users/keys/a/b%20c"
         self.api("GET", path, status=404)
         self.api("PUT", path, {"value": "0", "if": "present"}, 409)
@@ -244,16 +297,22 @@ class HttpApi(unittest.TestCase):
         self.api("PUT", path, {"value": "0", "if_version": first["offset"]}, 409)
         self.api("DELETE", f"{path}?if_version={first['offset']}", status=409)
         for node, query in enumerate(("", "level=quorum", f"level=local&offset_end={second['offset_end']}"), 1):
-            self.assertEqual(self.api("GET", f"{path}?{query}", node=node),
-                             {"key": "a/b c", "value": "2", "partition": second["partition"], "version": second["offset"]})
+            self.assertEqual(
+                self.api("GET", f"{path}?{query}", node=node),
+                {"key": "a/b c", "value": "2", "partition": second["partition"], "version": second["offset"]},
+            )
         self.assertEqual([self.api("DELETE", path)["records"] for _ in range(2)], [1, 0])
         binary = {"value": encoded(b"\xff\0"), "value_encoding": "base64"}
         self.api("PUT", "/tables/users/keys/00Ff?encoding=hex", binary)
         self.assertLessEqual({"key": encoded(b"\0\xff"), **binary}.items(), self.api("GET", "/tables/users/keys")["entries"][0].items())
-        self.assertEqual([self.api("POST", "/tables/users/increment", {"key": "n", **more})["sum"]
-                          for more in ({}, {"amount": 10}, {"amount": -1})], [1, 11, 10])
-        self.assertEqual(self.api("POST", "/tables/users/increment", {"key": "n", "amount": 0})["receipt"]["offset"],
-                         self.api("GET", "/tables/users/keys/n")["version"])
+        self.assertEqual(
+            [self.api("POST", "/tables/users/increment", {"key": "n", **more})["sum"] for more in ({}, {"amount": 10}, {"amount": -1})],
+            [1, 11, 10],
+        )
+        self.assertEqual(
+            self.api("POST", "/tables/users/increment", {"key": "n", "amount": 0})["receipt"]["offset"],
+            self.api("GET", "/tables/users/keys/n")["version"],
+        )
         self.api("PUT", path, {"value": "short-lived", "ttl_ms": 50})
         harness.wait_for("the key expires", lambda: self.curl("/api/v1" + path)[0] == 404)
         self.assertEqual(self.api("PATCH", "/topics/users", {"table": {"indexes": "age:number"}})["table"]["memory_bytes"], 1 << 26)
@@ -261,6 +320,7 @@ class HttpApi(unittest.TestCase):
 
     def test_table_scans(self):
         """http: batches are atomic, and scans merge partitions, use indexes and continue page by page"""
+
         def keys(query):
             found, after = [], ""
             while after is not None:
@@ -276,13 +336,20 @@ class HttpApi(unittest.TestCase):
         receipts = [batch([{"key": key, "value": json.dumps({"age": 12 - index})}]) for index, key in enumerate("abcdefg")]
         self.assertGreater(len({receipt["partition"] for receipt in receipts}), 1)
         self.assertEqual(self.api("GET", "/tables/people")["keys"], 7)
-        for query, pages in (("limit=3", ["abc", "def", "g"]), ("backward=1&limit=4", ["gfed", "cba"]), ("first=b&end=e", ["bcd"]),
-                             ("prefix=63&encoding=hex", ["c"]), ("index=age&first=8&limit=3", ["edc", "ba"])):
+        for query, pages in (
+            ("limit=3", ["abc", "def", "g"]),
+            ("backward=1&limit=4", ["gfed", "cba"]),
+            ("first=b&end=e", ["bcd"]),
+            ("prefix=63&encoding=hex", ["c"]),
+            ("index=age&first=8&limit=3", ["edc", "ba"]),
+        ):
             self.assertEqual(keys(query), pages, query)
         self.assertNotIn("value", self.api("GET", "/tables/people/keys?keys_only=1")["entries"][0])
         for query, wanted in (("", ["g", "missing", "a"]), ("?encoding=hex&level=quorum", ["67", "00", "61"])):
-            self.assertEqual(self.api("POST", "/tables/people/multi-get" + query, {"keys": wanted})["entries"],
-                             [self.api("GET", f"/tables/people/keys/{key}") for key in "ga"])
+            self.assertEqual(
+                self.api("POST", "/tables/people/multi-get" + query, {"keys": wanted})["entries"],
+                [self.api("GET", f"/tables/people/keys/{key}") for key in "ga"],
+            )
         self.assertIn("partition", batch([{"key": key, "delete": True} for key in "abcdefg"], 400)["error"]["message"])
         batch([{"key": "{a}1", "value": "x"}, {"key": "a", "delete": True, "if_version": 99}], 409)
         self.assertEqual(keys(""), ["abcdefg"])
@@ -293,6 +360,7 @@ class HttpApi(unittest.TestCase):
 
     def test_table_watch(self):
         """http: a watch streams the changes of a range, and resumes from the ID of an event"""
+
         def watch(query="", header=""):
             status, connection = self.tail(f"/tables/flags/watch?prefix=f{query}", 2, header)
             self.assertEqual(status, 200)
@@ -326,8 +394,17 @@ class HttpApi(unittest.TestCase):
         """http: malformed and oversized table requests get an error and change nothing"""
         self.create("strict", partition_count=2, table={})
         self.create("plain")
-        for body in (b"", b"{", {}, {"value": None}, {"value": "x", "delete": True}, {"value": "x", "if": "absent", "if_version": 0},
-                     {"value": "x", "if_verison": 1}, {"value": "x", "ttl_ms": -1}, {"value": "x", "if": "never"}):
+        for body in (
+            b"",
+            b"{",
+            {},
+            {"value": None},
+            {"value": "x", "delete": True},
+            {"value": "x", "if": "absent", "if_version": 0},
+            {"value": "x", "if_verison": 1},
+            {"value": "x", "ttl_ms": -1},
+            {"value": "x", "if": "never"},
+        ):
             self.api("PUT", "/tables/strict/keys/k", body, 400)
         for query in "if_version=1", "if=present":
             self.api("PUT", f"/tables/strict/keys/k?{query}", {"value": "x"}, 400)
@@ -339,10 +416,20 @@ class HttpApi(unittest.TestCase):
             self.api("POST", "/tables/strict/batch", {"changes": changes}, 400)
         for changes in ([{"key": "k", "value": ""}] * 1001, [{"key": "k" * 70000, "value": ""}]):
             self.api("POST", "/tables/strict/batch", {"changes": changes}, 413)
-        for body in ({}, {"key": "k", "amount": 0.5}, {"key": "k", "amount": "1"}, {"key": "k", "amount": 2 ** 53 + 1}):
+        for body in ({}, {"key": "k", "amount": 0.5}, {"key": "k", "amount": "1"}, {"key": "k", "amount": 2**53 + 1}):
             self.api("POST", "/tables/strict/increment", body, 400)
-        for path in ("plain/keys", "strict/keys/k?level=best", "strict/keys/abc?encoding=hex", "strict/keys?after=zz", "strict/keys?limit=0",
-                     "strict/watch?from=1", "strict/watch?from=1,2,3", "strict/watch?from=0,-9", "strict/watch?from=", "strict/watch?index=i"):
+        for path in (
+            "plain/keys",
+            "strict/keys/k?level=best",
+            "strict/keys/abc?encoding=hex",
+            "strict/keys?after=zz",
+            "strict/keys?limit=0",
+            "strict/watch?from=1",
+            "strict/watch?from=1,2,3",
+            "strict/watch?from=0,-9",
+            "strict/watch?from=",
+            "strict/watch?index=i",
+        ):
             self.api("GET", "/tables/" + path, status=400)
         for path in ("missing", "strict/keys?index=missing"):
             self.api("GET", "/tables/" + path, status=404)
@@ -358,32 +445,52 @@ class HttpApi(unittest.TestCase):
         for position, offsets in (({"to": "end"}, [0, 5]), ({"time": 1}, [0, 0]), ({"partition": 1, "offset": 2}, [0, 2])):
             group = self.api("POST", path + "/offsets", {"topic": "backlog", **position})
             self.assertEqual([row["offset"] for row in group["partitions"]], offsets)
-        self.assertEqual(self.api("GET", "/groups"), {"groups": [{"group": "a/b c", "state": "empty", "members": 0, "lag": 3, "type": "classic",
-                                                                  "owner": "127.0.0.1"}]})
+        self.assertEqual(
+            self.api("GET", "/groups"),
+            {"groups": [{"group": "a/b c", "state": "empty", "members": 0, "lag": 3, "type": "classic", "owner": "127.0.0.1"}]},
+        )
         views = self.api("GET", path), json.loads(self.cluster.type("group", "describe", "--json", "a/b c").stdout)
         for row in views[0]["partitions"] + views[1]["partitions"]:
             del row["lag_ms"]  # It grows from one request to the next.
         self.assertEqual(*views)
         self.api("POST", path + "/offsets", {"topic": "backlog", "partition": 1, "offset": 6}, 400)
         self.api("POST", path + "/offsets", {"topic": "backlog", "to": "end", "offset": 1}, 400)
-        self.assertEqual([any(one["topic"] == "__offsets" for one in self.api("GET", "/topics" + query)["topics"])
-                          for query in ("", "?internal=1")], [False, True])
+        self.assertEqual(
+            [any(one["topic"] == "__offsets" for one in self.api("GET", "/topics" + query)["topics"]) for query in ("", "?internal=1")],
+            [False, True],
+        )
         self.api("DELETE", path)
         self.api("GET", path, status=404)
 
     def test_other_sites(self):
         """http: other web sites and unknown host names are rejected, except by the probes"""
         own = str(self.cluster.nodes[1].http)
-        for header in ("Origin: http://evil.example", "Origin: null", f"Origin: http://{own}.evil.example", "Origin: http://127.0.0.1:1",
-                       "Sec-Fetch-Site: cross-site", "Sec-Fetch-Site: same-site", "Host: evil.example", "Host: localhost.evil.example",
-                       "Host: 127.0.0.1.evil.example:80"):
+        for header in (
+            "Origin: http://evil.example",
+            "Origin: null",
+            f"Origin: http://{own}.evil.example",
+            "Origin: http://127.0.0.1:1",
+            "Sec-Fetch-Site: cross-site",
+            "Sec-Fetch-Site: same-site",
+            "Host: evil.example",
+            "Host: localhost.evil.example",
+            "Host: 127.0.0.1.evil.example:80",
+        ):
             self.assertEqual(self.curl("/api/v1/topics", "-H", header, "-H", JSON, body=b'{"topic": "forged"}')[0], 403, header)
             self.assertEqual(self.curl("/status", "-H", header)[0], 403, header)
-        for header in (f"Origin: http://{own}", "Sec-Fetch-Site: same-origin", "Sec-Fetch-Site: none", "Host: LOCALHOST:1", "Host: [::1]:2"):
+        for header in (
+            f"Origin: http://{own}",
+            "Sec-Fetch-Site: same-origin",
+            "Sec-Fetch-Site: none",
+            "Host: LOCALHOST:1",
+            "Host: [::1]:2",
+        ):
             self.assertEqual(self.curl("/status", "-H", header)[0], 200, header)
         for path in ("/health", "/ready", "/metrics"):
             self.assertEqual(self.curl(path, "-H", "Host: service.example")[0], 200)
-        self.assertEqual([self.curl("/subjects", "-H", "Host: schema-registry:8081", "-A", agent)[0] for agent in ("Java/21", "Mozilla/5.0")], [200, 403])
+        self.assertEqual(
+            [self.curl("/subjects", "-H", "Host: schema-registry:8081", "-A", agent)[0] for agent in ("Java/21", "Mozilla/5.0")], [200, 403]
+        )
         self.assertEqual([self.curl("/", "-H", header)[0] for header in ("Sec-Fetch-Site: cross-site", "Host: evil.example")], [200, 403])
         for kind in ("text/plain", "application/x-www-form-urlencoded", "text/plain; application/json", ""):
             self.assertEqual(self.curl("/api/v1/topics", "-H", f"Content-Type:{kind}", body=b'{"topic": "forged"}')[0], 415, kind)
@@ -392,29 +499,69 @@ class HttpApi(unittest.TestCase):
     def test_hostile_requests(self):
         """http: malformed and oversized requests get an error and change nothing"""
         self.create("hostile")
-        for body in (b"", b"[]", b"{", b"{} x", b'{"value": "\\u0000"}', b'{"value": "\0"}', b'{"value": 1}', b'{"vaule": "x"}',
-                     b'{"value": "a", "value": "b"}', b'{"records": []}', b'{"records": [1]}', b'{"records": [[1]]}', b'{"headers": [[1]]}',
-                     b'{"headers": [{}]}', b'{"partition": 1}', b'{"partition": -1}', b'{"partition": 0.5}', b'{"partition": 1e999}',
-                     b'{"value": "*", "value_encoding": "base64"}', b'{"value_encoding": "hex"}', b'{"key": ' + b"[" * 5000):
+        for body in (
+            b"",
+            b"[]",
+            b"{",
+            b"{} x",
+            b'{"value": "\\u0000"}',
+            b'{"value": "\0"}',
+            b'{"value": 1}',
+            b'{"vaule": "x"}',
+            b'{"value": "a", "value": "b"}',
+            b'{"records": []}',
+            b'{"records": [1]}',
+            b'{"records": [[1]]}',
+            b'{"headers": [[1]]}',
+            b'{"headers": [{}]}',
+            b'{"partition": 1}',
+            b'{"partition": -1}',
+            b'{"partition": 0.5}',
+            b'{"partition": 1e999}',
+            b'{"value": "*", "value_encoding": "base64"}',
+            b'{"value_encoding": "hex"}',
+            b'{"key": ' + b"[" * 5000,
+        ):
             self.api("POST", "/topics/hostile/records", body, 400)
         for body in (b" " * (5 << 20), b"[" + b"0," * 100000, {"records": [{}] * 1001}, {"headers": [{"key": ""}] * 4001}):
             self.api("POST", "/topics/hostile/records", body, 413)
-        for body in ({}, {"topic": ""}, {"topic": "a/b"}, {"topic": "x" * 5000}, {"topic": "t", "replication_factor": 2**31 - 1},
-                     {"topic": "t", "write_quorum": 99}, {"topic": "t", "min_cleanable_dirty_ratio": 1.01}, {"topic": "t", "sync": "never"}):
+        for body in (
+            {},
+            {"topic": ""},
+            {"topic": "a/b"},
+            {"topic": "x" * 5000},
+            {"topic": "t", "replication_factor": 2**31 - 1},
+            {"topic": "t", "write_quorum": 99},
+            {"topic": "t", "min_cleanable_dirty_ratio": 1.01},
+            {"topic": "t", "sync": "never"},
+        ):
             self.api("POST", "/topics", body, 400)
         long = "x" * 3000
-        for path in (f"/topics/{long}", f"/topics/{long}/tail", "/topics/a%00b", "/topics?" + "a&" * 17, "/nodes/x/status",
-                     "/topics/hostile/partitions/0/records?limit=0", "/topics/hostile/tail?offset=-99999999999999999999"):
+        for path in (
+            f"/topics/{long}",
+            f"/topics/{long}/tail",
+            "/topics/a%00b",
+            "/topics?" + "a&" * 17,
+            "/nodes/x/status",
+            "/topics/hostile/partitions/0/records?limit=0",
+            "/topics/hostile/tail?offset=-99999999999999999999",
+        ):
             self.api("GET", path, status=400)
         self.api("GET", f"/topics/{long}{long}", status=414)
         self.assertIn(self.curl(f"/api/v1/groups/{long}")[0], (404, 413))
         self.api("PUT", "/topics", status=405)
         generator = random.Random(harness.seed(1))
         for _ in range(300):
-            request = bytearray(generator.choice((
-                b"GET /api/v1/topics/hostile/partitions/0/records?key=%41&offset=-1 HTTP/1.1\r\nHost: localhost\r\nOrigin: a://b\r\n\r\n",
-                b"POST /api/v1/topics/missing-topic/records HTTP/1.1\r\nHost: localhost\r\n" + JSON.encode() +
-                b'\r\nTransfer-Encoding: chunked\r\n\r\n2c\r\n{"records":[{"headers":[{"key":"\\u00e9"}]}]}\r\n0\r\n\r\n')))
+            request = bytearray(
+                generator.choice(
+                    (
+                        b"GET /api/v1/topics/hostile/partitions/0/records?key=%41&offset=-1 HTTP/1.1\r\nHost: localhost\r\nOrigin: a://b\r\n\r\n",
+                        b"POST /api/v1/topics/missing-topic/records HTTP/1.1\r\nHost: localhost\r\n"
+                        + JSON.encode()
+                        + b'\r\nTransfer-Encoding: chunked\r\n\r\n2c\r\n{"records":[{"headers":[{"key":"\\u00e9"}]}]}\r\n0\r\n\r\n',
+                    )
+                )
+            )
             for _ in range(generator.randrange(4)):
                 request[generator.randrange(len(request))] = generator.choice(b'\0\xff%/?&="\\{[,: \r\n9')
             with self.send(request) as connection, contextlib.suppress(OSError):
@@ -462,6 +609,7 @@ class HttpApi(unittest.TestCase):
                     if any(b"aaaa" in line for line in lines):
                         return
                 self.assertLess(time.monotonic(), deadline)
+
         before, deadline = peak_mib(), time.monotonic() + 3 * SECONDS_MAX
         paths = ["/topics/zeros/partitions/0/records?limit=1"] * 16 + ["/topics/zeros/tail?offset=0"] * 4
         with ThreadPoolExecutor(len(paths)) as pool:
@@ -486,7 +634,9 @@ class HttpApi(unittest.TestCase):
         """http: a node that is down is reported, and a stopping node ends its handlers"""
         self.create("stop")
         self.cluster.kill(3)
-        requests = [self.send(f"GET /api/v1{path} HTTP/1.0\r\n\r\n".encode()) for path in ("/why?topic=stop", "/topics/stop", "/nodes/3/status")]
+        requests = [
+            self.send(f"GET /api/v1{path} HTTP/1.0\r\n\r\n".encode()) for path in ("/why?topic=stop", "/topics/stop", "/nodes/3/status")
+        ]
         why, topic, page = (json.loads(one.makefile("rb").read().partition(b"\r\n\r\n")[2]) for one in requests)
         check_response("GET", "/why", 200, why)
         self.assertIn("node_down", [finding["kind"] for finding in why["findings"]])
@@ -507,8 +657,13 @@ class HttpApi(unittest.TestCase):
         """Stop node 1, whose handlers must end within @seconds_max. Node 3 must be down."""
         self.assertEqual(self.tail("/topics/stop/tail")[0], 200)
         self.cluster.kill(2)  # Without a quorum, these requests would wait for 15 s.
-        for request in ('POST /api/v1/topics {"topic":"new"}', "POST /api/v1/topics/stop/records {}", "GET /api/v1/groups/g ",
-                        "GET /api/v1/topics/other/tail ", "GET /api/v1/topics/stop/partitions/0/records "):
+        for request in (
+            'POST /api/v1/topics {"topic":"new"}',
+            "POST /api/v1/topics/stop/records {}",
+            "GET /api/v1/groups/g ",
+            "GET /api/v1/topics/other/tail ",
+            "GET /api/v1/topics/stop/partitions/0/records ",
+        ):
             method, path, body = request.split(" ")
             self.send(f"{method} {path} HTTP/1.0\r\n{JSON}\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
         self.assertEqual(self.curl("/health")[0], 200)
@@ -519,6 +674,7 @@ class HttpApi(unittest.TestCase):
             with contextlib.suppress(OSError):
                 return any((thread / "comm").read_text().startswith("MHD") for thread in threads.iterdir())
             return node.is_running()
+
         self.assertTrue(has_handlers())
         node.process.terminate()
         harness.wait_for("the handlers end", lambda: not has_handlers(), seconds_max)

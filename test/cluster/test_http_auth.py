@@ -4,6 +4,7 @@
 The routes are read from their tables in src/, so a new route is tested too. Covers protocol/http/login.c, protocol/http/users.c
 and admin/http_auth.c.
 """
+
 import base64
 import collections
 import contextlib
@@ -32,22 +33,59 @@ from test_http_api import SOURCE, SPEC, check_response
 SECONDS_MAX = 60
 PASSWORD = "the admin's: pässword"
 API = "/api/v1"
-ROUTES = sorted(route for file in SOURCE.parents[1].rglob("*.c")
-                for route in re.findall(r'\{"([A-Z]+)",\s+"(/[^"]*)",[^}]*?HTTP_ROUTE_', file.read_text()))
+ROUTES = sorted(
+    route
+    for file in SOURCE.parents[1].rglob("*.c")
+    for route in re.findall(r'\{"([A-Z]+)",\s+"(/[^"]*)",[^}]*?HTTP_ROUTE_', file.read_text())
+)
 PUBLIC = {"/", "/console/{file}", "/health", "/ready"}
 # What a user without ACLs gets instead of status 403: these fields, with status 200.
-FOR_ANY_USER = {("GET", "/openapi.json"): {}, ("GET", "/cluster"): {"partition_count": 0}, ("GET", "/topics"): {"topics": []},
-                ("GET", "/groups"): {"groups": []}, ("GET", "/session"): {"cluster_operations": []},
-                ("POST", "/sql"): {"rows": [[1]]}, ("GET", "/sql/slow"): {}, ("GET", "/transactions"): {"transactions": []},
-                ("POST", "/session"): {"user": "nobody"}, ("DELETE", "/session"): {"user": None}}
-ARGUMENTS = {"file": "main.js", "node": "2", "page": "status", "page...": "slow", "topic": "orders", "partition": "0", "table": "stock",
-             "key...": "k", "group": "billing", "user": "victim", "id": "billing-1", "token": "ci", "operation": "decommission"}
+FOR_ANY_USER = {
+    ("GET", "/openapi.json"): {},
+    ("GET", "/cluster"): {"partition_count": 0},
+    ("GET", "/topics"): {"topics": []},
+    ("GET", "/groups"): {"groups": []},
+    ("GET", "/session"): {"cluster_operations": []},
+    ("POST", "/sql"): {"rows": [[1]]},
+    ("GET", "/sql/slow"): {},
+    ("GET", "/transactions"): {"transactions": []},
+    ("POST", "/session"): {"user": "nobody"},
+    ("DELETE", "/session"): {"user": None},
+}
+ARGUMENTS = {
+    "file": "main.js",
+    "node": "2",
+    "page": "status",
+    "page...": "slow",
+    "topic": "orders",
+    "partition": "0",
+    "table": "stock",
+    "key...": "k",
+    "group": "billing",
+    "user": "victim",
+    "id": "billing-1",
+    "token": "ci",
+    "operation": "decommission",
+}
 ACL = {"user": "victim", "operation": "read", "resource": "topic", "name": "orders"}
 # Valid bodies, by the last segment of the path, so that only the permission can be what is missing.
-BODIES = {"topics": {"topic": "new"}, "records": {"value": "v"}, "offsets": {"topic": "orders", "to": "end"}, "{key...}": {"value": "v"},
-          "multi-get": {"keys": ["k"]}, "batch": {"changes": [{"key": "k", "value": "v"}]}, "increment": {"key": "n"},
-          "{operation}": {"node": 2}, "redrive": {"topic": "orders"}, "sql": {"statement": "SELECT 1"},
-          "password": {"password": "stolen-password"}, "tokens": {"name": "stolen"}, "quotas": {"requests": 1}, "acls": ACL, "delete": ACL}
+BODIES = {
+    "topics": {"topic": "new"},
+    "records": {"value": "v"},
+    "offsets": {"topic": "orders", "to": "end"},
+    "{key...}": {"value": "v"},
+    "multi-get": {"keys": ["k"]},
+    "batch": {"changes": [{"key": "k", "value": "v"}]},
+    "increment": {"key": "n"},
+    "{operation}": {"node": 2},
+    "redrive": {"topic": "orders"},
+    "sql": {"statement": "SELECT 1"},
+    "password": {"password": "stolen-password"},
+    "tokens": {"name": "stolen"},
+    "quotas": {"requests": 1},
+    "acls": ACL,
+    "delete": ACL,
+}
 
 Response = collections.namedtuple("Response", "status headers value")
 
@@ -65,6 +103,7 @@ ADMIN = basic("admin", PASSWORD)
 
 class Secured(unittest.TestCase):
     """A cluster with TLS and authentication."""
+
     NODES = 2
 
     @classmethod
@@ -74,12 +113,22 @@ class Secured(unittest.TestCase):
         cls.authority = certificates.Authority(cls.directory)
         cls.context = ssl.create_default_context(cafile=cls.authority.cert)
         files = {number: cls.authority.issue(f"node{number}", node=number).settings() for number in range(1, cls.NODES + 1)}
-        cls.cluster = cls.enterClassContext(harness.Cluster(cls.NODES, {
-            **{key: lambda node, key=key: files[node.number][key] for key in files[1]},
-            "storage.wal.file_bytes": 4 << 20, "storage.wal.files_max": 4, "log.level": "debug", "auth.enabled": True,
-            "log.audit_file": lambda node: str(cls.directory / f"audit{node.number}"),
-            "auth.super_users": "admin;CN=node1,O=test",  # No request may gain anything from the node's own certificate.
-            "auth.admin_password_file": str(cls.write_secret("admin", PASSWORD))}, with_proxy=False))
+        cls.cluster = cls.enterClassContext(
+            harness.Cluster(
+                cls.NODES,
+                {
+                    **{key: lambda node, key=key: files[node.number][key] for key in files[1]},
+                    "storage.wal.file_bytes": 4 << 20,
+                    "storage.wal.files_max": 4,
+                    "log.level": "debug",
+                    "auth.enabled": True,
+                    "log.audit_file": lambda node: str(cls.directory / f"audit{node.number}"),
+                    "auth.super_users": "admin;CN=node1,O=test",  # No request may gain anything from the node's own certificate.
+                    "auth.admin_password_file": str(cls.write_secret("admin", PASSWORD)),
+                },
+                with_proxy=False,
+            )
+        )
         cls.cluster.launch()
         cls.node = cls.cluster.nodes[1]
 
@@ -88,6 +137,7 @@ class Secured(unittest.TestCase):
             with contextlib.suppress(OSError):
                 return all(cls.send("GET", "/ready", node=number).status == 200 for number in cls.cluster.nodes)
             return False
+
         harness.wait_for("the cluster has formed", is_formed)
 
     @classmethod
@@ -99,8 +149,9 @@ class Secured(unittest.TestCase):
 
     @classmethod
     def connect(cls, node=1, source="127.0.0.1", context=None):
-        connection = http.client.HTTPSConnection(str(cls.cluster.nodes[node].http), timeout=SECONDS_MAX, context=context or cls.context,
-                                                 source_address=(source, 0))
+        connection = http.client.HTTPSConnection(
+            str(cls.cluster.nodes[node].http), timeout=SECONDS_MAX, context=context or cls.context, source_address=(source, 0)
+        )
         cls.addClassCleanup(connection.close)
         return connection
 
@@ -110,8 +161,12 @@ class Secured(unittest.TestCase):
         key = (threading.get_ident(), *where.items())
         connection, used = cls.idle.pop(key, (None, 0))
         connection = connection if connection and time.monotonic() < used + 3 else cls.connect(**where)
-        connection.request(method, path, json.dumps(body or {}).encode() if method[0] == "P" else None,
-                           {"Content-Type": "application/json", **(headers or {})})
+        connection.request(
+            method,
+            path,
+            json.dumps(body or {}).encode() if method[0] == "P" else None,
+            {"Content-Type": "application/json", **(headers or {})},
+        )
         response = connection.getresponse()
         is_json = response.headers["Content-Type"] == "application/json"
         value = json.load(response) if is_json else response.read()
@@ -164,8 +219,9 @@ class HttpAuth(Secured):
 
     def wait_logged(self, *parts, node=1):
         log = self.directory / f"audit{node}"
-        harness.wait_for(f"the audit log has {parts}", lambda: any(all(part in line for part in parts)
-                                                                   for line in log.read_text().splitlines()))
+        harness.wait_for(
+            f"the audit log has {parts}", lambda: any(all(part in line for part in parts) for line in log.read_text().splitlines())
+        )
 
     def add_acls(self, user, *acls):
         """Add @acls for @user, wait until both nodes have them, and return a login."""
@@ -177,31 +233,48 @@ class HttpAuth(Secured):
 
     def test_every_route_needs_a_login(self):
         """http: without a login, every route but the probes and the console's files is refused"""
-        self.assertLess({(method.upper(), API + path) for path, operations in SPEC["paths"].items() for method in operations} |
-                        {("GET", "/metrics"), ("GET", "/debug/slow")}, {(method, path.replace("...", "")) for method, path in ROUTES})
-        self.assertEqual([(method, pattern, response.status) for method, pattern, response in self.each_route({})
-                          if response.status != (200 if pattern in PUBLIC else 401)], [])
-        self.assertEqual([self.send("GET", "/status", headers).headers["WWW-Authenticate"].split()[0]
-                          for headers in ({}, {"Sec-Fetch-Site": "same-origin"})], ["Basic", "Bearer"])
+        self.assertLess(
+            {(method.upper(), API + path) for path, operations in SPEC["paths"].items() for method in operations}
+            | {("GET", "/metrics"), ("GET", "/debug/slow")},
+            {(method, path.replace("...", "")) for method, path in ROUTES},
+        )
+        self.assertEqual(
+            [
+                (method, pattern, response.status)
+                for method, pattern, response in self.each_route({})
+                if response.status != (200 if pattern in PUBLIC else 401)
+            ],
+            [],
+        )
+        self.assertEqual(
+            [
+                self.send("GET", "/status", headers).headers["WWW-Authenticate"].split()[0]
+                for headers in ({}, {"Sec-Fetch-Site": "same-origin"})
+            ],
+            ["Basic", "Bearer"],
+        )
 
     def test_every_route_needs_a_permission(self):
         """http: a user without ACLs is refused on every route, or gets an empty listing"""
         wrong = []
         for method, pattern, response in self.each_route(self.create_user("nobody")):
             fields = FOR_ANY_USER.get((method, pattern.removeprefix(API)))
-            if response.status != (403 if fields is None and pattern not in PUBLIC else 200) or \
-                    any(response.value[name] != value for name, value in (fields or {}).items()):
+            if response.status != (403 if fields is None and pattern not in PUBLIC else 200) or any(
+                response.value[name] != value for name, value in (fields or {}).items()
+            ):
                 wrong.append((method, pattern, response.status, response.value))
         self.assertEqual(wrong, [])
         self.wait_logged("access_denied", "nobody", "HTTP GET /metrics")
 
     def test_sql(self):
         """http: SQL has the caller's permissions, and users see only their own slow queries"""
+
         def run(login, statement, **fields):
             return self.send("POST", API + "/sql", login, {"statement": statement, **fields}).status
 
         def users(login):
             return {row["user"] for row in self.send("GET", API + "/sql/slow", login).value["queries"]}
+
         analyst = self.create_user("analyst", ("read", "topic", "orders"), ("describe", "topic", "stock"))
         for login in analyst, bearer(self.create_token("analyst", "sql")):
             self.assertEqual([run(login, f"SELECT * FROM {name}") for name in ("orders", "stock")], [200, 403])
@@ -212,19 +285,31 @@ class HttpAuth(Secured):
 
     def test_redrive(self):
         """http: dead letters are sent back with the caller's permissions, and a refused attempt skips none"""
+
         def redrive():
             response = self.send("POST", API + "/groups/workers/redrive", login, {"topic": "jobs"})
             return response.status, response.value.get("sent")
 
         for topic in "jobs", "failed":
             self.admin("POST", "/topics", {"topic": topic})
-        self.admin("POST", "/admin/group_config_alter",
-                   {"group": "workers", "configs[0].name": "errors.deadletterqueue.topic.name", "configs[0].value": "failed"})
+        self.admin(
+            "POST",
+            "/admin/group_config_alter",
+            {"group": "workers", "configs[0].name": "errors.deadletterqueue.topic.name", "configs[0].value": "failed"},
+        )
         source = {"group": "workers", "topic": "jobs", "partition": "0", "offset": "0"}
-        self.admin("POST", "/topics/failed/records",
-                   {"value": "job", "headers": [{"key": f"__dlq.errors.{name}", "value": value} for name, value in source.items()]})
-        login = self.create_user("operator", ("describe-configs", "group", "workers"), ("read", "group", "workers.redrive.jobs"),
-                                 ("read", "topic", "jobs"), ("read", "topic", "failed"))
+        self.admin(
+            "POST",
+            "/topics/failed/records",
+            {"value": "job", "headers": [{"key": f"__dlq.errors.{name}", "value": value} for name, value in source.items()]},
+        )
+        login = self.create_user(
+            "operator",
+            ("describe-configs", "group", "workers"),
+            ("read", "group", "workers.redrive.jobs"),
+            ("read", "topic", "jobs"),
+            ("read", "topic", "failed"),
+        )
         self.assertEqual(redrive(), (403, None))
         self.admin("POST", "/acls", {"user": "operator", "operation": "write", "resource": "topic", "name": "jobs"})
         harness.wait_for("the record is sent", lambda: redrive() == (200, 1))
@@ -245,8 +330,10 @@ class HttpAuth(Secured):
         self.assertEqual(self.send("POST", API + "/acls", ADMIN, {"user": "reader", "name": "orders"}).status, 400)
         self.admin("PATCH", "/users/reader/quotas", {"produce_bytes": 1000, "requests": 500})
         self.admin("PATCH", "/users/reader/quotas", {"produce_bytes": 0, "fetch_bytes": 2000})
-        self.assertEqual([user["quotas"] for user in self.admin("GET", "/users")["users"] if user["name"] == "reader"],
-                         [{"fetch_bytes": 2000, "requests": 500}])
+        self.assertEqual(
+            [user["quotas"] for user in self.admin("GET", "/users")["users"] if user["name"] == "reader"],
+            [{"fetch_bytes": 2000, "requests": 500}],
+        )
 
     def test_acl_hosts(self):
         """http: the host of an ACL is compared with the client's address on every node, and the audit log has that address"""
@@ -322,6 +409,7 @@ class HttpAuth(Secured):
 
     def test_guessing(self):
         """http: wrong passwords are refused and audited, and slow down only that user at that address"""
+
         def guess(number):
             status = self.status(basic("admin", f"guess-{number}"), source="127.0.0.7")
             # While the address is limited, the cache must not confirm the right password either.
@@ -337,8 +425,20 @@ class HttpAuth(Secured):
         self.wait_logged("login_failed", "127.0.0.7:")
         self.assertEqual(self.status(ADMIN, source="127.0.0.8"), 200)
         self.wait_logged('"login"', "admin", "127.0.0.8:")
-        for value in ("Basic", "Basic !", "Basic YQ==", "Basic YTo=", "Basic YQA6Yg==", "Basic " + "QUFB" * 300, "Bearer ", "Bearer " + "x" * 512,
-                      "Bearer " + "x" * 9000, "Digest a", basic("u" * 256, "p")["Authorization"], basic("u", "p" * 512)["Authorization"]):
+        for value in (
+            "Basic",
+            "Basic !",
+            "Basic YQ==",
+            "Basic YTo=",
+            "Basic YQA6Yg==",
+            "Basic " + "QUFB" * 300,
+            "Bearer ",
+            "Bearer " + "x" * 512,
+            "Bearer " + "x" * 9000,
+            "Digest a",
+            basic("u" * 256, "p")["Authorization"],
+            basic("u", "p" * 512)["Authorization"],
+        ):
             self.assertEqual(self.status({"Authorization": value}), 401, value)
 
     def test_parallel_logins(self):
@@ -352,6 +452,7 @@ class HttpAuth(Secured):
 
     def test_guessing_from_many_addresses(self):
         """http: wrong passwords do not count against the node's own address"""
+
         def guess(number):
             return self.status(basic("admin", f"wrong-{number}"), source=f"127.0.1.{number + 1}")
 
@@ -371,11 +472,13 @@ class HttpAuth(Secured):
         def damage(name, text):
             start, end = sorted(generator.choices(range(len(text) + 1), k=2))
             return name, text[:start] + "".join(generator.choices("Az09+/=:; %\xff", k=generator.choice((0, 1, 4, 700)))) + text[end:]
+
         with ThreadPoolExecutor(12) as pool:
             self.assertEqual(set(pool.map(attempt, [damage(*generator.choice(samples)) for _ in range(300)])) - {429}, {401})
 
     def test_cache_is_bounded(self):
         """http: more tokens than the cache holds all work, and the clients of the oldest are closed"""
+
         def clients():
             names = []
             for file in Path(f"/proc/{self.node.process.pid}/task").glob("*/comm"):
@@ -412,15 +515,26 @@ class HttpAuth(Secured):
 
     def test_with_cli(self):
         """http: the commands that read the nodes' pages log in, and no secret of any test so far is in a bundle or a log"""
+
         def pyralog(*words):
-            return subprocess.run([*self.cluster.command(*words), f"--tls-ca={self.authority.cert}"], capture_output=True, text=True,
-                                  timeout=SECONDS_MAX, check=False, cwd=self.directory)
+            return subprocess.run(
+                [*self.cluster.command(*words), f"--tls-ca={self.authority.cert}"],
+                capture_output=True,
+                text=True,
+                timeout=SECONDS_MAX,
+                check=False,
+                cwd=self.directory,
+            )
 
         token = self.create_token("admin", "cli")
         cookie = self.open_session(bearer(token))["Cookie"].rpartition("=")[2]
         password = ["--user=admin", f"--password-file={self.directory / 'admin'}"]
-        commands = [["slow", *password], ["profile", "heap", "--node=2", f"--token-file={self.write_secret('token', token)}"],
-                    ["doctor", "--seconds=1", *password], ["doctor", f"--http={self.node.http}", "--bundle", "--seconds=1", *password]]
+        commands = [
+            ["slow", *password],
+            ["profile", "heap", "--node=2", f"--token-file={self.write_secret('token', token)}"],
+            ["doctor", "--seconds=1", *password],
+            ["doctor", f"--http={self.node.http}", "--bundle", "--seconds=1", *password],
+        ]
         with ThreadPoolExecutor(len(commands)) as pool:
             for done in pool.map(lambda words: pyralog(*words), commands):
                 self.assertNotRegex(done.stdout + done.stderr, "refused|cannot read")
@@ -443,8 +557,10 @@ class HttpAuth(Secured):
                 for path, body in ("/topics", {"topic": "a"}), ("/topics/a/records", {"value": "v"}), ("/topics", {"topic": "b"}):
                     connection.request("POST", API + path, json.dumps(body), {"Content-Type": "application/json"})
                     self.assertNotIn("error", json.load(connection.getresponse()))
-            harness.wait_for("the changes are logged", lambda: len(re.findall(r'"127.0.0.25:\d+","text":"HTTP POST /api/v1/topics"',
-                                                                              log.read_text())) == 2)
+            harness.wait_for(
+                "the changes are logged",
+                lambda: len(re.findall(r'"127.0.0.25:\d+","text":"HTTP POST /api/v1/topics"', log.read_text())) == 2,
+            )
             self.assertNotIn("records", log.read_text())
 
     def test_unnamed_node(self):
@@ -459,6 +575,7 @@ class HttpAuth(Secured):
                     connection.request("GET", API + "/topics", headers=ADMIN)
                     return connection.getresponse().status == 200
                 return False
+
             harness.wait_for("the node serves a request", get)
 
     def test_without_tls(self):
@@ -473,4 +590,5 @@ class HttpAuth(Secured):
                     response = connection.getresponse()
                     return response.status, "only over TLS" in response.read().decode()
                 return None
+
             self.assertEqual(harness.wait_for("a response", get), (403, True))

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests that ordinary bursts of HTTP requests wait on a node of 64 MiB, and are not refused. Covers protocol/http/queue.c."""
+
 import collections
 import contextlib
 import http.client
@@ -31,6 +32,7 @@ class WithBursts(test_schemas.WithRegistry):
         def send(request):
             number = barrier.wait()
             return self.send("POST", *request, source=f"127.0.0.{1 + number % addresses}")
+
         with ThreadPoolExecutor(len(requests)) as pool:
             responses = list(pool.map(send, requests))
         self.check_all_succeed(responses)
@@ -49,7 +51,9 @@ class BurstsWithLogins(WithBursts):
     def test_registrations(self):
         """bursts: 100 simultaneous registrations all succeed if one user sends them from 100 addresses"""
         self.cluster.security.add_users(self.cluster)
-        self.burst([(f"/subjects/s{number}/versions", {"schema": json.dumps(test_schemas.record())}) for number in range(100)], addresses=100)
+        self.burst(
+            [(f"/subjects/s{number}/versions", {"schema": json.dumps(test_schemas.record())}) for number in range(100)], addresses=100
+        )
 
     def test_uploads(self):
         """bursts: 60 simultaneous records of 1 MB over HTTPS are all written"""
@@ -60,8 +64,10 @@ class BurstsWithLogins(WithBursts):
 class Bursts(WithBursts):
     def test_registrations(self):
         """bursts: 100 simultaneous registrations all succeed, by one account in many subjects, and by many in one"""
-        schemas = [{"schema": json.dumps({"type": "record", "name": "R", "fields": [{"name": f"f{number}", "type": "int", "default": 0}]})}
-                   for number in range(100)]
+        schemas = [
+            {"schema": json.dumps({"type": "record", "name": "R", "fields": [{"name": f"f{number}", "type": "int", "default": 0}]})}
+            for number in range(100)
+        ]
         apart = self.burst([(f"/subjects/s{number}/versions", schema) for number, schema in enumerate(schemas)])
         self.assertEqual(len({one["id"] for one in apart}), 100)
         together = self.burst([("/subjects/shared/versions", schema) for schema in schemas], addresses=100)
@@ -75,7 +81,11 @@ class Bursts(WithBursts):
     def test_turns(self):
         """bursts: another account's statement does not wait for the whole burst"""
         self.require_sql()
-        request = "POST", "/api/v1/sql", {"statement": "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 300000) SELECT max(i) FROM n"}
+        request = (
+            "POST",
+            "/api/v1/sql",
+            {"statement": "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 300000) SELECT max(i) FROM n"},
+        )
         with ThreadPoolExecutor(40) as pool:
             burst = [pool.submit(self.send, *request) for _ in range(40)]
             harness.wait_for("the burst has begun", lambda: sum(one.done() for one in burst) >= 2)
@@ -94,15 +104,17 @@ class Bursts(WithBursts):
 
         def paced_body():
             for start in range(0, len(body), 100_000):
-                yield body[start:start + 100_000]
+                yield body[start : start + 100_000]
                 time.sleep(0.1)
 
         def upload(_):
             with contextlib.closing(http.client.HTTPConnection(str(self.cluster.nodes[1].http), timeout=60)) as connection:
-                connection.request("POST", "/api/v1/topics/remote/records", paced_body(),
-                                   {"Content-Type": "application/json", "Content-Length": len(body)})
+                connection.request(
+                    "POST", "/api/v1/topics/remote/records", paced_body(), {"Content-Type": "application/json", "Content-Length": len(body)}
+                )
                 response = connection.getresponse()
                 return response.status, response.read()
+
         with ThreadPoolExecutor(2) as pool:
             self.check_all_succeed(pool.map(upload, range(2)))
 
@@ -120,6 +132,7 @@ class Bursts(WithBursts):
             while not is_done.is_set():
                 rdkafka.kcat(self.cluster.kafka_bootstrap, "-P", "-t", "large", *[file] * 10)
                 written.append(10)
+
         with ThreadPoolExecutor(20) as pool:
             producers = [pool.submit(produce) for _ in range(20)]
             try:

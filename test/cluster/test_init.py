@@ -3,6 +3,7 @@
 
 Covers cli/cluster/init.c, admin/setup/setup.c, server/certificates.c and security/certificate.c.
 """
+
 import contextlib
 import json
 import os
@@ -34,8 +35,16 @@ class Init(unittest.TestCase):
         self.environment = {**os.environ, **SMALL, "PATH": f"{harness.program().parent}:{os.environ['PATH']}"}
 
     def execute(self, command):
-        return subprocess.run(["sh", "-ec", command], cwd=self.directory, env=self.environment, stdin=subprocess.DEVNULL,
-                              capture_output=True, text=True, timeout=SECONDS_MAX, check=False)
+        return subprocess.run(
+            ["sh", "-ec", command],
+            cwd=self.directory,
+            env=self.environment,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=SECONDS_MAX,
+            check=False,
+        )
 
     def succeeds(self, command):
         done = self.execute(command)
@@ -48,8 +57,16 @@ class Init(unittest.TestCase):
         self.assertIn(text, done.stderr)
 
     def start(self, command, **options):
-        process = self.enterContext(subprocess.Popen(["setpriv", "--pdeathsig", "KILL", *command.split()], cwd=self.directory,
-                                                     env=self.environment, stdin=subprocess.DEVNULL, text=True, **options))
+        process = self.enterContext(
+            subprocess.Popen(
+                ["setpriv", "--pdeathsig", "KILL", *command.split()],
+                cwd=self.directory,
+                env=self.environment,
+                stdin=subprocess.DEVNULL,
+                text=True,
+                **options,
+            )
+        )
         self.addCleanup(process.kill)
         return process
 
@@ -93,22 +110,27 @@ class Init(unittest.TestCase):
         opener.open(re.search(r"https://\S+/", output)[0], timeout=SECONDS_MAX).close()
 
         self.follow(self.succeeds("rm pyralog-cluster/profile.json; pyralog cluster init --update localhost localhost"))
-        harness.wait_for("node 3 serves Kafka clients", lambda: "3 brokers" in self.execute(
-            f"kcat -F pyralog-cluster/kcat.conf -b localhost:{port + 23} -L").stdout)
+        harness.wait_for(
+            "node 3 serves Kafka clients",
+            lambda: "3 brokers" in self.execute(f"kcat -F pyralog-cluster/kcat.conf -b localhost:{port + 23} -L").stdout,
+        )
         self.environment["PYRALOG_PROFILE"] = "pyralog-cluster/profile.json"
         self.succeeds("pyralog topic alter --replicas=3 orders; pyralog topic create later")
 
         def is_replicated(topic):
             rows = json.loads(self.execute(f"pyralog topic describe --json {topic}").stdout or "{}").get("partitions", [])
             return rows and all(len(row["replicas"]) == 3 and not row.get("is_moving") for row in rows)
+
         for topic in "orders", "later", "__offsets":
             harness.wait_for(f"{topic} has three replicas", lambda topic=topic: is_replicated(topic))
         harness.wait_for("the cluster is healthy", lambda: self.execute("pyralog cluster check 1").returncode == 0)
         harness.wait_for("the audit log has the addition", lambda: "node_add node 3 at " in (self.directory / "log").read_text())
         first.kill()
         first.wait()
-        self.fails("rm -r pyralog-cluster/node1/data; pyralog serve --config=pyralog-cluster/node1/node.json",
-                   "list the other nodes in node.cluster_nodes")  # FRM-4
+        self.fails(
+            "rm -r pyralog-cluster/node1/data; pyralog serve --config=pyralog-cluster/node1/node.json",
+            "list the other nodes in node.cluster_nodes",
+        )  # FRM-4
         self.assertEqual(self.succeeds("echo again | pyralog produce orders >&2; pyralog consume --group=app orders"), "again\n")
 
     def test_hosts(self):
@@ -116,13 +138,18 @@ class Init(unittest.TestCase):
         self.succeeds("umask 0; pyralog cluster init --days=30 a.example 192.0.2.7 2001:db8::7")
         self.assertEqual([path for path in [self.files, *self.files.rglob("*")] if path.stat().st_mode & 0o77], [])
         before = files_of(self.files)
-        self.assertEqual({name for name in before if name.startswith("node1/")},
-                         {f"node1/{name}" for name in ("node.json", "node.crt", "node.key", "ca.crt", "admin.password", "profile.json")})
+        self.assertEqual(
+            {name for name in before if name.startswith("node1/")},
+            {f"node1/{name}" for name in ("node.json", "node.crt", "node.key", "ca.crt", "admin.password", "profile.json")},
+        )
         config = json.loads(before["node3/node.json"])
-        self.assertEqual([node["address"] for node in config["node"]["cluster_nodes"]],
-                         ["a.example:9193", "192.0.2.7:9193", "[2001:db8::7]:9193"])
-        self.assertEqual([config["node"]["data_dir"], config["tls"]["key_file"], config["network"]["kafka_address"]],
-                         ["/var/lib/pyralog/data", "/etc/pyralog/node.key", "[::]:9092"])
+        self.assertEqual(
+            [node["address"] for node in config["node"]["cluster_nodes"]], ["a.example:9193", "192.0.2.7:9193", "[2001:db8::7]:9193"]
+        )
+        self.assertEqual(
+            [config["node"]["data_dir"], config["tls"]["key_file"], config["network"]["kafka_address"]],
+            ["/var/lib/pyralog/data", "/etc/pyralog/node.key", "[::]:9092"],
+        )
         self.assertIn(f'password="{before["admin.password"].decode().strip()}";', before["kafka.properties"].decode())
         verify = "cd pyralog-cluster; openssl verify -x509_strict -CAfile ca.crt"
         for node, name in enumerate(["hostname a.example", "ip 192.0.2.7", "ip 2001:db8::7"], 1):
@@ -136,8 +163,14 @@ class Init(unittest.TestCase):
         self.succeeds(f"rm pyralog-cluster/node1/node.crt; pyralog cluster init --update; {verify} node1/node.crt")
         self.assertEqual([name for name, data in files_of(self.files).items() if data != before[name]], ["node1/node.crt"])
         self.fails("rm pyralog-cluster/admin.password; pyralog cluster init --update", "admin.password")
-        for words, text in [("", "missing HOST"), ("a:9192", "not a host name"), ("a,URI:x", "not a host name"),
-                            ("localhost b", "loopback"), ("--name=a/b a", "--name"), ("--data-dir=/d a a", "%n")]:
+        for words, text in [
+            ("", "missing HOST"),
+            ("a:9192", "not a host name"),
+            ("a,URI:x", "not a host name"),
+            ("localhost b", "loopback"),
+            ("--name=a/b a", "--name"),
+            ("--data-dir=/d a a", "%n"),
+        ]:
             self.fails(f"pyralog cluster init --dir=other {words}", text)
         self.assertFalse((self.directory / "other").exists())
 

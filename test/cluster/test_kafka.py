@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests that kcat and librdkafka can produce to and consume from a cluster over the Kafka protocol."""
+
 import itertools
 import json
 import socket
@@ -35,9 +36,11 @@ class KafkaCase(unittest.TestCase):
 
     def partitions(self, topic, bootstrap=None):
         """Return kcat's description of each partition of @topic, once all replicas are in sync."""
+
         def listed():
             rows = json.loads(rdkafka.kcat(bootstrap or self.bootstrap, "-L", "-J", "-t", topic))["topics"][0]["partitions"]
             return all(row["leader"] > 0 and len(row["isrs"]) == len(row["replicas"]) for row in rows) and rows
+
         return harness.wait_for(f"all replicas of {topic} are in sync", listed)
 
     def produce(self, topic, values, settings=None, **fields):
@@ -56,11 +59,13 @@ class KafkaCase(unittest.TestCase):
 
     def stored_batches(self, topic):
         """Return the batches of partition 0 as a native client receives them."""
+
         def fetch():
             with self.cluster.connect(1) as client:
                 row = client.partition(topic, 0)
             with self.cluster.connect(row["leader"] or 1) as client:
                 return client.ask("FETCH", log=row["log"], offset=0, bytes_max=1 << 20, bytes_min=1, level=1)[1]
+
         return list(segments.batches_in(harness.wait_for(f"the leader returns the batches of {topic}", fetch)))
 
 
@@ -76,8 +81,10 @@ class ThreeNodes(KafkaCase):
             rows = self.partitions("listed", node.kafka_address)
             self.assertEqual([sorted(replica["id"] for replica in row["replicas"]) for row in rows], [[1, 2, 3]] * 3)
             listing = json.loads(rdkafka.kcat(node.kafka_address, "-L", "-J"))
-            self.assertEqual({broker["id"]: broker["name"] for broker in listing["brokers"]},
-                             {number: other.kafka_address for number, other in self.cluster.nodes.items()})
+            self.assertEqual(
+                {broker["id"]: broker["name"] for broker in listing["brokers"]},
+                {number: other.kafka_address for number, other in self.cluster.nodes.items()},
+            )
             self.assertIn(listing["controllerid"], self.cluster.nodes)
             self.assertIn("listed", [topic["topic"] for topic in listing["topics"]])
 
@@ -87,16 +94,22 @@ class ThreeNodes(KafkaCase):
         self.native("topic", "create", "codecs")
         for codec in CODECS:
             self.produce("codecs", values, {"compression.codec": codec, "batch.num.messages": len(values), "linger.ms": 60000})
-        self.assertEqual([segments.HEADER.unpack_from(batch.data)[5] & segments.CODECS for batch in self.stored_batches("codecs")],
-                         list(range(len(CODECS))))
+        self.assertEqual(
+            [segments.HEADER.unpack_from(batch.data)[5] & segments.CODECS for batch in self.stored_batches("codecs")],
+            list(range(len(CODECS))),
+        )
         expected = values * len(CODECS)
         self.assertEqual([record.value for record in self.consumer("codecs").take(len(expected))], expected)
         self.assertEqual(self.native("consume", "codecs").encode().splitlines(), expected)
 
     def test_fields(self):
         """kafka: keys, values, headers and timestamps arrive unchanged, and null differs from empty"""
-        sent = [(b"key", b"value", 1000, [("a", b"1"), ("a", b"2"), ("empty", b""), ("null", None)]),
-                (None, b"", 3000, []), (b"", None, 2000, []), (bytes(range(256)), bytes(range(256)), 4000, [])]
+        sent = [
+            (b"key", b"value", 1000, [("a", b"1"), ("a", b"2"), ("empty", b""), ("null", None)]),
+            (None, b"", 3000, []),
+            (b"", None, 2000, []),
+            (bytes(range(256)), bytes(range(256)), 4000, []),
+        ]
         with rdkafka.Producer(self.bootstrap) as producer:
             for key, value, timestamp, headers in sent:
                 producer.produce("fields", value, key, 0, timestamp, headers)
@@ -154,6 +167,7 @@ class ThreeNodes(KafkaCase):
             self.produce("racks", [b"more"], partition=0)
             consumer.take(1)
             return any(prefix in line and "Enqueue" in line for line in consumer.log())
+
         harness.wait_for("the follower returns a record", is_served_by_follower, 60)
 
     def test_native_clients(self):
@@ -218,8 +232,10 @@ class FiveNodes(KafkaCase):
     def test_spread(self):
         """kafka: with five nodes and four shards, a group receives every record in order, although a node is killed"""
         self.create("spread")
-        views = [[sorted(replica["id"] for replica in row["replicas"]) for row in self.partitions("spread", node.kafka_address)]
-                 for node in self.cluster.nodes.values()]
+        views = [
+            [sorted(replica["id"] for replica in row["replicas"]) for row in self.partitions("spread", node.kafka_address)]
+            for node in self.cluster.nodes.values()
+        ]
         self.assertEqual(views, [views[0]] * 5)
         self.assertEqual({len(replicas) for replicas in views[0]}, {3})
         with rdkafka.Producer(self.bootstrap, {"enable.idempotence": True, "batch.num.messages": 5}) as producer:
@@ -236,5 +252,6 @@ class FiveNodes(KafkaCase):
             consumer.subscribe("spread")
             records = consumer.take(100 * len(self.PARTITIONS))
         for partition in self.PARTITIONS:
-            self.assertEqual([(one.offset, int(one.value)) for one in records if one.partition == partition],
-                             [(number, number) for number in range(100)])
+            self.assertEqual(
+                [(one.offset, int(one.value)) for one in records if one.partition == partition], [(number, number) for number in range(100)]
+            )

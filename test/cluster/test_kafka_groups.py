@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests consumer groups with librdkafka and native consumers as members."""
+
 import json
 import subprocess
 import unittest
@@ -13,8 +14,13 @@ from rdkafka import Pointer
 PARTITIONS = 4
 SECONDS_MAX = 60
 # A member never times out during a test, so only a join or a leave can cause a rebalance.
-SETTINGS = {"session.timeout.ms": 300000, "heartbeat.interval.ms": 100, "fetch.wait.max.ms": 50,
-            "reconnect.backoff.max.ms": 200, "coordinator.query.interval.ms": 200}
+SETTINGS = {
+    "session.timeout.ms": 300000,
+    "heartbeat.interval.ms": 100,
+    "fetch.wait.max.ms": 50,
+    "reconnect.backoff.max.ms": 200,
+    "coordinator.query.interval.ms": 200,
+}
 
 
 class Groups(unittest.TestCase):
@@ -46,8 +52,7 @@ class Groups(unittest.TestCase):
             self.assertEqual({report.error for report in producer.flush()}, {None})
 
     def client(self, settings=None):
-        return self.enterContext(rdkafka.Consumer(self.cluster.kafka_bootstrap,
-                                                  SETTINGS | {"group.id": self.name} | (settings or {})))
+        return self.enterContext(rdkafka.Consumer(self.cluster.kafka_bootstrap, SETTINGS | {"group.id": self.name} | (settings or {})))
 
     def join(self, settings=None):
         self.members.append(self.client(settings))
@@ -59,8 +64,13 @@ class Groups(unittest.TestCase):
         member.close()
 
     def join_native(self):
-        process = self.enterContext(subprocess.Popen(self.cluster.command("consume", "--follow", f"--group={self.name}", self.name),
-                                                     stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
+        process = self.enterContext(
+            subprocess.Popen(
+                self.cluster.command("consume", "--follow", f"--group={self.name}", self.name),
+                stdout=subprocess.DEVNULL,
+                stderr=subprocess.DEVNULL,
+            )
+        )
         self.addCleanup(process.kill)
         return process
 
@@ -70,15 +80,18 @@ class Groups(unittest.TestCase):
                 if record := member.poll(0.01):
                     self.received.append(record)
             return condition()
+
         return harness.wait_for(what, poll, SECONDS_MAX)
 
     def settle(self, *counts):
         """Wait until the Kafka members have @counts partitions and the group is stable, and return its description."""
+
         def description():
             if [len(member.assignment()) for member in self.members] != list(counts):
                 return None
             group = self.describe()
             return group.get("state") == "stable" and all(row["member"] for row in group["partitions"]) and group
+
         return self.poll_until(f"the members have {counts} partitions", description)
 
     def test_eager(self):
@@ -102,8 +115,10 @@ class Groups(unittest.TestCase):
 
     def test_static(self):
         """kafka groups: a static member restarts without a rebalance, and a duplicate fences it"""
+
         def settings(instance):
             return {"group.instance.id": instance, "partition.assignment.strategy": "cooperative-sticky"}
+
         leader = self.join(settings("a"))
         self.settle(4)
         follower = self.join(settings("b"))
@@ -130,6 +145,7 @@ class Groups(unittest.TestCase):
 
     def test_protocol_change(self):
         """kafka groups: a cooperative consumer and a native one stay in a group that a KIP-848 member joins and leaves"""
+
         def beat(**changes):
             for node in self.cluster.nodes.values():
                 with kafka_raw.Connection(node.kafka_address) as connection:
@@ -138,8 +154,15 @@ class Groups(unittest.TestCase):
                     self.assertEqual(response["error_code"], 0, response)
                     fields.update(response["assignment"] or {}, member_epoch=response["member_epoch"])
             return fields["topic_partitions"]
-        fields = {"group_id": self.name, "member_id": "new", "member_epoch": 0, "rebalance_timeout_ms": 300000,
-                  "subscribed_topic_names": [self.name], "topic_partitions": []}
+
+        fields = {
+            "group_id": self.name,
+            "member_id": "new",
+            "member_epoch": 0,
+            "rebalance_timeout_ms": 300000,
+            "subscribed_topic_names": [self.name],
+            "topic_partitions": [],
+        }
         self.join({"partition.assignment.strategy": "cooperative-sticky"})
         self.settle(4)
         self.join_native()
@@ -183,8 +206,9 @@ class Groups(unittest.TestCase):
         member.take(PARTITIONS)
         member.commit()
         generation = self.settle(4)["generation"]
-        coordinator = rdkafka.call("Node_id", rdkafka.call("ConsumerGroupDescription_coordinator", self.kafka_description(),
-                                                           returns=Pointer))
+        coordinator = rdkafka.call(
+            "Node_id", rdkafka.call("ConsumerGroupDescription_coordinator", self.kafka_description(), returns=Pointer)
+        )
 
         self.cluster.kill(coordinator)
         self.addCleanup(self.cluster.wait_ready, coordinator)
@@ -234,14 +258,20 @@ class Groups(unittest.TestCase):
         self.settle()
 
         count = c_size_t()
-        listed = rdkafka.call("ListConsumerGroups_result_valid", self.admin("ListConsumerGroups"), byref(count),
-                              returns=POINTER(c_void_p))
-        self.assertEqual([rdkafka.call("ConsumerGroupListing_group_id", Pointer(one), returns=c_char_p).decode()
-                          for one in listed[:count.value]].count(self.name), 1)
+        listed = rdkafka.call("ListConsumerGroups_result_valid", self.admin("ListConsumerGroups"), byref(count), returns=POINTER(c_void_p))
+        self.assertEqual(
+            [rdkafka.call("ConsumerGroupListing_group_id", Pointer(one), returns=c_char_p).decode() for one in listed[: count.value]].count(
+                self.name
+            ),
+            1,
+        )
         member = rdkafka.call("ConsumerGroupDescription_member", self.kafka_description(), c_size_t(0), returns=Pointer)
         self.assertEqual(rdkafka.call("MemberDescription_host", member, returns=c_char_p).decode(), f"/{harness.HOST}")
-        assigned = rdkafka.call("MemberAssignment_partitions", rdkafka.call("MemberDescription_assignment", member, returns=Pointer),
-                                returns=POINTER(rdkafka.PartitionList))
+        assigned = rdkafka.call(
+            "MemberAssignment_partitions",
+            rdkafka.call("MemberDescription_assignment", member, returns=Pointer),
+            returns=POINTER(rdkafka.PartitionList),
+        )
         self.assertEqual(set(rdkafka.offsets_of(assigned)), {(self.name, partition) for partition in range(PARTITIONS)})
         self.assertEqual(self.delete_group(), "NON_EMPTY_GROUP")
         with self.assertRaisesRegex(rdkafka.KafkaError, "GROUP_SUBSCRIBED_TO_TOPIC"):

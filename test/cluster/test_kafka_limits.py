@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests produce requests that are too large, and the end offset after acks=1."""
+
 import contextlib
 import socket
 import struct
@@ -59,7 +60,12 @@ class Limits(unittest.TestCase):
     def test_hostile(self):
         """an oversized request that cannot be shortened ends only its connection"""
         produce = struct.pack(">hhihhhi", 0, 7, 0, 0, -1, 1, 0)
-        for head in (struct.pack(">hh", 3, 7), produce, produce + struct.pack(">i", 1 << 30), produce + struct.pack(">ihiii", 1, 0, 1, 0, 1 << 30)):
+        for head in (
+            struct.pack(">hh", 3, 7),
+            produce,
+            produce + struct.pack(">i", 1 << 30),
+            produce + struct.pack(">ihiii", 1, 0, 1, 0, 1 << 30),
+        ):
             with kafka_raw.Connection(self.address) as connection, contextlib.suppress(ConnectionError):
                 connection.socket.sendall(struct.pack(">i", 25 * MIB) + head.ljust(25 * MIB, b"\0"))
                 self.assertEqual(connection.input.read(1), b"")
@@ -67,8 +73,11 @@ class Limits(unittest.TestCase):
 
     def test_setting(self):
         """a max.message.bytes that no batch can reach is accepted, and shown with the limit that applies"""
-        for words in (("topic", "create", "other", f"--config=max.message.bytes={50 * MIB}"), ("config", "set", f"message.max.bytes={50 * MIB}"),
-                      ("topic", "alter", self.name, f"--config=max.message.bytes={50 * MIB}")):
+        for words in (
+            ("topic", "create", "other", f"--config=max.message.bytes={50 * MIB}"),
+            ("config", "set", f"message.max.bytes={50 * MIB}"),
+            ("topic", "alter", self.name, f"--config=max.message.bytes={50 * MIB}"),
+        ):
             self.assertEqual(self.cluster.type(*words).returncode, 0)
         self.assertIn(f"max.message.bytes={50 * MIB} (acts as {16 * MIB})", self.cluster.type("topic", "describe", self.name).stdout)
         self.assertEqual([self.errors(size) for size in (0, 16 * MIB, 17 * MIB)], [[0], [CORRUPT], [TOO_LARGE]])
@@ -80,4 +89,6 @@ class Limits(unittest.TestCase):
             produced = self.send(0, acks=1)
             listed = self.connection.send("list_offsets", replica_id=-1, topics=[{"name": self.name, "partitions": [{"timestamp": -1}]}])
             self.connection.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 0)
-            self.assertEqual(produced()["responses"][0]["partition_responses"][0]["base_offset"] + 1, listed()["topics"][0]["partitions"][0]["offset"])
+            self.assertEqual(
+                produced()["responses"][0]["partition_responses"][0]["base_offset"] + 1, listed()["topics"][0]["partitions"][0]["offset"]
+            )

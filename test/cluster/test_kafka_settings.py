@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests of the broker settings that Kafka's tools read and change, of reassignment throttles, and of Kafka's own quotas."""
+
 import json
 import contextlib
 import struct
@@ -49,9 +50,16 @@ class Settings(unittest.TestCase):
     def test_described(self):
         """broker settings: those that tools read have the node's true values"""
         found = {name: value for name, (value, _) in self.describe(2).items()}
-        expected = {"listeners": f"PLAINTEXT://{self.cluster.nodes[2].kafka_address}", "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT",
-                    "log.retention.ms": "5400000", "log.retention.minutes": "90", "log.retention.hours": "2", "node.id": "2",
-                    "transaction.max.timeout.ms": "3600000", "offsets.topic.replication.factor": "3"}
+        expected = {
+            "listeners": f"PLAINTEXT://{self.cluster.nodes[2].kafka_address}",
+            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT",
+            "log.retention.ms": "5400000",
+            "log.retention.minutes": "90",
+            "log.retention.hours": "2",
+            "node.id": "2",
+            "transaction.max.timeout.ms": "3600000",
+            "offsets.topic.replication.factor": "3",
+        }
         self.assertEqual({name: found.get(name) for name in expected}, expected)
 
     def test_bounds(self):
@@ -84,7 +92,11 @@ class Settings(unittest.TestCase):
     def start_moves(self, topic, throttled_side):
         """Create @topic with two partitions of 4 MiB on node 1, and start moving them to node 2."""
         assignments = [{"partition_index": number, "broker_ids": [1]} for number in (0, 1)]
-        self.call("create_topics", timeout_ms=30000, topics=[{"name": topic, "num_partitions": -1, "replication_factor": -1, "assignments": assignments}])
+        self.call(
+            "create_topics",
+            timeout_ms=30000,
+            topics=[{"name": topic, "num_partitions": -1, "replication_factor": -1, "assignments": assignments}],
+        )
         for number in (0, 1):
             self.native("produce", topic, f"--partition={number}", lines=("x" * 1023 + "\n") * 4096)
         self.assertEqual(self.alter(TOPIC, topic, {f"{throttled_side}.replication.throttled.replicas": "*"}), 0)
@@ -121,15 +133,21 @@ class Settings(unittest.TestCase):
 
     def set_quota(self, entity, key, value):
         """Set a quota until the end of the test, and wait until node 1 describes it."""
+
         def alter(**change):
             entry = {"entity": [{"entity_type": entity[0], "entity_name": entity[1]}], "ops": [{"key": key, **change}]}
             self.assertEqual(self.call("alter_quotas", entries=[entry])["entries"][0]["error_code"], 0)
+
         bits = struct.unpack(">q", struct.pack(">d", value))[0]
         alter(value=bits)
         self.addCleanup(alter, remove=True)
         wanted = [{"entity_type": entity[0], "match_type": 0, "match": entity[1]}]
-        harness.wait_for("the quota is set", lambda: [entry["values"] for entry in self.call("describe_quotas", components=wanted)["entries"]]
-                         == [[{"key": key, "value": bits}]])
+        harness.wait_for(
+            "the quota is set",
+            lambda: (
+                [entry["values"] for entry in self.call("describe_quotas", components=wanted)["entries"]] == [[{"key": key, "value": bits}]]
+            ),
+        )
 
     @harness.margin
     def test_mutation_quota(self):
@@ -172,7 +190,15 @@ class Settings(unittest.TestCase):
     def test_wrong_destination(self):
         """ApiVersions: a client that expects another node or cluster is told to bootstrap again"""
         cluster = self.call("metadata", topics=[])["cluster_id"]
-        for cluster_id, node_id, code in ((None, -1, 0), (cluster, 1, 0), (cluster, 2, REBOOTSTRAP_REQUIRED), ("other", 1, REBOOTSTRAP_REQUIRED),
-                                          (cluster, -1, INVALID_REQUEST), (None, 1, INVALID_REQUEST)):
-            response = self.call("api_versions", client_software_name="test", client_software_version="1", cluster_id=cluster_id, node_id=node_id)
+        for cluster_id, node_id, code in (
+            (None, -1, 0),
+            (cluster, 1, 0),
+            (cluster, 2, REBOOTSTRAP_REQUIRED),
+            ("other", 1, REBOOTSTRAP_REQUIRED),
+            (cluster, -1, INVALID_REQUEST),
+            (None, 1, INVALID_REQUEST),
+        ):
+            response = self.call(
+                "api_versions", client_software_name="test", client_software_version="1", cluster_id=cluster_id, node_id=node_id
+            )
             self.assertEqual(response["error_code"], code, (cluster_id, node_id))

@@ -3,6 +3,7 @@
 
 Covers cli/data/kv.c.
 """
+
 import concurrent.futures
 import json
 import re
@@ -82,7 +83,7 @@ class Tables(unittest.TestCase):
         self.ok("topic", "create", "plain")
         self.ok("topic", "alter", "--min-cleanable-dirty-ratio=0.1", self.table)
         self.kv("put", "a", "1")
-        described, = self.objects("describe")
+        (described,) = self.objects("describe")
         self.assertEqual(described["table"], {"partitioner": "crc32", "memory_bytes": 8 << 20, "indexes": "age:number"})
         self.assertEqual(sorted(row["keys"] for row in described["partitions"]), [0, 1])
         page = (harness.ROOT / "docs" / "reference" / "json-output.md").read_text()
@@ -163,9 +164,24 @@ class Tables(unittest.TestCase):
     def test_malformed_import(self):
         """kv: an import names the first bad line, and keeps the lines before it"""
         self.create()
-        for number, line in enumerate(('{"key":"a"', '{"key":"a"}', '{"value":"1"}', '{"key":"a","value":{}}', '{"key":1.5,"value":""}',
-                                       '{"key":"a","value":"\\u0000"}', '{"key":"%s","value":""}' % ("k" * 70000))):
-            self.fails("line 2", "kv", "import", self.table, stdin=f'{{"key":"good","value":"{number}"}}\n{line}\n{{"key":"z","value":""}}\n'.encode())
+        for number, line in enumerate(
+            (
+                '{"key":"a"',
+                '{"key":"a"}',
+                '{"value":"1"}',
+                '{"key":"a","value":{}}',
+                '{"key":1.5,"value":""}',
+                '{"key":"a","value":"\\u0000"}',
+                '{"key":"%s","value":""}' % ("k" * 70000),
+            )
+        ):
+            self.fails(
+                "line 2",
+                "kv",
+                "import",
+                self.table,
+                stdin=f'{{"key":"good","value":"{number}"}}\n{line}\n{{"key":"z","value":""}}\n'.encode(),
+            )
             self.assertEqual(self.kv("scan"), f"good\t{number}\n")
         self.fails("field 'value': expected a string", "kv", "import", self.table, stdin=b'{"key":"a","value":{}}')
         self.kv("import", stdin=b'{"key":"good","value":null}\n')
@@ -178,8 +194,13 @@ class Tables(unittest.TestCase):
         keys = [f"{number:01000}" for number in range(5000)]
         rows = "".join(f'{{"key":"{key}","value":"v"}}\n' for key in keys).encode()
         self.kv("put", keys[0], "v")
-        self.fails(f"table '{self.table}-0' is full: the write does not fit in its memory limit of 2097152 bytes",
-                   "kv", "import", self.table, stdin=rows)
+        self.fails(
+            f"table '{self.table}-0' is full: the write does not fit in its memory limit of 2097152 bytes",
+            "kv",
+            "import",
+            self.table,
+            stdin=rows,
+        )
         with self.assertRaisesRegex(rdkafka.KafkaError, "Policy violation"):
             self.kcat("-P", "-K=", "-z", "lz4", "-X", "batch.num.messages=50", lines="".join(f"{key}=v\n" for key in keys[:3000]))
         self.kcat("-P", "-K=", lines=f"{keys[0]}=new\n")
@@ -201,8 +222,12 @@ class Tables(unittest.TestCase):
         self.create("-p2")
         self.kv("put", "a1", "1")
         self.kv("put", "b", "2")
-        with subprocess.Popen(self.cluster.command("kv", "watch", "--from=start", "--prefix=a", self.table), text=True,
-                              stdout=subprocess.PIPE, stderr=subprocess.PIPE) as watch:
+        with subprocess.Popen(
+            self.cluster.command("kv", "watch", "--from=start", "--prefix=a", self.table),
+            text=True,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+        ) as watch:
             try:
                 self.assertEqual(watch.stdout.readline(), "put\ta1\t1\n")
             finally:

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Named Kafka listeners, OAUTHBEARER and reauthentication on real nodes."""
+
 import contextlib
 import hmac
 import json
@@ -79,13 +80,25 @@ class Addresses(unittest.TestCase):
     def test_changes(self):
         """listeners: clients get the addresses of their own listener, also after a node has changed or dropped it"""
         ports = {number: harness.Port() for number in (1, 2, 3)}
-        cluster = self.enterContext(harness.Cluster(3, with_proxy=False, settings=SMALL | {"network.kafka_listeners": lambda node: [
-            {"name": "outside", "address": "127.0.0.1:0"}, {"name": "out", "address": str(ports[node.number])}]}))
+        cluster = self.enterContext(
+            harness.Cluster(
+                3,
+                with_proxy=False,
+                settings=SMALL
+                | {
+                    "network.kafka_listeners": lambda node: [
+                        {"name": "outside", "address": "127.0.0.1:0"},
+                        {"name": "out", "address": str(ports[node.number])},
+                    ]
+                },
+            )
+        )
 
         def expect(address, brokers):
             def listed():
                 listing = json.loads(execute("kcat", "-LJ", "-b", address).stdout or "{}")
                 return {broker["id"]: broker["name"] for broker in listing.get("brokers", [])}
+
             harness.wait_for(f"{address} lists {brokers}", lambda: listed() == {number: str(one) for number, one in brokers.items()})
 
         cluster.start()
@@ -122,6 +135,7 @@ class Addresses(unittest.TestCase):
             execute("kcat", "-L", "-b", cluster.nodes[1].kafka, "-Xclient.id=reports")
             done = cluster.type("why", "--json")
             return done.returncode == 0 and "client id 'reports'" in done.stdout
+
         harness.wait_for("a warning about the quota", is_reported)
         with urllib.request.urlopen(f"http://{cluster.nodes[1].http}/metrics", timeout=60) as page:
             self.assertRegex(page.read().decode(), r"\npyralog_quota_throttled_seconds_total [0.]*[1-9]")
@@ -130,16 +144,29 @@ class Addresses(unittest.TestCase):
         """oauth: why reports a node that has no keys"""
         password = self.enterContext(tempfile.NamedTemporaryFile("w"))
         print(test_auth.password_of("admin"), file=password, flush=True)
-        cluster = self.enterContext(harness.Cluster(1, with_proxy=False, settings=SMALL | {
-            "auth.enabled": True, "auth.admin_password_file": password.name,
-            "auth.oauth.issuer": "a", "auth.oauth.audience": "b", "auth.oauth.jwks_url": "missing.json"}))
+        cluster = self.enterContext(
+            harness.Cluster(
+                1,
+                with_proxy=False,
+                settings=SMALL
+                | {
+                    "auth.enabled": True,
+                    "auth.admin_password_file": password.name,
+                    "auth.oauth.issuer": "a",
+                    "auth.oauth.audience": "b",
+                    "auth.oauth.jwks_url": "missing.json",
+                },
+            )
+        )
         cluster.start()
         wait_finding(cluster, "OAuth logins fail", "--user=admin", f"--password-file={password.name}")
 
     def test_temporary(self):
         """listeners: dev --temporary refuses to share a listener's port, names its profile, and stops on SIGHUP"""
         words = ["env", "--default-signal=HUP", harness.program(), "dev", "--temporary"]
-        self.assertIn("cannot share", execute(*words, "--nodes=2", '--set=network.kafka_listeners=[{"name":"a","address":"127.0.0.1:1"}]').stderr)
+        self.assertIn(
+            "cannot share", execute(*words, "--nodes=2", '--set=network.kafka_listeners=[{"name":"a","address":"127.0.0.1:1"}]').stderr
+        )
         node = self.enterContext(subprocess.Popen([*words, "--secure"], stdout=subprocess.PIPE))
         self.addCleanup(node.kill)
         profile = Path(json.loads(node.stdout.readline())["profile"])
@@ -158,7 +185,9 @@ class Addresses(unittest.TestCase):
             done"""
         if execute(*words, setup).returncode != 0:
             self.skipTest("cannot create network namespaces")
-        script = setup + r"""
+        script = (
+            setup
+            + r"""
             for n in 1 2; do
                 "$0" serve "$@" --set=node.node_id=$n --set=node.data_dir=data$n --set=network.kafka_address=10.0.1.1:900$n \
                     --set=network.kafka_listeners='[{"name": "two", "address": "10.0.2.1:800'$n'"}]' >&2 &
@@ -171,24 +200,44 @@ class Addresses(unittest.TestCase):
                 done
             done
             nsenter --net=/run/$client -G readers -c 4 -X auto.offset.reset=earliest orders"""
+        )
         settings = SMALL | {"node.cluster_nodes": "1,2", "network.allow_insecure": "true", "log.level": "warning"}
-        done = subprocess.run([*words, script, harness.program(), *(f"--set={key}={value}" for key, value in settings.items())],
-                              capture_output=True, text=True, cwd=self.enterContext(tempfile.TemporaryDirectory()), timeout=200, check=False)
+        done = subprocess.run(
+            [*words, script, harness.program(), *(f"--set={key}={value}" for key, value in settings.items())],
+            capture_output=True,
+            text=True,
+            cwd=self.enterContext(tempfile.TemporaryDirectory()),
+            timeout=200,
+            check=False,
+        )
         self.assertEqual(sorted(done.stdout.split()), ["net1", "net1", "net2", "net2"], done.stderr)
 
     def test_invalid(self):
         """listeners: a node does not start with settings that are incomplete or less secure than they look"""
+
         def check(message, *settings):
-            self.assertIn(message, execute(harness.program(), "serve", "--set=node.data_dir=/dev/null/x", *(f"--set={one}" for one in settings)).stderr)
+            self.assertIn(
+                message,
+                execute(harness.program(), "serve", "--set=node.data_dir=/dev/null/x", *(f"--set={one}" for one in settings)).stderr,
+            )
+
         for message, changes in {
-                "name must": [{"name": "a,b"}], "same name": [{}, {}], "address must be": [{"address": "ipc:///a"}],
-                "clients can reach": [{"address": "0.0.0.0:1"}], "allow_insecure": [{"address": "10.0.0.1:1"}],
-                "already listens": [{"address": "127.0.0.1:9092"}],
-                "too long": [{"name": name * 250} for name in "abcd"], "text fields": [{"tls": True}],
-                "security_protocol must": [{"security_protocol": "TLS"}], "client_auth must": [{"client_auth": "yes"}],
-                "mechanisms must": [{"mechanisms": "PLAIN,GSSAPI"}], "needs auth.enabled": [{"mechanisms": "PLAIN"}],
-                "TLS needs": [{"security_protocol": "SSL"}], "certificates need": [{"client_auth": "required"}],
-                "needs ca_file": [{"cert_file": "a", "key_file": "b", "client_auth": "required"}]}.items():
+            "name must": [{"name": "a,b"}],
+            "same name": [{}, {}],
+            "address must be": [{"address": "ipc:///a"}],
+            "clients can reach": [{"address": "0.0.0.0:1"}],
+            "allow_insecure": [{"address": "10.0.0.1:1"}],
+            "already listens": [{"address": "127.0.0.1:9092"}],
+            "too long": [{"name": name * 250} for name in "abcd"],
+            "text fields": [{"tls": True}],
+            "security_protocol must": [{"security_protocol": "TLS"}],
+            "client_auth must": [{"client_auth": "yes"}],
+            "mechanisms must": [{"mechanisms": "PLAIN,GSSAPI"}],
+            "needs auth.enabled": [{"mechanisms": "PLAIN"}],
+            "TLS needs": [{"security_protocol": "SSL"}],
+            "certificates need": [{"client_auth": "required"}],
+            "needs ca_file": [{"cert_file": "a", "key_file": "b", "client_auth": "required"}],
+        }.items():
             check(message, "network.kafka_listeners=" + json.dumps([{"name": "a", "address": "127.0.0.1:0"} | one for one in changes]))
         for message, protocol in {"mechanisms needs": "PLAINTEXT", "OAUTHBEARER needs": "SASL_PLAINTEXT"}.items():
             listener = {"name": "a", "address": "127.0.0.1:0", "mechanisms": "OAUTHBEARER", "security_protocol": protocol}
@@ -206,12 +255,29 @@ class Logins(test_auth.Case):
         cls.issuer = cls.enterClassContext(oauth.Issuer(list(cls.keys.values()), cls.authority.issue("issuer")))
         cls.partner = certificates.Authority(cls.directory, "partner")
         own = cls.partner.issue("listener")
-        listeners = {"open": {"security_protocol": "PLAINTEXT"}, "scram": {"security_protocol": "SASL_PLAINTEXT"},
-                     "tokens": {"mechanisms": "OAUTHBEARER"},
-                     "partner": {"security_protocol": "SSL", "client_auth": "required", "ca_file": own.ca, "cert_file": own.cert, "key_file": own.key}}
+        listeners = {
+            "open": {"security_protocol": "PLAINTEXT"},
+            "scram": {"security_protocol": "SASL_PLAINTEXT"},
+            "tokens": {"mechanisms": "OAUTHBEARER"},
+            "partner": {
+                "security_protocol": "SSL",
+                "client_auth": "required",
+                "ca_file": own.ca,
+                "cert_file": own.cert,
+                "key_file": own.key,
+            },
+        }
         cls.ports = {name: harness.Port() for name in listeners}
-        cls.start(cls.issuer.settings | {"auth.reauthenticate_ms": "2h", "network.kafka_listeners": [
-            {"name": name, "address": str(cls.ports[name]), **fields} for name, fields in listeners.items()]}, has_tls=True)
+        cls.start(
+            cls.issuer.settings
+            | {
+                "auth.reauthenticate_ms": "2h",
+                "network.kafka_listeners": [
+                    {"name": name, "address": str(cls.ports[name]), **fields} for name, fields in listeners.items()
+                ],
+            },
+            has_tls=True,
+        )
 
     def client(self, name=None, context=None):
         return self.enterContext(Client(self.ports[name], context) if name else Client(self.node.kafka, self.context))
@@ -234,9 +300,11 @@ class Logins(test_auth.Case):
         guest = self.partner.issue("guest")
         self.grant("CN=guest,O=test", "shared")
         self.assertIn(b"shared", self.client("partner", guest.context()).metadata())
-        for name, context in [("partner", ssl.create_default_context(cafile=guest.ca)),
-                              ("partner", certificates.Identity(guest.ca, self.alice.cert, self.alice.key).context()),
-                              ("tokens", self.alice.context())]:
+        for name, context in [
+            ("partner", ssl.create_default_context(cafile=guest.ca)),
+            ("partner", certificates.Identity(guest.ca, self.alice.cert, self.alice.key).context()),
+            ("tokens", self.alice.context()),
+        ]:
             with self.assertRaises(OSError):
                 self.client(name, context).metadata()
         self.assertRaisesRegex(Refused, "error 33", self.client("tokens", self.context).scram, "admin")
@@ -254,7 +322,10 @@ class Logins(test_auth.Case):
             self.assertIn(client.bearer(token, "n,a=ann,"), range(3_000_000, 3_600_001))
             self.assertIn(b"orders", client.metadata())
         self.audited(event="login", user="ann", text="OAUTHBEARER")
-        with wire.Client(str(self.node.client), 60, context=self.context) as native, self.assertRaisesRegex(wire.WireError, "unsupported SASL"):
+        with (
+            wire.Client(str(self.node.client), 60, context=self.context) as native,
+            self.assertRaisesRegex(wire.WireError, "unsupported SASL"),
+        ):
             native.call("LOGIN", mechanism="OAUTHBEARER", message=f"n,,\1auth=Bearer {self.keys[256].token()}\1\1")
 
     def test_invalid_tokens(self):
@@ -264,19 +335,38 @@ class Logins(test_auth.Case):
 
         def signed_as(algorithm, ending):
             return f"{oauth.encode({'alg': algorithm, 'kid': self.key.name})}.{claims}{ending}"
+
         digest = hmac.digest(self.key.public["n"].encode(), signed_as("HS256", "").encode(), "sha256")
         cases = {
-            "not a signed JWT": ["", "..", "a.b.c", "é.é.é", signed_as("none", "."), token(sub="ann\0x"),
-                                 token(groups="x" * 12500), f"{header}.{oauth.encode(b'[' * 9000)}.AAAA"],
-            "RSA or ECDSA": [signed_as("none", ".AAAA"), signed_as(5, ".AAAA"), signed_as("HS256", "." + oauth.encode(digest)),
-                             token({"crit": ["x"]})],
-            "signature is wrong": [forger.token({"kid": "key256", "jwk": forger.public}), signed_as("PS256", ".AAAA"),
-                                   f"{header}.{token(sub='bob').split('.')[1]}.{signature}"],
+            "not a signed JWT": [
+                "",
+                "..",
+                "a.b.c",
+                "é.é.é",
+                signed_as("none", "."),
+                token(sub="ann\0x"),
+                token(groups="x" * 12500),
+                f"{header}.{oauth.encode(b'[' * 9000)}.AAAA",
+            ],
+            "RSA or ECDSA": [
+                signed_as("none", ".AAAA"),
+                signed_as(5, ".AAAA"),
+                signed_as("HS256", "." + oauth.encode(digest)),
+                token({"crit": ["x"]}),
+            ],
+            "signature is wrong": [
+                forger.token({"kid": "key256", "jwk": forger.public}),
+                signed_as("PS256", ".AAAA"),
+                f"{header}.{token(sub='bob').split('.')[1]}.{signature}",
+            ],
             "has no key": [forger.token(), forger.token({"kid": self.key.name}), self.keys[1024].token(), token({"kid": None})],
-            "expired": [token(exp=time.time() - 1), token(exp=None), token(exp="never")], "not valid yet": [token(nbf=time.time() + 900)],
-            "auth.oauth.issuer": [token(iss="other"), token(iss=None)], "audience": [token(aud="other"), token(aud=[1, "x"]), token(aud=None)],
+            "expired": [token(exp=time.time() - 1), token(exp=None), token(exp="never")],
+            "not valid yet": [token(nbf=time.time() + 900)],
+            "auth.oauth.issuer": [token(iss="other"), token(iss=None)],
+            "audience": [token(aud="other"), token(aud=[1, "x"]), token(aud=None)],
             "user name": [token(sub=user) for user in (None, "x" * 256, "admin", "*", "ANONYMOUS", "a\nb")],
-            "authorization id": [token(sub="bob")]}
+            "authorization id": [token(sub="bob")],
+        }
         with ThreadPoolExecutor(20) as pool:
             results = [(reason, pool.submit(self.outcome, one)) for reason, tokens in cases.items() for one in tokens]
         for reason, result in results:
@@ -284,12 +374,14 @@ class Logins(test_auth.Case):
 
     def outcome(self, token):
         """Log in as a real client does, which retries if the connection closes."""
+
         def attempt():
             try:
                 with contextlib.suppress(ConnectionError), Client(self.node.kafka, self.context) as client:
                     return client.bearer(token, "n,a=ann,") and "accepted"
             except Refused as error:
                 return str(error)
+
         return harness.wait_for("the outcome of a login", attempt)
 
     def test_issuer(self):
@@ -336,6 +428,7 @@ class Logins(test_auth.Case):
                 while time.monotonic() < end + 0.01:
                     client.metadata()
                 return client.metadata() and client.bearer(self.key.token(sub="slow"))
+
         harness.wait_for("a late reauthentication", outlives_login)
 
     def test_reauthentication(self):

@@ -3,6 +3,7 @@
 
 Most tests of the embedded mode are in cli/test_load.c.
 """
+
 import contextlib
 import csv
 import json
@@ -37,8 +38,7 @@ class Load(unittest.TestCase):
         return value
 
     def start(self, *words):
-        process = subprocess.Popen([load_program(), *words], cwd=self.directory, text=True, stdout=subprocess.PIPE,
-                                   stderr=subprocess.PIPE)
+        process = subprocess.Popen([load_program(), *words], cwd=self.directory, text=True, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
         self.addCleanup(process.wait)
         self.addCleanup(process.kill)
         return process
@@ -56,9 +56,22 @@ class Results(Load):
 
     def test_files(self):
         """load_results: the JSON, CSV and HTML reports agree"""
-        output = self.end(self.start("--embedded=store", SMALL, "--mode=mixed", "--size=100B:9,1KiB..2KiB:1", "--threads=2",
-                                     "--rate=2000", "--count=4000", "--verify", "--report=all.json", "--report=all.csv",
-                                     "--report=all.html"), 0)
+        output = self.end(
+            self.start(
+                "--embedded=store",
+                SMALL,
+                "--mode=mixed",
+                "--size=100B:9,1KiB..2KiB:1",
+                "--threads=2",
+                "--rate=2000",
+                "--count=4000",
+                "--verify",
+                "--report=all.json",
+                "--report=all.csv",
+                "--report=all.html",
+            ),
+            0,
+        )
         kept = json.loads((self.directory / "all.json").read_text())
         self.assertEqual((kept["program"], kept["format"], kept["interrupted"]), ("pyralog-load", 1, False))
         self.assertEqual(kept["options"]["mode"], "mixed")
@@ -81,7 +94,7 @@ class Results(Load):
         page = (self.directory / "all.html").read_text()
         inside = re.search(r'<script type="application/json" id="results">(.*?)</script>', page, re.DOTALL)
         self.assertEqual(json.loads(inside[1]), {"names": [""], "runs": [kept]})
-        self.assertNotRegex(page, r'(src|href)=|@import|url\(')  # The page must be self-contained.
+        self.assertNotRegex(page, r"(src|href)=|@import|url\(")  # The page must be self-contained.
 
     @harness.margin
     def test_comparison(self):
@@ -89,10 +102,14 @@ class Results(Load):
         self.end(self.start("--embedded=fast", SMALL, "--sync=os", "--rate=4000", "--duration=1s", "--report=fast.json"), 0)
         slow = ["--embedded=slow", SMALL, "--sync=os", "--rate=400", "--duration=1s", "--baseline=fast.json"]
         self.assertIn("rate         4000 in A, 400 in B\n", self.end(self.start(*slow, "--report=slow.json"), 0))
-        self.end(self.start(*slow, "--fail-over=50%", "--json"), 4,
-                 r"pyralog-load: worse than 'fast.json' by more than 50%: append records/s [0-9]+, was [0-9,]+ \(.*")
-        output = self.end(self.start("--compare", "fast.json", "slow.json", "--fail-over=50%", "--report=both.html"), 4,
-                          "pyralog-load: worse than .*")
+        self.end(
+            self.start(*slow, "--fail-over=50%", "--json"),
+            4,
+            r"pyralog-load: worse than 'fast.json' by more than 50%: append records/s [0-9]+, was [0-9,]+ \(.*",
+        )
+        output = self.end(
+            self.start("--compare", "fast.json", "slow.json", "--fail-over=50%", "--report=both.html"), 4, "pyralog-load: worse than .*"
+        )
         self.assertRegex(output, r"\n  records/s +[0-9,]+ +[0-9,]+ +(/ 10|-[89][0-9]\.[0-9]%)  worse\n")
         self.end(self.start("--compare", "slow.json", "slow.json", "--fail-over=0"), 0)
         self.assertIn('{"names":["fast.json","slow.json"],"runs":[{', (self.directory / "both.html").read_text())
@@ -100,15 +117,15 @@ class Results(Load):
     @harness.margin
     def test_outstanding(self):
         """load_writer: at a fixed rate, acknowledgements are timed on arrival, not when the window fills"""
-        kept = json.loads(self.end(self.start("--embedded=store", SMALL, "--sync=os-now", "--rate=1100", "--async=2000",
-                                              "--duration=2s", "--json"), 0))
+        kept = json.loads(
+            self.end(self.start("--embedded=store", SMALL, "--sync=os-now", "--rate=1100", "--async=2000", "--duration=2s", "--json"), 0)
+        )
         self.assertLess(kept["append"]["latency_ns"]["p50"], 400e6)  # Collecting them late would measure about 900 ms.
 
     @harness.margin
     def test_rate(self):
         """load_writer: --rate limits the appends, and the report leaves out the warm-up"""
-        process = self.start("--embedded=store", SMALL, "--sync=os", "--rate=400", "--warmup=500ms", "--duration=1s",
-                             "--json")
+        process = self.start("--embedded=store", SMALL, "--sync=os", "--rate=400", "--warmup=500ms", "--duration=1s", "--json")
         self.assertIn(json.loads(self.end(process, 0))["append"]["records"], range(200, 501))
 
     def test_refusals(self):
@@ -139,7 +156,13 @@ class Tables(Load):
         self.end(self.start(*words, "--table=c", "--partitions=3", "--level=quorum"), 0)
         keys, versions = table()
         self.assertEqual((keys, len(versions), sum(versions)), (500, 3, 500))
-        for mix, operations in (("a", {"get", "put"}), ("b", {"get", "put"}), ("d", {"get", "insert"}), ("e", {"scan", "insert"}), ("f", {"get", "change"})):
+        for mix, operations in (
+            ("a", {"get", "put"}),
+            ("b", {"get", "put"}),
+            ("d", {"get", "insert"}),
+            ("e", {"scan", "insert"}),
+            ("f", {"get", "change"}),
+        ):
             result = json.loads(self.end(self.start(*words, f"--table={mix}"), 0))
             counts = {name: row["operations"] for name, row in result.items() if isinstance(row, dict)}
             self.assertTrue(counts and counts.keys() <= operations, result)
@@ -176,8 +199,19 @@ class NodeFailures(Load):
 
     def test_compression(self):
         """load_cluster: --compression reduces the bytes sent, and records read back unchanged"""
-        self.end(self.start(self.address, "--threads=2", "--size=1KiB", "--batch=50", "--count=5000", "--verify",
-                            "--compression=lz4", "--report=all.json"), 0)
+        self.end(
+            self.start(
+                self.address,
+                "--threads=2",
+                "--size=1KiB",
+                "--batch=50",
+                "--count=5000",
+                "--verify",
+                "--compression=lz4",
+                "--report=all.json",
+            ),
+            0,
+        )
         kept = json.loads((self.directory / "all.json").read_text())
         self.assertEqual(kept["options"]["compression"], "lz4")
         harness.wait_for("the metrics count all records", lambda: self.written("records") >= 5000)
@@ -186,15 +220,15 @@ class NodeFailures(Load):
 
     def test_node_failures(self):
         """load_cluster: survives a leader failure; quorum loss gives a one-line error, or none after Ctrl-C"""
-        process = self.start(self.address, "--threads=4", "--count=2000", "--rate=500", "--verify", "--ack-file=acks",
-                             "--retention-size=1GiB")
+        process = self.start(
+            self.address, "--threads=4", "--count=2000", "--rate=500", "--verify", "--ack-file=acks", "--retention-size=1GiB"
+        )
         self.wait_for_records(process)
         self.cluster.kill(1)
         self.assertIn("2,000 acknowledged: none missing, repeated, out of order or changed", self.end(process, 0))
 
         (self.directory / "acks").unlink()
-        process = self.start(self.address, "--threads=4", "--async=8", "--verify", "--duration=1h", "--timeout=1h",
-                             "--ack-file=acks")
+        process = self.start(self.address, "--threads=4", "--async=8", "--verify", "--duration=1h", "--timeout=1h", "--ack-file=acks")
         self.wait_for_records(process)
         self.cluster.kill(2)
         time.sleep(0.5)  # Let all in-flight appends block.
@@ -203,5 +237,8 @@ class NodeFailures(Load):
         self.assertIn("interrupted; 32 appends were not acknowledged; nothing was verified", output)
         self.assertIn("  throughput ", output)
 
-        self.end(self.start(self.address, "--timeout=500ms"), 1,
-                 "pyralog-load: .*no leader responded within 500 ms; check pyralog cluster status and the nodes' logs")
+        self.end(
+            self.start(self.address, "--timeout=500ms"),
+            1,
+            "pyralog-load: .*no leader responded within 500 ms; check pyralog cluster status and the nodes' logs",
+        )

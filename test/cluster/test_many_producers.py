@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests that a million producers, each of which writes one batch, fit into a node of 128 MiB."""
+
 import json
 import struct
 import unittest
@@ -15,7 +16,7 @@ TEMPLATE = wire.batch_of([b"x"], producer=(0, 0, 0))
 
 
 def checksum_of(producer):
-    return segments.crc32c(TEMPLATE[CHECKED_AT:ID_AT] + struct.pack(">q", producer) + TEMPLATE[ID_AT + 8:])
+    return segments.crc32c(TEMPLATE[CHECKED_AT:ID_AT] + struct.pack(">q", producer) + TEMPLATE[ID_AT + 8 :])
 
 
 def all_checksums():
@@ -37,14 +38,14 @@ class ManyProducers(unittest.TestCase):
 
     def produce(self, connection, producers):
         """Send the batch of each of @producers to its partition, and return the error codes and offsets."""
-        parts = TEMPLATE[:CRC_AT], TEMPLATE[CHECKED_AT:ID_AT], TEMPLATE[ID_AT + 8:]
+        parts = TEMPLATE[:CRC_AT], TEMPLATE[CHECKED_AT:ID_AT], TEMPLATE[ID_AT + 8 :]
         layout = struct.Struct(">ii{}sI{}sq{}s".format(*map(len, parts)))
         rows = [layout.pack(one % PARTITIONS, len(TEMPLATE), parts[0], self.checksums[one], parts[1], one, parts[2]) for one in producers]
         connection.send("produce", 3, acks=-1, timeout_ms=60000, topic_data=[{"name": "orders", "partition_data": rows}])
         # The general decoder would take longer than the node.
         response = connection.input.read(int.from_bytes(connection.input.read(4), "big"))
         row = struct.Struct(">4xhq8x")
-        return list(row.iter_unpack(response[-4 - row.size * len(rows):-4]))
+        return list(row.iter_unpack(response[-4 - row.size * len(rows) : -4]))
 
     def check_offsets(self, firsts):
         """Let PER_REQUEST producers from each of @firsts on send their batch, which must be at its original offset."""

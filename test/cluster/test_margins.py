@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Collects the cases of this directory that check a margin of time or memory, and need the machine for themselves."""
+
 import importlib
 from pathlib import Path
 

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests the commands that change the nodes of a real cluster: set-address, remove and rebalance."""
+
 import json
 import subprocess
 import time
@@ -112,8 +113,9 @@ class Membership(unittest.TestCase):
             (cluster.nodes[4].data / f"orders-{partition}").write_text("in the way", encoding="utf-8")
 
         def start_moves():
-            command = self.enterContext(subprocess.Popen(cluster.command("cluster", "rebalance"), text=True,
-                                                         stdout=subprocess.PIPE, stderr=subprocess.PIPE))
+            command = self.enterContext(
+                subprocess.Popen(cluster.command("cluster", "rebalance"), text=True, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+            )
             self.addCleanup(command.kill)
             harness.wait_for("three moves", lambda: cluster.type("cluster", "status").stdout.count("to node 4") == 3)
             return command

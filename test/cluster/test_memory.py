@@ -4,6 +4,7 @@
 Where no control group can be created, limits.memory stands in for it, and only test_control_groups is skipped.
 The cases whose names start with test_weak_user also run under control groups v2, in test/guest/test_guest_memory.py.
 """
+
 import contextlib
 import gzip
 import itertools
@@ -84,8 +85,15 @@ class Findings(workloads.Workload):
 
 class Console(workloads.Workload):
     """Requests what the pages of the console do."""
-    PATHS = ("", "console/main.js", *(f"api/v1/{route}" for route in (
-        "cluster", "why", "topics", "groups", "transactions", "nodes/1/history", "nodes/1/status", "nodes/1/debug/memory")))
+
+    PATHS = (
+        "",
+        "console/main.js",
+        *(
+            f"api/v1/{route}"
+            for route in ("cluster", "why", "topics", "groups", "transactions", "nodes/1/history", "nodes/1/status", "nodes/1/debug/memory")
+        ),
+    )
 
     def __init__(self, cluster):
         super().__init__(cluster, "console", 2)
@@ -125,10 +133,14 @@ class Memory(unittest.TestCase):
         self.finish(self.ledger)
         self.ledger.step()
         reports = self.ledger.reports
-        peaks = {"resident": max(one["resident_bytes"] for one in reports), "used": max(one["used_bytes"] for one in reports),
-                 "overhead": max(one["external"]["overhead"] for one in reports),
-                 "untouched": max(one["used_bytes"] - one["external"]["processes"] - one["external"]["sockets"] - one["resident_bytes"]
-                                  for one in reports)}
+        peaks = {
+            "resident": max(one["resident_bytes"] for one in reports),
+            "used": max(one["used_bytes"] for one in reports),
+            "overhead": max(one["external"]["overhead"] for one in reports),
+            "untouched": max(
+                one["used_bytes"] - one["external"]["processes"] - one["external"]["sockets"] - one["resident_bytes"] for one in reports
+            ),
+        }
         print("# the most MiB:", ", ".join(f"{name} {value / MIB:.1f}" for name, value in peaks.items()))
         self.assertEqual({one["budget_bytes"] for one in reports}, {self.limit_bytes})
         self.assertLess(max(peaks["resident"], peaks["used"]), self.limit_bytes)
@@ -174,6 +186,7 @@ class Memory(unittest.TestCase):
 
         def sent_bytes():
             return sum(stream.sent.values()) * stream.RECORD_BYTES
+
         # More than fits into the group, so that the kernel must also evict the node's files from its page cache.
         harness.wait_for("200 MB are sent", lambda: sent_bytes() > 200e6 or any(one.failure for one in running), 600)
         bytes_per_s = sent_bytes() / (time.monotonic() - started)
@@ -199,14 +212,18 @@ class Memory(unittest.TestCase):
         for topic in topics:
             workloads.command(self.cluster, f"topic create {topic['name']} --partitions=1")
         with self.connect() as connection:
+
             def commit(group):
                 response = connection.call("offset_commit", 7, group_id=group, topics=topics)
                 return response["topics"][0]["partitions"][0]["error_code"] == 0
+
             connection.call("find_coordinator", 2, key="group0")
             for number in range(300):
                 harness.wait_for("the offsets are stored", lambda: commit(f"group{number}"))
-            harness.wait_for("the group that still commits is listed",
-                             lambda: commit("newest") and b'group="newest",topic="topic29"' in get(self.node, "metrics"))
+            harness.wait_for(
+                "the group that still commits is listed",
+                lambda: commit("newest") and b'group="newest",topic="topic29"' in get(self.node, "metrics"),
+            )
         metrics = get(self.node, "metrics").decode()
         self.assertRegex(metrics, r"\npyralog_stats_omitted\S* [1-9]")
         self.assertLess(metrics.count("\npyralog_group_lag_records"), 700)
@@ -228,10 +245,14 @@ class Memory(unittest.TestCase):
 
     def has_offsets(self, count):
         with self.connect() as connection:
-            responses = [connection.call("offset_fetch", 5, group_id=f"group{number}", topics=[{"name": "orders", "partition_indexes": [99]}])
-                         for number in range(count)]
-        return all(not one["error_code"] and one["topics"][0]["partitions"][0]["committed_offset"] == number
-                   for number, one in enumerate(responses))
+            responses = [
+                connection.call("offset_fetch", 5, group_id=f"group{number}", topics=[{"name": "orders", "partition_indexes": [99]}])
+                for number in range(count)
+            ]
+        return all(
+            not one["error_code"] and one["topics"][0]["partitions"][0]["committed_offset"] == number
+            for number, one in enumerate(responses)
+        )
 
     def relaunch(self, limit_bytes):
         """Kill the node, and launch it with another budget."""
@@ -247,7 +268,7 @@ class Memory(unittest.TestCase):
     def check_exit(self, limit_bytes):
         self.relaunch(limit_bytes)
         self.assertGreater(self.node.process.wait(harness.READY_SECONDS_MAX), 0, self.node.log_tail())
-        self.assertIn("back to its previous value", self.node.log.read_text()[self.node.log_position:])
+        self.assertIn("back to its previous value", self.node.log.read_text()[self.node.log_position :])
 
     def test_smaller_budget(self):
         """memory: a full node that gets too small a budget exits with advice, and has lost nothing afterward"""
@@ -284,10 +305,18 @@ class Memory(unittest.TestCase):
             for number in range(16):
                 is_compressed = number % 4 < 2
                 rows = [{"index": number % 2, "records": keyed_batch(number, (8 if is_compressed else 4) * MIB - 200, is_compressed)}]
-                harness.wait_for("the batch is written", lambda: connection.call(
-                    "produce", 7, acks=-1, timeout_ms=60000,
-                    topic_data=[{"name": "states", "partition_data": rows}])["responses"][0]["partition_responses"][0]["error_code"] == 0)
-        workloads.command(self.cluster, "topic alter states --cleanup-policy=compact --min-cleanable-dirty-ratio=0.01")  # Both partitions are due at once.
+                harness.wait_for(
+                    "the batch is written",
+                    lambda: (
+                        connection.call("produce", 7, acks=-1, timeout_ms=60000, topic_data=[{"name": "states", "partition_data": rows}])[
+                            "responses"
+                        ][0]["partition_responses"][0]["error_code"]
+                        == 0
+                    ),
+                )
+        workloads.command(
+            self.cluster, "topic alter states --cleanup-policy=compact --min-cleanable-dirty-ratio=0.01"
+        )  # Both partitions are due at once.
 
         def is_compacted():
             """Only the last three batches of each partition may still have the shared key. A consumer would compete for memory."""
@@ -296,6 +325,7 @@ class Memory(unittest.TestCase):
                 return sum(count_whole_batches(path) for path in self.node.data.glob("states-*/*.log")) <= 6
             except FileNotFoundError:  # Compaction has just replaced the file.
                 return False
+
         harness.wait_for("both partitions are compacted", is_compacted)
         self.check_ledger()
 
@@ -344,7 +374,9 @@ class Memory(unittest.TestCase):
         self.finish(self.ledger)  # A flood may displace any HTTP connection.
         workloads.command(self.cluster, "topic create orders")
         workloads.command(self.cluster, f"topic create {weak_sockets.TOPIC} --partitions=1")
-        rdkafka.kcat(self.cluster.kafka_bootstrap, "-P", "-t", weak_sockets.TOPIC, "-X", "batch.num.messages=1", lines=weak_sockets.topic_lines())
+        rdkafka.kcat(
+            self.cluster.kafka_bootstrap, "-P", "-t", weak_sockets.TOPIC, "-X", "batch.num.messages=1", lines=weak_sockets.topic_lines()
+        )
 
         with weak_sockets.Attacker(self.node, weak_sockets.one_address()) as attacker:
             attacker.leave_fetches_unread(400)
@@ -369,6 +401,7 @@ class Memory(unittest.TestCase):
             report = json.loads(get(self.node, "debug/memory"))
             self.assertEqual(report["budget_bytes"], self.limit_bytes)
             return report["external"]["sockets"] + report["external"]["libraries"] < 4 * MIB
+
         harness.wait_for("the memory of the connections is released", is_released)
 
     def test_weak_user_sockets_small(self):
@@ -407,8 +440,14 @@ class Memory(unittest.TestCase):
 
     def run_weak_user(self, case):
         program = harness.program().parents[2] / "test" / "weak_user" / "weak_user"
-        done = subprocess.run([program, case], env=os.environ | {"PYRALOG_PORTS": f"{self.node.client.number} {self.node.kafka.number}"},
-                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
+        done = subprocess.run(
+            [program, case],
+            env=os.environ | {"PYRALOG_PORTS": f"{self.node.client.number} {self.node.kafka.number}"},
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            check=False,
+        )
         self.assertEqual(done.returncode, 0, done.stdout + self.cluster.log_tail())
         print("\n".join([line for line in done.stdout.splitlines() if "slowest" in line][-1:]))
 
@@ -419,8 +458,9 @@ class Memory(unittest.TestCase):
         return self.ledger.reports
 
     def wait_for_account_name(self):
-        harness.wait_for("the account has its name again",
-                         lambda: [one["name"] for one in self.ledger.reports[-1]["accounts"][:1]] == ["weak"])
+        harness.wait_for(
+            "the account has its name again", lambda: [one["name"] for one in self.ledger.reports[-1]["accounts"][:1]] == ["weak"]
+        )
 
     def test_weak_user(self):
         """memory: a user that repeats every request with new names, and never reads, takes nothing from the others"""

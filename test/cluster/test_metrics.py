@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests that the metrics of real nodes are true. Covers monitor/host/collect_stats.c. The cases share one cluster and run in order."""
+
 import json
 import re
 import unittest
@@ -25,7 +26,7 @@ def get(node, path):
 def stored_bytes(path):
     """Return the size of the batches in a segment file, which is preallocated beyond them."""
     data, end = path.read_bytes(), 0
-    while length := int.from_bytes(data[end + 8:end + 12], "big"):
+    while length := int.from_bytes(data[end + 8 : end + 12], "big"):
         end += 12 + length
     return end
 
@@ -46,8 +47,11 @@ class Metrics(unittest.TestCase):
     def values(self, name, nodes=None, **labels):
         """Return the values of the metric @name that have @labels, from all running nodes."""
         text = "".join(get(node, "/metrics")[1] for node in nodes or self.running())
-        return [float(value) for found, value in re.findall(rf"^{name}({{.*}})? (\S+)$", text, re.MULTILINE)
-                if all(f'{key}="{wanted}"' in found for key, wanted in labels.items())]
+        return [
+            float(value)
+            for found, value in re.findall(rf"^{name}({{.*}})? (\S+)$", text, re.MULTILINE)
+            if all(f'{key}="{wanted}"' in found for key, wanted in labels.items())
+        ]
 
     def expect(self, wanted, name, combine=sum, **labels):
         """Wait until the values of a metric combine to @wanted."""
@@ -64,6 +68,7 @@ class Metrics(unittest.TestCase):
             with self.cluster.connect(node.number, timeout_s=60) as client:
                 found, _ = client.ask("PRODUCE", batch, log=client.partition(topic, partition)["log"], **APPEND)
             return wire.TABLES.errors[found["error"]] == "PYR_OK"
+
         harness.wait_for("a leader takes the batch", lambda: any(map(attempt, self.running())))
         return len(batch)
 
@@ -85,6 +90,7 @@ class Metrics(unittest.TestCase):
         def sizes_match():
             files = sum(stored_bytes(path) for node in self.running() for path in node.data.glob("orders-*/*.log"))
             return 3 * stored <= files == sum(self.values("pyralog_topic_bytes", topic="orders"))
+
         harness.wait_for("the topic's size is that of its files", sizes_match)
         self.assertGreaterEqual(sum(self.values("pyralog_io_bytes_total", file="wal")), 3 * stored)
         self.assertGreaterEqual(sum(self.values("pyralog_io_bytes_total", file="segment")), 3 * stored)
@@ -112,8 +118,10 @@ class Metrics(unittest.TestCase):
 
         def histories():
             return [json.loads(get(node, "/history")[1])["samples"] for node in self.running()]
-        harness.wait_for("the history has the lag",
-                         lambda: sum(sample["group_lag_records"] for samples in histories() for sample in samples[-1:]) == 321)
+
+        harness.wait_for(
+            "the history has the lag", lambda: sum(sample["group_lag_records"] for samples in histories() for sample in samples[-1:]) == 321
+        )
         self.assertTrue(any(sample["written_records_per_s"] > 0 for samples in histories() for sample in samples))
 
     def test_3_one_node_down(self):
@@ -125,8 +133,9 @@ class Metrics(unittest.TestCase):
         self.expect([0, 0], "pyralog_peer_up", list, node=3)
         self.expect(len(self.values("isr_count")) - 2, "pyralog_under_replicated_partitions")
         self.produce("orders", 0, 7)
-        harness.wait_for("the lag grows", lambda: sum(
-            self.values("pyralog_replication_lag_seconds", topic="orders", partition=0, node=3)) >= 2)
+        harness.wait_for(
+            "the lag grows", lambda: sum(self.values("pyralog_replication_lag_seconds", topic="orders", partition=0, node=3)) >= 2
+        )
         self.assertGreaterEqual(sum(self.values("pyralog_replication_lag_records", topic="orders", partition=0, node=3)), 7)
         self.assertEqual([get(node, "/ready")[0] for node in self.running()], [200, 200])
 

@@ -5,6 +5,7 @@ The source needs TLS and a password, and the migration's user can only read.
 
 Covers admin/migrate.
 """
+
 import re
 import subprocess
 import unittest
@@ -57,6 +58,7 @@ class Migrate(unittest.TestCase):
         def names_the_transaction():  # On a slow machine, an earlier step can time out.
             cutover = self.start("-t", topic, "--cutover", "--timeout=1s").finish(succeeds=False)
             return "if a transaction is open" in cutover.errors()
+
         wait_for("the cutover names the open transaction", names_the_transaction)
 
     def create(self, topic, *options, lines=""):
@@ -80,9 +82,11 @@ class Migrate(unittest.TestCase):
     def test_records(self):
         """migrate: committed records keep their offsets, timestamps, headers and null fields (IMP-1)"""
         self.create("mixed", "--partitions=3", "--retention-ms=48h", "--compression-type=lz4")
-        for batch, end in [(sparse([], 2 ** 31 - 1), 0), (sparse([1, 5], 9, GZIP), 2 ** 31), (sparse([0, 3], 5, APPEND_TIME), 2 ** 31 + 10)]:
+        for batch, end in [(sparse([], 2**31 - 1), 0), (sparse([1, 5], 9, GZIP), 2**31), (sparse([0, 3], 5, APPEND_TIME), 2**31 + 10)]:
             self.assertEqual(produce(self.source, "mixed", batch, 1, RESTORE, end), "PYR_OK")
-        with rdkafka.TransactionalProducer(self.source.kafka_bootstrap, "writer", self.login | {"transaction.timeout.ms": 600000}) as producer:
+        with rdkafka.TransactionalProducer(
+            self.source.kafka_bootstrap, "writer", self.login | {"transaction.timeout.ms": 600000}
+        ) as producer:
             for finish in producer.abort, producer.commit, None:
                 producer.begin()
                 for value in None, b"", b"x" * 300000, b"y":
@@ -97,7 +101,7 @@ class Migrate(unittest.TestCase):
         wait_for("the marker is written", lambda: partition_state(self.source, "mixed") == [0, 15])
         self.assertEqual(self.cut_over("-tmix*").results(), {"mixed": 8})
         self.check_same("mixed")
-        self.assertEqual([partition_state(self.target, "mixed", number)[1] for number in range(3)], [15, 2 ** 31 + 16, 0])
+        self.assertEqual([partition_state(self.target, "mixed", number)[1] for number in range(3)], [15, 2**31 + 16, 0])
         self.assertEqual(rdkafka.kcat(self.target.kafka_bootstrap, "-CJe", "-tmixed", "-p1").count('"logappend"'), 2)
         self.assertLessEqual({"retention.ms=172800000", "compression.type=lz4"}, set(self.settings("mixed")))
 
@@ -124,7 +128,9 @@ class Migrate(unittest.TestCase):
         wait_for("the ACLs are copied", lambda: objects(target, "acl", "list") == objects(source, "acl", "list"))
         self.assertIn("is a copy", target.type("produce", "standby", lines="early\n").stderr)
         with kafka_raw.Connection(target.kafka_bootstrap) as connection, rdkafka.TransactionalProducer(target.kafka_bootstrap, "early"):
-            response = connection.call("add_partitions_to_txn", 3, transactional_id="early", topics=[{"name": "standby", "partition_indexes": [0]}])
+            response = connection.call(
+                "add_partitions_to_txn", 3, transactional_id="early", topics=[{"name": "standby", "partition_indexes": [0]}]
+            )
             self.assertEqual(response["topics"][0]["partitions"][0]["error_code"], 44)
 
         migration.await_no_lag()
@@ -141,11 +147,14 @@ class Migrate(unittest.TestCase):
         for arguments in ("standby", 5, 10), ("standby", 0, 4, 1), ("stock", 0, 1):
             self.await_copy(*arguments)
         wait_for("the ACL is deleted", lambda: objects(target, "acl", "list") == objects(source, "acl", "list"))
-        self.assertLessEqual({"retention.ms=3600000", f"segment.ms={2 ** 63 - 1} (default)"}, set(self.settings("standby")))
+        self.assertLessEqual({"retention.ms=3600000", f"segment.ms={2**63 - 1} (default)"}, set(self.settings("standby")))
         self.check_same("standby")
         migration.await_no_lag()
-        for words, text in [("topic alter -p3 standby", "add the partitions to the source"), ("topic trim --before=end standby", "trim the source"),
-                            ("topic alter --retention-ms=1h standby", "restores the source's settings")]:
+        for words, text in [
+            ("topic alter -p3 standby", "add the partitions to the source"),
+            ("topic trim --before=end standby", "trim the source"),
+            ("topic alter --retention-ms=1h standby", "restores the source's settings"),
+        ]:
             self.assertIn(text, target.type(*words.split()).stderr)
         with kafka_raw.Connection(target.kafka_bootstrap) as connection:
             response = connection.call("delete_records", timeout_ms=60000, topics=[{"name": "standby", "partitions": [{"offset": -1}]}])
@@ -214,7 +223,9 @@ class Migrate(unittest.TestCase):
         self.check_fails("differs from the copy at offset 2", "-tagain", "--cutover")
         self.create("large", lines="before\n")
         self.create("healthy")
-        with rdkafka.Producer(self.source.kafka_bootstrap, self.login | {"compression.type": "lz4", "message.max.bytes": 20 << 20}) as producer:
+        with rdkafka.Producer(
+            self.source.kafka_bootstrap, self.login | {"compression.type": "lz4", "message.max.bytes": 20 << 20}
+        ) as producer:
             producer.produce("large", b"x" * (16 << 20))
             producer.flush(SECONDS_MAX)
         with self.start("-tagain", "-tlarge", "-tforeign", "-thealthy") as migration:
@@ -236,6 +247,7 @@ class Migrate(unittest.TestCase):
 
     def test_hidden_acls(self):
         """migrate: the copied ACLs stay while the source refuses to list them, and a cutover warns"""
+
         def change(words):
             run(self.source, "acl", *words.split())
 
@@ -331,6 +343,7 @@ class Migrate(unittest.TestCase):
 
     def test_coordinator_moves(self):
         """migrate: a group's offsets are still followed after its coordinator has moved, and its rebalance blocks the cutover"""
+
         def coordinator():
             with kafka_raw.Connection(source.nodes[1].kafka_address) as connection:
                 return max(connection.call("find_coordinator", 3, key="roaming")["node_id"], 0)
@@ -350,8 +363,14 @@ class Migrate(unittest.TestCase):
         def start_rebalance():
             with kafka_raw.Connection(source.nodes[coordinator() or 1].kafka_address) as connection:
                 for member in "one", "two":  # The first never learns of the second.
-                    connection.call("consumer_group_heartbeat", group_id="roaming", member_id=member, rebalance_timeout_ms=600000,
-                                    subscribed_topic_names=["moving"], topic_partitions=[])
+                    connection.call(
+                        "consumer_group_heartbeat",
+                        group_id="roaming",
+                        member_id=member,
+                        rebalance_timeout_ms=600000,
+                        subscribed_topic_names=["moving"],
+                        topic_partitions=[],
+                    )
                 return connection.call("list_groups", states_filter=["assigning", "reconciling"])["groups"]
 
         wait_for("a KIP-848 rebalance has started", start_rebalance)
@@ -362,7 +381,11 @@ class Migrate(unittest.TestCase):
         """migrate: wrong arguments and properties are explained"""
         wrong = self.properties.with_name("wrong.properties")
         wrong.write_text("\nssl.nonsense=1\n")
-        for words, text in ([], "either --from"), (["--from=a:1", "--pause"], "needs --cutover"), (["--from=a:1", f"--from-config={wrong}"], ":2: No such"):
+        for words, text in (
+            ([], "either --from"),
+            (["--from=a:1", "--pause"], "needs --cutover"),
+            (["--from=a:1", f"--from-config={wrong}"], ":2: No such"),
+        ):
             self.assertIn(text, self.target.type("migrate", *words).stderr)
         self.assertIn("the same cluster", self.target.type("migrate", f"--from={self.target.kafka_bootstrap}").stderr)
         self.assertIn("no topic matches", self.target.type("migrate", "--promote", "-ttypo").stderr)

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests configs/monitoring with promtool, and with Prometheus against a live cluster."""
+
 import json
 import re
 import shutil
@@ -54,18 +55,37 @@ class Rules(unittest.TestCase):
         """monitoring: promtool accepts the files, every alert has a test, and the guide lists every rule"""
         self.promtool("check", "config", FILES / "prometheus.yml")
         rules = (FILES / "alert-rules.yml").read_text() + (FILES / "recording-rules.yml").read_text()
-        self.assertEqual(set(re.findall(r"- alert: Pyralog(\w+)", rules)),
-                         LAGGING_GROUP | FULL_DISK | ONE_NODE_DOWN | TWO_NODES_DOWN | SLOW_DISK | HUNG_DISK | REJECTED_WRITES
-                         | CRASH_LOOP | set(SAMPLES))
+        self.assertEqual(
+            set(re.findall(r"- alert: Pyralog(\w+)", rules)),
+            LAGGING_GROUP
+            | FULL_DISK
+            | ONE_NODE_DOWN
+            | TWO_NODES_DOWN
+            | SLOW_DISK
+            | HUNG_DISK
+            | REJECTED_WRITES
+            | CRASH_LOOP
+            | set(SAMPLES),
+        )
         guide = (harness.ROOT / "docs" / "guides" / "monitoring.md").read_text()
         self.assertEqual([name for name in re.findall(r"- (?:alert|record): (\w+)", rules) if f"| `{name}` |" not in guide], [])
 
     def test_samples(self):
         """monitoring: the samples of a fault raise its alert and no other"""
-        tests = [{"interval": "1m", "input_series": [{"series": name, "values": values.strip()} for name, values in series.items()],
-                  "promql_expr_test": [{"expr": 'count by (alertname) (ALERTS{alertstate="firing"})', "eval_time": "59m",
-                                        "exp_samples": [{"labels": f'{{alertname="Pyralog{alert}"}}', "value": 1}]}]}
-                 for alert, series in SAMPLES.items()]
+        tests = [
+            {
+                "interval": "1m",
+                "input_series": [{"series": name, "values": values.strip()} for name, values in series.items()],
+                "promql_expr_test": [
+                    {
+                        "expr": 'count by (alertname) (ALERTS{alertstate="firing"})',
+                        "eval_time": "59m",
+                        "exp_samples": [{"labels": f'{{alertname="Pyralog{alert}"}}', "value": 1}],
+                    }
+                ],
+            }
+            for alert, series in SAMPLES.items()
+        ]
         with tempfile.NamedTemporaryFile("w") as file:
             json.dump({"rule_files": [str(FILES / "alert-rules.yml")], "tests": tests}, file)
             file.flush()
@@ -89,12 +109,28 @@ class Monitored(unittest.TestCase):
         targets = json.dumps([str(node.http) for node in cls.cluster.nodes.values()])
         for path in FILES.glob("*.yml"):
             text = path.read_text()
-            for old, new in ((r"\[\dm\]", "[10s]"), (r"\[(\d\dm|\dh)\]", "[2m]"), (r"for: \w+", "for: 2s"), ("15s", "1s"),
-                             ("targets: .*", "targets: " + targets)):
+            for old, new in (
+                (r"\[\dm\]", "[10s]"),
+                (r"\[(\d\dm|\dh)\]", "[2m]"),
+                (r"for: \w+", "for: 2s"),
+                ("15s", "1s"),
+                ("targets: .*", "targets: " + targets),
+            ):
                 text = re.sub(old, new, text)
             (directory / path.name).write_text(text)
-        process = subprocess.Popen(["setpriv", "--pdeathsig", "KILL", "prometheus", "--config.file=prometheus.yml", "--log.level=error",
-                                    "--storage.tsdb.path=tsdb", f"--web.listen-address={cls.port}"], cwd=directory)
+        process = subprocess.Popen(
+            [
+                "setpriv",
+                "--pdeathsig",
+                "KILL",
+                "prometheus",
+                "--config.file=prometheus.yml",
+                "--log.level=error",
+                "--storage.tsdb.path=tsdb",
+                f"--web.listen-address={cls.port}",
+            ],
+            cwd=directory,
+        )
         cls.addClassCleanup(process.wait)
         cls.addClassCleanup(process.kill)
 
@@ -161,17 +197,28 @@ class Live(Monitored):
         """monitoring: every query of the dashboard and of the rules returns numbers"""
         harness.wait_for("Prometheus has scraped all nodes", self.has_started)
         panels = json.loads((FILES / "grafana-dashboard.json").read_text())["panels"]
-        queries = [target["expr"].replace("$job", "pyralog").replace("$__rate_interval", "10s")
-                   for panel in panels for target in panel.get("targets", [])]
+        queries = [
+            target["expr"].replace("$job", "pyralog").replace("$__rate_interval", "10s")
+            for panel in panels
+            for target in panel.get("targets", [])
+        ]
         for group in self.get("rules")["groups"]:
             for rule in group["rules"]:
                 conditions = [rule["name"]] if rule["type"] == "recording" else re.split(" (?:and|unless) (?=pyralog)", rule["query"])
                 queries += [re.sub(r" (==|<|>) \S+( \* \d+)?$", "", condition) for condition in conditions]
-        queries += ["isr_count", "epoch_number", "rate(wal_append_total[10s])", "wal_active_segment_bytes", "wal_segment_rotations_total",
-                    "histogram_quantile(0.99, wal_append_duration_seconds)", "rate(wal_fsync_duration_seconds_sum[10s])",
-                    "histogram_quantile(0.99, rate(dlog_write_duration_seconds_bucket[10s]))"]
-        self.until_empty(lambda: [query for query in queries
-                                  if all(row["value"][1] == "NaN" for row in self.get("query", query=query)["result"])])
+        queries += [
+            "isr_count",
+            "epoch_number",
+            "rate(wal_append_total[10s])",
+            "wal_active_segment_bytes",
+            "wal_segment_rotations_total",
+            "histogram_quantile(0.99, wal_append_duration_seconds)",
+            "rate(wal_fsync_duration_seconds_sum[10s])",
+            "histogram_quantile(0.99, rate(dlog_write_duration_seconds_bucket[10s]))",
+        ]
+        self.until_empty(
+            lambda: [query for query in queries if all(row["value"][1] == "NaN" for row in self.get("query", query=query)["result"])]
+        )
 
     def test_2_healthy(self):
         """monitoring: no alert has fired on a healthy cluster that has a topic with one replica"""
@@ -227,6 +274,7 @@ class OneNode(Monitored):
         def missing():
             fault()
             return alerts - self.firing()
+
         self.until_empty(missing)
 
     def produce(self, topic, lines, *words):
@@ -239,12 +287,14 @@ class OneNode(Monitored):
 
     def test_2_crash_loop(self):
         """monitoring: a node that keeps crashing raises its alert"""
+
         def crash():
             self.cluster.kill(1)
             killed = time.time()
             self.cluster.start()
             query = f"pyralog_uptime_seconds > 2 and timestamp(pyralog_uptime_seconds) > {killed}"
             harness.wait_for("two scrapes", lambda: self.get("query", query=query)["result"])
+
         self.provoke(CRASH_LOOP, crash)
 
     def test_3_slow_disk(self):

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests slow and invalid clients, memory after a load, a duplicate node id, and a machine that has only loopback."""
+
 import contextlib
 import gzip
 import os
@@ -98,9 +99,15 @@ class SlowClients(Case):
     def test_slow_senders(self):
         """network: 1,000 connections that announce a long frame and send a byte a second stop nothing"""
         raise_file_limit()
-        cluster = self.start(2, {"network.backend": lambda node: BACKENDS[node.number - 1],
-                                 "replication.quorum.replication_factor": 2, "replication.quorum.write_quorum": 2,
-                                 "replication.quorum.read_quorum": 1})
+        cluster = self.start(
+            2,
+            {
+                "network.backend": lambda node: BACKENDS[node.number - 1],
+                "replication.quorum.replication_factor": 2,
+                "replication.quorum.write_quorum": 2,
+                "replication.quorum.read_quorum": 1,
+            },
+        )
         slow = []
         self.drip(slow, b"x", 1)
         for index in range(2000):
@@ -144,7 +151,7 @@ class SmallNode(Case):
         while ready := select.select([], [one for one in rests if rests[one]], [], 0.3)[1]:
             for one in ready:
                 try:
-                    rests[one] = rests[one][one.send(rests[one], socket.MSG_DONTWAIT):]
+                    rests[one] = rests[one][one.send(rests[one], socket.MSG_DONTWAIT) :]
                 except ConnectionError:
                     rests[one] = None
 
@@ -170,9 +177,24 @@ class SmallNode(Case):
         """memory: a producer and a consumer that want more memory than there is are only slowed down"""
         cluster = self.start(1, {"limits.memory": "64MiB", "storage.wal.file_bytes": "8MiB"})
         node = cluster.nodes[1]
-        subprocess.run([harness.program().with_name("pyralog-load"), f"--cluster={node.client}", "--mode=mixed", "--size=64KiB", "--batch=14",
-                        "--threads=16", "--readers=4", "--async=4", "--partitions=4", "--count=2240", "--verify"],
-                       capture_output=True, check=True, timeout=SECONDS_MAX)
+        subprocess.run(
+            [
+                harness.program().with_name("pyralog-load"),
+                f"--cluster={node.client}",
+                "--mode=mixed",
+                "--size=64KiB",
+                "--batch=14",
+                "--threads=16",
+                "--readers=4",
+                "--async=4",
+                "--partitions=4",
+                "--count=2240",
+                "--verify",
+            ],
+            capture_output=True,
+            check=True,
+            timeout=SECONDS_MAX,
+        )
         self.assertNotIn("client_dropped", node.log.read_text())
 
     def test_batch_that_expands(self):
@@ -187,7 +209,7 @@ class SmallNode(Case):
 class KafkaPort(Case):
     def check_api_versions(self, connection):
         """Check that the next response on @connection answers API_VERSIONS."""
-        size, = struct.unpack(">i", connection.recv(4, socket.MSG_WAITALL))
+        (size,) = struct.unpack(">i", connection.recv(4, socket.MSG_WAITALL))
         self.assertEqual(connection.recv(size, socket.MSG_WAITALL)[:6], struct.pack(">ih", 7, 0))
 
     def serve_beside_idle_connections(self):
@@ -225,7 +247,14 @@ class KafkaPort(Case):
         cluster = self.start(1, {"storage.shards": 1, "storage.wal.file_bytes": "8MiB"})
         node = cluster.nodes[1]
         before = resident_bytes(node)
-        load = [harness.program().with_name("pyralog-load"), f"--cluster={node.client}", "--size=64KiB", "--batch=8", "--async=8", "--count=960"]
+        load = [
+            harness.program().with_name("pyralog-load"),
+            f"--cluster={node.client}",
+            "--size=64KiB",
+            "--batch=8",
+            "--async=8",
+            "--count=960",
+        ]
         subprocess.run(load, capture_output=True, check=True, timeout=120)
         harness.wait_for("the cache is empty", lambda: node.status()["shards"][0]["cache_bytes"] < MIB, 60)
         harness.wait_for("the memory is returned", lambda: resident_bytes(node) - before < 16 * MIB, 60)
@@ -253,8 +282,14 @@ class KafkaPort(Case):
         slow = [self.open_socket(node.kafka, struct.pack(">i", 20 * MIB)) for _ in range(200)]
         self.drip(slow, b"x", 0.2)
         silent = self.open_socket(node.kafka, b"")
-        malformed = (b"GET / HTTP/1.1\r\n\r\n", b"\x16\x03\x01\x02\x00", struct.pack(">i", -1), struct.pack(">i", 256 * MIB + 1),
-                     struct.pack(">ihhih", 10, 999, 0, 7, -1), struct.pack(">ihhih", 10, 18, 0, 7, 500))
+        malformed = (
+            b"GET / HTTP/1.1\r\n\r\n",
+            b"\x16\x03\x01\x02\x00",
+            struct.pack(">i", -1),
+            struct.pack(">i", 256 * MIB + 1),
+            struct.pack(">ihhih", 10, 999, 0, 7, -1),
+            struct.pack(">ihhih", 10, 18, 0, 7, 500),
+        )
         for first in malformed:
             connection = self.open_socket(node.kafka, first * 50)
             self.assertEqual(connection.recv(1), b"", first)
@@ -291,9 +326,15 @@ class Shards(Case):
         with cluster.connect(1, SECONDS_MAX) as client:
             rows = [client.partition("orders", number) for number in range(16)]
         for _ in range(4):  # These clients never read their responses.
-            self.open_socket(cluster.nodes[1].client, b"".join(
-                wire.encode("FETCH", {"log": row["log"], "offset": 0, "bytes_max": MIB}, shard=shard)
-                for row in rows for shard in range(4)) * 4)
+            self.open_socket(
+                cluster.nodes[1].client,
+                b"".join(
+                    wire.encode("FETCH", {"log": row["log"], "offset": 0, "bytes_max": MIB}, shard=shard)
+                    for row in rows
+                    for shard in range(4)
+                )
+                * 4,
+            )
         cluster.stop()
 
     def start_watched(self, settings):
@@ -308,14 +349,21 @@ class Shards(Case):
 
         def led_by_node_1():
             rows = client.call("METADATA", topics=[{"name": "orders"}])[0]["topics"][0]["partitions"]
-            led = [[row for row in rows if row["leader"] == row["replicas"][0]["node"] == 1
-                    and (wire.crc32c(b"orders") + row["number"]) % 2 == shard] for shard in (0, 1)]
+            led = [
+                [
+                    row
+                    for row in rows
+                    if row["leader"] == row["replicas"][0]["node"] == 1 and (wire.crc32c(b"orders") + row["number"]) % 2 == shard
+                ]
+                for shard in (0, 1)
+            ]
             return all(led) and all(row["leader"] for row in rows) and led
 
         return cluster, client, harness.wait_for("node 1 leads partitions on both shards", led_by_node_1)
 
     def round_trip(self, client, row):
         """Produce a record to the partition @row, and fetch it."""
+
         def attempt():
             with contextlib.suppress(wire.WireError):  # The leader may not be ready.
                 response, _ = client.call("PRODUCE", wire.batch_of([b"a"]), log=row["log"], **COMMITTED)
@@ -343,8 +391,12 @@ class Shards(Case):
     def test_different_shard_counts(self):
         """network: each shard has one connection to a peer, however many shards the peer has"""
         shards = {1: 3, 2: 4}
-        settings = {"storage.shards": lambda node: shards[node.number], "replication.quorum.replication_factor": 2,
-                    "replication.quorum.write_quorum": 2, "replication.quorum.read_quorum": 1}
+        settings = {
+            "storage.shards": lambda node: shards[node.number],
+            "replication.quorum.replication_factor": 2,
+            "replication.quorum.write_quorum": 2,
+            "replication.quorum.read_quorum": 1,
+        }
         cluster = self.enterContext(harness.Cluster(2, SMALL | settings, with_proxy=False))
         cluster.start()
         self.assertEqual(cluster.type("topic", "create", "--partitions=12", "orders").returncode, 0)
@@ -355,8 +407,11 @@ class Shards(Case):
             return len(rows.stdout.splitlines())
 
         self.assertEqual(cluster.type("produce", "-K:", "orders", lines=lines).stderr, "")
-        harness.wait_for("one connection from each shard, and the control connection",
-                         lambda: [count_accepted(node) for node in cluster.nodes.values()] == [shards[2] + 1, shards[1] + 1], 30)
+        harness.wait_for(
+            "one connection from each shard, and the control connection",
+            lambda: [count_accepted(node) for node in cluster.nodes.values()] == [shards[2] + 1, shards[1] + 1],
+            30,
+        )
         self.assertEqual(cluster.type("produce", "-K:", "orders", lines=lines).stderr, "")
         self.assertEqual(len(cluster.type("consume", "orders").stdout.splitlines()), 400)
 
@@ -371,21 +426,28 @@ class Shards(Case):
         for _ in range(48):
             client.response()
         self.round_trip(client, led[0][0])
-        harness.wait_for("node 3 has the record", lambda: any(
-            (row["topic"], row["partition"]) == ("orders", led[0][0]["number"]) and row["end"] > 0
-            for row in cluster.nodes[3].status()["partitions"]), 25)
+        harness.wait_for(
+            "node 3 has the record",
+            lambda: any(
+                (row["topic"], row["partition"]) == ("orders", led[0][0]["number"]) and row["end"] > 0
+                for row in cluster.nodes[3].status()["partitions"]
+            ),
+            25,
+        )
 
 
 class ErrorFrames(Case):
     def test_invalid_frames(self):
         """network: a bad checksum, an unknown version and an oversized frame each get an error frame"""
         ping = wire.encode("PING", {"sent_ns": 9})
-        cases = ((ping[:-1] + b"!", "PYR_ERR_CORRUPT", "checksum mismatch"),
-                 (wire.encode("PING", {}, version=200), "PYR_ERR_VERSION", "protocol version 200"),
-                 (wire.encode("PING", {}, version=10), "PYR_ERR_VERSION", "protocol version 10"),
-                 (wire.encode("PONG", {}), "PYR_ERR_INVALID", "not a client request"),
-                 (struct.pack("<I", 3) + b"abc", "PYR_ERR_CORRUPT", "too few for a header"),
-                 (struct.pack("<I", 1 << 30), "PYR_ERR_TOO_LARGE", "exceeds the limit"))
+        cases = (
+            (ping[:-1] + b"!", "PYR_ERR_CORRUPT", "checksum mismatch"),
+            (wire.encode("PING", {}, version=200), "PYR_ERR_VERSION", "protocol version 200"),
+            (wire.encode("PING", {}, version=10), "PYR_ERR_VERSION", "protocol version 10"),
+            (wire.encode("PONG", {}), "PYR_ERR_INVALID", "not a client request"),
+            (struct.pack("<I", 3) + b"abc", "PYR_ERR_CORRUPT", "too few for a header"),
+            (struct.pack("<I", 1 << 30), "PYR_ERR_TOO_LARGE", "exceeds the limit"),
+        )
         cluster = self.start(1, {})
         for frame, code, text in cases:
             with self.subTest(text=text), cluster.connect(1, SECONDS_MAX) as client:
@@ -421,8 +483,9 @@ class OpenFiles(Case):
         cluster.launch(2)
         cluster.wait_ready()
         cluster.type("topic", "create", "--replicas=2", "--segment-bytes=64KiB", "orders").check_returncode()
-        producer = self.enterContext(subprocess.Popen(cluster.command("produce", "orders"), stdin=subprocess.PIPE,
-                                                      stdout=subprocess.DEVNULL, text=True))
+        producer = self.enterContext(
+            subprocess.Popen(cluster.command("produce", "orders"), stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, text=True)
+        )
         print("first", file=producer.stdin, flush=True)
         harness.wait_for("the first record", lambda: cluster.type("consume", "orders").stdout == "first\n")
         lines = ("x" * 999 + "\n") * 3000
@@ -473,8 +536,9 @@ class OpenFiles(Case):
         pid = node.process.pid
         used = len(os.listdir(f"/proc/{pid}/fd"))
         cluster.type("topic", "create", "--partitions=24", "--segment-bytes=64KiB", "orders").check_returncode()
-        producer = self.enterContext(subprocess.Popen(cluster.command("produce", "-K:", "orders"), stdin=subprocess.PIPE,
-                                                      stdout=subprocess.DEVNULL, text=True))
+        producer = self.enterContext(
+            subprocess.Popen(cluster.command("produce", "-K:", "orders"), stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, text=True)
+        )
         self.addCleanup(producer.kill)
         print("0:first", file=producer.stdin, flush=True)
         harness.wait_for("the first record", lambda: "first" in cluster.type("consume", "orders").stdout)
@@ -547,6 +611,7 @@ class Startup(Case):
         def has_exited():
             self.assertNotIn(str(copy.client), cluster.type("cluster", "status").stdout)
             return not copy.is_running()
+
         harness.wait_for("the copy exits", has_exited)
         self.assertEqual(copy.process.returncode, 1)
         self.assertRegex(copy.log.read_text(), "duplicate_node_id.*node id 3 is in use .* a copy of it")
@@ -559,11 +624,20 @@ class Startup(Case):
         setup = "ip link set lo up; " + setup
         if not shutil.which("unshare") or subprocess.run([*words, setup], capture_output=True, check=False).returncode != 0:
             self.skipTest("cannot create a network namespace")
-        script = (f'{setup}; "$0" dev --nodes=3 >&2 & '
-                  'until "$0" topic list >&2; do kill -0 $!; sleep 0.1; done; '
-                  '"$0" topic create orders >&2; echo a | "$0" produce orders >&2; "$0" consume --server=localhost orders; kill $!; wait $!')
-        done = subprocess.run([*words, script, harness.program().resolve()], stdin=subprocess.DEVNULL, capture_output=True, text=True,
-                              cwd=self.enterContext(tempfile.TemporaryDirectory()), timeout=SECONDS_MAX, check=False)
+        script = (
+            f'{setup}; "$0" dev --nodes=3 >&2 & '
+            'until "$0" topic list >&2; do kill -0 $!; sleep 0.1; done; '
+            '"$0" topic create orders >&2; echo a | "$0" produce orders >&2; "$0" consume --server=localhost orders; kill $!; wait $!'
+        )
+        done = subprocess.run(
+            [*words, script, harness.program().resolve()],
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            cwd=self.enterContext(tempfile.TemporaryDirectory()),
+            timeout=SECONDS_MAX,
+            check=False,
+        )
         self.assertEqual((done.returncode, done.stdout), (0, "a\n"), done.stderr)
 
     def test_only_loopback(self):

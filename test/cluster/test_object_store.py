@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests the S3 client against an imitation: requests, credentials, and the explanations of `pyralog why --deep`."""
+
 import contextlib
 import gzip
 import json
@@ -43,11 +44,17 @@ class ObjectStore(unittest.TestCase):
 
     def test_garbled_backup(self):
         """store: a backup is not reported as damaged if each of its downloads is garbled once"""
+
         def backup(action):
             environment = fake_aws.environment(KEYS | {"AWS_ENDPOINT_URL": self.aws.endpoint})
             words = ("backup", action, "s3://bucket/b")
-            return subprocess.run(cluster.command(*words) if action == "create" else [harness.program(), *words], env=environment,
-                                  capture_output=True, text=True, check=False)
+            return subprocess.run(
+                cluster.command(*words) if action == "create" else [harness.program(), *words],
+                env=environment,
+                capture_output=True,
+                text=True,
+                check=False,
+            )
 
         cluster = self.stack.enter_context(harness.Cluster(1, with_proxy=False))
         cluster.start()
@@ -61,9 +68,15 @@ class ObjectStore(unittest.TestCase):
 
     def test_garbled_attach(self):
         """store: cluster attach gives the same result if each of its downloads is garbled once"""
+
         def attach(*words):
-            return subprocess.run(new.command("cluster", "attach", "s3://bucket/p", "--verify", *words), text=True, check=False,
-                                  env=fake_aws.environment(KEYS | {"AWS_ENDPOINT_URL": self.aws.endpoint}), capture_output=True)
+            return subprocess.run(
+                new.command("cluster", "attach", "s3://bucket/p", "--verify", *words),
+                text=True,
+                check=False,
+                env=fake_aws.environment(KEYS | {"AWS_ENDPOINT_URL": self.aws.endpoint}),
+                capture_output=True,
+            )
 
         old = self.start(KEYS)
         old.type("topic", "create", "--config=remote.storage.enable=true", "orders").check_returncode()
@@ -89,10 +102,14 @@ class ObjectStore(unittest.TestCase):
     def test_roles(self):
         """store: the keys of a web identity, a container and an instance are loaded, and again once they expire"""
         token, endpoint = self.file("token", PASS + "\n"), self.aws.endpoint
-        clusters = [self.start(variables) for variables in (
-            {"AWS_WEB_IDENTITY_TOKEN_FILE": token, "AWS_ROLE_ARN": "arn:role/a", "AWS_ENDPOINT_URL_STS": endpoint},
-            {"AWS_CONTAINER_CREDENTIALS_FULL_URI": endpoint + "/container", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE": token},
-            {"AWS_EC2_METADATA_SERVICE_ENDPOINT": endpoint + "/", "AWS_EC2_METADATA_DISABLED": ""})]
+        clusters = [
+            self.start(variables)
+            for variables in (
+                {"AWS_WEB_IDENTITY_TOKEN_FILE": token, "AWS_ROLE_ARN": "arn:role/a", "AWS_ENDPOINT_URL_STS": endpoint},
+                {"AWS_CONTAINER_CREDENTIALS_FULL_URI": endpoint + "/container", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE": token},
+                {"AWS_EC2_METADATA_SERVICE_ENDPOINT": endpoint + "/", "AWS_EC2_METADATA_DISABLED": ""},
+            )
+        ]
         for self.aws.key_id in "FIRST", "SECOND":
             harness.wait_for("all nodes can use the store", lambda: not any(map(problem, clusters)))
         self.file("token", "revoked")
@@ -111,19 +128,20 @@ class ObjectStore(unittest.TestCase):
         """store: each failure is explained, and no credential gets into a message, the log or the support archive"""
         cluster = self.start(KEYS)
         for verb, response, expected in [
-                ("GET", error(404, "NoSuchBucket"), "create the bucket"),
-                ("GET", (404, "<html>"), f"{self.aws.endpoint}.*serves S3"),
-                ("PUT", (200, "<html>"), "serves S3"),
-                ("LIST", (200, "<ListBucketResult><Key>p/pro"), "invalid listing"),
-                ("GET", (200, "all"), "range was ignored"),
-                ("GET", (206, "x" * 999), "exceeds"),
-                ("PUT", (200, ""), "does not support conditional writes"),
-                ("PUT", error(301, "PermanentRedirect"), "set the region"),
-                ("PUT", error(403, "RequestTimeTooSkewed"), "clock"),
-                ("PUT", error(503, "SlowDown"), "SlowDown.*overloaded"),
-                ("PUT", error(403, "InvalidAccessKeyId"), "does not know the key id"),
-                ("PUT", error(403, "SignatureDoesNotMatch"), "secret key is wrong.*AWS_SECRET_ACCESS_KEY"),
-                *((verb.upper(), error(403, "AccessDenied"), f"allow s3:{verb}") for verb in ("Put", "Get", "List", "Delete"))]:
+            ("GET", error(404, "NoSuchBucket"), "create the bucket"),
+            ("GET", (404, "<html>"), f"{self.aws.endpoint}.*serves S3"),
+            ("PUT", (200, "<html>"), "serves S3"),
+            ("LIST", (200, "<ListBucketResult><Key>p/pro"), "invalid listing"),
+            ("GET", (200, "all"), "range was ignored"),
+            ("GET", (206, "x" * 999), "exceeds"),
+            ("PUT", (200, ""), "does not support conditional writes"),
+            ("PUT", error(301, "PermanentRedirect"), "set the region"),
+            ("PUT", error(403, "RequestTimeTooSkewed"), "clock"),
+            ("PUT", error(503, "SlowDown"), "SlowDown.*overloaded"),
+            ("PUT", error(403, "InvalidAccessKeyId"), "does not know the key id"),
+            ("PUT", error(403, "SignatureDoesNotMatch"), "secret key is wrong.*AWS_SECRET_ACCESS_KEY"),
+            *((verb.upper(), error(403, "AccessDenied"), f"allow s3:{verb}") for verb in ("Put", "Get", "List", "Delete")),
+        ]:
             self.aws.responses = {verb: response}
             self.assertRegex(problem(cluster), f"^(?!.*{MARK}).*s3://bucket/p.*{expected}")
         self.aws.responses = {"LIST": error(403, "AccessDenied")}

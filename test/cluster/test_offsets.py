@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests that every interface of a cluster shows offsets that start at 0 and have no gaps."""
+
 import json
 import os
 import subprocess
@@ -26,6 +27,7 @@ class Offsets(unittest.TestCase):
 
     def ask(self, kind, payload=b"", **fields):
         """Send a request to the leader, whichever node that is, and return the fields of the response."""
+
         def attempt():
             for number, node in self.cluster.nodes.items():
                 if node.is_running():
@@ -34,6 +36,7 @@ class Offsets(unittest.TestCase):
                     if wire.TABLES.errors[found["error"]] in ("PYR_OK", "PYR_ERR_CONDITION"):
                         return found | {"node": number}
             return None
+
         return harness.wait_for(f"a leader that answers {kind}", attempt)
 
     def append(self, number, **fields):
@@ -105,9 +108,12 @@ class Offsets(unittest.TestCase):
         self.assertEqual([row["lag"] for row in json.loads(self.run_one("group", "describe", "--json", "billing"))["partitions"]], [1])
 
         self.cluster.stop()
-        offline = lambda *words: subprocess.run([harness.program(), "log", *words, "--json", self.cluster.nodes[receipt["node"]].data],
-                                                capture_output=True, check=True).stdout
-        log, = (log for log in json.loads(offline("stat"))["logs"] if log["name"] == "orders-0")
+        offline = lambda *words: (
+            subprocess.run(
+                [harness.program(), "log", *words, "--json", self.cluster.nodes[receipt["node"]].data], capture_output=True, check=True
+            ).stdout
+        )
+        (log,) = (log for log in json.loads(offline("stat"))["logs"] if log["name"] == "orders-0")
         self.assertEqual((log["offset_first"], log["offset_end"]), (3, 8))
         rows = [json.loads(line) for line in offline("dump", "--records", "--log=orders-0", "--from=2").splitlines()]
         self.assertEqual([(row["offset"], row["value"]) for row in rows][:5], [(number, str(number)) for number in range(2, 7)])

@@ -10,6 +10,7 @@ group of 256 MiB, or PYRALOG_SOAK_MEMORY_MIB, where 0 means no limit. The test n
 
 A new feature adds a workload to life_workloads.py.
 """
+
 import collections
 import json
 import os
@@ -37,8 +38,13 @@ STREAMS = (
     ("clicks", "--partitions=12 --segment-bytes=1MiB --retention-bytes=4MiB", 4 * MIB, {}),
     ("orders", "--partitions=6 --segment-bytes=1MiB --retention-ms=20s", MIB, {"enable.idempotence": True, "compression.type": "lz4"}),
     # The local retention exceeds one step's records, so this stream's own consumers never need the store.
-    ("archive", "--partitions=2 --segment-bytes=512KiB --local-retention-bytes=1MiB --config=remote.storage.enable=true", MIB // 4,
-     {"enable.idempotence": True}))
+    (
+        "archive",
+        "--partitions=2 --segment-bytes=512KiB --local-retention-bytes=1MiB --config=remote.storage.enable=true",
+        MIB // 4,
+        {"enable.idempotence": True},
+    ),
+)
 # How much the median of each resource may grow from the third quarter of the run to the last. Resident memory varies by
 # about 20 MiB with the load, and deleted topics keep their files for an hour.
 GROWTH_MAX = {"memory (MiB)": 40, "descriptors": 40, "disk (MiB)": 96}
@@ -54,15 +60,17 @@ def resources(node):
     status = node.status()
     with node.get("/debug/memory", harness.READY_SECONDS_MAX) as response:
         heap = json.load(response)
-    return {"memory (MiB)": (status["memory_bytes"] - sum(shard["cache_bytes"] for shard in status["shards"])) // MIB,
-            ALLOCATED: (sum(row["bytes"] for row in heap["subsystems"]) - heap["uses"]["caches"]) >> 10,
-            "descriptors": len(os.listdir(f"/proc/{node.process.pid}/fd")),
-            "disk (MiB)": shutil.disk_usage(node.data).used // MIB}
+    return {
+        "memory (MiB)": (status["memory_bytes"] - sum(shard["cache_bytes"] for shard in status["shards"])) // MIB,
+        ALLOCATED: (sum(row["bytes"] for row in heap["subsystems"]) - heap["uses"]["caches"]) >> 10,
+        "descriptors": len(os.listdir(f"/proc/{node.process.pid}/fd")),
+        "disk (MiB)": shutil.disk_usage(node.data).used // MIB,
+    }
 
 
 def has_grown(name, number, values):
     """Print the trend in the @values of the resource @name of node @number, and return whether it is too steep."""
-    quarters = [values[len(values) * part // 4:len(values) * (part + 1) // 4] or values for part in range(4)]
+    quarters = [values[len(values) * part // 4 : len(values) * (part + 1) // 4] or values for part in range(4)]
     levels = list(map(min if name == ALLOCATED else statistics.median_low, quarters))
     print(f"# {name} of node {number}, by quarter: {levels}")
     if name == ALLOCATED:
@@ -78,8 +86,9 @@ class OrdinaryLife(unittest.TestCase):
         self.store.mkdir()
         settings = SETTINGS | {"storage.remote.url": str(self.store)}
         try:
-            self.cluster = self.enterContext(harness.Cluster(3, settings, disks=dict.fromkeys((1, 2, 3), DISK_BYTES), with_proxy=False,
-                                                             memory_bytes=MEMORY_BYTES))
+            self.cluster = self.enterContext(
+                harness.Cluster(3, settings, disks=dict.fromkeys((1, 2, 3), DISK_BYTES), with_proxy=False, memory_bytes=MEMORY_BYTES)
+            )
         except (OSError, subprocess.CalledProcessError) as error:
             self.skipTest(f"cannot create a small disk or a control group: {error}")
         # Keep every core busy, as other programs on a user's machine would.
@@ -139,10 +148,12 @@ class OrdinaryLife(unittest.TestCase):
         cluster = self.cluster
         workloads.command(cluster, "topic create flood --partitions=3")
         with rdkafka.Producer(cluster.kafka_bootstrap, {"retries": 0}) as producer:
+
             def is_refused():
                 for _ in range(16):
                     producer.produce("flood", bytes(MIB // 2))
                 return any(report.error for report in producer.flush())
+
             harness.wait_for("a produce is refused", is_refused)
             harness.wait_for("the cluster is unhealthy", lambda: is_refused() and cluster.type("why").returncode != 0)
         self.assertRegex(" ".join(cluster.type("why").stdout.split()), r"disk.* largest topics: flood \(\d+ MiB\), ")
@@ -163,8 +174,15 @@ class OrdinaryLife(unittest.TestCase):
         cluster = self.cluster
         with ThreadPoolExecutor() as pool:  # Each group takes seconds to form.
             plain, _, tiered = map(self.start, pool.map(lambda row: workloads.Stream(cluster, *row), STREAMS))
-        for kind in (workloads.Compaction, workloads.Table, workloads.Transactions, workloads.Rebalances, workloads.Queue,
-                     workloads.TopicChurn, workloads.Settings):
+        for kind in (
+            workloads.Compaction,
+            workloads.Table,
+            workloads.Transactions,
+            workloads.Rebalances,
+            workloads.Queue,
+            workloads.TopicChurn,
+            workloads.Settings,
+        ):
             self.start(kind(cluster))
         backup = self.start(workloads.Backup(cluster))
         reader = self.start(workloads.OldReader(cluster, tiered))

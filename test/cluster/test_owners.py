@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Who owns topics, groups and transactional ids on real nodes, and who may learn that."""
+
 import hashlib
 import json
 import subprocess
@@ -61,8 +62,12 @@ class Owners(unittest.TestCase):
         self.ok("topic create own", users["topic"].options())
         self.ok("group reset own orders --to=start", users["group"].options())
         self.ok("group config own --set=share.delivery.count.limit=3", users["settings"].options())
-        tls = {"security.protocol": "SSL", "ssl.ca.location": users["txn"].ca, "ssl.certificate.location": users["txn"].cert,
-               "ssl.key.location": users["txn"].key}
+        tls = {
+            "security.protocol": "SSL",
+            "ssl.ca.location": users["txn"].ca,
+            "ssl.certificate.location": users["txn"].cert,
+            "ssl.key.location": users["txn"].key,
+        }
         with rdkafka.TransactionalProducer(self.cluster.kafka_bootstrap, "own", tls):
             pass
         self.cluster.kill(1, 2, 3)
@@ -70,9 +75,11 @@ class Owners(unittest.TestCase):
         self.cluster.wait_ready()
 
         for node in self.cluster.nodes:
+
             def knows_all_names(node=node):
                 report = self.ok(f"profile heap --node={node}")
                 return all(f"held by user 'CN={kind},O=test'" in report for kind in users)
+
             harness.wait_for(f"the names on node {node}", knows_all_names)
         self.assertEqual(self.group_owners(), ["CN=group,O=test"])
         self.assertIn("CN=txn,O=test", self.ok("txn list --all"))

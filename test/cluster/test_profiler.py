@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests profiles of running nodes. Covers server/profiler.c, profile/budget_report.c and cli/cluster/profile.c."""
+
 import contextlib
 import csv
 import ctypes
@@ -33,9 +34,15 @@ class Profile(unittest.TestCase):
         scratch = tempfile.TemporaryDirectory()
         cls.addClassCleanup(scratch.cleanup)
         cls.directory = Path(scratch.name)
-        cls.cluster = harness.Cluster(2, {
-            "profiling.url": cls.collector.url, "profiling.interval_ms": 1000, "storage.wal.file_bytes": 1 << 20,
-            "profiling.directory": lambda node: scratch.name if node.number == 1 else "/dev/full/profiles"})
+        cls.cluster = harness.Cluster(
+            2,
+            {
+                "profiling.url": cls.collector.url,
+                "profiling.interval_ms": 1000,
+                "storage.wal.file_bytes": 1 << 20,
+                "profiling.directory": lambda node: scratch.name if node.number == 1 else "/dev/full/profiles",
+            },
+        )
         cls.addClassCleanup(cls.cluster.close)
         cls.cluster.start()
         cls.cluster.type("topic", "create", "t").check_returncode()
@@ -72,8 +79,13 @@ class Profile(unittest.TestCase):
             return [title.text for title in xml.etree.ElementTree.parse(svg).findall(".//{*}title")]
 
         with self.repeating(self.produce):
-            harness.wait_for("collapsed stacks", lambda: any(
-                line.startswith("pyr-shard-0;") and ";io_loop_dispatch;" in line for line in self.profile("-f", "collapsed").splitlines()))
+            harness.wait_for(
+                "collapsed stacks",
+                lambda: any(
+                    line.startswith("pyr-shard-0;") and ";io_loop_dispatch;" in line
+                    for line in self.profile("-f", "collapsed").splitlines()
+                ),
+            )
             harness.wait_for("a flame graph", lambda: any(box.startswith("io_loop_dispatch: ") for box in boxes()))
             harness.wait_for("pprof", lambda: self.profile("-o", str(pprof)) and b"io_loop_dispatch" in gzip.decompress(pprof.read_bytes()))
 
@@ -98,8 +110,10 @@ class Profile(unittest.TestCase):
         for kind, sample_type in ("heap", b"inuse_space"), ("locks", b"contentions"):
             self.resources(kind, "-o", str(self.directory / "b.pb.gz"))
             self.assertIn(sample_type, gzip.decompress((self.directory / "b.pb.gz").read_bytes()))
-        harness.wait_for("the writes to the WAL", lambda: sum(
-            row["bytes"] for (file, _), row in self.rows("io", "io", "file", "op").items() if file == "wal") > len(LINES))
+        harness.wait_for(
+            "the writes to the WAL",
+            lambda: sum(row["bytes"] for (file, _), row in self.rows("io", "io", "file", "op").items() if file == "wal") > len(LINES),
+        )
 
     def test_the_cache_trace_lists_reads_for_consumers_and_followers(self):
         seen = set()
@@ -152,5 +166,7 @@ class Profile(unittest.TestCase):
         self.produce().check_returncode()
         self.collector.status, self.collector.bodies = 200, []
         self.collector.is_open.set()
-        harness.wait_for("an upload of a saved profile", lambda: {
-            path.read_bytes() for path in self.directory.glob("cpu-node1-*.pb.gz")} & set(self.collector.bodies))
+        harness.wait_for(
+            "an upload of a saved profile",
+            lambda: {path.read_bytes() for path in self.directory.glob("cpu-node1-*.pb.gz")} & set(self.collector.bodies),
+        )

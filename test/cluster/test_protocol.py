@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests that real nodes follow the documented protocol, apply topic defaults, and pass a short chaos run."""
+
 import json
 import os
 import subprocess
@@ -52,27 +53,59 @@ class Handshake(unittest.TestCase):
 class Defaults(unittest.TestCase):
     """Tests of the configured topic defaults."""
 
-    SETTINGS = {"replication.quorum.replication_factor": 2, "replication.quorum.write_quorum": 2,
-                "replication.quorum.read_quorum": 1, "topics.defaults.sync": "batch",
-                "topics.defaults.sync_interval_ms": 7, "topics.defaults.retention_ms": 3600000,
-                "topics.defaults.retention_bytes": 1 << 30, "storage.segment_config.max_size": 1 << 20}
+    SETTINGS = {
+        "replication.quorum.replication_factor": 2,
+        "replication.quorum.write_quorum": 2,
+        "replication.quorum.read_quorum": 1,
+        "topics.defaults.sync": "batch",
+        "topics.defaults.sync_interval_ms": 7,
+        "topics.defaults.retention_ms": 3600000,
+        "topics.defaults.retention_bytes": 1 << 30,
+        "storage.segment_config.max_size": 1 << 20,
+    }
 
     def test_defaults(self):
         """nodes: a new topic uses the configured defaults unless options override them"""
         with harness.Cluster(3, self.SETTINGS) as cluster:
             cluster.start()
-            self.check(cluster, {"replication_factor": 2, "write_quorum": 2, "read_quorum": 1, "sync": "batch",
-                                 "sync_interval_ms": 7, "retention_ms": 3600000, "retention_bytes": 1 << 30,
-                                 "segment_bytes": 1 << 20})
-            self.check(cluster, {"replication_factor": 3, "write_quorum": 2, "read_quorum": 2, "sync": "always",
-                                 "retention_ms": 0, "retention_bytes": 0, "segment_bytes": 8192},
-                       "--replicas=3", "--sync=always", "--keep-all", "--segment-bytes=8192")
+            self.check(
+                cluster,
+                {
+                    "replication_factor": 2,
+                    "write_quorum": 2,
+                    "read_quorum": 1,
+                    "sync": "batch",
+                    "sync_interval_ms": 7,
+                    "retention_ms": 3600000,
+                    "retention_bytes": 1 << 30,
+                    "segment_bytes": 1 << 20,
+                },
+            )
+            self.check(
+                cluster,
+                {
+                    "replication_factor": 3,
+                    "write_quorum": 2,
+                    "read_quorum": 2,
+                    "sync": "always",
+                    "retention_ms": 0,
+                    "retention_bytes": 0,
+                    "segment_bytes": 8192,
+                },
+                "--replicas=3",
+                "--sync=always",
+                "--keep-all",
+                "--segment-bytes=8192",
+            )
 
     def check(self, cluster, expected, *options):
         """Create a topic with @options and check that its settings match @expected."""
-        done = subprocess.run([harness.program(), "topic", "create", *options, "--json",
-                               f"--server={cluster.nodes[1].client}", f"topic{len(options)}"],
-                              capture_output=True, text=True, check=True)
+        done = subprocess.run(
+            [harness.program(), "topic", "create", *options, "--json", f"--server={cluster.nodes[1].client}", f"topic{len(options)}"],
+            capture_output=True,
+            text=True,
+            check=True,
+        )
         topic = json.loads(done.stdout)
         self.assertEqual({key: topic[key] for key in expected}, expected)
 
@@ -86,10 +119,26 @@ class Chaos(unittest.TestCase):
     def test_chaos(self):
         """nodes: three nodes lose no acknowledged write under kills, pauses and network partitions"""
         with tempfile.TemporaryDirectory(prefix="pyralog-nodes-") as directory:
-            words = [sys.executable, harness.ROOT / "test/chaos/chaos.py", f"--seed={harness.seed(5)}", "--nodes=3", "--verbose",
-                     "--topics=orders,clicks,payments", f"--round-seconds={self.SECONDS}", f"--faults={self.FAULTS}", f"--directory={directory}",
-                     "--set=storage.wal.files_max=4"]
-            run = subprocess.run(words, env=dict(os.environ), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-                                 timeout=self.SECONDS_MAX, check=False)
+            words = [
+                sys.executable,
+                harness.ROOT / "test/chaos/chaos.py",
+                f"--seed={harness.seed(5)}",
+                "--nodes=3",
+                "--verbose",
+                "--topics=orders,clicks,payments",
+                f"--round-seconds={self.SECONDS}",
+                f"--faults={self.FAULTS}",
+                f"--directory={directory}",
+                "--set=storage.wal.files_max=4",
+            ]
+            run = subprocess.run(
+                words,
+                env=dict(os.environ),
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+                text=True,
+                timeout=self.SECONDS_MAX,
+                check=False,
+            )
         self.assertEqual(run.returncode, 0, run.stdout)
         self.assertRegex(run.stdout, r"[1-9]\d* kill cycles, [1-9]\d* acknowledged: no violation")

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests that extreme requests get a response and do not hurt the node."""
+
 import gzip
 import os
 import subprocess
@@ -44,13 +45,15 @@ class Requests(unittest.TestCase):
         """requests: bad batches are refused and good ones keep their order, on the shard and on the job pool"""
         log = self.create("validation")
         large = [bytes(3 << 20)]  # More than a shard decompresses on its own thread.
-        batches = [(gzip_batch(large), "PYR_OK"),
-                   (wire.batch_of([b"b"]), "PYR_OK"),
-                   (gzip_batch(large, lambda stream: stream[:-8] + b"????" + stream[-4:]), "PYR_ERR_INVALID"),
-                   (wire.seal(b"garbage garbage", 1, 1), "PYR_ERR_INVALID"),
-                   (gzip_batch([b"c"], lambda stream: stream + stream), "PYR_ERR_INVALID"),
-                   (gzip_batch(large), "PYR_OK"),
-                   (gzip_batch([b"d"]), "PYR_OK")]
+        batches = [
+            (gzip_batch(large), "PYR_OK"),
+            (wire.batch_of([b"b"]), "PYR_OK"),
+            (gzip_batch(large, lambda stream: stream[:-8] + b"????" + stream[-4:]), "PYR_ERR_INVALID"),
+            (wire.seal(b"garbage garbage", 1, 1), "PYR_ERR_INVALID"),
+            (gzip_batch([b"c"], lambda stream: stream + stream), "PYR_ERR_INVALID"),
+            (gzip_batch(large), "PYR_OK"),
+            (gzip_batch([b"d"]), "PYR_OK"),
+        ]
         sent = [self.client.send("PRODUCE", batch, log=log, **PRODUCE) for batch, _ in batches]
         responses = {message.correlation: message.fields for message in (self.client.response() for _ in sent)}
         self.assertEqual([error_of(responses[number]) for number in sent], [error for _, error in batches])
@@ -63,11 +66,11 @@ class Requests(unittest.TestCase):
         self.client.call("PRODUCE", gzip_batch([bytes(16 << 20)]), log=slow, **PRODUCE)
         self.client.call("LOG_TRIM", log=slow, offset=1, timeout_ms=60000)
         logs = [slow, fast, slow, fast]
-        self.client.socket.sendall(b"".join(
-            wire.encode("FIND_OFFSET", {"log": log, "at": 2}, correlation=number) for number, log in enumerate(logs)))
+        self.client.socket.sendall(
+            b"".join(wire.encode("FIND_OFFSET", {"log": log, "at": 2}, correlation=number) for number, log in enumerate(logs))
+        )
         responses = [self.client.response() for _ in logs]
-        self.assertEqual([(response.correlation, response.fields["offset"]) for response in responses],
-                         [(0, 1), (1, 0), (2, 1), (3, 0)])
+        self.assertEqual([(response.correlation, response.fields["offset"]) for response in responses], [(0, 1), (1, 0), (2, 1), (3, 0)])
 
     def test_repeated_topic(self):
         """requests: a METADATA request that names a topic 22,000 times gets an error"""
@@ -80,8 +83,9 @@ class Requests(unittest.TestCase):
         self.client.call("TOPIC_CREATE", name="__offsets", timeout_ms=60000)
         group = {"log": self.client.partition("__offsets", 0)["log"], "group": "billing-12"}
         row = {"topic": group["log"][:12] + bytes(4)}  # A log id starts with the topic id.
-        harness.wait_for("a coordinator", lambda:
-                         not self.client.ask("OFFSETS_COMMIT", offsets=[{**row, "metadata": "x" * 4096}], **group)[0]["error"])
+        harness.wait_for(
+            "a coordinator", lambda: not self.client.ask("OFFSETS_COMMIT", offsets=[{**row, "metadata": "x" * 4096}], **group)[0]["error"]
+        )
         response, _ = self.client.ask("OFFSETS_FETCH", offsets=[row] * 7000, **group)
         self.assertEqual(error_of(response), "PYR_ERR_TOO_LARGE")
         self.assertIn("request fewer", response["message"])
@@ -128,7 +132,13 @@ class Fuzzer(unittest.TestCase):
 
     def test_fuzzer(self):
         """requests: a node survives extreme requests of every kind"""
-        run = subprocess.run([sys.executable, harness.ROOT / "test/chaos/request_fuzz.py", f"--seed={harness.seed(1)}", "--rounds=3"],
-                             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=250, check=False)
+        run = subprocess.run(
+            [sys.executable, harness.ROOT / "test/chaos/request_fuzz.py", f"--seed={harness.seed(1)}", "--rounds=3"],
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            timeout=250,
+            check=False,
+        )
         self.assertEqual(run.returncode, 0, run.stdout)
         self.assertRegex(run.stdout, r"[1-9]\d* records acknowledged: no violation")

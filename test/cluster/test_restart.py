@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests that the WAL bounds the work of a restart after a crash, and that /ready waits for that work."""
+
 import os
 import re
 import struct
@@ -14,9 +15,21 @@ RECORD_BYTES = 1000
 
 
 def load(node, partition_count, record_count, batch_records):
-    subprocess.run([harness.program().with_name("pyralog-load"), f"--cluster={node.client}", f"--partitions={partition_count}",
-                    f"--count={record_count}", f"--size={RECORD_BYTES}B", f"--batch={batch_records}", "--async=16"],
-                   stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, timeout=600, check=True)
+    subprocess.run(
+        [
+            harness.program().with_name("pyralog-load"),
+            f"--cluster={node.client}",
+            f"--partitions={partition_count}",
+            f"--count={record_count}",
+            f"--size={RECORD_BYTES}B",
+            f"--batch={batch_records}",
+            "--async=16",
+        ],
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.DEVNULL,
+        timeout=600,
+        check=True,
+    )
 
 
 def evict_from_page_cache(directory):
@@ -36,7 +49,7 @@ def live_wal_bytes(directory):
     end = replay_position
     for path in directory.glob("*.wal"):
         with open(path, "rb") as file:
-            first_flush_position, = struct.unpack("<Q", os.pread(file.fileno(), 8, 8192 + 8))
+            (first_flush_position,) = struct.unpack("<Q", os.pread(file.fileno(), 8, 8192 + 8))
         end = max(end, (first_flush_position // file_bytes + 1) * file_bytes)
     return end - replay_position
 
@@ -71,6 +84,8 @@ class Restart(unittest.TestCase):
             cluster.stop(1)
             after_stop = self.restart(cluster, 200)
 
-            print(f"# read {after_crash >> 20} MiB after the crash and {after_stop >> 20} MiB after a stop; the live WAL has {wal_bytes >> 20} MiB")
+            print(
+                f"# read {after_crash >> 20} MiB after the crash and {after_stop >> 20} MiB after a stop; the live WAL has {wal_bytes >> 20} MiB"
+            )
             self.assertGreater(after_stop, 0)
             self.assertLessEqual(after_crash, wal_bytes + 2 * after_stop)

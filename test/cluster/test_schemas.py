@@ -3,6 +3,7 @@
 
 test/interop/schemas.py compares both with other implementations.
 """
+
 import base64
 import contextlib
 import http.client
@@ -21,10 +22,16 @@ from pathlib import Path
 import harness
 from test_http_api import check_response
 
-PAYMENT = {"type": "record", "name": "Payment", "fields": [
-    {"name": "id", "type": "long"}, {"name": "country", "type": "string"},
-    {"name": "total", "type": {"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}},
-    {"name": "at", "type": {"type": "long", "logicalType": "timestamp-millis"}}]}
+PAYMENT = {
+    "type": "record",
+    "name": "Payment",
+    "fields": [
+        {"name": "id", "type": "long"},
+        {"name": "country", "type": "string"},
+        {"name": "total", "type": {"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}},
+        {"name": "at", "type": {"type": "long", "logicalType": "timestamp-millis"}},
+    ],
+}
 WITH_NOTE = PAYMENT | {"fields": [*PAYMENT["fields"], {"name": "note", "type": ["null", "string"], "default": None}]}
 MONEY = 'syntax = "proto3"; package shop; message Money { string currency = 1; int64 cents = 2; }'
 BILL = """syntax = "proto3"; package shop; import "money.proto"; import "google/protobuf/timestamp.proto";
@@ -198,7 +205,9 @@ class Registry(WithRegistry):
         self.register("bad", json.dumps({"type": "int", "doc": "x" * (1 << 20)}), 42209)
         self.assertIn("nested", self.register("bad", '{"type":"array","items":' * 5000 + '"int"' + "}" * 5000, 42201))
         self.register("bad", "message A { " * 20000 + "}" * 20000, 42201, schemaType="PROTOBUF")
-        self.assertIn("reference", self.register("bad", {"$ref": f"http://{self.cluster.nodes[1].http}/subjects"}, 42201, schemaType="JSON"))
+        self.assertIn(
+            "reference", self.register("bad", {"$ref": f"http://{self.cluster.nodes[1].http}/subjects"}, 42201, schemaType="JSON")
+        )
         self.register("bad", "", 42201)
         self.refused(400, "POST", "/subjects/bad/versions", [])
         self.register("good", record())
@@ -214,6 +223,7 @@ class Registry(WithRegistry):
 
     def test_stopping(self):
         """registry: a node that stops during a check tells the client to retry, and does not call the schema too large"""
+
         def find_worker():
             for task in Path(f"/proc/{node.process.pid}/task").iterdir():
                 with contextlib.suppress(OSError):
@@ -226,7 +236,9 @@ class Registry(WithRegistry):
 
         def register():
             with contextlib.suppress(OSError, http.client.HTTPException):
-                while (status := self.send("POST", f"/subjects/{next(NAMES)}/versions", {"schema": json.dumps(record())}, cluster=other)[0]) == 200:
+                while (
+                    status := self.send("POST", f"/subjects/{next(NAMES)}/versions", {"schema": json.dumps(record())}, cluster=other)[0]
+                ) == 200:
                     pass
                 return status
             return 503
@@ -249,8 +261,9 @@ class Registry(WithRegistry):
         broken = json.dumps(record(("name", "int"), name="User"))
         self.assertRegex(self.run_failing("schema", "check", "--type=avro", "user", "-", lines=broken), "not compatible.*\n.*name")
         self.assertIn("--type", self.run_failing("schema", "register", "user", "-", lines=broken))
-        self.assertEqual(self.run_ok("schema", "config", "--compatibility=none", "--mode=readonly", "user"),
-                         "compatibility: NONE\nmode: READONLY\n")
+        self.assertEqual(
+            self.run_ok("schema", "config", "--compatibility=none", "--mode=readonly", "user"), "compatibility: NONE\nmode: READONLY\n"
+        )
         self.assertEqual(self.run_ok("schema", "config", "--reset", "user"), "compatibility: BACKWARD\nmode: READWRITE\n")
         self.assertIn("deleted 1 version", self.run_ok("schema", "delete", "user"))
         self.assertIn("not found", self.run_failing("schema", "list", "user"))
@@ -272,7 +285,9 @@ class Records(WithRegistry):
         self.ok("POST", "/api/v1/topics/payments/records", {"value_schema": second, "records": [{"value": lines[2]}]})
         self.assertEqual(self.run_ok("consume", "payments").splitlines(), lines)
         self.assertEqual(self.run_ok("consume", "-c1", "-f", "%k", "payments"), '"k"')
-        self.assertEqual([(one["value"], one["value_schema_id"]) for one in self.page("payments")], list(zip(lines, [first, first, second], strict=True)))
+        self.assertEqual(
+            [(one["value"], one["value_schema_id"]) for one in self.page("payments")], list(zip(lines, [first, first, second], strict=True))
+        )
         self.assertEqual(base64.b64decode(self.page("payments", "?raw=true")[1]["value"])[:9], struct.pack(">bi", 0, first) + b"\x04\x04FR")
 
         statement = "SELECT country, sum(total), max(id), max(note) FROM payments GROUP BY 1"
@@ -282,7 +297,9 @@ class Records(WithRegistry):
         joined = "SELECT a.country || b.country FROM payments a, payments b WHERE a.offset = 0 AND b.offset > a.offset"
         self.assertEqual(self.ok("POST", "/api/v1/sql", {"statement": joined})["rows"], [["DEFR"], ["DEDE"]])
 
-        self.assertRegex(self.run_failing("produce", "--value-schema=latest", "payments", lines=payment(4) + '\n{"id":"x"}'), "line 2.*country")
+        self.assertRegex(
+            self.run_failing("produce", "--value-schema=latest", "payments", lines=payment(4) + '\n{"id":"x"}'), "line 2.*country"
+        )
         for value in struct.pack(">bi", 0, 999) + b"abc", struct.pack(">bi", 0, first) + b"\x02":
             self.ok("POST", "/api/v1/topics/payments/records", {"value": base64.b64encode(value).decode(), "value_encoding": "base64"})
         unknown, cut = [json.loads(line) for line in self.run_ok("consume", "--json", "--from=4", "payments").splitlines()]
@@ -296,7 +313,9 @@ class Records(WithRegistry):
         bill = self.register("bills-value", BILL, schemaType="PROTOBUF", references=MONEY_REFERENCE)
         descriptor = self.ok("GET", f"/schemas/ids/{bill}?format=serialized")["schema"]
         self.assertEqual(self.register("bills-value", descriptor, schemaType="PROTOBUF", references=MONEY_REFERENCE), bill)
-        self.assertIn("items", self.register("bills-value", BILL.replace("uint64", "string"), 409, schemaType="PROTOBUF", references=MONEY_REFERENCE))
+        self.assertIn(
+            "items", self.register("bills-value", BILL.replace("uint64", "string"), 409, schemaType="PROTOBUF", references=MONEY_REFERENCE)
+        )
         self.run_ok("kv", "create", "bills")
         value = '{"amount":{"currency":"EUR","cents":-5},"due":"2027-01-02T03:04:05Z","items":[18446744073709551615]}'
         self.ok("PUT", "/api/v1/tables/bills/keys/a", {"value": value, "value_schema": "latest", "value_message": "Bill"})
@@ -305,7 +324,9 @@ class Records(WithRegistry):
         self.assertEqual(self.ok("GET", "/api/v1/tables/bills/keys/b")["value"], value)
         self.assertEqual(json.loads(self.run_ok("kv", "export", "bills").splitlines()[0])["value_encoding"], "base64")
         self.run_ok("kv", "add-index", "--index=cents:number:amount.cents", "bills")
-        self.assertEqual(self.ok("POST", "/api/v1/sql", {"statement": 'SELECT count(*) FROM bills WHERE "amount.cents" = -5'})["rows"], [[2]])
+        self.assertEqual(
+            self.ok("POST", "/api/v1/sql", {"statement": 'SELECT count(*) FROM bills WHERE "amount.cents" = -5'})["rows"], [[2]]
+        )
 
     def test_old_layouts(self):
         """decoding: a schema that an older version compiled is compiled again, and stays readable if its text is now refused"""
@@ -321,8 +342,13 @@ class Records(WithRegistry):
         wrong = self.ok("GET", f"{keys}/layout/{refused:010}")
         self.ok("PUT", f"{keys}/layout/{fixed:010}", {name: wrong[name] for name in wrong if name.startswith("value")})
         self.ok("PUT", f"{keys}/schema/{refused:010}", {"value": json.dumps({"schemaType": "AVRO", "schema": "{"})})
-        harness.wait_for("both are compiled", lambda: self.run_ok("consume", "old") and all(
-            self.send("GET", f"{keys}/layout/{number:010}/compiler")[0] == 200 for number in (fixed, refused)))
+        harness.wait_for(
+            "both are compiled",
+            lambda: (
+                self.run_ok("consume", "old")
+                and all(self.send("GET", f"{keys}/layout/{number:010}/compiler")[0] == 200 for number in (fixed, refused))
+            ),
+        )
         self.assertEqual(self.run_ok("consume", "old").splitlines(), lines)
         harness.wait_for("a warning", lambda: f"schema {refused} stays as" in self.cluster.nodes[1].log.read_text())
 
@@ -346,14 +372,19 @@ class Records(WithRegistry):
     def test_external_access(self):
         """encoding: a user who may not write to a topic learns nothing about the schemas of another registry"""
         self.register("salaries", record(("secret_field", "int")))
-        with harness.Cluster(1, {"schemas.registry_url": f"http://{self.cluster.nodes[1].http}"}, with_proxy=False, is_secure=True) as other:
+        with harness.Cluster(
+            1, {"schemas.registry_url": f"http://{self.cluster.nodes[1].http}"}, with_proxy=False, is_secure=True
+        ) as other:
             other.start()
             other.security.add_users(other)
             self.run_ok("user", "create", "bob", f"--new-password-file={other.security.password_file}", cluster=other)
             self.run_ok("acl", "add", "bob", "--operation=read", "--topic=pay", cluster=other)
             self.run_ok("kv", "create", "pay", cluster=other)
-            for method, path, body in [("POST", "topics/pay/records", {"value": "{}"}), ("PUT", "tables/pay/keys/k", {"value": "{}"}),
-                                       ("POST", "tables/pay/batch", {"changes": [{"key": "k", "value": "{}"}]})]:
+            for method, path, body in [
+                ("POST", "topics/pay/records", {"value": "{}"}),
+                ("PUT", "tables/pay/keys/k", {"value": "{}"}),
+                ("POST", "tables/pay/batch", {"changes": [{"key": "k", "value": "{}"}]}),
+            ]:
                 request = method, f"/api/v1/{path}", body | {"value_schema": "salaries"}
                 self.assertIn("secret_field", str(self.send(*request, cluster=other)))
                 self.assertRegex(str(self.send(*request, cluster=other, user="bob")), "403.*'write' on topic 'pay'")
@@ -398,8 +429,16 @@ class Records(WithRegistry):
             self.ok("POST", "/subjects/nulls/versions", {"schema": '{"type":"array","items":"null"}'}, cluster=small)
             self.run_ok("topic", "create", "--partitions=1", "nulls", cluster=small)
             many = b"\0\0\0\0\1\x80\xa8\xc3\x01\0"
-            self.ok("POST", "/api/v1/topics/nulls/records", {"records": [{"value": base64.b64encode(value).decode(), "value_encoding": "base64"}
-                                                                         for value in (many, many + bytes(8000))]}, cluster=small)
+            self.ok(
+                "POST",
+                "/api/v1/topics/nulls/records",
+                {
+                    "records": [
+                        {"value": base64.b64encode(value).decode(), "value_encoding": "base64"} for value in (many, many + bytes(8000))
+                    ]
+                },
+                cluster=small,
+            )
             self.assertIn("exceeds", self.page("nulls", "?limit=1", cluster=small)[0]["value_error"])
             statuses = set(pool.map(lambda _: self.send("GET", "/api/v1/topics/nulls/partitions/0/records", cluster=small)[0], range(72)))
             wide = {"schema": "{", "metadata": [0] * 200000}
@@ -417,8 +456,14 @@ class Records(WithRegistry):
         self.run_failing("produce", f"--value-schema={number}", "strict", lines='{"n":1}')
         self.register("strict-value", schema)
         self.run_ok("produce", f"--value-schema={number}", "strict", lines='{"n":2}')
-        refused = subprocess.run(["kcat", "-P", "-b", self.cluster.kafka_bootstrap, "-t", "strict"], input="plain\n", text=True,
-                                 capture_output=True, timeout=60, check=False)
+        refused = subprocess.run(
+            ["kcat", "-P", "-b", self.cluster.kafka_bootstrap, "-t", "strict"],
+            input="plain\n",
+            text=True,
+            capture_output=True,
+            timeout=60,
+            check=False,
+        )
         self.assertIn("Broker failed to validate record", refused.stderr)
         self.assertEqual(self.run_ok("consume", "strict"), '{"n":2}\n')
 
@@ -520,8 +565,9 @@ class Moves(WithRegistry):
         self.assertRegex(self.refusal(*restore), "schema 1 .version 1 of 'cents'. differs.*--without-schemas")
         self.assertNotIn("orders", self.run_ok("topic", "list", cluster=self.target))
         self.assertRegex(self.refusal(*self.migrate), "schema 1 .* differs.*--exclude=__schemas.*--raw\n")
-        self.assertRegex(self.refusal(*self.migrate, f"--from-registry=http://{self.cluster.nodes[1].http}"),
-                         "id 1; .*new cluster.*--mode=READWRITE'\n")
+        self.assertRegex(
+            self.refusal(*self.migrate, f"--from-registry=http://{self.cluster.nodes[1].http}"), "id 1; .*new cluster.*--mode=READWRITE'\n"
+        )
         self.assertNotIn("orders", self.run_ok("topic", "list", cluster=self.target))
         for query in "", "?permanent=true":
             self.there("DELETE", "/subjects/cents" + query)
@@ -570,6 +616,7 @@ class Moves(WithRegistry):
 
     def test_standby(self):
         """migrate: the registry of a Pyralog source works while it is followed, and a promotion skips the ids that may be lost"""
+
         def subjects():
             return self.there("GET", "/subjects?deleted=true")
 
@@ -583,7 +630,9 @@ class Moves(WithRegistry):
                 for subject, query in itertools.product(["again", "gone"], ["", "?permanent=true"]):
                     self.ok("DELETE", f"/subjects/{subject}{query}")
                 again = self.register("again", record())
-                harness.wait_for("the changes", lambda: self.there("GET", "/schemas?deleted=true") == self.ok("GET", "/schemas?deleted=true"))
+                harness.wait_for(
+                    "the changes", lambda: self.there("GET", "/schemas?deleted=true") == self.ok("GET", "/schemas?deleted=true")
+                )
             finally:
                 follower.kill()
         lost = self.register("lost", record())
@@ -617,14 +666,16 @@ class Following(WithRegistry):
         return self.target.type("consume", "pay").stdout
 
     def follow(self, *options):
-        follower = self.enterContext(subprocess.Popen(self.target.command(*self.migrate, *options), stdout=subprocess.DEVNULL,
-                                                      stderr=subprocess.PIPE, text=True))
+        follower = self.enterContext(
+            subprocess.Popen(self.target.command(*self.migrate, *options), stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
+        )
         self.addCleanup(follower.kill)
         harness.wait_for("the first record", self.copied)
         return follower
 
     def produce(self, key=b"k", value=b"v", headers=()):
         """Append one record at the source."""
+
         def encoded(name, data):
             return {name: base64.b64encode(data).decode(), f"{name}_encoding": "base64"}
 
@@ -672,7 +723,9 @@ class Following(WithRegistry):
     def test_header(self):
         """migrate: with --from-registry, a record waits for the schema that its header names (MIG-4)"""
         self.clash_on_second_id()
-        error = self.check_clash(self.follow(self.from_registry), lambda prefix: {"value": b"\x02", "headers": [("__value_schema_id", prefix)]})
+        error = self.check_clash(
+            self.follow(self.from_registry), lambda prefix: {"value": b"\x02", "headers": [("__value_schema_id", prefix)]}
+        )
         self.assertIn("id 2", error)
 
     def test_refused_schema(self):
@@ -713,7 +766,12 @@ class Owners(WithRegistry):
             self.register(subject, record(), user="bob")
         self.ok("PUT", "/mode/..", {"mode": "READONLY"}, user="bob")
         for number in range(1000):
-            if self.send("POST", f"/subjects/s{number}/versions", {"schema": json.dumps(record()), "references": references}, user="bob")[0] != 200:
+            if (
+                self.send("POST", f"/subjects/s{number}/versions", {"schema": json.dumps(record()), "references": references}, user="bob")[
+                    0
+                ]
+                != 200
+            ):
                 break
         self.register("before", record(), user="ann", references=references[:1])
         self.cluster.kill(1)
@@ -741,12 +799,18 @@ class Access(WithRegistry):
         secret = self.register("secret", record(("n", "int"), name="Secret"))
         own = self.register("bob-1", record(("n", "int")), user="bob")
         self.assertIn("'write' on the subject 'other'", self.register("other", record(), 40301, user="bob"))
-        self.register("bob-2", record(("s", "Secret")), 40301, user="bob", references=[{"name": "Secret", "subject": "secret", "version": 1}])
+        self.register(
+            "bob-2", record(("s", "Secret")), 40301, user="bob", references=[{"name": "Secret", "subject": "secret", "version": 1}]
+        )
         self.assertEqual(self.ok("GET", "/subjects", user="bob"), ["bob-1"])
         self.assertEqual([one["id"] for one in self.ok("GET", "/schemas", user="bob")], [own])
-        for method, path, body in [("GET", f"/schemas/ids/{secret}", None), ("GET", "/subjects/secret/versions/1", None),
-                                   ("DELETE", "/subjects/bob-1", None), ("PUT", "/config", {"compatibility": "NONE"}),
-                                   ("PUT", "/mode/bob-1", {"mode": "READONLY"})]:
+        for method, path, body in [
+            ("GET", f"/schemas/ids/{secret}", None),
+            ("GET", "/subjects/secret/versions/1", None),
+            ("DELETE", "/subjects/bob-1", None),
+            ("PUT", "/config", {"compatibility": "NONE"}),
+            ("PUT", "/mode/bob-1", {"mode": "READONLY"}),
+        ]:
             self.refused(40301, method, path, body, user="bob")
         self.refused(401, "GET", "/subjects", user="nobody")
         self.assertEqual(self.send("PUT", "/api/v1/tables/__schemas/keys/next-id", {"value": "1"}, user="bob")[0], 403)
@@ -758,10 +822,14 @@ class Access(WithRegistry):
         readable, hidden = self.ok("GET", "/api/v1/topics/mixed/partitions/0/records", user="bob")["records"]
         self.assertEqual(readable["value"], '{"n":1}')
         self.assertIn("permission denied", hidden["value_error"])
-        self.assertEqual(self.send("POST", "/api/v1/sql", {"statement": "SELECT sum(n) FROM mixed WHERE json_valid(value)"}, user="bob")[0], 403)
+        self.assertEqual(
+            self.send("POST", "/api/v1/sql", {"statement": "SELECT sum(n) FROM mixed WHERE json_valid(value)"}, user="bob")[0], 403
+        )
         self.assertIn("secret", self.run_ok("schema", "list"))
         url = f"https://b%6Fb:{urllib.parse.quote(harness.PASSWORD)}@{self.cluster.nodes[1].http}"
-        listed = self.run_ok("schema", "list", "--json", f"--schema-registry={url}", f"--schema-registry-ca={self.cluster.security.native.ca}")
+        listed = self.run_ok(
+            "schema", "list", "--json", f"--schema-registry={url}", f"--schema-registry-ca={self.cluster.security.native.ca}"
+        )
         self.assertEqual([one["subject"] for one in json.loads(listed)["versions"]], ["bob-1"])
         for line in "bob.*schema registry: POST /subjects/bob-1/versions", "bob.*/subjects/other/versions: permission denied":
             harness.wait_for(line, lambda line=line: re.search(line, self.cluster.nodes[1].log.read_text()))
@@ -775,8 +843,15 @@ class Access(WithRegistry):
         self.register("saved-value", record())
         for number, (allowed, options) in enumerate([("saved", ["--topic=saved"]), ("saved", []), ("*", ["--topic=saved"])]):
             self.run_ok("acl", "add", "eve", "--consumer", f"--topic={allowed}", "--group=g")
-            command = [harness.program(), "backup", "create", *options, self.cluster.directory / f"backup{number}",
-                       *self.cluster.security.options("eve"), f"--server={self.cluster.nodes[1].client}"]
+            command = [
+                harness.program(),
+                "backup",
+                "create",
+                *options,
+                self.cluster.directory / f"backup{number}",
+                *self.cluster.security.options("eve"),
+                f"--server={self.cluster.nodes[1].client}",
+            ]
             done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
             self.assertEqual(done.returncode, 0, done.stderr)
             self.assertIn("schemas are left out", done.stderr)
@@ -796,6 +871,7 @@ class Access(WithRegistry):
 
     def check_references(self):
         """A consumer may fetch what its topic's schema refers to, but may not pass that on in a schema of its own."""
+
         def reference(name, subject):
             return {"references": [{"name": name, "subject": subject, "version": 1}]}
 

@@ -3,6 +3,7 @@
 
 Covers share/host/leader.c, share/host/fetch.c, share/host/stored_state.c and share/host/dead_letters.c.
 """
+
 import json
 import random
 import time
@@ -30,7 +31,9 @@ class Queues(unittest.TestCase):
 
     @classmethod
     def setUpClass(cls):
-        cls.cluster = cls.enterClassContext(harness.Cluster(3, {"groups.share_lock_ms": LONG_MS, "groups.share_session_ms": LONG_MS}, with_proxy=False))
+        cls.cluster = cls.enterClassContext(
+            harness.Cluster(3, {"groups.share_lock_ms": LONG_MS, "groups.share_session_ms": LONG_MS}, with_proxy=False)
+        )
         cls.cluster.start()
 
     def setUp(self):
@@ -43,18 +46,27 @@ class Queues(unittest.TestCase):
         self.leader, self.epoch = self.enterContext(kafka_raw.Connection(self.cluster.nodes[1].kafka_address)), 0
 
     def create(self, name, node, settings):
-        topic = {"name": name, "num_partitions": -1, "replication_factor": -1, "configs": rows(settings),
-                 "assignments": [{"partition_index": 0, "broker_ids": [node]}]}
+        topic = {
+            "name": name,
+            "num_partitions": -1,
+            "replication_factor": -1,
+            "configs": rows(settings),
+            "assignments": [{"partition_index": 0, "broker_ids": [node]}],
+        }
         (result,) = self.leader.call("create_topics", topics=[topic], timeout_ms=60000)["topics"]
         self.assertEqual(result["error_code"], 0, result)
         return result["topic_id"]
 
     def configure(self, settings):
         resource = {"resource_type": GROUP_RESOURCE, "resource_name": self.name, "configs": rows(settings)}
-        harness.wait_for("the settings are stored", lambda: self.leader.call("incremental_alter_configs", resources=[resource])["responses"][0]["error_code"] == 0)
+        harness.wait_for(
+            "the settings are stored",
+            lambda: self.leader.call("incremental_alter_configs", resources=[resource])["responses"][0]["error_code"] == 0,
+        )
 
     def coordinate(self, api, error_code=0, **fields):
         """Send a request to the coordinator until it answers with @error_code."""
+
         def attempt():
             (found,) = self.leader.call("find_coordinator", coordinator_keys=[self.name])["coordinators"]
             if found["error_code"] != 0:
@@ -63,10 +75,13 @@ class Queues(unittest.TestCase):
                 response = connection.call(api, **fields)
             response = response.get("groups", [response])[0]
             return response["error_code"] == error_code and response
+
         return harness.wait_for(f"{api} returns {error_code}", attempt)
 
     def heartbeat(self, epoch):
-        self.coordinate("share_group_heartbeat", group_id=self.name, member_id="a", member_epoch=epoch, rack_id=None, subscribed_topic_names=[self.name])
+        self.coordinate(
+            "share_group_heartbeat", group_id=self.name, member_id="a", member_epoch=epoch, rack_id=None, subscribed_topic_names=[self.name]
+        )
 
     def join(self, settings):
         self.configure({"share.auto.offset.reset": "earliest", "errors.deadletterqueue.topic.name": self.failed} | settings)
@@ -77,18 +92,32 @@ class Queues(unittest.TestCase):
             group = {"group_id": self.name, "topics": [{"topic_name": self.name, "partitions": [0]}]}
             (one,) = self.coordinate("describe_share_group_offsets", groups=[group])["topics"][0]["partitions"]
             return one["start_offset"], one["lag"]
+
         harness.wait_for(f"the group is at {start} with a lag of {lag}", lambda: position() == (start, lag))
 
     def produce(self, values, age_ms=0):
         batch = wire.batch_of(values, timestamp_ms=int(time.time() * 1000) - age_ms)
         data = [{"name": self.name, "partition_data": [{"index": 0, "records": batch}]}]
-        harness.wait_for("the write succeeds", lambda: self.leader.call(
-            "produce", 9, acks=-1, timeout_ms=60000, topic_data=data)["responses"][0]["partition_responses"][0]["error_code"] == 0)
+        harness.wait_for(
+            "the write succeeds",
+            lambda: (
+                self.leader.call("produce", 9, acks=-1, timeout_ms=60000, topic_data=data)["responses"][0]["partition_responses"][0][
+                    "error_code"
+                ]
+                == 0
+            ),
+        )
 
     def send(self, api, acks=(), **fields):
         self.epoch += 1
-        return self.leader.call(api, group_id=self.name, member_id="a", share_session_epoch=self.epoch - 1, **fields,
-                                topics=[{"topic_id": self.topic_id, "partitions": [{"partition_index": 0, "acknowledgement_batches": acks}]}])
+        return self.leader.call(
+            api,
+            group_id=self.name,
+            member_id="a",
+            share_session_epoch=self.epoch - 1,
+            **fields,
+            topics=[{"topic_id": self.topic_id, "partitions": [{"partition_index": 0, "acknowledgement_batches": acks}]}],
+        )
 
     def take(self, count):
         """Acquire @count records, and return their offsets and delivery counts."""
@@ -98,6 +127,7 @@ class Queues(unittest.TestCase):
             response = self.send("share_fetch", max_records=count - len(taken), max_bytes=1 << 20, max_wait_ms=1000, share_acquire_mode=1)
             taken.extend(record[1:] for record in acquired(response))
             return len(taken) == count
+
         harness.wait_for(f"{count} records", fetch)
         return taken
 
@@ -108,7 +138,9 @@ class Queues(unittest.TestCase):
     def dead_letters(self):
         """Return the key, value and headers of the dead letter for each offset."""
         found = {}
-        for line in rdkafka.kcat(self.cluster.nodes[2].kafka_address, "-C", "-e", "-J", "-t", self.failed, "-X", "fetch.wait.max.ms=20").splitlines():
+        for line in rdkafka.kcat(
+            self.cluster.nodes[2].kafka_address, "-C", "-e", "-J", "-t", self.failed, "-X", "fetch.wait.max.ms=20"
+        ).splitlines():
             failed = json.loads(line)
             headers = {name.removeprefix("__dlq.errors."): value for name, value in zip(failed["headers"][::2], failed["headers"][1::2])}
             found[int(headers.pop("offset"))] = (failed["key"], failed["payload"], headers)
@@ -130,23 +162,31 @@ class Queues(unittest.TestCase):
         self.create(self.failed, 2, OPTS_IN)
         self.wait_for_position(2, 3)
         source = {"topic": self.name, "topic.id": self.topic_id.hex(), "partition": "0", "group": self.name}
-        self.assertEqual(self.dead_letters(), {
-            0: ("key", "job 0", source | {"delivery.count": "1", "message": "Offset rejected by client."}),
-            1: ("key", "job 1", source | {"delivery.count": "2", "message": "Offset delivery count exceeded the threshold."})})
+        self.assertEqual(
+            self.dead_letters(),
+            {
+                0: ("key", "job 0", source | {"delivery.count": "1", "message": "Offset rejected by client."}),
+                1: ("key", "job 1", source | {"delivery.count": "2", "message": "Offset delivery count exceeded the threshold."}),
+            },
+        )
         self.assertEqual(self.take(3), [(2, 2), (4, 1), (5, 1)])
 
     def test_sizes(self):
         """queues: a dead letter has a copy of any record that its topic accepts, and otherwise says why it has none"""
         limit, noise = 1200000, random.Random(1).randbytes(1500000).hex()
-        values = ["trimmed", noise[:limit - 100], "x" * 2 * limit, noise, "small"]
+        values = ["trimmed", noise[: limit - 100], "x" * 2 * limit, noise, "small"]
         self.create(self.failed, 2, OPTS_IN | {"max.message.bytes": limit})
-        with rdkafka.Producer(self.cluster.nodes[1].kafka_address, {"message.max.bytes": 4 << 20, "compression.type": "lz4", "enable.idempotence": "true"}) as producer:
+        with rdkafka.Producer(
+            self.cluster.nodes[1].kafka_address, {"message.max.bytes": 4 << 20, "compression.type": "lz4", "enable.idempotence": "true"}
+        ) as producer:
             for value in values:
                 producer.produce(self.name, value.encode(), partition=0)
             flush(producer)
         self.join(COPIES)
         self.take(5)
-        self.leader.call("delete_records", timeout_ms=60000, topics=[{"name": self.name, "partitions": [{"partition_index": 0, "offset": 1}]}])
+        self.leader.call(
+            "delete_records", timeout_ms=60000, topics=[{"name": self.name, "partitions": [{"partition_index": 0, "offset": 1}]}]
+        )
         self.acknowledge(0, *[REJECT] * 5)
         self.wait_for_position(5, 0)
         records = self.dead_letters()
@@ -156,6 +196,7 @@ class Queues(unittest.TestCase):
 
     def test_redrive(self):
         """queues: dead letters go back once, with their headers, or as copies if the record is gone"""
+
         def redrive():
             return json.loads(self.cluster.type("group", "redrive", "--json", self.name, self.name).stdout)
 
@@ -175,7 +216,9 @@ class Queues(unittest.TestCase):
         self.cluster.type("topic", "trim", "--before=1", f"{self.name}-0").check_returncode()
         self.assertEqual(redrive(), {"sent": 3, "missing": 0, "has_more": False})
         self.assertEqual(redrive()["sent"], 0)
-        sent = rdkafka.kcat(self.cluster.nodes[1].kafka_address, "-C", "-e", "-o", "4", "-f", "%s:%h\\n", "-t", self.name, "-X", "fetch.wait.max.ms=20")
+        sent = rdkafka.kcat(
+            self.cluster.nodes[1].kafka_address, "-C", "-e", "-o", "4", "-f", "%s:%h\\n", "-t", self.name, "-X", "fetch.wait.max.ms=20"
+        )
         self.assertEqual(sent.splitlines(), ["job 0:", "job 2:trace=7", "forged:"])
 
         self.configure({"errors.deadletterqueue.copy.record.enable": "false"})
@@ -202,6 +245,7 @@ class Queues(unittest.TestCase):
 
     def test_refused(self):
         """queues: a topic that has not opted in gets no dead letters, and an operator can give up on them"""
+
         def has_failed():
             return "the topic does not allow it" in self.cluster.nodes[1].log.read_text(errors="replace")
 
@@ -218,7 +262,9 @@ class Queues(unittest.TestCase):
 
     def test_table(self):
         """queues: the node explains why a table refuses a dead letter"""
-        self.cluster.type("kv", "create", "--partitions=2", "--config=errors.deadletterqueue.group.enable=true", self.failed).check_returncode()
+        self.cluster.type(
+            "kv", "create", "--partitions=2", "--config=errors.deadletterqueue.group.enable=true", self.failed
+        ).check_returncode()
         self.produce([b"job"])
         self.join({})
         self.take(1)

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests share sessions, the share offset APIs and group settings with single requests."""
+
 import harness
 import kafka_raw
 import test_auth
@@ -20,8 +21,12 @@ def partitions(response):
 
 def acquired(response):
     """Return (partition, offset, delivery count) for each record."""
-    return [(one["partition_index"], offset, run["delivery_count"]) for one in partitions(response)
-            for run in one["acquired_records"] for offset in range(run["first_offset"], run["last_offset"] + 1)]
+    return [
+        (one["partition_index"], offset, run["delivery_count"])
+        for one in partitions(response)
+        for run in one["acquired_records"]
+        for offset in range(run["first_offset"], run["last_offset"] + 1)
+    ]
 
 
 class Member:
@@ -33,11 +38,24 @@ class Member:
         if epoch is None:
             epoch, self.epoch = self.epoch, self.epoch + 1
         rows = [{"partition_index": number} for number in add] + [
-            {"partition_index": number, "acknowledgement_batches": [{"first_offset": offset, "last_offset": offset, "acknowledge_types": [1]}]}
-            for number, offset, _ in accept]
-        return (over or self.connection).send(api, **{
-            "group_id": self.test.name, "member_id": self.name, "share_session_epoch": epoch, "max_bytes": 1 << 20,
-            "share_acquire_mode": 1, "topics": [{"topic_id": self.test.topic_id, "partitions": rows}], **fields})
+            {
+                "partition_index": number,
+                "acknowledgement_batches": [{"first_offset": offset, "last_offset": offset, "acknowledge_types": [1]}],
+            }
+            for number, offset, _ in accept
+        ]
+        return (over or self.connection).send(
+            api,
+            **{
+                "group_id": self.test.name,
+                "member_id": self.name,
+                "share_session_epoch": epoch,
+                "max_bytes": 1 << 20,
+                "share_acquire_mode": 1,
+                "topics": [{"topic_id": self.test.topic_id, "partitions": rows}],
+                **fields,
+            },
+        )
 
     def error(self, *api, **fields):
         return self.send(*api, **fields)(field_count=2)["error_code"]
@@ -68,12 +86,20 @@ class Sessions(test_auth.Case):
         self.name, self.admin = self.id().rsplit(".", 1)[-1], self.connect("admin")
         topic = {"name": self.name, "num_partitions": len(PARTITIONS), "replication_factor": 1}
         self.topic_id = self.admin.call("create_topics", topics=[topic], timeout_ms=60000)["topics"][0]["topic_id"]
-        harness.wait_for("the group exists", lambda: self.admin.call("find_coordinator", coordinator_keys=[self.name])
-                         and self.reset(self.admin, PARTITIONS, 0)["error_code"] == 0)
+        harness.wait_for(
+            "the group exists",
+            lambda: (
+                self.admin.call("find_coordinator", coordinator_keys=[self.name])
+                and self.reset(self.admin, PARTITIONS, 0)["error_code"] == 0
+            ),
+        )
 
     def reset(self, connection, numbers, offset):
-        return connection.call("alter_share_group_offsets", group_id=self.name, topics=[
-            {"topic_name": self.name, "partitions": [{"partition_index": number, "start_offset": offset} for number in numbers]}])
+        return connection.call(
+            "alter_share_group_offsets",
+            group_id=self.name,
+            topics=[{"topic_name": self.name, "partitions": [{"partition_index": number, "start_offset": offset} for number in numbers]}],
+        )
 
     def offsets(self, connection, numbers=None):
         group = {"group_id": self.name, "topics": numbers and [{"topic_name": self.name, "partitions": numbers}]}
@@ -82,8 +108,15 @@ class Sessions(test_auth.Case):
 
     def produce(self, number, count=1, value=b"job"):
         data = [{"name": self.name, "partition_data": [{"index": number, "records": wire.batch_of([value] * count)}]}]
-        harness.wait_for("the write succeeds", lambda: self.admin.call(
-            "produce", 9, acks=-1, timeout_ms=60000, topic_data=data)["responses"][0]["partition_responses"][0]["error_code"] == 0)
+        harness.wait_for(
+            "the write succeeds",
+            lambda: (
+                self.admin.call("produce", 9, acks=-1, timeout_ms=60000, topic_data=data)["responses"][0]["partition_responses"][0][
+                    "error_code"
+                ]
+                == 0
+            ),
+        )
 
     def test_epochs(self):
         """share sessions: fetches and acknowledgements share one epoch, over any connection (SSN-1)"""
@@ -144,8 +177,11 @@ class Sessions(test_auth.Case):
 
     def test_limits(self):
         """share sessions: a session has a limited number of partitions"""
-        most = [kafka_raw.Codec("share_fetch", 2).put("share_request_topic", {
-            "topic_id": self.topic_id, "partitions": [{"partition_index": number} for number in range(10000)]})]
+        most = [
+            kafka_raw.Codec("share_fetch", 2).put(
+                "share_request_topic", {"topic_id": self.topic_id, "partitions": [{"partition_index": number} for number in range(10000)]}
+            )
+        ]
         member = Member(self, "a")
         self.assertEqual([member.error(topics=most), member.error(add=[10000])], [0, NO_SESSION])
 
@@ -169,8 +205,12 @@ class Sessions(test_auth.Case):
 
     def test_quota(self):
         """share sessions: a consumer over its quota gets its records, and is then throttled"""
-        self.add(*test_auth.credentials("sam"), allow("sam", READ, GROUP, self.name), allow("sam", READ, TOPIC, self.name),
-                 {"kind": test_auth.QUOTA, "user": "sam", "type": 1, "number": 100})
+        self.add(
+            *test_auth.credentials("sam"),
+            allow("sam", READ, GROUP, self.name),
+            allow("sam", READ, TOPIC, self.name),
+            {"kind": test_auth.QUOTA, "user": "sam", "type": 1, "number": 100},
+        )
         self.produce(0, 1000)
         response = Member(self, "a", "sam").send(add=[0], max_records=1, max_wait_ms=LONG_MS)()
         self.assertEqual(acquired(response), [(0, 0, 1)])
@@ -196,6 +236,7 @@ class Sessions(test_auth.Case):
         def alter(values):
             configs = [{"name": name, "value": value} for name, value in values.items()]
             return ida.call("incremental_alter_configs", resources=[resource | {"configs": configs}])["responses"][0]["error_code"]
+
         self.assertEqual(alter(settings), GROUP_DENIED)
         self.assertEqual(ida.call("describe_configs", resources=[resource])["results"][0]["error_code"], GROUP_DENIED)
         self.add(allow("ida", ALTER_CONFIGS, GROUP, self.name))

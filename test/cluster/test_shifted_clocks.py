@@ -3,6 +3,7 @@
 
 libfaketime shifts only the wall clock. So days pass while the nodes are stopped, and a shift while they run is a step of NTP.
 """
+
 import glob
 import json
 import os
@@ -27,8 +28,13 @@ class ShiftedClocks(unittest.TestCase):
         self.shift_file = self.cluster.directory / "shift"
         self.shift(0)
         for node in self.cluster.nodes.values():
-            node.environment |= {"LD_PRELOAD": libraries[0], "FAKETIME_TIMESTAMP_FILE": str(self.shift_file), "FAKETIME_NO_CACHE": "1",
-                                 "FAKETIME_DONT_FAKE_MONOTONIC": "1", "FAKETIME_FORCE_MONOTONIC_FIX": "0"}
+            node.environment |= {
+                "LD_PRELOAD": libraries[0],
+                "FAKETIME_TIMESTAMP_FILE": str(self.shift_file),
+                "FAKETIME_NO_CACHE": "1",
+                "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+                "FAKETIME_FORCE_MONOTONIC_FIX": "0",
+            }
         self.cluster.start()
         self.cli(f"topic create --partitions=1 --retention-ms={RETENTION_DAYS}d events")
         self.cli(f"topic create --partitions=1 --compact --max-compaction-lag-ms={COMPACTION_DAYS}d profiles")
@@ -72,6 +78,7 @@ class ShiftedClocks(unittest.TestCase):
 
     def check(self, today, days):
         """Check which of the records of the @days are left @today."""
+
         def younger_than(age):
             return {day for day in days if today - day < age}
 
@@ -89,7 +96,7 @@ class ShiftedClocks(unittest.TestCase):
         for number, day in enumerate(DAYS[1:], 1):
             self.reboot(day * DAY_S, is_clean=number % 2 == 0)
             self.write(day)
-            self.check(day, DAYS[:number + 1])
+            self.check(day, DAYS[: number + 1])
 
         # The machines boot in 1970. NTP then sets their clocks, and later puts them a year ahead.
         days = [*DAYS, DAYS[-1] + 1]

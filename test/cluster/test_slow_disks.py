@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Real nodes with default settings on modeled disks that are too slow for their producers."""
+
 import itertools
 import json
 import re
@@ -28,7 +29,14 @@ class SlowDisks(unittest.TestCase):
 
     def load(self, *options):
         """Return the command that produces records."""
-        return [harness.program().with_name("pyralog-load"), f"--cluster={self.cluster.nodes[1].client}", "--topic=load", "--json", "--quiet", *options]
+        return [
+            harness.program().with_name("pyralog-load"),
+            f"--cluster={self.cluster.nodes[1].client}",
+            "--topic=load",
+            "--json",
+            "--quiet",
+            *options,
+        ]
 
     def limits(self):
         """Return the limits of the device that a deep diagnosis reports."""
@@ -55,12 +63,14 @@ class SlowDisks(unittest.TestCase):
         """Produce batches of 16 KiB until many have bypassed the WAL, and kill the node. Return the acknowledged records' numbers by place."""
         reports = []
         with rdkafka.Producer(self.cluster.kafka_bootstrap, {"batch.size": 16384, "max.in.flight": 80}) as producer:
+
             def has_bypassed():
                 for _ in range(10):
                     for number in itertools.islice(numbers, 4000 - producer.pending_count):
                         producer.produce("load", b"%1000d" % number, partition=number % 16, tag=number)
                     reports.extend(producer.poll(0.1))
                 return self.bypassed_bytes() > 8 << 20
+
             harness.wait_for("small batches bypass the WAL", has_bypassed)
             self.cluster.kill(1)
             reports.extend(producer.poll())
@@ -93,7 +103,12 @@ class SlowDisks(unittest.TestCase):
     def test_no_election(self):
         """three nodes on overloaded cards slow their producer down, and keep their leaders"""
         self.start(3, modeled_disk.CARD, 16)
-        done = subprocess.run(self.load("--size=1000B", "--batch=16", "--async=2000", f"--duration={OVERLOAD_S}s"), capture_output=True, text=True, check=False)
+        done = subprocess.run(
+            self.load("--size=1000B", "--batch=16", "--async=2000", f"--duration={OVERLOAD_S}s"),
+            capture_output=True,
+            text=True,
+            check=False,
+        )
         self.assertEqual((done.returncode, done.stderr), (0, ""))
         share = json.loads(done.stdout)["append"]["bytes_per_second"] / modeled_disk.CARD.bytes_per_s
         print(f"# the producer got {share:.2f} of a card's rate")

@@ -3,6 +3,7 @@
 
 The runs take 12 s each, mostly waiting, so they all start at once.
 """
+
 import json
 import os
 import re
@@ -73,9 +74,14 @@ class Case(unittest.TestCase):
         (run.directory / "leak").touch()
         if shim:
             preload.give(run, shim)
-        run.process = subprocess.Popen([harness.program().with_name("pyralog-load"), *words, "--report=r.json", "--report=r.html"],
-                                       cwd=run.directory, env=run.environment, text=True, stdout=subprocess.PIPE,
-                                       stderr=subprocess.STDOUT)
+        run.process = subprocess.Popen(
+            [harness.program().with_name("pyralog-load"), *words, "--report=r.json", "--report=r.html"],
+            cwd=run.directory,
+            env=run.environment,
+            text=True,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+        )
         cls.addClassCleanup(run.process.communicate)
         cls.addClassCleanup(run.process.kill)
         return run
@@ -134,13 +140,13 @@ class Trends(Case):
         cls.slower = cls.start("slower", *STORE, *SOAK, "--rate=50", "--async=50", shim=delay(0, 300000))
         # The disk speeds up, so that a busy machine causes no drift. With small WAL files, the delay would stall
         # whole seconds.
-        cls.healthy = cls.start("healthy", "--embedded=store", "--backend=posix", *SOAK, *heavy, "--async=64",
-                                shim=delay(150000, 0))
+        cls.healthy = cls.start("healthy", "--embedded=store", "--backend=posix", *SOAK, *heavy, "--async=64", shim=delay(150000, 0))
 
     def test_deleted_unread(self):
         """load_soak: outside a soak test, records that retention deleted are reported as not checked"""
-        text, report = self.end(self.start("unread", *STORE, "--verify", "--size=64KiB", "--rate=32", "--duration=4s",
-                                           "--retention-size=1MiB"), 0)
+        text, report = self.end(
+            self.start("unread", *STORE, "--verify", "--size=64KiB", "--rate=32", "--duration=4s", "--retention-size=1MiB"), 0
+        )
         self.assertRegex(text, r"\d+ of them were NOT CHECKED")
         self.assertEqual(report["verify"]["expired"] + report["verify"]["records"], report["append"]["records"])
 

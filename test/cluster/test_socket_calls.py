@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Counts the socket system calls of real nodes, which the simulator's `costs` test cannot observe."""
+
 import struct
 import unittest
 

@@ -3,6 +3,7 @@
 
 Random queries must return what plain SQLite returns on a copy of the data.
 """
+
 import csv
 import io
 import json
@@ -24,13 +25,26 @@ from life_workloads import flush
 QUERIES = 500
 LONG = "x" * 1030  # An index truncates texts to 1,024 bytes.
 TEXTS = ["Oslo", "oslo", "Os", "Rome", "Zürich", "", "12", "it's", LONG + "a", LONG + "b"]
-NUMBERS = [0, 1, -1, 12, 30, 30.5, -0.1, 0.1, 1e-7, 1e21, 2 ** 53, 2 ** 53 + 1, -2 ** 62, *range(20, 40)]
+NUMBERS = [0, 1, -1, 12, 30, 30.5, -0.1, 0.1, 1e-7, 1e21, 2**53, 2**53 + 1, -(2**62), *range(20, 40)]
 KEYS = ["12", "012", "1", "u", "é", "U1", *(f"u{number}" for number in range(120))]
 TIMES = [1000 + 10 * number + 35 * (number % 3) for number in range(40)]  # Not in ascending order.
-VALUES = {"key": KEYS, "user": KEYS, "city": TEXTS, "note": TEXTS, "age": NUMBERS, "total": NUMBERS, "[home.zip]": NUMBERS,
-          "partition": [0, 1, 2, 3, -1, 0.5], "offset": [*range(-1, 42), 7.5, 1e18], "timestamp": [*TIMES, 1111.5, 0, 9999]}
-COLUMNS = {"users": ["key", "city", "age", "[home.zip]", "note"], "orders": ["key", "user", "total"],
-           "events": ["partition", "offset", "timestamp", "user"]}
+VALUES = {
+    "key": KEYS,
+    "user": KEYS,
+    "city": TEXTS,
+    "note": TEXTS,
+    "age": NUMBERS,
+    "total": NUMBERS,
+    "[home.zip]": NUMBERS,
+    "partition": [0, 1, 2, 3, -1, 0.5],
+    "offset": [*range(-1, 42), 7.5, 1e18],
+    "timestamp": [*TIMES, 1111.5, 0, 9999],
+}
+COLUMNS = {
+    "users": ["key", "city", "age", "[home.zip]", "note"],
+    "orders": ["key", "user", "total"],
+    "events": ["partition", "offset", "timestamp", "user"],
+}
 UNIQUE = {"users": ["key"], "orders": ["key"], "events": ["partition", "offset"]}
 # The columns as docs/guides/sql.md defines them.
 PLAIN_SCHEMA = """
@@ -53,32 +67,41 @@ RIGHT_TIMES = [
     ("SELECT count(*) FROM ev WHERE timestamp - unixepoch(at) * 1000 > 3600000 AND ms = timestamp", "2"),
     ("SELECT count(*) FROM ev WHERE timestamp > '1799055000000'", "4"),
     ("""SELECT count(*) FROM hd WHERE headers ->> '$."__dlq.errors.group"' = 'workers'""", "1"),
-    ("SELECT count(*) FROM hd WHERE CAST(headers ->> 'n' AS INTEGER) = 5 AND headers ->> 'n' = '5'", "1")]
+    ("SELECT count(*) FROM hd WHERE CAST(headers ->> 'n' AS INTEGER) = 5 AND headers ->> 'n' = '5'", "1"),
+]
 RIGHT_TIMES_IN_SESSION = [  # The extension refuses these.
     ("SELECT id FROM ev GROUP BY id HAVING max(at) > '2027-01-04 09:00'", "3 4"),
     ("SELECT id, max(at) AS m FROM ev GROUP BY id ORDER BY m DESC LIMIT 1", "4,2027-01-04T01:45:00-08:00"),
     ("SELECT id FROM ev GROUP BY id ORDER BY max(at) DESC", "4 3 2 1"),
     ("SELECT max(m) FROM (SELECT max(at) m FROM ev GROUP BY id)", "2027-01-04T01:45:00-08:00"),
-    ("SELECT max(value ->> 'at') FROM ev", "2027-01-04T01:45:00-08:00")]
+    ("SELECT max(value ->> 'at') FROM ev", "2027-01-04T01:45:00-08:00"),
+]
 REFUSED_TIMES = [
-    *((query, "unixepoch('2027-01-02') * 1000") for query in [
-        "SELECT count(*) FROM (SELECT timestamp t FROM av) WHERE t > '2027-01-01'",
-        "SELECT max(timestamp) m FROM av HAVING m > '2027-01-01'",
-        "SELECT id FROM ev WHERE timestamp > (SELECT datetime('now', '-1 hour'))",
-        "SELECT id FROM ev WHERE timestamp > '2027'",
-        "SELECT id FROM ev WHERE timestamp LIKE '2027-01%'",
-        "SELECT id FROM ev WHERE timestamp > '2027-01'",
-        "SELECT id FROM ev WHERE timestamp > '2027/01/01'",
-        "SELECT id FROM ev WHERE timestamp > unixepoch('now', '-1 hour')",
-        "SELECT id FROM ev WHERE timestamp < 1799055000",
-        "SELECT id FROM ev WHERE ms > unixepoch('now')"]),
+    *(
+        (query, "unixepoch('2027-01-02') * 1000")
+        for query in [
+            "SELECT count(*) FROM (SELECT timestamp t FROM av) WHERE t > '2027-01-01'",
+            "SELECT max(timestamp) m FROM av HAVING m > '2027-01-01'",
+            "SELECT id FROM ev WHERE timestamp > (SELECT datetime('now', '-1 hour'))",
+            "SELECT id FROM ev WHERE timestamp > '2027'",
+            "SELECT id FROM ev WHERE timestamp LIKE '2027-01%'",
+            "SELECT id FROM ev WHERE timestamp > '2027-01'",
+            "SELECT id FROM ev WHERE timestamp > '2027/01/01'",
+            "SELECT id FROM ev WHERE timestamp > unixepoch('now', '-1 hour')",
+            "SELECT id FROM ev WHERE timestamp < 1799055000",
+            "SELECT id FROM ev WHERE ms > unixepoch('now')",
+        ]
+    ),
     *((f"SELECT at FROM av WHERE at > {number}", "unixepoch(") for number in ["1799055000000", "timestamp", "strftime('%s', 'now')"]),
     ("SELECT id FROM ev WHERE timestamp / 1000 > strftime('%s', 'now', '-1 hour')", "write unixepoch("),
-    *((f"SELECT id FROM ev WHERE date({number}) = '2027-01-04'", "date(timestamp / 1000, 'unixepoch')")
-      for number in ["timestamp", "timestamp, 'unixepoch'", "timestamp / 1000", "ms"]),
+    *(
+        (f"SELECT id FROM ev WHERE date({number}) = '2027-01-04'", "date(timestamp / 1000, 'unixepoch')")
+        for number in ["timestamp", "timestamp, 'unixepoch'", "timestamp / 1000", "ms"]
+    ),
     ("SELECT count(*) FROM hd WHERE headers ->> '__dlq.errors.group' = 'workers'", """'$."__dlq.errors.group"'"""),
     ("SELECT count(*) FROM hd WHERE headers ->> 'n' = 5", "CAST(headers"),
-    ("SELECT count(*) FROM hd WHERE headers ->> 'n' > 100", "CAST(headers")]
+    ("SELECT count(*) FROM hd WHERE headers ->> 'n' > 100", "CAST(headers"),
+]
 
 
 def literal(value):
@@ -98,11 +121,16 @@ def random_condition(rng, table):
     def value():
         text = literal(rng.choice(VALUES[column] if rng.random() < 0.85 else [None, 12, "12", "30", 1.0, ""]))
         return rng.choice([text] * 8 + [f"(SELECT {text})", f"CAST({text} AS NUMERIC)", f"{text} COLLATE NOCASE"])
-    return f"a.{column} " + rng.choice([
-        *(f"{operator} {value()}" for operator in ("=", "=", "<", "<=", ">", ">=", ">", "!=", "IS")),
-        f"BETWEEN {value()} AND {value()}", f"IN ({value()}, {value()}, {value()})",
-        f"IN (SELECT {rng.choice(['offset FROM events', 'user FROM events', 'key FROM orders', 'total FROM orders'])})",
-        rng.choice(["GLOB 'u1*'", "GLOB 'O*'", "LIKE 'u1%'", "IS NULL", "> x'00'", "< x'00'"])])
+
+    return f"a.{column} " + rng.choice(
+        [
+            *(f"{operator} {value()}" for operator in ("=", "=", "<", "<=", ">", ">=", ">", "!=", "IS")),
+            f"BETWEEN {value()} AND {value()}",
+            f"IN ({value()}, {value()}, {value()})",
+            f"IN (SELECT {rng.choice(['offset FROM events', 'user FROM events', 'key FROM orders', 'total FROM orders'])})",
+            rng.choice(["GLOB 'u1*'", "GLOB 'O*'", "LIKE 'u1%'", "IS NULL", "> x'00'", "< x'00'"]),
+        ]
+    )
 
 
 def random_query(rng):
@@ -123,8 +151,10 @@ def random_query(rng):
     shape = rng.random()
     if shape < 0.2:
         small = f"CAST({two} AS INTEGER) % 1000"
-        return (f"SELECT quote({one}) AS g, count(*) AS n, quote(sum({small})) AS s, quote(avg({small})) AS m, quote(min({two})) AS l, "
-                f"quote(max({two})) AS h FROM {source} GROUP BY {one} ORDER BY {one}{direction}{limit}")
+        return (
+            f"SELECT quote({one}) AS g, count(*) AS n, quote(sum({small})) AS s, quote(avg({small})) AS m, quote(min({two})) AS l, "
+            f"quote(max({two})) AS h FROM {source} GROUP BY {one} ORDER BY {one}{direction}{limit}"
+        )
     if shape < 0.3:
         return f"SELECT count(*) AS n FROM {source}"
     if shape < 0.55:
@@ -151,22 +181,42 @@ class Sql(unittest.TestCase):
         cls.plain = PLAIN_SCHEMA
         rng = random.Random(harness.seed(0))
         homes = [{"zip": number} for number in NUMBERS]
-        cls.fill("users", "--table-indexes=city:text,age:number,zip:number:home.zip",
-                 {key: random_object(rng, city=TEXTS, age=NUMBERS, home=homes, note=TEXTS) for key in KEYS})
-        cls.fill("orders", "--table-indexes=user:text", {f"u{number}": random_object(rng, user=KEYS, total=NUMBERS) for number in range(60)})
+        cls.fill(
+            "users",
+            "--table-indexes=city:text,age:number,zip:number:home.zip",
+            {key: random_object(rng, city=TEXTS, age=NUMBERS, home=homes, note=TEXTS) for key in KEYS},
+        )
+        cls.fill(
+            "orders", "--table-indexes=user:text", {f"u{number}": random_object(rng, user=KEYS, total=NUMBERS) for number in range(60)}
+        )
         mixed = [*TEXTS[:8], *NUMBERS[:13], 12.0, -0.0, " 12", "1.2e1", 'a"\n', False]
         rare = {"coupon": mixed, "gift": [{"to": {"zip": value}} for value in mixed]}
-        cls.fill("sales", "--table-indexes=shop:number", {"u5": "{}", "u7": "[]"} | {
-            f"s{number:03}": json.dumps({"user": KEYS[number % 100], "shop": number % 40}) if number < 200 else random_object(rng, **rare)
-            for number in range(300)})
+        cls.fill(
+            "sales",
+            "--table-indexes=shop:number",
+            {"u5": "{}", "u7": "[]"}
+            | {
+                f"s{number:03}": json.dumps({"user": KEYS[number % 100], "shop": number % 40})
+                if number < 200
+                else random_object(rng, **rare)
+                for number in range(300)
+            },
+        )
         cls.ok("topic", "create", "--partitions=3", "events")
         with cls.cluster.connect(1, harness.READY_SECONDS_MAX) as client:
             for partition in (0, 2):
                 log = client.partition("events", partition)["log"]
                 for offset, time_ms in enumerate(TIMES):
                     value = random_object(rng, user=KEYS)
-                    client.ask("PRODUCE", wire.batch_of([value.encode()], timestamp_ms=time_ms), log=log, acks=2,
-                               timeout_ms=30000, token=-1, expected_end=-1)
+                    client.ask(
+                        "PRODUCE",
+                        wire.batch_of([value.encode()], timestamp_ms=time_ms),
+                        log=log,
+                        acks=2,
+                        timeout_ms=30000,
+                        token=-1,
+                        expected_end=-1,
+                    )
                     cls.plain += f"INSERT INTO events VALUES ({partition}, {offset}, {time_ms}, {literal(value)});\n"
 
     @classmethod
@@ -185,7 +235,9 @@ class Sql(unittest.TestCase):
 
     def sqlite3(self, script):
         """Run @script in the sqlite3 shell, and return its CSV output."""
-        done = subprocess.run(["sqlite3", "-bail", "-csv", "-header"], input=script, capture_output=True, text=True, timeout=120, check=False)
+        done = subprocess.run(
+            ["sqlite3", "-bail", "-csv", "-header"], input=script, capture_output=True, text=True, timeout=120, check=False
+        )
         self.assertEqual((done.returncode, done.stderr), (0, ""))
         return done.stdout
 
@@ -203,6 +255,7 @@ class Sql(unittest.TestCase):
 
         def results(output):
             return [list(csv.reader(io.StringIO(part)))[1:] for part in output.split("end\nend\n")[:-1]]
+
         expected, actual = results(self.sqlite3(self.plain + script)), results(run(script))
         self.assertEqual(len(actual), count)
         self.assertGreater(sum(map(bool, expected)), count // 3)
@@ -215,11 +268,20 @@ class Sql(unittest.TestCase):
 
     def test_bounds(self):
         """sql: each comparison on each column that is pushed down keeps the rows at its bound"""
-        bounds = {"events": {"partition": [0, 1.5, 2], "offset": [0, 7, 7.5, 39], "timestamp": [TIMES[5], TIMES[5] + 0.5]},
-                  "users": {"key": ["u1", ""], "city": ["Os", "", LONG + "a"], "age": [0, 30, 0.1, 2 ** 53 + 1]}}
-        self.compare([f"SELECT count(*) AS n FROM {table} WHERE {column} {operator} {literal(value)}"
-                      for table, columns in bounds.items() for column, values in columns.items()
-                      for value in values for operator in ("<", "<=", "=", ">=", ">")], self.run_script)
+        bounds = {
+            "events": {"partition": [0, 1.5, 2], "offset": [0, 7, 7.5, 39], "timestamp": [TIMES[5], TIMES[5] + 0.5]},
+            "users": {"key": ["u1", ""], "city": ["Os", "", LONG + "a"], "age": [0, 30, 0.1, 2**53 + 1]},
+        }
+        self.compare(
+            [
+                f"SELECT count(*) AS n FROM {table} WHERE {column} {operator} {literal(value)}"
+                for table, columns in bounds.items()
+                for column, values in columns.items()
+                for value in values
+                for operator in ("<", "<=", "=", ">=", ">")
+            ],
+            self.run_script,
+        )
 
     def test_sparse_fields_and_joins(self):
         """sql: rare, nested and mixed-type fields filter, group and join as in plain SQLite, also in the extension"""
@@ -229,44 +291,58 @@ class Sql(unittest.TestCase):
             queries += [f"SELECT quote({field}) q, count(*) n FROM sales GROUP BY 1 ORDER BY 1"]
             for table, column in ("users", "key"), ("users", "age"), ("users", "note"), ("events", "offset"), ("sales", "coupon"):
                 match = f"a.{field} = b.{column}"
-                queries += [f"SELECT count(*) n FROM sales a CROSS JOIN {table} b ON {match}",
-                            f"SELECT count(*) n FROM {table} b LEFT JOIN sales a ON {match} AND a.key > 's210'",
-                            f"SELECT sum((SELECT count(*) FROM sales a WHERE {match} OR a.shop = b.{column})) n FROM {table} b"]
+                queries += [
+                    f"SELECT count(*) n FROM sales a CROSS JOIN {table} b ON {match}",
+                    f"SELECT count(*) n FROM {table} b LEFT JOIN sales a ON {match} AND a.key > 's210'",
+                    f"SELECT sum((SELECT count(*) FROM sales a WHERE {match} OR a.shop = b.{column})) n FROM {table} b",
+                ]
         queries += ["SELECT (SELECT key FROM sales a WHERE a.user = b.key ORDER BY key DESC LIMIT 1) k, 1 n FROM users b ORDER BY key"]
         self.compare(queries, self.run_script)
         self.need_extension()
         start = f".load {self.extension}\n.output /dev/null\nSELECT pyralog_connect('{self.address}');\n.output\n"
         self.compare(queries, lambda script: self.sqlite3(start + script))
-        done = subprocess.run(["sqlite3"], input=start + 'SELECT "cupon" FROM sales;', capture_output=True, text=True, timeout=120, check=False)
+        done = subprocess.run(
+            ["sqlite3"], input=start + 'SELECT "cupon" FROM sales;', capture_output=True, text=True, timeout=120, check=False
+        )
         self.assertIn("no such column", done.stderr)
 
     def test_rare_field_in_a_subquery(self):
         """sql: in a subquery, a field that is not discovered yet hides an outer column of the same name"""
         outer = "(SELECT key, 7 AS coupon, 7 AS [gift.to.zip], 3 AS wanted, 4 AS é FROM users ORDER BY key LIMIT 3) o"
-        for query in (f"SELECT (SELECT count(*) FROM sales WHERE coupon NOTNULL) n FROM {outer}",
-                      f"SELECT (SELECT count(*) FROM sales WHERE shop IN (o.é, wanted) OR [gift.to.zip] > \"o\" . coupon) n FROM {outer}",
-                      f"SELECT count(*) n FROM {outer} WHERE 7 IN (/* ) */ select coupon FROM sales WHERE key != ')')",
-                      f"SELECT (SELECT sum((SELECT coupon NOTNULL)) FROM sales s LEFT JOIN orders r ON r.key = o.key) n FROM {outer}",
-                      f"WITH s AS (SELECT * FROM sales), t AS (SELECT (SELECT count(coupon) FROM s) n FROM {outer}) SELECT * FROM t",
-                      f"CREATE VIEW v AS SELECT (SELECT count(coupon) FROM sales) n FROM {outer}; SELECT * FROM v"):
+        for query in (
+            f"SELECT (SELECT count(*) FROM sales WHERE coupon NOTNULL) n FROM {outer}",
+            f'SELECT (SELECT count(*) FROM sales WHERE shop IN (o.é, wanted) OR [gift.to.zip] > "o" . coupon) n FROM {outer}',
+            f"SELECT count(*) n FROM {outer} WHERE 7 IN (/* ) */ select coupon FROM sales WHERE key != ')')",
+            f"SELECT (SELECT sum((SELECT coupon NOTNULL)) FROM sales s LEFT JOIN orders r ON r.key = o.key) n FROM {outer}",
+            f"WITH s AS (SELECT * FROM sales), t AS (SELECT (SELECT count(coupon) FROM s) n FROM {outer}) SELECT * FROM t",
+            f"CREATE VIEW v AS SELECT (SELECT count(coupon) FROM sales) n FROM {outer}; SELECT * FROM v",
+        ):
             self.compare([query], self.run_script)  # Each needs a session that has not found the field.
 
     def test_join_requests(self):
         """sql: a large join reads its inner table a few times, and a small join only looks up its rows"""
-        for source, scans, rows in (("sales s CROSS JOIN users u ON u.key = s.user", 4, 430),
-                                    ("events e LEFT JOIN sales s ON s.shop = e.offset", 4, 400),
-                                    ("sales a JOIN sales b USING (user)", 4, 4 * 302),
-                                    ("users u WHERE EXISTS (SELECT 1 FROM sales s WHERE s.user = u.key)", 4, 440),
-                                    ("sales s LEFT JOIN events e ON e.user = s.user", 4, 302 + 3 * 80),
-                                    ("sales s JOIN users u ON u.key = s.user WHERE s.key = 's001'", 2, 2)):
+        for source, scans, rows in (
+            ("sales s CROSS JOIN users u ON u.key = s.user", 4, 430),
+            ("events e LEFT JOIN sales s ON s.shop = e.offset", 4, 400),
+            ("sales a JOIN sales b USING (user)", 4, 4 * 302),
+            ("users u WHERE EXISTS (SELECT 1 FROM sales s WHERE s.user = u.key)", 4, 440),
+            ("sales s LEFT JOIN events e ON e.user = s.user", 4, 302 + 3 * 80),
+            ("sales s JOIN users u ON u.key = s.user WHERE s.key = 's001'", 2, 2),
+        ):
             steps = [json.loads(line) for line in self.ok("sql", "--json", f"EXPLAIN SELECT count(*) FROM {source}").splitlines()]
             self.assertLessEqual(sum(step["scans"] or 0 for step in steps), scans, steps)
             self.assertLessEqual(sum(step["rows"] for step in steps if step["scans"]), rows, steps)
 
     def test_upper_time_bound(self):
         """sql: an upper bound on the time ends the scan and still finds the late records"""
-        self.compare([f"SELECT count(*) n FROM events WHERE timestamp {operator} {time_ms}" for time_ms in (*TIMES[:7], 0, 9999)
-                      for operator in ("<", "<=", "=")], self.run_script)
+        self.compare(
+            [
+                f"SELECT count(*) n FROM events WHERE timestamp {operator} {time_ms}"
+                for time_ms in (*TIMES[:7], 0, 9999)
+                for operator in ("<", "<=", "=")
+            ],
+            self.run_script,
+        )
         self.assertEqual(self.step("SELECT * FROM events WHERE timestamp <= 1030")[2], 8)
         self.ok("topic", "create", "--partitions=1", "late")
         query = "SELECT count(*) n FROM late WHERE timestamp <= 10"
@@ -274,8 +350,15 @@ class Sql(unittest.TestCase):
         for batches, matches, rows in (([(10, 5), (30, 3000)], 5, 8), ([(9, 1), (40, 3000)], 6, 3008)):
             with self.cluster.connect(1, harness.READY_SECONDS_MAX) as client:
                 for time_ms, count in batches:
-                    client.ask("PRODUCE", wire.batch_of([b"1"] * count, timestamp_ms=time_ms), log=client.partition("late", 0)["log"],
-                               acks=2, timeout_ms=30000, token=-1, expected_end=-1)
+                    client.ask(
+                        "PRODUCE",
+                        wire.batch_of([b"1"] * count, timestamp_ms=time_ms),
+                        log=client.partition("late", 0)["log"],
+                        acks=2,
+                        timeout_ms=30000,
+                        token=-1,
+                        expected_end=-1,
+                    )
             self.assertEqual((self.run_script(query), self.step(query)[2]), (f"n\n{matches}\n", rows))
         self.cluster.stop()  # The node must now read its segments.
         self.cluster.start()
@@ -315,11 +398,14 @@ class Sql(unittest.TestCase):
         """sql: table, CSV and JSON output, parameters, and statements with quotes and comments"""
         query = "-- a comment; still\nSELECT ? AS n, ? AS t, ? r, 'a;\"é\n' \"q;\", NULL z, x'00ff' b /*/ ; */"
         parameters = ["-p", "-7", "-p", "'12'", "-p", "0.1"]
-        self.assertEqual(self.ok("sql", *parameters, lines=query),
-                         'n   t   r    q;        z     b\n-7  12  0.1  a;"é\\x0a  NULL  x\'00ff\'\n')
+        self.assertEqual(
+            self.ok("sql", *parameters, lines=query), "n   t   r    q;        z     b\n-7  12  0.1  a;\"é\\x0a  NULL  x'00ff'\n"
+        )
         self.assertEqual(self.ok("sql", "-fcsv", *parameters, lines=query), 'n,t,r,q;,z,b\n-7,12,0.1,"a;""é\n",,x\'00ff\'\n')
-        self.assertEqual(json.loads(self.ok("sql", "--json", *parameters, lines=query)),
-                         {"n": -7, "t": "12", "r": 0.1, "q;": 'a;"é\n', "z": None, "b": "x'00ff'"})
+        self.assertEqual(
+            json.loads(self.ok("sql", "--json", *parameters, lines=query)),
+            {"n": -7, "t": "12", "r": 0.1, "q;": 'a;"é\n', "z": None, "b": "x'00ff'"},
+        )
         self.assertEqual(json.loads(self.ok("sql", "--json", "SELECT 1 a, 2 a, 3 [a:1], 4 a")), {"a": 1, "a:2": 2, "a:1": 3, "a:3": 4})
 
     def test_headers_and_record_times(self):
@@ -328,17 +414,28 @@ class Sql(unittest.TestCase):
         self.addCleanup(self.ok, "topic", "delete", "traced")
         headers = [{"key": "trace-id", "value": 'é"\\\n'}, {"key": "a.b", "value": "AP8=", "value_encoding": "base64"}, {"key": "none"}]
         body = json.dumps({"records": [{"value": "{}", "headers": headers}, {"value": "{}"}]}).encode()
-        urllib.request.urlopen(urllib.request.Request(f"http://{self.cluster.nodes[1].http}/api/v1/topics/traced/records", body,
-                                                      {"Content-Type": "application/json"}), timeout=120).close()
+        urllib.request.urlopen(
+            urllib.request.Request(
+                f"http://{self.cluster.nodes[1].http}/api/v1/topics/traced/records", body, {"Content-Type": "application/json"}
+            ),
+            timeout=120,
+        ).close()
         query = """SELECT headers ->> 'trace-id' t, headers ->> '$."a.b"' b, json_type(headers, '$.none') n FROM traced"""
-        self.assertEqual([json.loads(line) for line in self.ok("sql", "--json", query).splitlines()],
-                         [{"t": 'é"\\\n', "b": "x'00ff'", "n": "null"}, {"t": None, "b": None, "n": None}])
-        self.assertEqual(self.run_script("SELECT sum(t.headers = '{}') n FROM events e CROSS JOIN traced t ON t.offset = e.offset % 2"), "n\n40\n")
+        self.assertEqual(
+            [json.loads(line) for line in self.ok("sql", "--json", query).splitlines()],
+            [{"t": 'é"\\\n', "b": "x'00ff'", "n": "null"}, {"t": None, "b": None, "n": None}],
+        )
+        self.assertEqual(
+            self.run_script("SELECT sum(t.headers = '{}') n FROM events e CROSS JOIN traced t ON t.offset = e.offset % 2"), "n\n40\n"
+        )
         query = "SELECT count(*) FROM traced WHERE timestamp > '2020-01-01';"
         self.assertIn("cannot compare a text with a number", self.cluster.type("sql", query).stderr)
         self.need_extension()
         script = f".load {self.extension}\nSELECT pyralog_connect('{self.address}');\n{query}"
-        self.assertIn("cannot compare a text with a number", subprocess.run(["sqlite3"], input=script, capture_output=True, text=True, check=False).stderr)
+        self.assertIn(
+            "cannot compare a text with a number",
+            subprocess.run(["sqlite3"], input=script, capture_output=True, text=True, check=False).stderr,
+        )
 
     def fill_times(self):
         """Create the topic ev with times in several zones, and av with Avro's. The records are written at 09:54 UTC."""
@@ -349,21 +446,34 @@ class Sql(unittest.TestCase):
         values = [json.dumps({"id": number, "at": at, "ms": WRITTEN_MS}).encode() for number, at in enumerate(times, 1)]
         with self.cluster.connect(1, harness.READY_SECONDS_MAX) as client:
             for value in values:
-                client.ask("PRODUCE", wire.batch_of([value], timestamp_ms=WRITTEN_MS), log=client.partition("ev", 0)["log"], acks=2,
-                           timeout_ms=30000, token=-1, expected_end=-1)
+                client.ask(
+                    "PRODUCE",
+                    wire.batch_of([value], timestamp_ms=WRITTEN_MS),
+                    log=client.partition("ev", 0)["log"],
+                    acks=2,
+                    timeout_ms=30000,
+                    token=-1,
+                    expected_end=-1,
+                )
         fields = [{"name": "at", "type": {"type": "long", "logicalType": "timestamp-millis"}}]
         self.ok("schema", "register", "--type=avro", "av-value", "-", lines=json.dumps({"type": "record", "name": "T", "fields": fields}))
         self.ok("produce", "--value-schema=latest", "av", lines='{"at":"2027-01-04T07:00:00Z"}\n{"at":"2027-01-04T09:30:00Z"}\n')
         headers = [{"key": "n", "value": "5"}, {"key": "__dlq.errors.group", "value": "workers"}]
         body = json.dumps({"records": [{"value": "{}", "headers": headers}]}).encode()
-        urllib.request.urlopen(urllib.request.Request(f"http://{self.cluster.nodes[1].http}/api/v1/topics/hd/records", body,
-                                                      {"Content-Type": "application/json"}), timeout=120).close()
+        urllib.request.urlopen(
+            urllib.request.Request(
+                f"http://{self.cluster.nodes[1].http}/api/v1/topics/hd/records", body, {"Content-Type": "application/json"}
+            ),
+            timeout=120,
+        ).close()
 
     def test_times(self):
         """sql: a comparison of times is right or refused with advice, however it is written, also in the extension"""
         self.fill_times()
-        for query, wanted in [("SELECT id FROM ev GROUP BY id HAVING max(at) > ?", "id\n3\n4\n"),
-                              ("SELECT offset FROM av GROUP BY offset HAVING max(at) > ?", "offset\n1\n")]:
+        for query, wanted in [
+            ("SELECT id FROM ev GROUP BY id HAVING max(at) > ?", "id\n3\n4\n"),
+            ("SELECT offset FROM av GROUP BY offset HAVING max(at) > ?", "offset\n1\n"),
+        ]:
             self.assertEqual(self.ok("sql", "--format=csv", "-p", "2027-01-04 09:00", query), wanted)
         for query, wanted in [*RIGHT_TIMES, *RIGHT_TIMES_IN_SESSION]:
             self.assertEqual(self.run_script(query).splitlines()[1:], wanted.split(), query)
@@ -391,10 +501,14 @@ class Sql(unittest.TestCase):
         self.ok("topic", "create", "mixed")
         self.ok("produce", "mixed", lines='{"a":1}\nplain\n')
         self.assertEqual(self.ok("sql", "-fcsv", "SELECT value FROM (SELECT * FROM mixed) WHERE offset = 1"), "value\nplain\n")
-        for words, message in ((["SELECT FROM"], 'near "FROM": syntax error'), (["SELECT * FROM nope"], "no such table: nope"),
-                               (["SELECT a FROM mixed"], "partition 0, offset 1 is malformed JSON"),
-                               (["DELETE FROM users"], "may not be modified"), ([], "longer than 1 MiB"),
-                               (["--max-result=1KiB", "SELECT * FROM users"], "exceeds the limit of 1024 bytes")):
+        for words, message in (
+            (["SELECT FROM"], 'near "FROM": syntax error'),
+            (["SELECT * FROM nope"], "no such table: nope"),
+            (["SELECT a FROM mixed"], "partition 0, offset 1 is malformed JSON"),
+            (["DELETE FROM users"], "may not be modified"),
+            ([], "longer than 1 MiB"),
+            (["--max-result=1KiB", "SELECT * FROM users"], "exceeds the limit of 1024 bytes"),
+        ):
             done = self.cluster.type("sql", *words, lines="" if words else "x" * (1 << 20))
             self.assertNotEqual(done.returncode, 0)
             self.assertIn(message, done.stderr)
@@ -412,17 +526,25 @@ class Sql(unittest.TestCase):
     def test_extension_refuses_wrong_answers(self):
         """sql: the extension refuses an unquoted dotted name and a row value with IN, also in a view, but not their lookalikes"""
         self.need_extension()
-        start = (f".load {self.extension}\n.output /dev/null\nSELECT pyralog_connect('{self.address}');\n.output\n"
-                 "PRAGMA trusted_schema=ON;"  # Newer shells would refuse any view of a virtual table.
-                 "ATTACH '' AS other; CREATE TABLE other.ids(id INTEGER, n); CREATE VIRTUAL TABLE alias USING users(city, age);"
-                 "CREATE VIEW other.pairs AS SELECT key FROM users WHERE (city, age) IN ids;"
-                 "CREATE TEMP VIEW dotted AS SELECT key FROM shop.orders; CREATE TEMP VIEW nested AS SELECT * FROM other.pairs;")
-        for query, message in (("shop.orders", 'write "shop.orders"'), ("dotted", 'write "shop.orders"'), ("nested", "write a join"),
-                               ("alias WHERE (key, age) IN (SELECT * FROM ids)", "write a join")):
+        start = (
+            f".load {self.extension}\n.output /dev/null\nSELECT pyralog_connect('{self.address}');\n.output\n"
+            "PRAGMA trusted_schema=ON;"  # Newer shells would refuse any view of a virtual table.
+            "ATTACH '' AS other; CREATE TABLE other.ids(id INTEGER, n); CREATE VIRTUAL TABLE alias USING users(city, age);"
+            "CREATE VIEW other.pairs AS SELECT key FROM users WHERE (city, age) IN ids;"
+            "CREATE TEMP VIEW dotted AS SELECT key FROM shop.orders; CREATE TEMP VIEW nested AS SELECT * FROM other.pairs;"
+        )
+        for query, message in (
+            ("shop.orders", 'write "shop.orders"'),
+            ("dotted", 'write "shop.orders"'),
+            ("nested", "write a join"),
+            ("alias WHERE (key, age) IN (SELECT * FROM ids)", "write a join"),
+        ):
             done = subprocess.run(["sqlite3"], input=f"{start}SELECT count(*) FROM {query};", capture_output=True, text=True, check=False)
             self.assertEqual(done.stdout, "", query)
             self.assertIn(message, done.stderr)
-        query = "SELECT count(*) n FROM main.orders LEFT JOIN other.ids WHERE substr(key, 1, 1) IN ('u') AND replace(key, 'u', '') IN ('1');"
+        query = (
+            "SELECT count(*) n FROM main.orders LEFT JOIN other.ids WHERE substr(key, 1, 1) IN ('u') AND replace(key, 'u', '') IN ('1');"
+        )
         self.assertEqual(self.sqlite3(start + query), "n\n1\n")
 
     def test_extension_logs_notes(self):
@@ -469,7 +591,9 @@ for commands in [], {[list(map(str, command)) for command in changes]}, []:
     def test_shell(self):
         """sql: the shell caches results until a write, follows changes to topics, and survives errors and Ctrl-C"""
         ours, theirs = pty.openpty()
-        shell = subprocess.Popen(self.cluster.command("sql"), stdin=theirs, stdout=theirs, stderr=theirs, env={**os.environ, "TERM": "xterm"})
+        shell = subprocess.Popen(
+            self.cluster.command("sql"), stdin=theirs, stdout=theirs, stderr=theirs, env={**os.environ, "TERM": "xterm"}
+        )
         for cleanup in (shell.wait, shell.kill, lambda: os.close(ours), lambda: os.close(theirs)):
             self.addCleanup(cleanup)
 
@@ -480,6 +604,7 @@ for commands in [], {[list(map(str, command)) for command in changes]}, []:
                 self.assertTrue(select.select([ours], [], [], 60)[0], output)
                 output += os.read(ours, 4096)
             return output.decode()
+
         ask("")
         for name, options in (("new_table", ["--table"]), ("new_topic", [])):
             query = f"SELECT sum(n) FROM {name};\n"

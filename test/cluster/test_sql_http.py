@@ -3,6 +3,7 @@
 
 Covers client/relay.c.
 """
+
 import contextlib
 import http.client
 import json
@@ -36,8 +37,12 @@ class Statements(unittest.TestCase):
     def start(self, statement, node=1, source="127.0.0.1", **fields):
         connection = http.client.HTTPConnection(str(self.cluster.nodes[node].http), timeout=60, source_address=(source, 0))
         self.addCleanup(connection.close)
-        connection.request("POST", "/api/v1/sql", json.dumps({"statement": statement, "timeout_ms": 300000, **fields}),
-                           {"Content-Type": "application/json"})
+        connection.request(
+            "POST",
+            "/api/v1/sql",
+            json.dumps({"statement": statement, "timeout_ms": 300000, **fields}),
+            {"Content-Type": "application/json"},
+        )
         return connection
 
     def sql(self, statement, status=200, **fields):
@@ -65,7 +70,9 @@ class Statements(unittest.TestCase):
         return connections
 
     def check_displaced(self, connections):
-        response = harness.wait_for("a response", lambda: [one for one in connections if select.select([one.sock], [], [], 0)[0]])[0].getresponse()
+        response = harness.wait_for("a response", lambda: [one for one in connections if select.select([one.sock], [], [], 0)[0]])[
+            0
+        ].getresponse()
         self.assertEqual(response.status, 429)
         self.assertIn("'127.0.0.1' holds more than its share", response.read().decode())
 
@@ -81,10 +88,12 @@ class SqlOverHttp(Statements):
 
     def logged(self, part, runs=1):
         """Wait until the slow-query log has @runs of the statement that contains @part."""
+
         def find():
             output = self.ok("slow-queries", "--json")
             self.assertNotIn("secret", output)
             return [row for row in json.loads(output)["queries"] if part in row["statement"] and row["runs"] >= runs]
+
         return harness.wait_for(f"'{part}' is logged", find)[0]
 
     def test_advice(self):
@@ -111,7 +120,9 @@ class SqlOverHttp(Statements):
         connection.close()
         self.assertEqual(self.logged("min(i)")["failures"], 1)
         harness.wait_for("the worker exits", lambda: not self.workers())
-        with subprocess.Popen(self.cluster.command("sql", "--slow=0s", NUMBERS + " SELECT avg(i) FROM n"), stderr=subprocess.DEVNULL) as command:
+        with subprocess.Popen(
+            self.cluster.command("sql", "--slow=0s", NUMBERS + " SELECT avg(i) FROM n"), stderr=subprocess.DEVNULL
+        ) as command:
             try:
                 harness.wait_for("the statement runs", lambda: cpu_ticks(command.pid) > 40)
             finally:
@@ -124,7 +135,9 @@ class SqlOverHttp(Statements):
         pid = harness.wait_for("the statement runs", lambda: [pid for pid in self.workers() if cpu_ticks(pid) > 10])[0]
         proc = Path(f"/proc/{pid}")
         self.assertTrue(b"PATH=" in Path(f"/proc/{self.node.process.pid}/environ").read_bytes())
-        self.assertLessEqual({entry.split(b"=")[0] for entry in (proc / "environ").read_bytes().split(b"\0")}, {b"", b"TZ", b"LD_LIBRARY_PATH"})
+        self.assertLessEqual(
+            {entry.split(b"=")[0] for entry in (proc / "environ").read_bytes().split(b"\0")}, {b"", b"TZ", b"LD_LIBRARY_PATH"}
+        )
         local = {f"socket:[{line.split()[6]}]" for line in Path("/proc/net/unix").read_text().splitlines()}
         files = {os.readlink(file) for file in (proc / "fd").iterdir()}
         self.assertEqual({file for file in files - local if not file.startswith("anon_inode:")}, {"/dev/null"})
@@ -138,17 +151,28 @@ class SqlOverHttp(Statements):
     def test_files(self):
         """sql: a statement can reach no file"""
         file = self.cluster.directory / "stolen.db"
-        for statement in (f"ATTACH '{file}' AS other", f"VACUUM INTO '{file}'", "PRAGMA temp_store = FILE", "SELECT * FROM pragma_database_list",
-                          f"PRAGMA temp_store_directory = '{file.parent}'", "SELECT load_extension('libm.so.6')", "SELECT readfile('/etc/passwd')"):
+        for statement in (
+            f"ATTACH '{file}' AS other",
+            f"VACUUM INTO '{file}'",
+            "PRAGMA temp_store = FILE",
+            "SELECT * FROM pragma_database_list",
+            f"PRAGMA temp_store_directory = '{file.parent}'",
+            "SELECT load_extension('libm.so.6')",
+            "SELECT readfile('/etc/passwd')",
+        ):
             self.assertRegex(self.sql(statement, 400), "not authorized|authorization denied|no such function")
         self.assertFalse(file.exists())
 
     def test_memory(self):
         """sql: sorts, temporary tables, strings, recursion and results are limited, and do not spill to files"""
         blobs = "SELECT i, zeroblob(100000) || i AS b FROM n LIMIT 1000"
-        for statement in (f"{NUMBERS} SELECT count(*) FROM ({blobs}) GROUP BY b", f"CREATE TEMP TABLE t AS {NUMBERS} {blobs}",
-                          "SELECT length(hex(zeroblob(50000000)))", f"{NUMBERS} SELECT * FROM n",
-                          "WITH RECURSIVE s(t) AS (SELECT 'x' UNION SELECT t || t FROM s LIMIT 28) SELECT count(*) FROM s"):
+        for statement in (
+            f"{NUMBERS} SELECT count(*) FROM ({blobs}) GROUP BY b",
+            f"CREATE TEMP TABLE t AS {NUMBERS} {blobs}",
+            "SELECT length(hex(zeroblob(50000000)))",
+            f"{NUMBERS} SELECT * FROM n",
+            "WITH RECURSIVE s(t) AS (SELECT 'x' UNION SELECT t || t FROM s LIMIT 28) SELECT count(*) FROM s",
+        ):
             self.assertIn("64 MiB of memory", self.sql(statement, 413))
 
     def test_results(self):

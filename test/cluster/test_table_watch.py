@@ -3,6 +3,7 @@
 
 Covers client/table/held.c.
 """
+
 import json
 import select
 import signal
@@ -115,6 +116,7 @@ class TableWatch(unittest.TestCase):
 
     def test_purged_marker(self):
         """table_watch: a paused watch learns the outcomes of transactions whose markers were purged"""
+
         def next_key():
             self.assertTrue(select.select([watch.stdout], [], [], SECONDS_MAX)[0])
             return watch.stdout.readline().split()[1:2]

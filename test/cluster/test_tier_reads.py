@@ -3,6 +3,7 @@
 
 Covers tier/host/read.c.
 """
+
 import json
 import random
 import subprocess
@@ -25,17 +26,35 @@ class TierReads(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         cls.store = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
-        settings = {"storage.shards": 1, "storage.remote.url": str(cls.store), "storage.remote.upload_interval_ms": 100,
-                    "storage.remote.object_bytes": 256 << 10}
+        settings = {
+            "storage.shards": 1,
+            "storage.remote.url": str(cls.store),
+            "storage.remote.upload_interval_ms": 100,
+            "storage.remote.object_bytes": 256 << 10,
+        }
         cls.cluster = cls.enterClassContext(harness.Cluster(1, settings, with_proxy=False))
         cls.cluster.start()
-        run(cls.cluster, "topic", "create", "--config=remote.storage.enable=true", "--config=local.retention.bytes=1",
-            "--config=segment.bytes=262144", "old")
+        run(
+            cls.cluster,
+            "topic",
+            "create",
+            "--config=remote.storage.enable=true",
+            "--config=local.retention.bytes=1",
+            "--config=segment.bytes=262144",
+            "old",
+        )
         for first in range(0, COUNT, 10):
-            batch = wire.batch_of([(b"key", value.encode()) for value in VALUES[first:first + 10]], timestamp_ms=TIME_MS + first)
+            batch = wire.batch_of([(b"key", value.encode()) for value in VALUES[first : first + 10]], timestamp_ms=TIME_MS + first)
             data = [{"name": "old", "partition_data": [{"index": 0, "records": batch}]}]
-            harness.wait_for("the write succeeds", lambda data=data: cls.call(
-                "produce", 9, acks=-1, timeout_ms=60000, topic_data=data)["responses"][0]["partition_responses"][0]["error_code"] == 0)
+            harness.wait_for(
+                "the write succeeds",
+                lambda data=data: (
+                    cls.call("produce", 9, acks=-1, timeout_ms=60000, topic_data=data)["responses"][0]["partition_responses"][0][
+                        "error_code"
+                    ]
+                    == 0
+                ),
+            )
         harness.wait_for("old records leave the disk", lambda: cls.offset_at(-4) > 100 and cls.offset_at(-6) == COUNT)
 
     @classmethod
@@ -49,6 +68,7 @@ class TierReads(unittest.TestCase):
             topics = [{"name": "old", "partitions": [{"partition_index": 0, "current_leader_epoch": -1, "timestamp": timestamp}]}]
             row = cls.call("list_offsets", replica_id=-1, topics=topics)["topics"][0]["partitions"][0]
             return row["error_code"] == 0 and row
+
         return harness.wait_for("the lookup succeeds", attempt)["offset"]
 
     def test_kafka(self):
@@ -61,16 +81,29 @@ class TierReads(unittest.TestCase):
         member = {"group_id": "workers", "member_id": "a"}
         run(self.cluster, "group", "config", "--set=share.auto.offset.reset=earliest", "workers")
         harness.wait_for("the group has a coordinator", lambda: self.call("find_coordinator", 3, key="workers")["error_code"] == 0)
-        harness.wait_for("the member joins", lambda: self.call(
-            "share_group_heartbeat", **member, member_epoch=0, rack_id=None, subscribed_topic_names=["old"])["error_code"] == 0)
-        topics = [{"topic_id": self.call("metadata", topics=[{"name": "old"}])["topics"][0]["topic_id"], "partitions": [{"partition_index": 0}]}]
-        taken = harness.wait_for("records arrive", lambda: acquired(self.call(
-            "share_fetch", **member, topics=topics, max_records=10, max_bytes=1 << 20, max_wait_ms=1000)))
+        harness.wait_for(
+            "the member joins",
+            lambda: (
+                self.call("share_group_heartbeat", **member, member_epoch=0, rack_id=None, subscribed_topic_names=["old"])["error_code"]
+                == 0
+            ),
+        )
+        topics = [
+            {"topic_id": self.call("metadata", topics=[{"name": "old"}])["topics"][0]["topic_id"], "partitions": [{"partition_index": 0}]}
+        ]
+        taken = harness.wait_for(
+            "records arrive",
+            lambda: acquired(self.call("share_fetch", **member, topics=topics, max_records=10, max_bytes=1 << 20, max_wait_ms=1000)),
+        )
         self.assertEqual([record[1] for record in taken], list(range(10)))
-        rows = harness.wait_for("the lag is known", lambda: [
-            row for row in objects(self.cluster, "group", "describe", "workers")[0]["partitions"] if row.get("lag")])
+        rows = harness.wait_for(
+            "the lag is known",
+            lambda: [row for row in objects(self.cluster, "group", "describe", "workers")[0]["partitions"] if row.get("lag")],
+        )
         self.assertEqual(rows[0]["lag"], COUNT)
-        harness.wait_for("the age of a remote record", lambda: objects(self.cluster, "group", "describe", "workers")[0]["partitions"][0]["lag_ms"])
+        harness.wait_for(
+            "the age of a remote record", lambda: objects(self.cluster, "group", "describe", "workers")[0]["partitions"][0]["lag_ms"]
+        )
 
     def test_native(self):
         """tiered reads: the CLI, HTTP, SQL and backups see the whole log"""
@@ -92,13 +125,22 @@ class TierReads(unittest.TestCase):
         settings = {"storage.shards": 1, "storage.remote.url": str(store), "storage.remote.upload_interval_ms": 100}
         cluster = self.enterContext(harness.Cluster(1, settings, with_proxy=False))
         cluster.start()
-        run(cluster, "topic", "create", "--config=remote.storage.enable=true", "--config=local.retention.bytes=1",
-            "--config=segment.bytes=262144", "t")
+        run(
+            cluster,
+            "topic",
+            "create",
+            "--config=remote.storage.enable=true",
+            "--config=local.retention.bytes=1",
+            "--config=segment.bytes=262144",
+            "t",
+        )
         run(cluster, "produce", "t", lines='{"early":1}\n')
         for _ in range(3):
             run(cluster, "produce", "t", lines="".join(f'{{"pad":"{value}"}}\n' for value in VALUES[:150]))
-        harness.wait_for("old records leave the disk", lambda: objects(
-            cluster, "topic", "describe", "t")[0]["partitions"][0].get("remote", {}).get("local_start"))
+        harness.wait_for(
+            "old records leave the disk",
+            lambda: objects(cluster, "topic", "describe", "t")[0]["partitions"][0].get("remote", {}).get("local_start"),
+        )
         self.assertEqual(objects(cluster, "sql", "SELECT sum(early) n FROM t"), [{"n": 1}])
         cluster.stop(1)
         store.rename(store.with_name("away"))

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """TLS on every listener and between nodes, with real clients."""
+
 import contextlib
 import itertools
 import json
@@ -29,8 +30,9 @@ SMALL = {"storage.wal.file_bytes": 4 << 20, "storage.wal.files_max": 4, "log.lev
 
 
 def execute(*words, lines=""):
-    return subprocess.run([str(word) for word in words], input=lines, capture_output=True, text=True, errors="replace",
-                          timeout=SECONDS_MAX, check=False)
+    return subprocess.run(
+        [str(word) for word in words], input=lines, capture_output=True, text=True, errors="replace", timeout=SECONDS_MAX, check=False
+    )
 
 
 def connect(port, context=None, source=""):
@@ -84,6 +86,7 @@ class Case(unittest.TestCase):
             with contextlib.suppress(OSError):
                 return cls.get(node, path)
             return None
+
         harness.wait_for(f"node {node.number} serves {path}", is_served)
 
     @contextlib.contextmanager
@@ -108,9 +111,15 @@ class Mutual(Case):
     @classmethod
     def setUpClass(cls):
         super().setUpClass()
-        cls.cluster = cls.configure(3, {"tls.require_client_cert": True, "storage.shards": lambda node: min(node.number, 2),
-                                        "replication.election_timeout_ms": 1000,
-                                        "network.backend": lambda node: "socket" if node.number == 1 else "nng"})
+        cls.cluster = cls.configure(
+            3,
+            {
+                "tls.require_client_cert": True,
+                "storage.shards": lambda node: min(node.number, 2),
+                "replication.election_timeout_ms": 1000,
+                "network.backend": lambda node: "socket" if node.number == 1 else "nng",
+            },
+        )
         cls.cluster.launch()
         for node in cls.cluster.nodes.values():
             cls.wait_until_served(node, "/ready")
@@ -133,9 +142,23 @@ class Mutual(Case):
         with self.logs(self.node, "client_authenticated .*CN=alice,O=test"):
             self.pyralog("produce", "large", lines=lines)
         self.assertTrue(self.pyralog("consume", "large") == lines)
-        kcat = ["kcat", "-b", self.cluster.kafka_bootstrap, "-t", "large", "-X", "security.protocol=SSL",
-                "-X", f"ssl.ca.location={self.alice.ca}", "-X", f"ssl.certificate.location={self.alice.cert}",
-                "-X", f"ssl.key.location={self.alice.key}", "-X", "fetch.wait.max.ms=10"]
+        kcat = [
+            "kcat",
+            "-b",
+            self.cluster.kafka_bootstrap,
+            "-t",
+            "large",
+            "-X",
+            "security.protocol=SSL",
+            "-X",
+            f"ssl.ca.location={self.alice.ca}",
+            "-X",
+            f"ssl.certificate.location={self.alice.cert}",
+            "-X",
+            f"ssl.key.location={self.alice.key}",
+            "-X",
+            "fetch.wait.max.ms=10",
+        ]
         self.succeeds(*kcat, "-P", "-X", "enable.idempotence=true", lines=lines)
         read = self.succeeds(*kcat, "-C", "-e")
         self.assertTrue(read == 2 * lines, [len(line) for line in read.splitlines()])
@@ -155,8 +178,13 @@ class Mutual(Case):
         self.pyralog("topic", "create", "table", "--table")
         self.pyralog("kv", "put", "table", "k", "v")
         self.assertEqual(self.pyralog("kv", "get", "table", "k").strip(), "v")
-        self.succeeds(harness.program().with_name("pyralog-load"), f"--cluster={self.node.client}", "--duration=200ms", "--verify",
-                      *self.alice.options())
+        self.succeeds(
+            harness.program().with_name("pyralog-load"),
+            f"--cluster={self.node.client}",
+            "--duration=200ms",
+            "--verify",
+            *self.alice.options(),
+        )
 
     def test_http(self):
         """tls: curl, the HTTP API's own client and the CLI's HTTP calls work"""
@@ -171,8 +199,10 @@ class Mutual(Case):
     def test_http_client_verifies(self):
         """tls: the CLI's HTTP calls check the server's CA and host name"""
         other = certificates.Authority(self.authority.directory, "untrusted")
-        for options, host, reason in [([f"--tls-ca={other.cert}"], harness.HOST, "certificate problem"),
-                                      (self.alice.options(), "localhost", "hostname mismatch")]:
+        for options, host, reason in [
+            ([f"--tls-ca={other.cert}"], harness.HOST, "certificate problem"),
+            (self.alice.options(), "localhost", "hostname mismatch"),
+        ]:
             done = execute(harness.program(), "doctor", f"--http={host}:{self.node.http.number}", *options)
             self.assertNotEqual(done.returncode, 0)
             self.assertIn(reason, " ".join((done.stdout + done.stderr).split()))
@@ -202,9 +232,12 @@ class Mutual(Case):
         """tls: every listener refuses plaintext, and missing, expired and foreign certificates"""
         foreign = certificates.Authority(self.authority.directory, "other").issue("mallory")
         foreign.ca = self.alice.ca
-        contexts = {"sent plaintext": None, "did not return a certificate": ssl.create_default_context(cafile=self.alice.ca),
-                    "certificate has expired": self.authority.issue("old", days=-1).context(),
-                    "unable to get local issuer": foreign.context()}
+        contexts = {
+            "sent plaintext": None,
+            "did not return a certificate": ssl.create_default_context(cafile=self.alice.ca),
+            "certificate has expired": self.authority.issue("old", days=-1).context(),
+            "unable to get local issuer": foreign.context(),
+        }
         for port in self.node.client, self.node.kafka, self.node.http, self.node.peer:
             for reason, context in contexts.items():
                 with self.logs(self.node, f"TLS handshake failed: .*{reason}"), connect(port, context) as connection:
@@ -215,10 +248,13 @@ class Mutual(Case):
     def test_client_errors(self):
         """tls: the CLI says why it cannot connect, without waiting for its timeout"""
         other = certificates.Authority(self.authority.directory, "unrelated")
-        cases = [([], None, "this port requires TLS"), (self.alice.options()[:1], None, "certificate required"),
-                 ([f"--tls-ca={other.cert}"], None, "invalid certificate"),
-                 (self.alice.options(), f"localhost:{self.node.client.number}", "hostname mismatch"),
-                 (self.alice.options()[1:], None, "CA certificates to trust")]
+        cases = [
+            ([], None, "this port requires TLS"),
+            (self.alice.options()[:1], None, "certificate required"),
+            ([f"--tls-ca={other.cert}"], None, "invalid certificate"),
+            (self.alice.options(), f"localhost:{self.node.client.number}", "hostname mismatch"),
+            (self.alice.options()[1:], None, "CA certificates to trust"),
+        ]
         errors = {}
         threads = [threading.Thread(target=lambda case=case: errors.update({case[2]: self.fails(*case[:2])})) for case in cases]
         for thread in threads:
@@ -230,6 +266,7 @@ class Mutual(Case):
 
     def test_reload(self):
         """tls: SIGHUP replaces the certificate and keeps the connections; a bad file changes nothing"""
+
         def days_left():
             seconds = re.search(r"^pyralog_tls_certificate_expiry_seconds (\S+)", self.get(self.node, "/metrics"), re.M)[1]
             return round(float(seconds) / DAY_S)
@@ -251,7 +288,7 @@ class Mutual(Case):
                 self.node.signal(signal.SIGHUP)
             self.assertNotEqual(served(), first)
             self.assertEqual(days_left(), 200)
-            kept.sendall(bytes.fromhex("0000000a" "0012" "0000" "00000007" "0000"))  # ApiVersions
+            kept.sendall(bytes.fromhex("0000000a00120000000000070000"))  # ApiVersions
             self.assertEqual(kept.recv(8)[4:], bytes.fromhex("00000007"))
 
     def test_zz_deadline_and_stop(self):
@@ -290,8 +327,11 @@ class Peers(Case):
 
     def test_outgoing(self):
         """tls: a node sends nothing to a peer with the wrong node ID, host name or authority"""
-        cases = {"not that of node 2": self.alice, "IP address mismatch": self.authority.issue("far", node=2, host="IP:192.0.2.1"),
-                 "invalid certificate": certificates.Authority(self.authority.directory, "other").issue("mallory", node=2)}
+        cases = {
+            "not that of node 2": self.alice,
+            "IP address mismatch": self.authority.issue("far", node=2, host="IP:192.0.2.1"),
+            "invalid certificate": certificates.Authority(self.authority.directory, "other").issue("mallory", node=2),
+        }
         with socket.create_server((harness.HOST, self.cluster.nodes[2].peer.number)) as listener:
             listener.settimeout(SECONDS_MAX)
             for reason, identity in cases.items():
@@ -315,8 +355,9 @@ class Floods(Case):
         password = cls.authority.directory / "password"
         password.touch(0o600)
         password.write_text(harness.PASSWORD)
-        cls.cluster = cls.configure(2, {"storage.shards": 1, "limits.handshakes_per_address": 1, "auth.enabled": True,
-                                        "auth.admin_password_file": str(password)})
+        cls.cluster = cls.configure(
+            2, {"storage.shards": 1, "limits.handshakes_per_address": 1, "auth.enabled": True, "auth.admin_password_file": str(password)}
+        )
         cls.node, cls.context = cls.cluster.nodes[1], cls.alice.context()
         cls.context.set_ecdh_curve("prime256v1")
         cls.node.environment["OPENSSL_CONF"] = os.devnull  # The tests must not depend on the groups that this system allows.
@@ -325,6 +366,7 @@ class Floods(Case):
 
     def test_pacing(self):
         """tls: connections beyond the burst that do not log in are refused, and other addresses are not"""
+
         def flood(port, source):
             for _ in range(101):
                 connect(port, source=source).close()
@@ -333,11 +375,14 @@ class Floods(Case):
                     connect(port, source=source).close()
                     connect(port, self.context, source).close()
             connect(port, self.context, "127.0.0.5").close()
+
         sources = ["127.0.0.2", "127.0.0.3", "127.0.0.4"]
         with ThreadPoolExecutor(3) as pool:
             list(pool.map(flood, [self.node.client, self.node.kafka, self.node.http], sources))
-        harness.wait_for("the log names the three addresses", lambda: set(sources) == set(
-            re.findall(r"client_paced address=(127.0.0.[2-5]):", self.node.log.read_text())))
+        harness.wait_for(
+            "the log names the three addresses",
+            lambda: set(sources) == set(re.findall(r"client_paced address=(127.0.0.[2-5]):", self.node.log.read_text())),
+        )
 
     def costly_context(self):
         """Return a context whose handshakes take the node well over 2 ms, even on a fast machine."""
@@ -373,8 +418,15 @@ class Floods(Case):
 
         chained = self.costly_context()
         with ThreadPoolExecutor(2) as pool:
-            list(pool.map(flood, [self.node.client, self.node.http], ["127.0.1.1", "127.0.1.3"],
-                          [guess, lambda port, source: connect(port, chained, source).close()], [30, 50]))
+            list(
+                pool.map(
+                    flood,
+                    [self.node.client, self.node.http],
+                    ["127.0.1.1", "127.0.1.3"],
+                    [guess, lambda port, source: connect(port, chained, source).close()],
+                    [30, 50],
+                )
+            )
 
     def test_valid_clients(self):
         """tls: connections that log in do not count against their address"""
@@ -418,7 +470,7 @@ class Floods(Case):
         with contextlib.ExitStack() as held:
             crowd = [held.enter_context(connect(self.node.kafka, source="127.0.0.6")) for _ in range(5)]
             established = held.enter_context(connect(self.node.kafka, self.context, "127.0.0.7"))
-            established.sendall(bytes.fromhex("0000000a" "0012" "0000" "00000007" "0000"))  # ApiVersions
+            established.sendall(bytes.fromhex("0000000a00120000000000070000"))  # ApiVersions
             established.recv(4096)
             with self.logs(self.node, "(?s)client_disconnected address=127.0.0.7.*client_dropped address=127.0.0.6"):
                 self.cluster.pause(1)
@@ -465,9 +517,16 @@ class Growth(Case):
         node.peer = self.port
         auth = {f"auth.{key}": value for key, value in config["auth"].items()}
         self.assertEqual((auth, config["tls"]["require_client_cert"]), (self.AUTH, True))
-        node.configure({peer["id"]: peer["address"] for peer in config["node"]["cluster_nodes"]},
-                       {**SMALL, **self.authority.issue("node4", node=4).settings(), "storage.shards": 2,
-                        "tls.require_client_cert": config["tls"]["require_client_cert"], **auth})
+        node.configure(
+            {peer["id"]: peer["address"] for peer in config["node"]["cluster_nodes"]},
+            {
+                **SMALL,
+                **self.authority.issue("node4", node=4).settings(),
+                "storage.shards": 2,
+                "tls.require_client_cert": config["tls"]["require_client_cert"],
+                **auth,
+            },
+        )
         return node
 
     def add(self):
@@ -485,8 +544,15 @@ class Growth(Case):
 
     def test_add(self):
         """tls: a node is added under load without restarts, survives a restart of all nodes, and is removed"""
-        cluster = self.cluster = self.configure(3, {"tls.require_client_cert": True, "storage.shards": 1, **self.AUTH,
-                                                    "network.backend": lambda node: "socket" if node.number == 1 else "nng"})
+        cluster = self.cluster = self.configure(
+            3,
+            {
+                "tls.require_client_cert": True,
+                "storage.shards": 1,
+                **self.AUTH,
+                "network.backend": lambda node: "socket" if node.number == 1 else "nng",
+            },
+        )
         cluster.launch()
         for node in cluster.nodes.values():
             self.wait_until_served(node, "/ready")
@@ -504,11 +570,14 @@ class Growth(Case):
                 lines.append(str(len(lines)))
                 print(lines[-1], file=producer.stdin, flush=True)
             producer.stdin.close()
+
         threading.Thread(target=feed, daemon=True).start()
 
         self.add()
-        harness.wait_for("node 4 has replicas", lambda: "nothing to do" in execute(
-            *cluster.command("cluster", "rebalance"), *self.alice.options()).stdout)
+        harness.wait_for(
+            "node 4 has replicas",
+            lambda: "nothing to do" in execute(*cluster.command("cluster", "rebalance"), *self.alice.options()).stdout,
+        )
         stopping.set()
         self.assertEqual(producer.wait(SECONDS_MAX), 0)
         self.assertTrue(list(cluster.nodes[4].data.glob("orders-*")))

@@ -3,6 +3,7 @@
 
 The C and Python APIs get the same rows in bindings/python/tests/test_client.py, and the console in test_console.py.
 """
+
 import json
 import tempfile
 import unittest
@@ -36,8 +37,12 @@ class TopicSettings(unittest.TestCase):
         return done
 
     def http(self, method, path, body=None):
-        request = urllib.request.Request(f"http://{self.cluster.nodes[1].http}/api/v1/{path}", body and json.dumps(body).encode(),
-                                         {"Content-Type": "application/json"}, method=method)
+        request = urllib.request.Request(
+            f"http://{self.cluster.nodes[1].http}/api/v1/{path}",
+            body and json.dumps(body).encode(),
+            {"Content-Type": "application/json"},
+            method=method,
+        )
         with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request) as response:
             return json.load(response)
 
@@ -47,9 +52,14 @@ class TopicSettings(unittest.TestCase):
         values = described["configs"] | described["default_configs"]
         self.assertEqual(described["configs"], values_of(rows))
         self.assertEqual(described["configs_without_effect"], [row.name for row in rows if not applies(row, values)])
-        self.assertEqual(self.cli("topic", "describe", "--settings", topic).stdout.splitlines(),
-                         [f"{row.name}={values[row.name]}{'' if row.name in described['configs'] else ' (default)'}"
-                          f"{'' if applies(row, values) else ' (no effect)'}" for row in ROWS])
+        self.assertEqual(
+            self.cli("topic", "describe", "--settings", topic).stdout.splitlines(),
+            [
+                f"{row.name}={values[row.name]}{'' if row.name in described['configs'] else ' (default)'}"
+                f"{'' if applies(row, values) else ' (no effect)'}"
+                for row in ROWS
+            ],
+        )
         kafka = self.kafka.describe(topic)
         self.assertEqual({name: value for name, (value, source) in kafka.items() if source == OVERRIDE}, values_of(rows))
         self.assertLessEqual({name: value for name, (value, _) in kafka.items()}.items(), values.items())
@@ -58,8 +68,12 @@ class TopicSettings(unittest.TestCase):
     def test_sync_interval_summary(self):
         """the summary of a topic says where a long sync interval is shortened"""
         long = "--sync=batch", "--sync-interval-ms=10s"
-        self.assertRegex(self.cli("topic", "create", *long, "slow").stdout, r"10.0 s\s+or, in a cluster, half the election timeout \(125 ms")
-        self.assertRegex(self.cli("topic", "create", *long, "--config=pyralog.table=true", "slow-table").stdout, r"10.0 s\s+or half the election")
+        self.assertRegex(
+            self.cli("topic", "create", *long, "slow").stdout, r"10.0 s\s+or, in a cluster, half the election timeout \(125 ms"
+        )
+        self.assertRegex(
+            self.cli("topic", "create", *long, "--config=pyralog.table=true", "slow-table").stdout, r"10.0 s\s+or half the election"
+        )
         self.assertNotIn("election", self.cli("topic", "create", "--sync=batch", "fast").stdout)
 
     def walk(self, prefix, create, reset, alter):
@@ -83,12 +97,17 @@ class TopicSettings(unittest.TestCase):
             for row in rows:
                 self.assertEqual(f" {row.name} has no effect" in done.stderr, not applies(row, values), row.name)
                 self.assertEqual(f" {row.name}={row.value} (no effect)" in done.stdout, not applies(row, values), row.name)
-        self.walk(prefix, lambda topic, rows: change("create", topic, rows),
-                  lambda topic, rows: self.cli("topic", "alter", *(f"--reset={row.name}" for row in rows), topic),
-                  lambda topic, rows: change("alter", topic, rows))
+
+        self.walk(
+            prefix,
+            lambda topic, rows: change("create", topic, rows),
+            lambda topic, rows: self.cli("topic", "alter", *(f"--reset={row.name}" for row in rows), topic),
+            lambda topic, rows: change("alter", topic, rows),
+        )
 
     def test_changed_default(self):
         """`config set`, `config unset` and `topic restore` name the topics that follow a default"""
+
         def affected(*words):
             rows = json.loads(self.cli(*words, "--json").stdout)["affected_topics"]
             return [(row["topic"], row["setting"], row["may_delete_records"]) for row in rows if row["topic"].startswith("heir")]
@@ -100,8 +119,10 @@ class TopicSettings(unittest.TestCase):
         self.cli("topic", "delete", "heir-deleted")
         self.assertEqual(affected("config", "set", "log.retention.ms=604800000"), [("heir", "retention.ms", True)])
         self.assertEqual(affected("topic", "restore", "heir-deleted"), [("heir-deleted", "retention.ms", True)])
-        self.assertEqual(affected("config", "unset", "topics.defaults.retention_ms"),
-                         [("heir", "retention.ms", False), ("heir-deleted", "retention.ms", False)])
+        self.assertEqual(
+            affected("config", "unset", "topics.defaults.retention_ms"),
+            [("heir", "retention.ms", False), ("heir-deleted", "retention.ms", False)],
+        )
         self.assertIn(("heir", "pyralog.sync", False), affected("config", "set", "topics.defaults.sync=always"))
         self.cli("config", "unset", "topics.defaults.sync")
 
@@ -109,18 +130,24 @@ class TopicSettings(unittest.TestCase):
         """topic settings: every row works with --config, --reset and its own option"""
         self.walk_cli("config", lambda row: f"--config={row.name}={row.value}")
         self.walk_cli("option", lambda row: row.option or f"--config={row.name}={row.value}")
-        for word, problem in (("--config=retention.ms", "NAME=VALUE"), ("--reset=retention", "unknown topic setting"),
-                              ("--retention-ms=0", "--retention-ms"), ("--sync=never", "always|batch|os")):
+        for word, problem in (
+            ("--config=retention.ms", "NAME=VALUE"),
+            ("--reset=retention", "unknown topic setting"),
+            ("--retention-ms=0", "--retention-ms"),
+            ("--sync=never", "always|batch|os"),
+        ):
             self.assertIn(problem, self.cli("topic", "alter", word, "config", status=2).stderr)
 
     def test_contradictions(self):
         """topic settings: the CLI refuses an option that contradicts --config, and accepts one that agrees"""
         self.cli("topic", "create", "both")
-        for option, name, other, same in (("--retention-ms=1s", "retention.ms", "1", "1000"),
-                                          ("--min-cleanable-dirty-ratio=0.5", "min.cleanable.dirty.ratio", "0.4", "0.5"),
-                                          ("--compact", "cleanup.policy", "delete", "compact"),
-                                          ("--table", "pyralog.table", "false", "true"),
-                                          ("--table-indexes=a:text", "pyralog.table.indexes", "b:text", "a:text")):
+        for option, name, other, same in (
+            ("--retention-ms=1s", "retention.ms", "1", "1000"),
+            ("--min-cleanable-dirty-ratio=0.5", "min.cleanable.dirty.ratio", "0.4", "0.5"),
+            ("--compact", "cleanup.policy", "delete", "compact"),
+            ("--table", "pyralog.table", "false", "true"),
+            ("--table-indexes=a:text", "pyralog.table.indexes", "b:text", "a:text"),
+        ):
             for verb in "create", "alter":
                 self.assertIn("different values", self.cli("topic", verb, option, f"--config={name}={other}", "both", status=2).stderr)
             self.cli("topic", "alter", option, f"--config={name}={same}", "both")
@@ -130,17 +157,26 @@ class TopicSettings(unittest.TestCase):
 
     def test_http(self):
         """topic settings: every row works over HTTP"""
-        self.walk("http", lambda topic, rows: self.http("POST", "topics", {"topic": topic, "configs": values_of(rows)}),
-                  lambda topic, rows: self.http("PATCH", f"topics/{topic}", {"configs": {row.name: None for row in rows}}),
-                  lambda topic, rows: self.http("PATCH", f"topics/{topic}", {"configs": values_of(rows)}))
+        self.walk(
+            "http",
+            lambda topic, rows: self.http("POST", "topics", {"topic": topic, "configs": values_of(rows)}),
+            lambda topic, rows: self.http("PATCH", f"topics/{topic}", {"configs": {row.name: None for row in rows}}),
+            lambda topic, rows: self.http("PATCH", f"topics/{topic}", {"configs": values_of(rows)}),
+        )
 
     def test_kafka(self):
         """topic settings: every row works with Kafka's APIs"""
+
         def reset(topic, _):
             self.kafka.alter(topic, {})
             self.cli("topic", "alter", "--reset=pyralog.migration.source", topic)  # Only a request that names it resets it.
-        self.walk("kafka", lambda topic, rows: self.kafka.create(topic, values_of(rows)),
-                  reset, lambda topic, rows: self.kafka.alter(topic, values_of(rows)))
+
+        self.walk(
+            "kafka",
+            lambda topic, rows: self.kafka.create(topic, values_of(rows)),
+            reset,
+            lambda topic, rows: self.kafka.alter(topic, values_of(rows)),
+        )
 
     def test_backup(self):
         """topic settings: every row survives a backup"""
@@ -154,8 +190,11 @@ class TopicSettings(unittest.TestCase):
                 self.cli("topic", "delete", topic)
                 self.cli("backup", "restore", f"--topic={topic}", directory)
             # A restored quorum that is a majority counts as the default, and segment.ms always counts as set.
-            restored = [row._replace(value=before[row.name]) for row in ROWS
-                        if row.name == "segment.ms" or (row in rows and not row.name.endswith(".quorum"))]
+            restored = [
+                row._replace(value=before[row.name])
+                for row in ROWS
+                if row.name == "segment.ms" or (row in rows and not row.name.endswith(".quorum"))
+            ]
             self.assertEqual(self.check(topic, restored), before)
 
     def test_disabled_retention(self):
@@ -168,7 +207,9 @@ class TopicSettings(unittest.TestCase):
         """topic settings: OpenAPI and the reference page list every row, and say which have no effect"""
         schemas = self.http("GET", "openapi.json")["components"]["schemas"]["TopicConfigs"]["properties"]
         effective, ignored = (ROOT / "docs/reference/topic-configuration.md").read_text().split("## Settings that have no effect")
-        self.assertEqual({name: not schema["description"].startswith("Has no effect") for name, schema in schemas.items()},
-                         {row.name: row.has_effect for row in ROWS})
+        self.assertEqual(
+            {name: not schema["description"].startswith("Has no effect") for name, schema in schemas.items()},
+            {row.name: row.has_effect for row in ROWS},
+        )
         for row in ROWS:
             self.assertIn(f"\n| `{row.name}` |", effective if row.has_effect else ignored)

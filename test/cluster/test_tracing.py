@@ -3,6 +3,7 @@
 
 Covers node/service/tracing.c, server/tracer.c and cli/cluster/slow.c.
 """
+
 import contextlib
 import json
 import os
@@ -38,17 +39,28 @@ class Tracing(unittest.TestCase):
     def setUpClass(cls):
         cls.collector = collector.Collector()
         cls.addClassCleanup(cls.collector.close)
-        cls.cluster = harness.Cluster(3, {
-            "storage.backend": "posix", "storage.shards": 2, "storage.wal.file_bytes": 1 << 20,
-            "replication.election_timeout_ms": 2500, "tracing.slow_request_ms": DELAY_MS // 2,
-            "tracing.otlp_url": cls.collector.url, "tracing.sample_one_in": 0, "tracing.traces_per_s": 2 * TRACES_PER_S})
+        cls.cluster = harness.Cluster(
+            3,
+            {
+                "storage.backend": "posix",
+                "storage.shards": 2,
+                "storage.wal.file_bytes": 1 << 20,
+                "replication.election_timeout_ms": 2500,
+                "tracing.slow_request_ms": DELAY_MS // 2,
+                "tracing.otlp_url": cls.collector.url,
+                "tracing.sample_one_in": 0,
+                "tracing.traces_per_s": 2 * TRACES_PER_S,
+            },
+        )
         cls.addClassCleanup(cls.cluster.close)
         for node in cls.cluster.nodes.values():
             preload.give(node, preload.DELAYED)
         cls.cluster.start()
         cls.rows = {}
-        for process in [subprocess.Popen(cls.cluster.command("topic", "create", f"--write-quorum={quorum}", topic), stdout=subprocess.DEVNULL)
-                        for topic, quorum in (("all", 3), ("most", 2))]:
+        for process in [
+            subprocess.Popen(cls.cluster.command("topic", "create", f"--write-quorum={quorum}", topic), stdout=subprocess.DEVNULL)
+            for topic, quorum in (("all", 3), ("most", 2))
+        ]:
             process.wait(harness.READY_SECONDS_MAX)
         for topic in "all", "most":
             cls.cluster.type("produce", topic, lines="first\n").check_returncode()
@@ -61,8 +73,9 @@ class Tracing(unittest.TestCase):
         with self.cluster.connect(row["leader"], 60) as client:
             client.shard_key = wire.crc32c(topic.encode())
             for _ in range(count):
-                client.send("PRODUCE", batch or wire.batch_of([b"v"]), log=row["log"], acks=2, timeout_ms=timeout_ms,
-                            token=-1, expected_end=-1)
+                client.send(
+                    "PRODUCE", batch or wire.batch_of([b"v"]), log=row["log"], acks=2, timeout_ms=timeout_ms, token=-1, expected_end=-1
+                )
             return [client.response().fields["error"] for _ in range(count)][-1]
 
     def slow_log(self, node=None):
@@ -76,7 +89,8 @@ class Tracing(unittest.TestCase):
 
         def find():
             page = self.slow_log()
-            return [row for row in page["latest"][:page["count"] - before] if row["operation"] == operation]
+            return [row for row in page["latest"][: page["count"] - before] if row["operation"] == operation]
+
         entry = harness.wait_for("an entry in the slow log", find, 30)[0]
         self.assertEqual(sum(entry["stages"].values()), entry["duration_ns"])
         return entry, {row["node"]: row for row in entry["followers"]}
@@ -94,9 +108,11 @@ class Tracing(unittest.TestCase):
     def test_slow_leader_disk(self):
         """tracing: a slow disk on the leader is blamed on its WAL, for a Kafka client too"""
         with rdkafka.Producer(self.cluster.kafka_bootstrap) as producer:
+
             def send():
                 producer.produce("all", b"v")
                 producer.flush()
+
             send()
             with self.slow_disk(self.leader):
                 entry, _ = self.entry_of(send)
@@ -116,8 +132,9 @@ class Tracing(unittest.TestCase):
         self.assertEqual((entry["slowest_stage"], entry["slowest_follower"]), ("replication", self.follower))
         self.assertGreaterEqual(followers[self.follower]["fsync_ns"], DELAY_NS * 0.9, entry)
         self.assertLess(followers[self.other]["fsync_ns"], followers[self.follower]["fsync_ns"])
-        names = harness.wait_for("the trace of the slow request", lambda: [
-            span["name"] for span in self.collector.spans(entry["trace_id"] or "")], 30)
+        names = harness.wait_for(
+            "the trace of the slow request", lambda: [span["name"] for span in self.collector.spans(entry["trace_id"] or "")], 30
+        )
         self.assertIn("replication", names)
         text = self.cluster.type("slow").stdout
         self.assertRegex(text, rf"produce +all-0 .* replication \(node {self.follower}\)")
@@ -150,8 +167,10 @@ class Tracing(unittest.TestCase):
     def test_waiting_is_not_slow(self):
         """tracing: the time that long polls and group joins wait by design does not count"""
         start = time.time()
-        with rdkafka.Consumer(self.cluster.kafka_bootstrap, {
-                "group.id": "g", "auto.offset.reset": "earliest", "fetch.min.bytes": 1 << 20, "fetch.wait.max.ms": 1000}) as consumer:
+        with rdkafka.Consumer(
+            self.cluster.kafka_bootstrap,
+            {"group.id": "g", "auto.offset.reset": "earliest", "fetch.min.bytes": 1 << 20, "fetch.wait.max.ms": 1000},
+        ) as consumer:
             consumer.subscribe("all", "most")
             consumer.take(1)
         with self.cluster.connect(self.leader) as client:
@@ -159,9 +178,17 @@ class Tracing(unittest.TestCase):
             client.call("FETCH", log=self.rows["all"]["log"], bytes_min=1 << 20, bytes_max=1 << 20, wait_ms=1000, level=1)
 
         # A busy machine can make anything slow, but hardly for as long as the wait.
-        self.assertEqual([row for node in self.cluster.nodes for row in self.slow_log(node)["latest"]
-                          if row["operation"] in ("fetch", "group_join") and row["time_ms"] >= start * 1000 - 5 and
-                          row["duration_ns"] > max(0.9e9, row["wait_ns"])], [])
+        self.assertEqual(
+            [
+                row
+                for node in self.cluster.nodes
+                for row in self.slow_log(node)["latest"]
+                if row["operation"] in ("fetch", "group_join")
+                and row["time_ms"] >= start * 1000 - 5
+                and row["duration_ns"] > max(0.9e9, row["wait_ns"])
+            ],
+            [],
+        )
 
     def test_trace_across_nodes(self):
         """tracing: a traceparent header is continued, with spans of both followers although the commit needs one"""
@@ -172,12 +199,13 @@ class Tracing(unittest.TestCase):
 
         def find():
             return len({span["node"] for span in self.collector.spans(trace_id)}) == 3
+
         self.assertEqual(self.produce("most", traced_batch(trace_id)), 0)
         harness.wait_for("spans of three nodes", find, 30)
 
         spans = {span["spanId"]: span for span in self.collector.spans(trace_id)}
         self.assertEqual(len(spans), len(self.collector.spans(trace_id)))
-        root, = [span for span in spans.values() if span["parentSpanId"] == PARENT]
+        (root,) = [span for span in spans.values() if span["parentSpanId"] == PARENT]
         self.assertEqual((root["name"], root["node"], collector.attributes(root)["pyralog.partition"]), ("produce", leader, "most-0"))
         self.assertAlmostEqual(root["start"] / 1e9, time.time(), delta=60)
         self.assertLessEqual({"decode", "checksum", "append", "commit", "response"}, {span["name"] for span in spans.values()})
@@ -206,8 +234,9 @@ class FailingCollector(unittest.TestCase):
         sink = collector.Collector()
         self.addCleanup(sink.close)
         sink.is_open.clear()
-        with harness.Cluster(1, {"storage.shards": 1, "tracing.otlp_url": sink.url, "tracing.sample_one_in": 1,
-                                 "tracing.traces_per_s": 10000}) as cluster:
+        with harness.Cluster(
+            1, {"storage.shards": 1, "tracing.otlp_url": sink.url, "tracing.sample_one_in": 1, "tracing.traces_per_s": 10000}
+        ) as cluster:
             cluster.start()
             node, trace_id = cluster.nodes[1], os.urandom(16).hex()
             cluster.type("topic", "create", "t").check_returncode()

@@ -3,6 +3,7 @@
 
 Covers server/map_guard.c, and the descriptions and warnings of server/load_config.c.
 """
+
 import contextlib
 import json
 import os
@@ -37,16 +38,20 @@ DURABILITY = """{
               "cache_config": {"enabled": false}},
   "replication": {"quorum": {"replication_factor": 5, "write_quorum": 5, "read_quorum": 3}}}"""
 
-OVERLAP = ("quorum reads could miss acknowledged records and are refused; "
-           "an election loses no records, but needs 3 of the 3")
-MAPPED = {"storage.segment_config.use_mmap": True, "storage.segment_config.max_size": 16384,
-          "storage.cache_config.enabled": False, "storage.shards": 1}
+OVERLAP = "quorum reads could miss acknowledged records and are refused; an election loses no records, but needs 3 of the 3"
+MAPPED = {
+    "storage.segment_config.use_mmap": True,
+    "storage.segment_config.max_size": 16384,
+    "storage.cache_config.enabled": False,
+    "storage.shards": 1,
+}
 LINES = "".join(f"{number:04}{'x' * 995}\n" for number in range(10))
 
 
 def pyralog(*words, lines=""):
-    return subprocess.run([harness.program(), *words], input=lines, capture_output=True, text=True,
-                          timeout=harness.READY_SECONDS_MAX, check=False)
+    return subprocess.run(
+        [harness.program(), *words], input=lines, capture_output=True, text=True, timeout=harness.READY_SECONDS_MAX, check=False
+    )
 
 
 class Tuning(unittest.TestCase):
@@ -69,8 +74,12 @@ class Tuning(unittest.TestCase):
         with harness.Cluster(1) as cluster:
             node = cluster.nodes[1]
             node.config.write_text(text)
-            node.environment.update(PYRALOG_NETWORK_PEER_ADDRESS=str(node.peer), PYRALOG_NETWORK_CLIENT_ADDRESS=str(node.client),
-                                    PYRALOG_NETWORK_HTTP_ADDRESS=str(node.http), PYRALOG_NETWORK_KAFKA_ADDRESS=node.kafka_address)
+            node.environment.update(
+                PYRALOG_NETWORK_PEER_ADDRESS=str(node.peer),
+                PYRALOG_NETWORK_CLIENT_ADDRESS=str(node.client),
+                PYRALOG_NETWORK_HTTP_ADDRESS=str(node.http),
+                PYRALOG_NETWORK_KAFKA_ADDRESS=node.kafka_address,
+            )
             cluster.start()
             harness.wait_for("the startup lines", lambda: "node_started" in node.log.read_text())
             yield cluster, node.log.read_text()
@@ -80,8 +89,9 @@ class Tuning(unittest.TestCase):
         path = self.file_of(text)
         output = path.with_name("output")
         with open(output, "wb") as file:
-            process = subprocess.Popen([harness.program(), "dev", "--config", path, "--dir", path.with_name("data")],
-                                       stdout=file, stderr=file)
+            process = subprocess.Popen(
+                [harness.program(), "dev", "--config", path, "--dir", path.with_name("data")], stdout=file, stderr=file
+            )
         self.addCleanup(process.wait)
         self.addCleanup(process.kill)
         harness.wait_for("the cluster", lambda: process.poll() is not None or "Ctrl-C" in output.read_text())
@@ -98,10 +108,12 @@ class Tuning(unittest.TestCase):
     def test_single_node(self):
         """tuning: each file starts one node, which logs its guarantees and refuses topics that need more nodes"""
         for text, meaning, replicas, overlaps in (
-                (CACHING, "fsynced on 1 of 1 replica", 1, 0), (MAPPING, "fsynced on 1 of 1 replica", 1, 0),
-                (LATENCY, "in memory on 1 of 3 replicas; it is fsynced within 1 ms", 3, 1),
-                (THROUGHPUT, "in memory on 1 of 3 replicas; it is fsynced within 50 ms", 3, 1),
-                (DURABILITY, "fsynced on 5 of 5 replicas", 5, 0)):
+            (CACHING, "fsynced on 1 of 1 replica", 1, 0),
+            (MAPPING, "fsynced on 1 of 1 replica", 1, 0),
+            (LATENCY, "in memory on 1 of 3 replicas; it is fsynced within 1 ms", 3, 1),
+            (THROUGHPUT, "in memory on 1 of 3 replicas; it is fsynced within 50 ms", 3, 1),
+            (DURABILITY, "fsynced on 5 of 5 replicas", 5, 0),
+        ):
             with self.serve(text) as (cluster, log):
                 self.assertEqual(log.count(f"acknowledged when it is {meaning}"), 1, log)
                 self.assertEqual(log.count(OVERLAP), overlaps, log)
@@ -123,10 +135,16 @@ class Tuning(unittest.TestCase):
             done = pyralog("topic", "create", "--json", "t", server)
             topic = json.loads(self.succeed(done))
             self.assertIn(OVERLAP, done.stderr)
-            self.assertEqual([topic[name] for name in ("replication_factor", "write_quorum", "segment_bytes", "sync_interval_ms")],
-                             [3, 1, segment_bytes, interval_ms])
-            harness.wait_for("an acknowledgement before fsync", lambda server=server: json.loads(
-                self.succeed(pyralog("produce", "--json", "t", server, lines="x\n")))["replicas_durable"] == 0)
+            self.assertEqual(
+                [topic[name] for name in ("replication_factor", "write_quorum", "segment_bytes", "sync_interval_ms")],
+                [3, 1, segment_bytes, interval_ms],
+            )
+            harness.wait_for(
+                "an acknowledgement before fsync",
+                lambda server=server: (
+                    json.loads(self.succeed(pyralog("produce", "--json", "t", server, lines="x\n")))["replicas_durable"] == 0
+                ),
+            )
             self.assertIn("x\n", self.succeed(pyralog("consume", "t", server)))
             self.assertIn("quorum reads are not supported", pyralog("consume", "--level=quorum", "t", server).stderr)
             self.doCleanups()
@@ -143,9 +161,12 @@ class Tuning(unittest.TestCase):
 
     def test_sync_is_not_early(self):
         """tuning: with max_buffer_time_ms 50, a record waits for most of that time for its fsync"""
+
         def seconds_until_readable():
             begun = time.monotonic()
-            receipt, _ = client.ask("PRODUCE", wire.batch_of([b"x"]), log=log, acks=clients.ACKS_ALL, token=-1, expected_end=-1, timeout_ms=60000)
+            receipt, _ = client.ask(
+                "PRODUCE", wire.batch_of([b"x"]), log=log, acks=clients.ACKS_ALL, token=-1, expected_end=-1, timeout_ms=60000
+            )
             client.ask("FETCH", log=log, offset=receipt["offset"], bytes_max=1024, level=clients.LEVELS["leader"])
             return time.monotonic() - begun
 
@@ -156,6 +177,7 @@ class Tuning(unittest.TestCase):
 
     def test_presets(self):
         """tuning: the presets have the values of these files"""
+
         def values(path):
             rows = self.succeed(pyralog("config", "print", path)).splitlines()
             return [re.sub(r"\s+(#|//|\().*", "", row) for row in rows if row.startswith(("storage.", "replication.", "topics."))]
@@ -180,6 +202,7 @@ class Tuning(unittest.TestCase):
             node = cluster.nodes.get(clients.find_partition(cluster, "t", 0)["leader"])
             file = node and sorted(node.data.glob("t-0/*.log"))[1]
             return is_read and file and str(file) in Path(f"/proc/{node.process.pid}/maps").read_text() and (node, file)
+
         leader, path = harness.wait_for("the segment is mapped", find_mapped)
         contents = path.read_bytes()
         os.truncate(path, 4096)
@@ -192,8 +215,9 @@ class Tuning(unittest.TestCase):
 
         harness.wait_for("a complete read", lambda: leader.must_run() or cluster.type("consume", "t").stdout == LINES * 4)
 
-        harness.wait_for("the repair", lambda: leader.must_run() or (
-            "log_repaired" in leader.log.read_text() and path.read_bytes() == contents))
+        harness.wait_for(
+            "the repair", lambda: leader.must_run() or ("log_repaired" in leader.log.read_text() and path.read_bytes() == contents)
+        )
 
     def test_bad_page_is_an_error(self):
         """tuning: with use_mmap and no other replica, a truncated segment gives an error and the node keeps running"""
@@ -209,6 +233,7 @@ class Tuning(unittest.TestCase):
 
     def test_compression(self):
         """tuning: the node compresses with the topic's codec, which is the node's default until it is altered"""
+
         def codecs():
             batches = [batch for batch in segments.read_log(cluster.nodes[1].data / "t-0") if not batch.is_control]
             return [segments.HEADER.unpack_from(batch.data)[5] & segments.CODECS for batch in batches]
@@ -220,11 +245,13 @@ class Tuning(unittest.TestCase):
             done = cluster.type("topic", "alter", f"--compression-type={name}", "t")
             if "not built into" not in done.stderr:
                 self.succeed(done)
-                harness.wait_for(f"a batch with codec {name}", lambda number=number: cluster.type(
-                    "produce", "t", lines=LINES).returncode == 0 and codecs()[-1:] == [number])
+                harness.wait_for(
+                    f"a batch with codec {name}",
+                    lambda number=number: cluster.type("produce", "t", lines=LINES).returncode == 0 and codecs()[-1:] == [number],
+                )
         self.assertEqual(self.succeed(cluster.type("consume", "t")).replace(LINES, ""), "")
 
-        digits = f"{7 ** 4000}\n"  # Only zstd can compress these.
+        digits = f"{7**4000}\n"  # Only zstd can compress these.
         for text, number in ("x" * 4000 + "\n", 3), (digits, 4 if 4 in codecs() else 0):
             self.succeed(cluster.type("produce", "--compression=auto", "t", lines=text))
             harness.wait_for(f"the producer's codec {number}", lambda number=number: codecs()[-1] == number)
@@ -246,8 +273,13 @@ class Measured(unittest.TestCase):
         (self.dir / "slow.json").write_text(self.SLOW % self.dir)
 
     def start(self, *words, goal="latency"):
-        process = subprocess.Popen([os.path.abspath(f"{harness.program()}-load"), f"--tune={goal}", "--config=slow.json", *words],
-                                   cwd=self.dir, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+        process = subprocess.Popen(
+            [os.path.abspath(f"{harness.program()}-load"), f"--tune={goal}", "--config=slow.json", *words],
+            cwd=self.dir,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+        )
         self.addCleanup(process.kill)
         return process
 

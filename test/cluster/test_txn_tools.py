@@ -3,6 +3,7 @@
 
 Covers cli/data/txn.c, admin/transactions.c and admin/health/consumers.c.
 """
+
 import concurrent.futures
 import glob
 import itertools
@@ -43,8 +44,11 @@ class Transactions(unittest.TestCase):
         flush(producer)
 
     def read(self, isolation="read_committed"):
-        return sorted(rdkafka.kcat(self.cluster.kafka_bootstrap, "-C", "-e", "-t", "orders", "-X", f"isolation.level={isolation}",
-                                   "-X", "fetch.wait.max.ms=20").split())
+        return sorted(
+            rdkafka.kcat(
+                self.cluster.kafka_bootstrap, "-C", "-e", "-t", "orders", "-X", f"isolation.level={isolation}", "-X", "fetch.wait.max.ms=20"
+            ).split()
+        )
 
     def read_natively(self):
         return sorted(command(self.cluster, "consume orders").split())
@@ -53,8 +57,9 @@ class Transactions(unittest.TestCase):
         harness.wait_for("no transaction is open", lambda: command(self.cluster, "txn list") == "no open transactions\n")
 
     def api(self, method, path, status=200):
-        request = urllib.request.Request(f"http://{self.cluster.nodes[1].http}/api/v1{path}", b"{}" if method == "POST" else None,
-                                         {"Content-Type": "application/json"})
+        request = urllib.request.Request(
+            f"http://{self.cluster.nodes[1].http}/api/v1{path}", b"{}" if method == "POST" else None, {"Content-Type": "application/json"}
+        )
         try:
             response = urllib.request.urlopen(request, timeout=harness.READY_SECONDS_MAX)
         except urllib.error.HTTPError as error:
@@ -121,9 +126,13 @@ class Transactions(unittest.TestCase):
         self.api("POST", "/transactions/other/abort", 409)
         self.assertIn("no transactional id 'typo'", self.cluster.type("txn", "abort", "typo").stderr)
 
-        harness.wait_for("the metrics show it", lambda: self.metric("transactions_open") == 1 and self.metric("transaction_oldest_seconds") > 0)
-        finding, = harness.wait_for("why names it", lambda: [row for row in self.api("GET", "/why")["findings"]
-                                                             if "1 other partition" in row["why"] and "'stuck'" in row["what"]])
+        harness.wait_for(
+            "the metrics show it", lambda: self.metric("transactions_open") == 1 and self.metric("transaction_oldest_seconds") > 0
+        )
+        (finding,) = harness.wait_for(
+            "why names it",
+            lambda: [row for row in self.api("GET", "/why")["findings"] if "1 other partition" in row["why"] and "'stuck'" in row["what"]],
+        )
         self.assertRegex(finding["what"], r"of client shop@127.0.0.1\S* has been open for \d")
         self.assertRegex(finding["why"], "from orders-[02] stop at offset 0")
         self.assertTrue(finding["is_warning"])
@@ -136,12 +145,17 @@ class Transactions(unittest.TestCase):
         self.assertFalse([row for row in self.api("GET", "/groups/audit")["partitions"] if row["lag"]])
         if harness.has_sqlite():
             self.assertRegex(self.cluster.type("sql", "--json", "SELECT count(*) AS n FROM orders").stdout, r'"n": ?1\b')
-        harness.wait_for("the metrics count both", lambda: all(self.metric(f"transactions_{end}_total") for end in ("committed", "aborted")))
+        harness.wait_for(
+            "the metrics count both", lambda: all(self.metric(f"transactions_{end}_total") for end in ("committed", "aborted"))
+        )
 
         self.write(other, "purged", [0])
         self.assertIn("has an ongoing transaction", self.cluster.type("txn", "delete", "other").stderr)
         command(self.cluster, "txn delete stuck")
-        self.assertRegex(command(self.cluster, "user purge --address 127.0.0.1"), r"STATE\ntransactional id +other +deleted\ngroup +audit +deleted\n(topic .* kept\n)+$")
+        self.assertRegex(
+            command(self.cluster, "user purge --address 127.0.0.1"),
+            r"STATE\ntransactional id +other +deleted\ngroup +audit +deleted\n(topic .* kept\n)+$",
+        )
         self.assertEqual(command(self.cluster, "txn list --all"), "no transactional ids\n")
 
     def test_open_during_maintenance(self):
@@ -150,8 +164,10 @@ class Transactions(unittest.TestCase):
         self.write(producer, "a", [0, 0, 0])
         command(self.cluster, "topic trim orders-0 --before=1")
         backup = self.enterContext(tempfile.TemporaryDirectory())
-        self.assertIn("orders-0: stopped at an open transaction; offsets 1 to 2 ",
-                      self.cluster.type("backup", "create", "--txn-wait=100ms", backup).stderr)
+        self.assertIn(
+            "orders-0: stopped at an open transaction; offsets 1 to 2 ",
+            self.cluster.type("backup", "create", "--txn-wait=100ms", backup).stderr,
+        )
         producer.commit()
         self.wait_until_ended()
         result = self.cluster.type("backup", "create", backup)
@@ -228,7 +244,10 @@ class Transactions(unittest.TestCase):
         # A command leaves out its note if a node is slow to respond.
         harness.wait_for("the note of consume", lambda: "holds back later records" in self.cluster.type("consume", "stock").stderr)
         harness.wait_for("the note of put", lambda: "txn list" in self.cluster.type(*"kv put stock bolts 2 --timeout=2s".split()).stderr)
-        with tempfile.TemporaryFile() as errors, subprocess.Popen(self.cluster.command("consume", "--follow", "stock"), stderr=errors) as follower:
+        with (
+            tempfile.TemporaryFile() as errors,
+            subprocess.Popen(self.cluster.command("consume", "--follow", "stock"), stderr=errors) as follower,
+        ):
             try:
                 harness.wait_for("the note of --follow", lambda: b"stock-0 at offset 0" in os.pread(errors.fileno(), 4096, 0))
             finally:
@@ -267,11 +286,16 @@ class UnavailableCoordinator(unittest.TestCase):
         cluster = self.enterContext(harness.Cluster(5, with_proxy=False))
         cluster.start()
         self.enterContext(rdkafka.TransactionalProducer(cluster.kafka_bootstrap, "other", QUICK))
-        described = harness.wait_for("the topic is known", lambda: cluster.type("topic", "describe", "--json", "__transaction_state").stdout)
+        described = harness.wait_for(
+            "the topic is known", lambda: cluster.type("topic", "describe", "--json", "__transaction_state").stdout
+        )
         replicas = [{replica["node"] for replica in row["replicas"]} for row in json.loads(described)["partitions"]]
         # Take the quorum from few coordinators, at least one of which is asked before that of "other".
-        lost = {pair: [number for number, nodes in enumerate(replicas) if nodes >= set(pair)]
-                for nodes in replicas[:LISTED_COORDINATOR] for pair in itertools.combinations(nodes, 2)}
+        lost = {
+            pair: [number for number, nodes in enumerate(replicas) if nodes >= set(pair)]
+            for nodes in replicas[:LISTED_COORDINATOR]
+            for pair in itertools.combinations(nodes, 2)
+        }
         victims = min((pair for pair in lost if LISTED_COORDINATOR not in lost[pair]), key=lambda pair: len(lost[pair]))
         cluster.kill(*victims)
 

@@ -3,6 +3,7 @@
 
 See test/compat.
 """
+
 import json
 import shutil
 import subprocess
@@ -62,14 +63,17 @@ class Case(unittest.TestCase):
         return [json.loads(line) for line in self.type(*words, "--json").splitlines()]
 
     def check_content(self):
-        self.assertEqual([(row["offset"], row["value"]) for row in self.objects("consume", "-p0", "orders")],
-                         [(number, f"order {number}") for number in range(10, 300)])
+        self.assertEqual(
+            [(row["offset"], row["value"]) for row in self.objects("consume", "-p0", "orders")],
+            [(number, f"order {number}") for number in range(10, 300)],
+        )
         self.assertEqual(self.type("consume", "-p1", "orders", user="alice"), f"{ONLY_IN_WAL}\n")
         self.assertEqual(self.type("consume", "packed"), "packed\n" * 100)
         states = self.objects("consume", "states")
         self.assertEqual((states[0]["offset"], {row["key"]: row["value"] for row in states}), (1, {"cold": "kept", "hot": "last"}))
-        self.assertEqual([(row["key"], row["value"], row["version"]) for row in self.objects("kv", "scan", "users")],
-                         [("ada", "1", 0), ("eve", "3", 3)])
+        self.assertEqual(
+            [(row["key"], row["value"], row["version"]) for row in self.objects("kv", "scan", "users")], [("ada", "1", 0), ("eve", "3", 3)]
+        )
         self.assertEqual(self.objects("group", "describe", "billing")[0]["partitions"][0]["offset"], 200)
         self.assertIn("1048576", self.type("user", "list", "--json"))
         with self.assertRaisesRegex(AssertionError, "permission denied"):
@@ -86,8 +90,9 @@ class Case(unittest.TestCase):
         # A different shard count would make the node rewrite its WAL.
         with harness.Cluster(1, {**SETTINGS, "storage.shards": 1, "node.data_dir": str(data)}) as cluster:
             for words in ["serve", "--config", cluster.nodes[1].config], ["log", "verify", data]:
-                done = subprocess.run([harness.program(), *words], input="", capture_output=True, text=True, check=False,
-                                      timeout=harness.READY_SECONDS_MAX)
+                done = subprocess.run(
+                    [harness.program(), *words], input="", capture_output=True, text=True, check=False, timeout=harness.READY_SECONDS_MAX
+                )
                 self.assertNotEqual(done.returncode, 0)
                 self.assertRegex(done.stderr, "was not changed.*backup create.*backup restore.*migrate.*upgrade.md")
         self.assertEqual(snapshot(data), before)

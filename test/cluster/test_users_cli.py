@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Client profiles, logins, `pyralog user` and `pyralog acl`, against a node with TLS and authentication."""
+
 import json
 import os
 import pty
@@ -27,8 +28,17 @@ class Users(unittest.TestCase):
         cls.directory = Path(tempfile.mkdtemp(prefix="pyralog-users-"))
         cls.addClassCleanup(shutil.rmtree, cls.directory)
         settings = certificates.Authority(cls.directory).issue("node", node=1).settings()
-        cluster = harness.Cluster(1, {**settings, "storage.wal.file_bytes": 4 << 20, "storage.wal.files_max": 4, "auth.enabled": True,
-                                      "auth.admin_password_file": cls.write("admin.password", "admin's secret\n")}, with_proxy=False)
+        cluster = harness.Cluster(
+            1,
+            {
+                **settings,
+                "storage.wal.file_bytes": 4 << 20,
+                "storage.wal.files_max": 4,
+                "auth.enabled": True,
+                "auth.admin_password_file": cls.write("admin.password", "admin's secret\n"),
+            },
+            with_proxy=False,
+        )
         cls.addClassCleanup(cluster.close)
         cluster.launch()
         cls.cluster = cluster
@@ -45,8 +55,15 @@ class Users(unittest.TestCase):
 
     @classmethod
     def execute(cls, words, lines="", program="pyralog"):
-        return subprocess.run([harness.program().with_name(program), *words.split()], input=lines, env=cls.env, capture_output=True,
-                              text=True, timeout=SECONDS_MAX, check=False)
+        return subprocess.run(
+            [harness.program().with_name(program), *words.split()],
+            input=lines,
+            env=cls.env,
+            capture_output=True,
+            text=True,
+            timeout=SECONDS_MAX,
+            check=False,
+        )
 
     def ok(self, words, **more):
         done = self.execute(words, **more)
@@ -72,8 +89,9 @@ class Users(unittest.TestCase):
     def on_terminal(self, words, *answers):
         """Type each answer after a prompt. Return the exit status and the contents of the screen."""
         ours, theirs = pty.openpty()
-        process = subprocess.Popen(["setsid", "--ctty", "--wait", harness.program(), *words.split()], stdin=theirs, stdout=theirs,
-                                   stderr=theirs, env=self.env)
+        process = subprocess.Popen(
+            ["setsid", "--ctty", "--wait", harness.program(), *words.split()], stdin=theirs, stdout=theirs, stderr=theirs, env=self.env
+        )
         for cleanup in (process.wait, process.kill, lambda: os.close(ours), lambda: os.close(theirs)):
             self.addCleanup(cleanup)
         screen = b""
@@ -90,11 +108,21 @@ class Users(unittest.TestCase):
 
     def test_profile_errors(self):
         """profile: a malformed file is refused by name"""
-        for text, message in (('{"server": "a"}', "unknown key 'server'"), ('{"tls": {"user": "a"}}', "unknown key 'user'"),
-                              ('{"ca_file": "a"}', "unknown key 'ca_file'"), ('{"user": 1}', "'user' must"),
-                              ('{"user": "a", "user": "b"}', "'user' must"), ('{"user": "a\\', "'user' must"),
-                              ('{"tls": {"ca_file": ""}}', "'ca_file' must"), ('{"tls": "a"}', "syntax"), ('{"user": "a",}', "syntax"),
-                              ('{"tls": {}', "syntax"), ("{} x", "syntax"), ("", "syntax"), ("{}" + " " * 20000, "the file is too large")):
+        for text, message in (
+            ('{"server": "a"}', "unknown key 'server'"),
+            ('{"tls": {"user": "a"}}', "unknown key 'user'"),
+            ('{"ca_file": "a"}', "unknown key 'ca_file'"),
+            ('{"user": 1}', "'user' must"),
+            ('{"user": "a", "user": "b"}', "'user' must"),
+            ('{"user": "a\\', "'user' must"),
+            ('{"tls": {"ca_file": ""}}', "'ca_file' must"),
+            ('{"tls": "a"}', "syntax"),
+            ('{"user": "a",}', "syntax"),
+            ('{"tls": {}', "syntax"),
+            ("{} x", "syntax"),
+            ("", "syntax"),
+            ("{}" + " " * 20000, "the file is too large"),
+        ):
             self.fails(f"topic list --profile={self.write('bad.json', text)}", f"profile '.*bad.json': {message}", 2)
         self.fails("topic list --profile=/nonexistent", "No such file", 2)
 
@@ -127,11 +155,21 @@ class Users(unittest.TestCase):
         self.assertIn("\nrequests quota of ann with client id 'app': 1 per second\n", self.ok("user list"))
         self.assertEqual(json.loads(self.ok("user list --json"))["client_quotas"], [{"user": "ann", "client_id": "app", "requests": 1}])
         self.ok("acl add ann --cluster --operation=describe")
-        self.assertEqual(self.describe("ann"), {"name": "ann", "mechanisms": ["SCRAM-SHA-256", "SCRAM-SHA-512"], "tokens": ["ci"],
-                                                "quotas": {"produce_bytes": 1 << 20, "requests": 1000}, "acl_count": 1})
+        self.assertEqual(
+            self.describe("ann"),
+            {
+                "name": "ann",
+                "mechanisms": ["SCRAM-SHA-256", "SCRAM-SHA-512"],
+                "tokens": ["ci"],
+                "quotas": {"produce_bytes": 1 << 20, "requests": 1000},
+                "acl_count": 1,
+            },
+        )
         with_token = "--profile=" + self.write("ann.json", json.dumps({**self.anonymous, "token_file": "ann.token"}))
-        self.assertRegex(self.ok(f"user list {with_token}"),
-                         r"\n\* +0 +- +- +100,000  -\nann +1 +1.0+ MiB +- +1,000  SCRAM-SHA-256, SCRAM-SHA-512, token ci\n")
+        self.assertRegex(
+            self.ok(f"user list {with_token}"),
+            r"\n\* +0 +- +- +100,000  -\nann +1 +1.0+ MiB +- +1,000  SCRAM-SHA-256, SCRAM-SHA-512, token ci\n",
+        )
         self.fails(f"user delete ann --token-file={self.directory}/ann.token", "user 'ann' needs .*'alter' on the cluster")
         self.ok("user delete ann")
         self.assertIsNone(self.describe("ann"))
@@ -151,11 +189,19 @@ class Users(unittest.TestCase):
             self.assertRegex(self.ok(f"group config {group} --set=share.delivery.count.limit=3 {eve}"), r"3 +eve\n")
         self.assertRegex(self.ok("group list"), r"left-1 .* eve\nleft-2 .* admin\n")
         self.assertRegex(self.ok(f"group list {eve}"), r"left-1 .* eve\nleft-2 .* classic[ -]*\n")
-        self.assertIn("topics (1), groups (1), group settings (2), transactional ids (0) and schemas (0)", self.execute("user delete eve").stderr)
+        self.assertIn(
+            "topics (1), groups (1), group settings (2), transactional ids (0) and schemas (0)", self.execute("user delete eve").stderr
+        )
         self.assertRegex(self.ok("group list"), r"left-1 .* eve\n")
-        self.assertEqual([tuple(item.values()) for item in json.loads(self.ok("user purge eve --json"))["items"]],
-                         [("group", "left-1", "deleted"), ("group settings", "left-1", "deleted"),
-                          ("group settings", "left-2", "kept: the group exists"), ("topic", "left-behind", "kept")])
+        self.assertEqual(
+            [tuple(item.values()) for item in json.loads(self.ok("user purge eve --json"))["items"]],
+            [
+                ("group", "left-1", "deleted"),
+                ("group settings", "left-1", "deleted"),
+                ("group settings", "left-2", "kept: the group exists"),
+                ("topic", "left-behind", "kept"),
+            ],
+        )
         self.ok("group delete left-2")
         self.assertIn("pyralog topic delete NAME", self.execute("user purge eve").stderr)
         self.ok("topic delete left-behind")
@@ -174,20 +220,43 @@ class Users(unittest.TestCase):
 
     def test_acls(self):
         """acl: list shows what applies, and remove takes only exact matches"""
-        self.assertEqual(self.ok("acl add cy --consumer --topic=c1 --group=g"), "added: allow cy to read topic 'c1'\n"
-                         "added: allow cy to describe topic 'c1'\nadded: allow cy to read group 'g'\n"
-                         "added: allow cy to read subject 'c1-key'\nadded: allow cy to read subject 'c1-value'\n")
+        self.assertEqual(
+            self.ok("acl add cy --consumer --topic=c1 --group=g"),
+            "added: allow cy to read topic 'c1'\n"
+            "added: allow cy to describe topic 'c1'\nadded: allow cy to read group 'g'\n"
+            "added: allow cy to read subject 'c1-key'\nadded: allow cy to read subject 'c1-value'\n",
+        )
         self.ok("acl add cy di --deny --prefix --host=10.0.0.1 --topic=c --operation=write,delete --operation=alter")
         rows = json.loads(self.ok("acl list di --topic=c2 --json"))["acls"]
-        self.assertCountEqual(rows, [{"user": "di", "permission": "deny", "operation": operation, "resource": "topic", "name": "c",
-                                      "pattern": "prefix", "host": "10.0.0.1"} for operation in ("write", "delete", "alter")])
+        self.assertCountEqual(
+            rows,
+            [
+                {
+                    "user": "di",
+                    "permission": "deny",
+                    "operation": operation,
+                    "resource": "topic",
+                    "name": "c",
+                    "pattern": "prefix",
+                    "host": "10.0.0.1",
+                }
+                for operation in ("write", "delete", "alter")
+            ],
+        )
         self.fails("acl remove cy --prefix --host=10.0.0.1 --topic=c", "no ACL matches")
         self.assertEqual(self.ok("acl remove cy --deny --prefix --host=10.0.0.1 --topic=c").count("removed: deny cy"), 3)
         self.ok("acl remove cy --topic=c1 --operation=read")
-        self.assertEqual([line.split() for line in self.ok("acl list cy --topic=c1").splitlines()[1:]],
-                         [["cy", "allow", "describe", "topic", "literal", "c1", "*"]])
-        for words, message in (("--topic=t", "no operation"), ("--operation=read", "no resource"), ("--consumer --group=g", "need --topic"),
-                               ("--cluster --operation=read,eat", "--operation: .*eat"), ("--producer --topic=t --host=a", "IP address")):
+        self.assertEqual(
+            [line.split() for line in self.ok("acl list cy --topic=c1").splitlines()[1:]],
+            [["cy", "allow", "describe", "topic", "literal", "c1", "*"]],
+        )
+        for words, message in (
+            ("--topic=t", "no operation"),
+            ("--operation=read", "no resource"),
+            ("--consumer --group=g", "need --topic"),
+            ("--cluster --operation=read,eat", "--operation: .*eat"),
+            ("--producer --topic=t --host=a", "IP address"),
+        ):
             self.fails(f"acl add cy {words}", message, 2)
 
     def test_hostile_names(self):
@@ -201,9 +270,12 @@ class Users(unittest.TestCase):
         for words in ("group list --json", "user list", "acl list", "group describe a\x1b[2J\x9b\xe9", "group describe b\x1b"):
             done = self.execute(words)
             self.assertNotRegex(done.stdout + done.stderr, "[\x1b\x9b]")
-        script = self.ok("completion").replace("--timeout=2s", "") + """
+        script = (
+            self.ok("completion").replace("--timeout=2s", "")
+            + """
             COMP_LINE='pyralog group describe ' COMP_POINT=23 COMP_CWORD=3 COMP_WORDS=(pyralog group describe '')
             _pyralog; echo "${COMPREPLY[@]}" """
+        )
         env = self.env | {"PATH": f"{harness.program().parent}:{os.environ['PATH']}"}
         self.assertIn(b"ordinary", subprocess.check_output(["bash", "-c", script], env=env))
         self.assertFalse(marker.exists())
@@ -230,11 +302,22 @@ class Users(unittest.TestCase):
         for words in ("kv scan app.kv", "kv describe app.kv", "kv list"):
             self.ok(f"{words} {reader}")
         self.ok(f"--topic=app.load --count=10 {writer} --profile={self.profile}", program="pyralog-load")
-        for words in (f"produce app.log {reader}", f"produce hidden {writer}", f"consume app.log {writer}", f"consume hidden {reader}",
-                      f"consume app.log --group=other {reader}", f"consume app.log --group=app.g {writer}", f"kv get app.kv k {writer}",
-                      f"kv put app.kv k v {reader}", f"kv watch app.kv {writer}", f"topic describe hidden {reader}",
-                      f"topic create other {writer}", f"topic delete app.log {writer}", f"group describe other {reader}",
-                      f"group delete app.g {reader}"):
+        for words in (
+            f"produce app.log {reader}",
+            f"produce hidden {writer}",
+            f"consume app.log {writer}",
+            f"consume hidden {reader}",
+            f"consume app.log --group=other {reader}",
+            f"consume app.log --group=app.g {writer}",
+            f"kv get app.kv k {writer}",
+            f"kv put app.kv k v {reader}",
+            f"kv watch app.kv {writer}",
+            f"topic describe hidden {reader}",
+            f"topic create other {writer}",
+            f"topic delete app.log {writer}",
+            f"group describe other {reader}",
+            f"group delete app.g {reader}",
+        ):
             with self.subTest(words):
                 self.fails(words, "permission denied", lines="x\n")
         if harness.has_sqlite():

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests that nodes start and serve after damage to the files outside their logs' directories."""
+
 import json
 import re
 import shutil

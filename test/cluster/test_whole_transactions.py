@@ -3,6 +3,7 @@
 
 Covers admin/txn_cut.c, admin/backup/commits.c, admin/backup/cut.c, admin/attach/scan.c and admin/attach/hide.c.
 """
+
 import concurrent.futures
 import contextlib
 import glob
@@ -156,8 +157,12 @@ class Attach(Case):
         self.cluster, new = self.start(settings), self.start(settings)
 
         def await_saved(*ends):
-            harness.wait_for(f"the store has {ends}", lambda: ends == tuple(
-                json.loads(line)["end"] for line in new.type("cluster", "attach", "--json", store).stdout.splitlines()))
+            harness.wait_for(
+                f"the store has {ends}",
+                lambda: (
+                    ends == tuple(json.loads(line)["end"] for line in new.type("cluster", "attach", "--json", store).stdout.splitlines())
+                ),
+            )
 
         for name in "a", "b":
             command(self.cluster, f"topic create --config=remote.storage.enable=true {name}")

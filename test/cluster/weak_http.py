@@ -3,6 +3,7 @@
 
 The routes are read from their tables in src/, so a new route is tested too.
 """
+
 import contextlib
 import http.client
 import itertools
@@ -35,12 +36,17 @@ class User:
         self.source = source or ("127.0.0.2" if name == "weak" else "127.0.0.1")
 
     def connect(self):
-        return http.client.HTTPSConnection(str(self.node.http), timeout=PATIENCE_S, source_address=(self.source, 0),
-                                           context=self.node.security.context)
+        return http.client.HTTPSConnection(
+            str(self.node.http), timeout=PATIENCE_S, source_address=(self.source, 0), context=self.node.security.context
+        )
 
     def send(self, connection, method, path, body=None):
-        connection.request(method, path, None if body is None else json.dumps(body),
-                           {"Content-Type": "application/json", **basic(self.name, harness.PASSWORD)})
+        connection.request(
+            method,
+            path,
+            None if body is None else json.dumps(body),
+            {"Content-Type": "application/json", **basic(self.name, harness.PASSWORD)},
+        )
 
     def ask(self, method, path, body=None):
         """Return the status of the response, and its body unless it is a stream."""
@@ -60,10 +66,21 @@ class User:
             path = re.sub(r"\{(.*?)\}", lambda match: arguments[match[1]], pattern)
             return path, None if method in ("GET", "DELETE") else new_schema() | {"compatibility": "FULL", "mode": "READONLY"}
         changes_topic = pattern.endswith("{topic}") and method != "GET"
-        arguments = ARGUMENTS | {"node": "1", "topic": name if changes_topic else "shared", "table": "weak-table", "key...": name,
-                                 "group": name, "id": name}
-        bodies = BODIES | {"topics": {"topic": name}, "offsets": {"topic": "shared", "to": "end"}, "increment": {"key": name},
-                           "batch": {"changes": [{"key": name, "value": "v"}]}, "sql": {"statement": statement, "timeout_ms": 300000}}
+        arguments = ARGUMENTS | {
+            "node": "1",
+            "topic": name if changes_topic else "shared",
+            "table": "weak-table",
+            "key...": name,
+            "group": name,
+            "id": name,
+        }
+        bodies = BODIES | {
+            "topics": {"topic": name},
+            "offsets": {"topic": "shared", "to": "end"},
+            "increment": {"key": name},
+            "batch": {"changes": [{"key": name, "value": "v"}]},
+            "sql": {"statement": statement, "timeout_ms": 300000},
+        }
         path = re.sub(r"\{(.*?)\}", lambda match: arguments[match[1]], pattern)
         return path, None if method in ("GET", "DELETE") else bodies.get(pattern.rpartition("/")[2], {})
 
@@ -102,9 +119,11 @@ def fill_with_schemas(weak):
 
 def send_wide_bodies(weak, count):
     """Send @count requests at once, whose many small JSON values take far more memory than their text."""
+
     def send(_):
         with contextlib.suppress(OSError, http.client.HTTPException):
             weak.ask("POST", API + "/sql", {"statement": STUCK, "timeout_ms": 500, "parameters": [[""] * 19000]})
+
     with ThreadPoolExecutor(count) as pool:
         list(pool.map(send, range(count)))
 
@@ -113,8 +132,12 @@ def send_wide_bodies(weak, count):
 def before_login(weak, count):
     """Leave @count requests unfinished or unread, none of which has a valid login."""
     start = f"POST {API}/topics HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: {4 << 20}\r\n"
-    requests = [start + "Cookie: " + "x" * 14000, start + "\r\n" + " " * 100_000, start + "Authorization: Bearer guess{}\r\n\r\n",
-                "GET /console/main.js HTTP/1.1\r\nHost: localhost\r\n\r\n" * 100]
+    requests = [
+        start + "Cookie: " + "x" * 14000,
+        start + "\r\n" + " " * 100_000,
+        start + "Authorization: Bearer guess{}\r\n\r\n",
+        "GET /console/main.js HTTP/1.1\r\nHost: localhost\r\n\r\n" * 100,
+    ]
     with contextlib.ExitStack() as stack:
         for number in range(count):
             connection = stack.enter_context(contextlib.closing(weak.connect()))
@@ -136,9 +159,14 @@ def stalled(weak, routes, count):
 def work(good):
     """Create a table, write to it, produce, commit an offset, run SQL and register a schema."""
     name = good.new_name()
-    steps = [("POST", "/topics", {"topic": name, "table": {}}), ("PUT", f"/tables/{name}/keys/k", {"value": "v"}),
-             ("POST", "/topics/shared/records", {"value": "v"}), ("POST", f"/groups/{name}/offsets", {"topic": "shared", "to": "end"}),
-             *[("POST", "/sql", {"statement": "SELECT 1"})] * harness.has_sqlite(), ("DELETE", f"/topics/{name}", None)]
+    steps = [
+        ("POST", "/topics", {"topic": name, "table": {}}),
+        ("PUT", f"/tables/{name}/keys/k", {"value": "v"}),
+        ("POST", "/topics/shared/records", {"value": "v"}),
+        ("POST", f"/groups/{name}/offsets", {"topic": "shared", "to": "end"}),
+        *[("POST", "/sql", {"statement": "SELECT 1"})] * harness.has_sqlite(),
+        ("DELETE", f"/topics/{name}", None),
+    ]
     steps = [(method, API + path, body) for method, path, body in steps] + [("POST", f"/subjects/{name}/versions", new_schema())]
     for method, path, body in steps:
         status, response = good.ask(method, path, body)

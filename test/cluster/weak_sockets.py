@@ -3,6 +3,7 @@
 
 Each attack leaves its connections open until the Attacker is closed. The node may refuse or drop any of them.
 """
+
 import contextlib
 import itertools
 import os
@@ -39,7 +40,7 @@ def fetch_request(bytes_max):
 
 def unfinished_hello():
     message = b"\1" + (HELLO_BYTES + 1000).to_bytes(3, "big") + bytes(HELLO_BYTES)
-    pieces = [message[start:start + TLS_RECORD_BYTES] for start in range(0, len(message), TLS_RECORD_BYTES)]
+    pieces = [message[start : start + TLS_RECORD_BYTES] for start in range(0, len(message), TLS_RECORD_BYTES)]
     return b"".join(struct.pack(">BHH", 22, 0x301, len(piece)) + piece for piece in pieces)
 
 
@@ -112,7 +113,9 @@ class Attacker(contextlib.ExitStack):
 
     def leave_logins_unfinished(self, count):
         """Begin a SCRAM exchange, and stop in the middle of the next request."""
-        requests = [kafka_raw.encode_request("sasl_handshake", 1, mechanism="SCRAM-SHA-256"),
-                    kafka_raw.encode_request("sasl_authenticate", 1, auth_bytes=b"n,,n=admin,r=" + b"x" * 24),
-                    kafka_raw.encode_request("sasl_authenticate", 1, auth_bytes=bytes(4000))]
+        requests = [
+            kafka_raw.encode_request("sasl_handshake", 1, mechanism="SCRAM-SHA-256"),
+            kafka_raw.encode_request("sasl_authenticate", 1, auth_bytes=b"n,,n=admin,r=" + b"x" * 24),
+            kafka_raw.encode_request("sasl_authenticate", 1, auth_bytes=bytes(4000)),
+        ]
         self.open(self.node.kafka, count, b"".join(requests)[:-1])
