@@ -11,6 +11,7 @@
 Maven copies the jars that java/pom.xml lists into build/interop/kafka. Released artifacts name exact versions of their
 dependencies, and JARS_SHA256 pins the resulting set for each release of Kafka.
 """
+
 import contextlib
 import fcntl
 import hashlib
@@ -30,8 +31,10 @@ sys.path.insert(0, str(HERE.parent / "harness"))
 import harness  # noqa: E402
 
 HOME = Path(os.environ.get("PYRALOG_INTEROP_CACHE", harness.ROOT / "build" / "interop")) / "kafka"
-JARS_SHA256 = {"4.2.0": "3dce350db1a7ba14165af2218eacdb09ed24083b3aa1e742ff998c425cfa16cd",
-               "4.4.0": "19dc6afaa29a18ad7fd0c68a4cfa734cfa05217d602fbf386514ab97e1f2dba8"}
+JARS_SHA256 = {
+    "4.2.0": "3dce350db1a7ba14165af2218eacdb09ed24083b3aa1e742ff998c425cfa16cd",
+    "4.4.0": "19dc6afaa29a18ad7fd0c68a4cfa734cfa05217d602fbf386514ab97e1f2dba8",
+}
 RELEASE = "4.4.0"
 CONNECTORS_RELEASE = "4.2.0"  # The latest for which Maven Central has the file connectors and MirrorMaker.
 LIBS = HOME / RELEASE
@@ -41,8 +44,16 @@ START_SECONDS_MAX = 300
 # A test pays mostly for the startup of a JVM, so it uses only the first compiler tier and the simplest collector.
 JVM_FOR_TESTS = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto", "-XX:-UsePerfData", "-Xmx1g"]
 # The options of Kafka's own kafka-server-start.sh.
-JVM_FOR_BENCHMARKS = ["-server", "-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20",
-                      "-XX:InitiatingHeapOccupancyPercent=35", "-XX:+ExplicitGCInvokesConcurrent", "-XX:MaxInlineLevel=15"]
+JVM_FOR_BENCHMARKS = [
+    "-server",
+    "-Xms1g",
+    "-Xmx1g",
+    "-XX:+UseG1GC",
+    "-XX:MaxGCPauseMillis=20",
+    "-XX:InitiatingHeapOccupancyPercent=35",
+    "-XX:+ExplicitGCInvokesConcurrent",
+    "-XX:MaxInlineLevel=15",
+]
 
 
 def jars_sha256(release):
@@ -67,18 +78,43 @@ def install(release=RELEASE):
         if jars_sha256(release) == JARS_SHA256[release]:
             return
         shutil.rmtree(libs, ignore_errors=True)
-        subprocess.run(["mvn", "--batch-mode", "--quiet", "--strict-checksums", "--file", HERE / "java" / "pom.xml",
-                        f"-Dkafka={release}", f"-Dmaven.repo.local={HOME / 'maven'}", f"-DoutputDirectory={libs}", COPY_GOAL],
-                       env={**os.environ, "MAVEN_OPTS": " ".join(JVM_FOR_TESTS)}, stdout=sys.stderr, check=True)
+        subprocess.run(
+            [
+                "mvn",
+                "--batch-mode",
+                "--quiet",
+                "--strict-checksums",
+                "--file",
+                HERE / "java" / "pom.xml",
+                f"-Dkafka={release}",
+                f"-Dmaven.repo.local={HOME / 'maven'}",
+                f"-DoutputDirectory={libs}",
+                COPY_GOAL,
+            ],
+            env={**os.environ, "MAVEN_OPTS": " ".join(JVM_FOR_TESTS)},
+            stdout=sys.stderr,
+            check=True,
+        )
         if (found := jars_sha256(release)) != JARS_SHA256[release]:
-            raise harness.ClusterError(f"the jars in {libs} have the digest {found}, not {JARS_SHA256[release]}; "
-                                       "if you changed pom.xml, update JARS_SHA256")
+            raise harness.ClusterError(
+                f"the jars in {libs} have the digest {found}, not {JARS_SHA256[release]}; if you changed pom.xml, update JARS_SHA256"
+            )
 
 
 def java(main_class, *arguments, jvm=JVM_FOR_TESTS, release=RELEASE):
     """Return the command that runs a class or a source file with Kafka's jars. The process dies with the thread that starts it."""
-    return ["setpriv", "--pdeathsig", "KILL", "java", *jvm, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
-            "-Dorg.slf4j.simpleLogger.showDateTime=true", "-cp", f"{HOME / release}/*", *map(str, [main_class, *arguments])]
+    return [
+        "setpriv",
+        "--pdeathsig",
+        "KILL",
+        "java",
+        *jvm,
+        "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
+        "-Dorg.slf4j.simpleLogger.showDateTime=true",
+        "-cp",
+        f"{HOME / release}/*",
+        *map(str, [main_class, *arguments]),
+    ]
 
 
 def write_properties(path, properties):
@@ -106,31 +142,39 @@ class Cluster:
         self.controller, self.jvm, self.processes = harness.Port(), jvm, {}
         self.bootstrap = ",".join(map(str, self.ports.values()))
         for number, port in self.ports.items():
-            write_properties(self.directory / f"{number}.properties", {
-                "node.id": number,
-                "process.roles": "broker,controller" if number == 1 else "broker",
-                "listeners": f"PLAINTEXT://{port}" + (f",CONTROLLER://{self.controller}" if number == 1 else ""),
-                "controller.listener.names": "CONTROLLER",
-                "controller.quorum.voters": f"1@{self.controller}",
-                "log.dirs": self.directory / f"data{number}",
-                "default.replication.factor": count,
-                "offsets.topic.replication.factor": count,
-                "offsets.topic.num.partitions": 4,
-                "transaction.state.log.replication.factor": count,
-                "transaction.state.log.min.isr": 1,
-                "share.coordinator.state.topic.replication.factor": count,
-                "share.coordinator.state.topic.min.isr": min(count, 2),
-                "share.coordinator.state.topic.num.partitions": 4,
-                "group.initial.rebalance.delay.ms": 0,
-                **(settings or {})})
+            write_properties(
+                self.directory / f"{number}.properties",
+                {
+                    "node.id": number,
+                    "process.roles": "broker,controller" if number == 1 else "broker",
+                    "listeners": f"PLAINTEXT://{port}" + (f",CONTROLLER://{self.controller}" if number == 1 else ""),
+                    "controller.listener.names": "CONTROLLER",
+                    "controller.quorum.voters": f"1@{self.controller}",
+                    "log.dirs": self.directory / f"data{number}",
+                    "default.replication.factor": count,
+                    "offsets.topic.replication.factor": count,
+                    "offsets.topic.num.partitions": 4,
+                    "transaction.state.log.replication.factor": count,
+                    "transaction.state.log.min.isr": 1,
+                    "share.coordinator.state.topic.replication.factor": count,
+                    "share.coordinator.state.topic.min.isr": min(count, 2),
+                    "share.coordinator.state.topic.num.partitions": 4,
+                    "group.initial.rebalance.delay.ms": 0,
+                    **(settings or {}),
+                },
+            )
 
     def format(self):
-        subprocess.run(java("kafka.tools.StorageTool", "format", "--cluster-id", CLUSTER_ID, "--config",
-                            self.directory / "1.properties"), stdout=subprocess.DEVNULL, check=True)
+        subprocess.run(
+            java("kafka.tools.StorageTool", "format", "--cluster-id", CLUSTER_ID, "--config", self.directory / "1.properties"),
+            stdout=subprocess.DEVNULL,
+            check=True,
+        )
         for number in list(self.ports)[1:]:  # This is all that StorageTool writes for a broker that is not a controller.
             (self.directory / f"data{number}").mkdir()
-            write_properties(self.directory / f"data{number}" / "meta.properties",
-                             {"version": 1, "cluster.id": CLUSTER_ID, "node.id": number})
+            write_properties(
+                self.directory / f"data{number}" / "meta.properties", {"version": 1, "cluster.id": CLUSTER_ID, "node.id": number}
+            )
 
     def launch(self, *numbers):
         for number in numbers or self.ports:

@@ -4,6 +4,7 @@
 
 Unlike Debian's librdkafka, this one uses the flexible protocol versions, topic ids and leader epochs.
 """
+
 import importlib
 import sys
 import time
@@ -19,8 +20,16 @@ ck = admin_api = None  # The modules confluent_kafka and confluent_kafka.admin, 
 def install():
     def fill(directory):
         interop.run(sys.executable, "-m", "venv", directory / "venv")
-        interop.run(directory / "venv" / "bin" / "pip", "install", "--only-binary=:all:", "--no-deps", "--target",
-                    directory / "packages", f"confluent-kafka=={VERSION}", "typing-extensions==4.15.0")
+        interop.run(
+            directory / "venv" / "bin" / "pip",
+            "install",
+            "--only-binary=:all:",
+            "--no-deps",
+            "--target",
+            directory / "packages",
+            f"confluent-kafka=={VERSION}",
+            "typing-extensions==4.15.0",
+        )
 
     global ck, admin_api
     sys.path.insert(0, str(interop.cached(f"confluent-kafka-{VERSION}-{sys.implementation.cache_tag}", fill) / "packages"))
@@ -76,8 +85,17 @@ class Clients:
         return delivered
 
     def consumer(self, group, settings=None):
-        return ck.Consumer(self.settings | {"group.id": group, "auto.offset.reset": "earliest", "enable.auto.commit": False,
-                                            "check.crcs": True, "heartbeat.interval.ms": 200} | (settings or {}))
+        return ck.Consumer(
+            self.settings
+            | {
+                "group.id": group,
+                "auto.offset.reset": "earliest",
+                "enable.auto.commit": False,
+                "check.crcs": True,
+                "heartbeat.interval.ms": 200,
+            }
+            | (settings or {})
+        )
 
     def read(self, topic, count):
         consumer = self.consumer(topic)
@@ -108,8 +126,13 @@ def codecs(clients):
     for codec in ("none", "gzip", "snappy", "lz4", "zstd"):
         topic = clients.topic()
         expect([one.offset() for one in clients.produce(topic, records, {"compression.type": codec})], list(range(500)))
-        expect([{"key": one.key(), "value": one.value(), "headers": one.headers(), "timestamp": one.timestamp()[1]}
-                for one in clients.read(topic, 500)], records)
+        expect(
+            [
+                {"key": one.key(), "value": one.value(), "headers": one.headers(), "timestamp": one.timestamp()[1]}
+                for one in clients.read(topic, 500)
+            ],
+            records,
+        )
 
 
 def append_time(clients):
@@ -133,8 +156,13 @@ def offsets(clients):
     """list_offsets finds the start, the end, a time and the highest timestamp, also after delete_records"""
     topic, spec, now = clients.topic(), admin_api.OffsetSpec, int(time.time() * 1000)
     clients.produce(topic, [{"value": b"x", "timestamp": now + delta} for delta in (10, 20, 50, 30, 40)])
-    expect([clients.offset(topic, one) for one in (spec.earliest(), spec.latest(), spec.max_timestamp(),
-                                                   spec.for_timestamp(now + 11), spec.for_timestamp(now + 51))], [0, 5, 2, 1, -1])
+    expect(
+        [
+            clients.offset(topic, one)
+            for one in (spec.earliest(), spec.latest(), spec.max_timestamp(), spec.for_timestamp(now + 11), spec.for_timestamp(now + 51))
+        ],
+        [0, 5, 2, 1, -1],
+    )
     expect(result(clients.admin.delete_records([ck.TopicPartition(topic, 0, 3)])).low_watermark, 3)
     expect(clients.offset(topic, spec.earliest()), 3)
     expect([message.offset() for message in clients.read(topic, 2)], [3, 4])
@@ -187,10 +215,12 @@ def cluster(clients):
 
 def share(members, counts):
     """Poll @members until they own @counts partitions."""
+
     def is_balanced():
         for member in members:
             member.poll(0.05)
         return [len(member.assignment()) for member in members] == counts
+
     eventually(f"assignments of {counts} partitions", is_balanced)
 
 
@@ -205,8 +235,10 @@ def rebalances(clients):
         share([first, second], [3, 3])
         expect(len(revoked), revoked_count)
         group = result(clients.admin.describe_consumer_groups([topic]))
-        expect((group.state, group.partition_assignor, [len(member.assignment.topic_partitions) for member in group.members]),
-               (ck.ConsumerGroupState.STABLE, strategy, [3, 3]))
+        expect(
+            (group.state, group.partition_assignor, [len(member.assignment.topic_partitions) for member in group.members]),
+            (ck.ConsumerGroupState.STABLE, strategy, [3, 3]),
+        )
         expect(error_of(clients.admin.delete_consumer_groups([topic])), "NON_EMPTY_GROUP")
         second.close()
         share([first], [6])
@@ -272,8 +304,10 @@ def failover(clients):
         clients.cluster.wait_ready(node)
     consumer.close()
     for partition in partitions:
-        expect([(one.offset(), int(one.value())) for one in received if one.partition() == partition],
-               [(number, number) for number in range(200 * len(clients.cluster.nodes))])
+        expect(
+            [(one.offset(), int(one.value())) for one in received if one.partition() == partition],
+            [(number, number) for number in range(200 * len(clients.cluster.nodes))],
+        )
 
 
 def consumer_protocol(clients):
@@ -317,8 +351,23 @@ def readme(clients):
 
 def run(target, report):
     clients = Clients(target)
-    report.functions([codecs, append_time, rejected_records, offsets, topics, configs, cluster, rebalances, static_members,
-                      group_offsets, transactions, readme], clients)
+    report.functions(
+        [
+            codecs,
+            append_time,
+            rejected_records,
+            offsets,
+            topics,
+            configs,
+            cluster,
+            rebalances,
+            static_members,
+            group_offsets,
+            transactions,
+            readme,
+        ],
+        clients,
+    )
     if target.cluster:
         report.functions([consumer_protocol, failover], clients)
 

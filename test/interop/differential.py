@@ -6,6 +6,7 @@ The requests are in differential_scripts.py. Values that must differ, such as id
 Every other difference fails the test unless differences.txt lists it. Set PYRALOG_INTEROP_KAFKA to the bootstrap address
 of a running apache_kafka.py with three brokers to save the time that they need to start.
 """
+
 import contextlib
 import fnmatch
 import re
@@ -22,12 +23,40 @@ import harness
 import kafka_wire
 
 # The order of an array of structs has no meaning. Its items are matched by the first of these fields that they have.
-KEYS = ("Name", "Topic", "ResourceName", "GroupId", "Key", "MemberId", "Index", "Partition", "PartitionIndex", "PartitionId",
-        "ApiKey", "BatchIndex", "BaseOffset", "TopicId", "EntityType")
+KEYS = (
+    "Name",
+    "Topic",
+    "ResourceName",
+    "GroupId",
+    "Key",
+    "MemberId",
+    "Index",
+    "Partition",
+    "PartitionIndex",
+    "PartitionId",
+    "ApiKey",
+    "BatchIndex",
+    "BaseOffset",
+    "TopicId",
+    "EntityType",
+)
 TEXTS = ("ErrorMessage", "BatchIndexErrorMessage", "Documentation")
 # For these numbers, only the sign is compared: a negative value means "none".
-CHOSEN_BY_SERVER = ("NodeId", "BrokerId", "LeaderId", "ControllerId", "Port", "LeaderEpoch", "ProducerId", "PartitionSize",
-                    "TotalBytes", "UsableBytes", "CoordinatorEpoch", "ReplicaId", "LogEndOffset")
+CHOSEN_BY_SERVER = (
+    "NodeId",
+    "BrokerId",
+    "LeaderId",
+    "ControllerId",
+    "Port",
+    "LeaderEpoch",
+    "ProducerId",
+    "PartitionSize",
+    "TotalBytes",
+    "UsableBytes",
+    "CoordinatorEpoch",
+    "ReplicaId",
+    "LogEndOffset",
+)
 NODE_LISTS = ("ReplicaNodes", "IsrNodes")
 COORDINATOR_ERRORS = (14, 15, 16)
 # Features that Pyralog lacks, and the APIs of Kafka's share coordinator, which only brokers send.
@@ -45,8 +74,9 @@ class Side:
         with contextlib.closing(kafka_wire.Connection(bootstrap.split(",")[0])) as first:
             self.nodes = {one["NodeId"]: f"{one['Host']}:{one['Port']}" for one in first.call("Metadata", 1)["Brokers"]}
             names = {schema["apiKey"]: name[:-7] for name, schema in kafka_wire.schemas().items() if schema["type"] == "request"}
-            self.versions = {names[one["ApiKey"]]: range(one["MinVersion"], one["MaxVersion"] + 1)
-                             for one in first.call("ApiVersions", 0)["ApiKeys"]}
+            self.versions = {
+                names[one["ApiKey"]]: range(one["MinVersion"], one["MaxVersion"] + 1) for one in first.call("ApiVersions", 0)["ApiKeys"]
+            }
 
     def play(self, script, number):
         """Run round @number of @script, and return self.seen. The names of its topics and groups start with self.prefix."""
@@ -83,6 +113,7 @@ class Side:
                 self.asked.add((api, version))
                 self.seen[api, label] = {"Version": version} | dict(self.flatten("", "", keep(response)) if response else [("", state)])
             return response
+
         return receive
 
     def ask(self, label, api, keep=lambda response: response, **fields):
@@ -141,10 +172,17 @@ class Side:
 
     def settle(self, topic, count):
         """Wait until all nodes agree that @topic has @count partitions, all in sync, and their leaders serve them."""
+
         def is_settled():
             first, *others = (self.partitions(topic, node) for node in self.nodes)
-            return len(first) == count and all(other == first for other in others) and all(
-                one["LeaderId"] > 0 and len(one["IsrNodes"]) == len(one["ReplicaNodes"]) and self.end(topic, one) >= 0 for one in first)
+            return (
+                len(first) == count
+                and all(other == first for other in others)
+                and all(
+                    one["LeaderId"] > 0 and len(one["IsrNodes"]) == len(one["ReplicaNodes"]) and self.end(topic, one) >= 0 for one in first
+                )
+            )
+
         self.wait(f"{topic} has {count} partitions", is_settled)
 
     def end(self, topic, partition):
@@ -153,11 +191,13 @@ class Side:
 
     def elect(self, topic, count, node):
         """Wait until @node, the preferred leader of all @count partitions of @topic, leads them."""
+
         def leads():
             if {one["LeaderId"] for one in self.partitions(topic)} == {node}:
                 return True
             self.call("ElectLeaders", TopicPartitions=[{"Topic": topic, "Partitions": range(count)}])
             return False
+
         self.wait(f"node {node} leads {topic}", leads)
         self.settle(topic, count)
 
@@ -180,6 +220,7 @@ class Side:
         def is_served():
             self.node = max(self.call("FindCoordinator", CoordinatorKeys=[name])["Coordinators"][0]["NodeId"], 1)
             return self.call("OffsetFetch", Groups=[{"GroupId": name}])["Groups"][0]["ErrorCode"] not in COORDINATOR_ERRORS
+
         self.wait(f"group {name} has a coordinator", is_served)
         return name
 
@@ -200,9 +241,13 @@ def differences(theirs, ours):
             for path in paths:
                 if left.get(path, "absent") != right.get(path, "absent"):
                     # An array item that only one side has counts as one difference.
-                    items = [path[:match.end()] for match in re.finditer(r"\)(?=\.)", path)]
-                    lone = next((item for item in items if not all(any(key.startswith(item) for key in side) for side in (left, right))), None)
-                    values = ["present" if lone and path in side else side.get(path, "absent" if path else "answered") for side in (left, right)]
+                    items = [path[: match.end()] for match in re.finditer(r"\)(?=\.)", path)]
+                    lone = next(
+                        (item for item in items if not all(any(key.startswith(item) for key in side) for side in (left, right))), None
+                    )
+                    values = [
+                        "present" if lone and path in side else side.get(path, "absent" if path else "answered") for side in (left, right)
+                    ]
                     found[lone or path] = values
             for path, values in found.items():
                 yield f"{api} v{left['Version']}, {label}: {path or 'connection'} is {values[1]}, not {values[0]}"
@@ -216,9 +261,14 @@ def intended_differences():
 def compare(kafka, pyralog, report):
     patterns, used = intended_differences(), set()
     if not report.patterns:
-        report.result("every API has Kafka's versions", "\n".join(
-            f"{api}: {pyralog.versions.get(api)}, not {versions}" for api, versions in kafka.versions.items()
-            if pyralog.versions.get(api) != versions and not re.search(OMITTED_APIS, api)))
+        report.result(
+            "every API has Kafka's versions",
+            "\n".join(
+                f"{api}: {pyralog.versions.get(api)}, not {versions}"
+                for api, versions in kafka.versions.items()
+                if pyralog.versions.get(api) != versions and not re.search(OMITTED_APIS, api)
+            ),
+        )
     kafka.versions = pyralog.versions
     for script in differential_scripts.SCRIPTS:
         name = script.__doc__.splitlines()[0]
@@ -238,8 +288,9 @@ def compare(kafka, pyralog, report):
         lines = [f"{same[0]} ({len(same)} times)" for same in unexpected.values()]
         report.result(f"same responses as Kafka: {name}", "\n".join(lines[:DIFFERENCES_SHOWN_MAX]))
     if not report.patterns:
-        missing = [f"{api} v{version}" for api, versions in pyralog.versions.items() for version in versions
-                   if (api, version) not in pyralog.asked]
+        missing = [
+            f"{api} v{version}" for api, versions in pyralog.versions.items() for version in versions if (api, version) not in pyralog.asked
+        ]
         report.result("every advertised version of every API was compared", ", ".join(missing))
         report.result("every difference in differences.txt still occurs", "\n".join(sorted(set(patterns) - used)))
 

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The scripts of differential.py for KIP-848 groups and the members of share groups; see differential_scripts.py."""
+
 from differential_scripts import script
 
 
@@ -16,7 +17,13 @@ def without_counters(value):
 
 def life_of_a_member(c, kind, refusals, **join):
     topic = c.topic(kind)
-    join |= {"GroupId": c.group(kind), "MemberId": "one", "RebalanceTimeoutMs": 60000, "SubscribedTopicNames": [topic], "TopicPartitions": []}
+    join |= {
+        "GroupId": c.group(kind),
+        "MemberId": "one",
+        "RebalanceTimeoutMs": 60000,
+        "SubscribedTopicNames": [topic],
+        "TopicPartitions": [],
+    }
 
     def beat(label, **fields):
         return c.ask(label, f"{kind}GroupHeartbeat", without_counters, **join | fields)
@@ -27,6 +34,7 @@ def life_of_a_member(c, kind, refusals, **join):
     def assigned():
         response = c.call(f"{kind}GroupHeartbeat", **join)
         return (response["Assignment"] or {}).get("TopicPartitions") and response["MemberEpoch"]
+
     describe("unknown group")
     beat("unknown group", MemberEpoch=1)
     if kind == "Share":
@@ -37,9 +45,17 @@ def life_of_a_member(c, kind, refusals, **join):
     current = c.call(f"{kind}GroupHeartbeat", **join)
     c.call(f"{kind}GroupHeartbeat", **join | {"MemberEpoch": current["MemberEpoch"]} | (current["Assignment"] or {}))
     beat("no change", MemberEpoch=epoch, SubscribedTopicNames=None, TopicPartitions=None)
-    for label, fields in ({"no group id": {"GroupId": ""}, "empty rack": {"RackId": ""}, "epoch -3": {"MemberEpoch": -3},
-                           "no topics": {"SubscribedTopicNames": None}, "future epoch": {"MemberEpoch": 99},
-                           "unknown member": {"MemberId": "two", "InstanceId": None, "MemberEpoch": 1}} | refusals).items():
+    for label, fields in (
+        {
+            "no group id": {"GroupId": ""},
+            "empty rack": {"RackId": ""},
+            "epoch -3": {"MemberEpoch": -3},
+            "no topics": {"SubscribedTopicNames": None},
+            "future epoch": {"MemberEpoch": 99},
+            "unknown member": {"MemberId": "two", "InstanceId": None, "MemberEpoch": 1},
+        }
+        | refusals
+    ).items():
         beat(label, **fields)
     describe("one member")
     beat("leaving", MemberEpoch=-1)
@@ -49,9 +65,18 @@ def life_of_a_member(c, kind, refusals, **join):
 @script("ConsumerGroupHeartbeat", "ConsumerGroupDescribe")
 def consumer_members(c):
     """members of a KIP-848 group"""
-    life_of_a_member(c, "Consumer", {"unknown assignor": {"ServerAssignor": "x"}, "bad regex": {"SubscribedTopicRegex": "(", "InstanceId": None, "version": 1},
-                                     "instance in use": {"MemberId": "two"}, "fenced instance": {"MemberId": "two", "MemberEpoch": 1},
-                                     "no timeout": {"RebalanceTimeoutMs": -1}}, InstanceId="static")
+    life_of_a_member(
+        c,
+        "Consumer",
+        {
+            "unknown assignor": {"ServerAssignor": "x"},
+            "bad regex": {"SubscribedTopicRegex": "(", "InstanceId": None, "version": 1},
+            "instance in use": {"MemberId": "two"},
+            "fenced instance": {"MemberId": "two", "MemberEpoch": 1},
+            "no timeout": {"RebalanceTimeoutMs": -1},
+        },
+        InstanceId="static",
+    )
 
 
 @script("ShareGroupHeartbeat", "ShareGroupDescribe")

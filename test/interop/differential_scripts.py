@@ -5,6 +5,7 @@ A script gets a differential.Side, and states no expected results: Kafka's respo
 version of the APIs in its decorator, or only in the highest versions if there are none. The first argument of ask() labels a
 request in the report and in differences.txt.
 """
+
 import struct
 import time
 
@@ -23,14 +24,23 @@ def script(*apis):
         function.apis = apis
         SCRIPTS.append(function)
         return function
+
     return register
 
 
 def topics(name, *indexes, **fields):
     """Return a list of one topic with the partitions @indexes (default: 0), under each name that an API has for them."""
     partitions = [{"Index": index, "Partition": index, "PartitionIndex": index, **fields} for index in indexes or [0]]
-    return [{"Name": name, "Topic": name, "Partitions": partitions, "PartitionData": partitions, "PartitionIndexes": indexes or [0],
-             "TopicId": IDS.get(name, b"?" * 16)}]
+    return [
+        {
+            "Name": name,
+            "Topic": name,
+            "Partitions": partitions,
+            "PartitionData": partitions,
+            "PartitionIndexes": indexes or [0],
+            "TopicId": IDS.get(name, b"?" * 16),
+        }
+    ]
 
 
 def pairs(configs):
@@ -38,8 +48,13 @@ def pairs(configs):
 
 
 def new_topic(name, count=1, factor=3, configs=None, replicas=()):
-    return {"Name": name, "NumPartitions": count, "ReplicationFactor": factor, "Configs": pairs(configs),
-            "Assignments": [{"PartitionIndex": index, "BrokerIds": ids} for index, ids in enumerate(replicas)]}
+    return {
+        "Name": name,
+        "NumPartitions": count,
+        "ReplicationFactor": factor,
+        "Configs": pairs(configs),
+        "Assignments": [{"PartitionIndex": index, "BrokerIds": ids} for index, ids in enumerate(replicas)],
+    }
 
 
 def records(*offsets_ms, key=b"key", value=b"value"):
@@ -68,7 +83,9 @@ def fetch(c, label, topic, offset=0, *indexes, partition=None, **fields):
 
 
 def list_offsets(c, label, topic, timestamp, *indexes, epoch=-1, **fields):
-    return c.ask(label, "ListOffsets", ReplicaId=-1, Topics=topics(topic, *indexes, Timestamp=timestamp, CurrentLeaderEpoch=epoch), **fields)
+    return c.ask(
+        label, "ListOffsets", ReplicaId=-1, Topics=topics(topic, *indexes, Timestamp=timestamp, CurrentLeaderEpoch=epoch), **fields
+    )
 
 
 def only(field, key, prefix):
@@ -79,13 +96,18 @@ def only(field, key, prefix):
 # -- The connection and the cluster --
 
 
-@script("CreateAcls", "DeleteAcls", "AlterUserScramCredentials", "DescribeUserScramCredentials", "AlterClientQuotas", "DescribeClientQuotas")
+@script(
+    "CreateAcls", "DeleteAcls", "AlterUserScramCredentials", "DescribeUserScramCredentials", "AlterClientQuotas", "DescribeClientQuotas"
+)
 def users(c):
     """ACLs without an authorizer, SCRAM credentials and quotas"""
     user = c.prefix + "ann"
     acl = {"Operation": 3, "PermissionType": 3}
-    c.ask("no authorizer", "CreateAcls", Creations=[acl | {"ResourceType": 2, "ResourceName": "t", "ResourcePatternType": 3,
-                                                           "Principal": "User:ann", "Host": "*"}])
+    c.ask(
+        "no authorizer",
+        "CreateAcls",
+        Creations=[acl | {"ResourceType": 2, "ResourceName": "t", "ResourcePatternType": 3, "Principal": "User:ann", "Host": "*"}],
+    )
     c.ask("no authorizer", "DeleteAcls", Filters=[acl | {"ResourceTypeFilter": 1, "PatternTypeFilter": 1}])
 
     password = {"Name": user, "Mechanism": 1, "Iterations": 4096, "Salt": b"salt", "SaltedPassword": bytes(32)}
@@ -114,8 +136,15 @@ def client_quotas(c):
     for entity in {"client-id": client}, {"user": user, "client-id": client + "2"}, {"user": user + "2", "client-id": None}:
         label = str(entity).replace(c.prefix, "")
         components = [{"EntityType": kind, "MatchType": int(not name), "Match": name} for kind, name in entity.items()]
-        c.ask(label, "AlterClientQuotas", Entries=[{"Entity": [{"EntityType": kind, "EntityName": name} for kind, name in entity.items()], "Ops": ops}])
-        c.wait("the quota is known", lambda: [one for one in c.call("DescribeClientQuotas", Components=components)["Entries"] if one["Values"][1:]])
+        c.ask(
+            label,
+            "AlterClientQuotas",
+            Entries=[{"Entity": [{"EntityType": kind, "EntityName": name} for kind, name in entity.items()], "Ops": ops}],
+        )
+        c.wait(
+            "the quota is known",
+            lambda: [one for one in c.call("DescribeClientQuotas", Components=components)["Entries"] if one["Values"][1:]],
+        )
         c.ask(label, "DescribeClientQuotas", Components=components, Strict=True)
         for is_strict in (False, True):
             c.ask(f"a part of {label}, strict {is_strict}", "DescribeClientQuotas", Components=components[:1], Strict=is_strict)
@@ -147,6 +176,7 @@ def metadata(c):
 
     def ask(label, *names, **fields):
         return c.ask(label, "Metadata", Topics=[{"Name": name} for name in names], **{"AllowAutoTopicCreation": False, **fields})
+
     found = ask("one topic", topic)
     ask("same topic twice", topic, topic)
     ask("authorized operations", topic, IncludeClusterAuthorizedOperations=True, IncludeTopicAuthorizedOperations=True)
@@ -174,11 +204,22 @@ def partition_pages(c):
     first, second = c.topic("a", 3), c.topic("b", 2)
 
     def ask(label, *names, limit=2000, cursor=None):
-        c.ask(label, "DescribeTopicPartitions", Topics=[{"Name": name} for name in names or (second, first, first)],
-              ResponsePartitionLimit=limit, Cursor=cursor and dict(zip(("TopicName", "PartitionIndex"), cursor)))
+        c.ask(
+            label,
+            "DescribeTopicPartitions",
+            Topics=[{"Name": name} for name in names or (second, first, first)],
+            ResponsePartitionLimit=limit,
+            Cursor=cursor and dict(zip(("TopicName", "PartitionIndex"), cursor)),
+        )
+
     for limit in (0, 2, 3, 4, 5):
         ask(f"limit {limit}", limit=limit)
-    for label, cursor in {"first topic": (first, 2), "second topic": (second, 0), "other topic": ("other", 0), "negative": (first, -1)}.items():
+    for label, cursor in {
+        "first topic": (first, 2),
+        "second topic": (second, 0),
+        "other topic": ("other", 0),
+        "negative": (first, -1),
+    }.items():
         ask(f"cursor: {label}", second, first, cursor=cursor)
     ask("unknown topics", c.prefix + "unknown", "a b")
     c.ask("all topics", "DescribeTopicPartitions", only("Topics", "Name", c.prefix))
@@ -187,12 +228,17 @@ def partition_pages(c):
 @script("DescribeQuorum", "UpdateFeatures", "ListConfigResources")
 def cluster(c):
     """the quorum, features and resources of the cluster"""
+
     def leader(response):
         """The clusters have different voters."""
         log = response["Topics"][0]["Partitions"][0]
         own = [one for one in log["CurrentVoters"] if one["ReplicaId"] == log["LeaderId"]]
-        return log | {"HighWatermark": log["HighWatermark"] > 0, "CurrentVoters": [one | {"ReplicaDirectoryId": b""} for one in own],
-                      "Observers": len(log["CurrentVoters"] + log["Observers"])}
+        return log | {
+            "HighWatermark": log["HighWatermark"] > 0,
+            "CurrentVoters": [one | {"ReplicaDirectoryId": b""} for one in own],
+            "Observers": len(log["CurrentVoters"] + log["Observers"]),
+        }
+
     for node in c.nodes:
         c.ask(f"node {node}", "DescribeQuorum", leader, node=node, Topics=[{"TopicName": "__cluster_metadata", "Partitions": [{}]}])
     c.ask("another topic", "DescribeQuorum", Topics=[{"TopicName": "other", "Partitions": [{}]}])
@@ -201,8 +247,14 @@ def cluster(c):
     for name, level in ("group.version", 1), ("group.version", 0), ("share.version", 9), ("no.such", 1):
         c.ask(f"{name}={level}", "UpdateFeatures", FeatureUpdates=[{"Feature": name, "MaxVersionLevel": level}])
     for name in "metadata", "transaction", "group", "share":
-        c.ask(name, "ApiVersions", lambda response: only("FinalizedFeatures", "Name", name)(response)["FinalizedFeatures"], version=4,
-              ClientSoftwareName="script", ClientSoftwareVersion="1.0")
+        c.ask(
+            name,
+            "ApiVersions",
+            lambda response: only("FinalizedFeatures", "Name", name)(response)["FinalizedFeatures"],
+            version=4,
+            ClientSoftwareName="script",
+            ClientSoftwareVersion="1.0",
+        )
     c.topic("a")
     for types in [], [TOPIC], [16], [TOPIC, 3]:
         c.ask(f"types {types}", "ListConfigResources", only("ConfigResources", "ResourceName", c.prefix), ResourceTypes=types)
@@ -236,15 +288,27 @@ def producing(c):
     produce(c, "not the leader", topic, one, node=c.other())
     c.ask("no topics", "Produce", Acks=-1, **TIMEOUT)
     for label, data in {
-            "empty records": b"", "truncated header": one[:40], "truncated batch": one[:-1],
-            "two batches": one + one, "wrong checksum": batch(records(), Crc=1), "magic 1": batch(records(), Magic=1),
-            "magic 3": batch(records(), Magic=3), "length 5": batch(records(), Length=5), "no records": batch([]),
-            "count too high": batch(records(), Count=2, LastOffsetDelta=1), "count too low": batch(records(0, 1), Count=1, LastOffsetDelta=0),
-            "wrong last offset delta": batch(records(0, 1), LastOffsetDelta=5), "too large": batch(records(value=bytes(2000))),
-            "bytes after the records": batch(records(), lambda body: body + b"\0"), "codec 5": batch(records(), Attributes=5),
-            "damaged gzip": batch(records(), lambda body: body[:12], Attributes=1), "control batch": batch(records(), Attributes=0x20),
-            "transactional batch": batch(records(), Attributes=0x10, ProducerId=7, ProducerEpoch=0, BaseSequence=0),
-            "no sequence": batch(records(), ProducerId=7, ProducerEpoch=0), "next week": batch(records(8 * 86400_000))}.items():
+        "empty records": b"",
+        "truncated header": one[:40],
+        "truncated batch": one[:-1],
+        "two batches": one + one,
+        "wrong checksum": batch(records(), Crc=1),
+        "magic 1": batch(records(), Magic=1),
+        "magic 3": batch(records(), Magic=3),
+        "length 5": batch(records(), Length=5),
+        "no records": batch([]),
+        "count too high": batch(records(), Count=2, LastOffsetDelta=1),
+        "count too low": batch(records(0, 1), Count=1, LastOffsetDelta=0),
+        "wrong last offset delta": batch(records(0, 1), LastOffsetDelta=5),
+        "too large": batch(records(value=bytes(2000))),
+        "bytes after the records": batch(records(), lambda body: body + b"\0"),
+        "codec 5": batch(records(), Attributes=5),
+        "damaged gzip": batch(records(), lambda body: body[:12], Attributes=1),
+        "control batch": batch(records(), Attributes=0x20),
+        "transactional batch": batch(records(), Attributes=0x10, ProducerId=7, ProducerEpoch=0, BaseSequence=0),
+        "no sequence": batch(records(), ProducerId=7, ProducerEpoch=0),
+        "next week": batch(records(8 * 86400_000)),
+    }.items():
         produce(c, label, topic, data)
     produce(c, "after the invalid batches", topic, one)
     produce(c, "base offset 5", topic, batch(records(), BaseOffset=5), 1)
@@ -284,9 +348,20 @@ def idempotence(c):
     c.ask("id without epoch", "InitProducerId", TransactionalId=None, ProducerId=producer)
     c.ask("empty transactional id", "InitProducerId", TransactionalId="", TransactionTimeoutMs=1000)
     for label, epoch, sequence, count in [
-            ("first", 0, 0, 2), ("next", 0, 2, 1), ("retry", 0, 2, 1), ("older retry", 0, 0, 2), ("overlap", 0, 1, 2), ("gap", 0, 9, 1),
-            *((f"sequence {n}", 0, n, 1) for n in range(3, 8)), ("oldest remembered retry", 0, 3, 1), ("forgotten retry", 0, 2, 1),
-            ("new epoch with a gap", 1, 8, 1), ("new epoch", 1, 0, 1), ("old epoch", 0, 8, 1), ("retry in the old epoch", 0, 7, 1)]:
+        ("first", 0, 0, 2),
+        ("next", 0, 2, 1),
+        ("retry", 0, 2, 1),
+        ("older retry", 0, 0, 2),
+        ("overlap", 0, 1, 2),
+        ("gap", 0, 9, 1),
+        *((f"sequence {n}", 0, n, 1) for n in range(3, 8)),
+        ("oldest remembered retry", 0, 3, 1),
+        ("forgotten retry", 0, 2, 1),
+        ("new epoch with a gap", 1, 8, 1),
+        ("new epoch", 1, 0, 1),
+        ("old epoch", 0, 8, 1),
+        ("retry in the old epoch", 0, 7, 1),
+    ]:
         produce(c, label, topic, batch(records(*range(count)), ProducerId=producer, ProducerEpoch=epoch, BaseSequence=sequence), version=11)
     for label, sequence in (("unknown producer in mid-sequence", 2**31 - 2), ("sequence wraps", 1)):
         produce(c, label, topic, batch(records(0, 1, 2), ProducerId=producer + 10**6, ProducerEpoch=0, BaseSequence=sequence), version=11)
@@ -332,6 +407,7 @@ def fetch_sessions(c):
     def poll(label, epoch, *forgotten, **fields):
         gone = [with_id(c, topics(topic))[0] | {"Partitions": forgotten}] if forgotten else []
         c.ask(label, "Fetch", SessionId=session, SessionEpoch=epoch, ForgottenTopicsData=gone, **fields)
+
     poll("nothing new", 1)
     fill(c, topic, batch(records()), index=1)
     poll("one partition has records", 2, MinBytes=1, MaxWaitMs=30000)
@@ -364,6 +440,7 @@ def offsets(c):
 
     def delete(label, offset, *indexes, name=topic, **fields):
         c.ask(label, "DeleteRecords", Topics=topics(name, *indexes, Offset=offset), **TIMEOUT, **fields)
+
     for offset in (0, 1, 8, -2):
         delete(f"before offset {offset}", offset)
     delete("already deleted", 0)
@@ -392,11 +469,18 @@ def leaders(c):
 
     def elect(label, name=topic, index=0, **fields):
         c.ask(label, "ElectLeaders", TopicPartitions=[{"Topic": name, "Partitions": [index]}], **fields)
+
     elect("already the preferred leader")
     elect("unclean", ElectionType=1)
     elect("unknown partition", index=5)
     elect("unknown topic", c.prefix + "unknown")
-    for label, replicas in {"unknown node": [1, 9], "same node twice": [1, 1], "no nodes": [], "nothing to cancel": None, "no change": [1, 2]}.items():
+    for label, replicas in {
+        "unknown node": [1, 9],
+        "same node twice": [1, 1],
+        "no nodes": [],
+        "nothing to cancel": None,
+        "no change": [1, 2],
+    }.items():
         reassign(label, replicas)
     reassign("unknown partition", [1, 2], index=5)
     reassign("unknown topic", [1, 2], c.prefix + "unknown")
@@ -414,6 +498,7 @@ def leaders(c):
 
     def ask(label, epoch, current=-1, name=topic, **fields):
         c.ask(label, "OffsetForLeaderEpoch", Topics=topics(name, LeaderEpoch=epoch, CurrentLeaderEpoch=current), **fields)
+
     for label, epoch in {"old": old, "current": new, "future": new + 1, "undefined": -1}.items():
         ask(f"end of the {label} epoch", epoch)
         ask(f"client is in the {label} epoch", old, epoch)
@@ -445,10 +530,13 @@ def topic_administration(c):
 
     def brief(response):
         """The script `configurations` compares the defaults."""
-        return [one | {"Configs": [item for item in one.get("Configs") or [] if item["Name"] == "retention.ms"]} for one in response["Topics"]]
+        return [
+            one | {"Configs": [item for item in one.get("Configs") or [] if item["Name"] == "retention.ms"]} for one in response["Topics"]
+        ]
 
     def create(label, *requests, **fields):
         return c.ask(label, "CreateTopics", brief, Topics=requests, **fields)
+
     create("validate only", new_topic(topic, 2), validateOnly=True)
     create("valid", new_topic(topic, 2, 2, {"retention.ms": "3600000"}))
     create("exists", new_topic(topic))
@@ -459,19 +547,37 @@ def topic_administration(c):
     create("invalid names", *(new_topic(name) for name in ("", ".", "..", "a b", "a/b", "é", "x" * 250)))
     create("longest name", new_topic(c.prefix.ljust(249, "x")))
     create("no topics")
-    for number, (label, arguments) in enumerate({
-            "0 partitions": (0, 1), "-2 partitions": (-2, 1), "0 replicas": (1, 0), "4 replicas": (1, 4),
-            "unknown configuration": (1, 1, {"no.such": "1"}), "invalid number": (1, 1, {"retention.ms": "soon"}),
-            "null value": (1, 1, {"retention.ms": None}), "invalid policy": (1, 1, {"cleanup.policy": "never"}),
-            "assignment and counts": (1, 1, None, [[1]]), "assignment to an unknown node": (-1, -1, None, [[9]]),
-            "assignment to a node twice": (-1, -1, None, [[1, 1]]), "empty assignment": (-1, -1, None, [[]]),
-            "uneven assignment": (-1, -1, None, [[1], [1, 2]]), "assignment": (-1, -1, None, [[2, 3], [3, 1]])}.items()):
+    for number, (label, arguments) in enumerate(
+        {
+            "0 partitions": (0, 1),
+            "-2 partitions": (-2, 1),
+            "0 replicas": (1, 0),
+            "4 replicas": (1, 4),
+            "unknown configuration": (1, 1, {"no.such": "1"}),
+            "invalid number": (1, 1, {"retention.ms": "soon"}),
+            "null value": (1, 1, {"retention.ms": None}),
+            "invalid policy": (1, 1, {"cleanup.policy": "never"}),
+            "assignment and counts": (1, 1, None, [[1]]),
+            "assignment to an unknown node": (-1, -1, None, [[9]]),
+            "assignment to a node twice": (-1, -1, None, [[1, 1]]),
+            "empty assignment": (-1, -1, None, [[]]),
+            "uneven assignment": (-1, -1, None, [[1], [1, 2]]),
+            "assignment": (-1, -1, None, [[2, 3], [3, 1]]),
+        }.items()
+    ):
         create(label, new_topic(f"{c.prefix}{number}", *arguments))
     create("assignment with a gap", new_topic(c.prefix + "gap", -1, -1) | {"Assignments": [{"PartitionIndex": 1, "BrokerIds": [1]}]})
 
     def grow(label, count, replicas=None, names=(topic,), **fields):
         assignments = replicas and [{"BrokerIds": ids} for ids in replicas]
-        c.ask(label, "CreatePartitions", Topics=[{"Name": name, "Count": count, "Assignments": assignments} for name in names], **TIMEOUT, **fields)
+        c.ask(
+            label,
+            "CreatePartitions",
+            Topics=[{"Name": name, "Count": count, "Assignments": assignments} for name in names],
+            **TIMEOUT,
+            **fields,
+        )
+
     c.settle(topic, 2)
     grow("validate only", 9, ValidateOnly=True)
     for count in (3, 2, 0, -1):
@@ -479,13 +585,19 @@ def topic_administration(c):
     grow("to the same count", 3)
     grow("unknown topic", 3, names=[c.prefix + "unknown"])
     grow("same topic twice", 5, names=[topic, topic])
-    for label, replicas in {"too many assignments": [[1, 2], [1, 2]], "too few replicas": [[1]], "unknown node": [[1, 9]], "assignment": [[3, 1]]}.items():
+    for label, replicas in {
+        "too many assignments": [[1, 2], [1, 2]],
+        "too few replicas": [[1]],
+        "unknown node": [[1, 9]],
+        "assignment": [[3, 1]],
+    }.items():
         grow(label, 4, replicas)
     c.settle(topic, 4)
     c.ask("grown", "Metadata", Topics=[{"Name": topic}])
 
     def delete(label, *names):
         c.ask(label, "DeleteTopics", TopicNames=names, Topics=[{"Name": name} for name in names], **TIMEOUT)
+
     delete("same topic twice", topic, topic)
     delete("valid and unknown", topic, c.prefix + "unknown")
     delete("deleted", topic)
@@ -494,8 +606,12 @@ def topic_administration(c):
     c.settle(topic, 0)
     created = create("after a deletion", new_topic(topic))["Topics"][0]
     if c.version("CreateTopics") >= 7:
-        for label, request in {"name and id": {"Name": topic, "TopicId": created["TopicId"]}, "neither name nor id": {},
-                               "by id": {"TopicId": created["TopicId"]}, "by unknown id": {"TopicId": b"0123456789abcdef"}}.items():
+        for label, request in {
+            "name and id": {"Name": topic, "TopicId": created["TopicId"]},
+            "neither name nor id": {},
+            "by id": {"TopicId": created["TopicId"]},
+            "by unknown id": {"TopicId": b"0123456789abcdef"},
+        }.items():
             c.ask(label, "DeleteTopics", Topics=[request], **TIMEOUT)
 
 
@@ -521,6 +637,7 @@ def configurations(c):
     def change(label, *changes, name=topic, **fields):
         configs = [{"ConfigOperation": operation, "Name": key, "Value": value} for operation, key, value in changes]
         c.ask(label, "IncrementalAlterConfigs", Resources=resource(name, Configs=configs), **fields)
+
     describe("all keys", None)
     describe("synonyms", IncludeSynonyms=True, IncludeDocumentation=True)
     describe("unknown key", ["no.such"])
@@ -533,9 +650,19 @@ def configurations(c):
     alter("validate only", {"retention.bytes": "1"}, ValidateOnly=True)
     alter("unknown topic", {}, c.prefix + "unknown")
     alter("unknown resource type", {}, kind=99)
-    for key, value in [("no.such", "1"), ("retention.ms", "soon"), ("retention.ms", "-2"), ("retention.ms", None), ("segment.bytes", "1"),
-                       ("min.insync.replicas", "0"), ("compression.type", "zip"), ("min.cleanable.dirty.ratio", "1.5"),
-                       ("message.timestamp.type", "Never"), ("preallocate", "perhaps"), ("max.message.bytes", "3000000000")]:
+    for key, value in [
+        ("no.such", "1"),
+        ("retention.ms", "soon"),
+        ("retention.ms", "-2"),
+        ("retention.ms", None),
+        ("segment.bytes", "1"),
+        ("min.insync.replicas", "0"),
+        ("compression.type", "zip"),
+        ("min.cleanable.dirty.ratio", "1.5"),
+        ("message.timestamp.type", "Never"),
+        ("preallocate", "perhaps"),
+        ("max.message.bytes", "3000000000"),
+    ]:
         alter(f"{key}={value}", {key: value}, ValidateOnly=True)
         change(f"{key}={value}", (SET, key, value), ValidateOnly=True)
     alter("replace", {"retention.bytes": "1000000000"})
@@ -545,7 +672,12 @@ def configurations(c):
     change("unknown operation", (9, "retention.ms", "1"))
     change("append to a number", (APPEND, "retention.ms", "1"))
     change("delete an unknown key", (DELETE, "no.such", None))
-    change("set, delete and append", (SET, "retention.ms", "604800000"), (DELETE, "retention.bytes", None), (APPEND, "cleanup.policy", "compact"))
+    change(
+        "set, delete and append",
+        (SET, "retention.ms", "604800000"),
+        (DELETE, "retention.bytes", None),
+        (APPEND, "cleanup.policy", "compact"),
+    )
     describe_when("changed", "retention.bytes", "-1")
     change("subtract", (SUBTRACT, "cleanup.policy", "delete"))
     describe_when("subtracted", "cleanup.policy", "compact")
@@ -556,14 +688,28 @@ def log_directories(c):
     """log directories"""
     topic = c.topic("a", 2, replicas=[1, 2])
     fill(c, topic, batch(records()))
-    c.ask("all topics", "DescribeLogDirs", lambda response: [only("Topics", "Name", c.prefix)(one) for one in response["Results"]], Topics=None)
+    c.ask(
+        "all topics",
+        "DescribeLogDirs",
+        lambda response: [only("Topics", "Name", c.prefix)(one) for one in response["Results"]],
+        Topics=None,
+    )
     c.ask("no topics", "DescribeLogDirs", Topics=[])
-    c.ask("one partition and unknown ones", "DescribeLogDirs", Topics=[{"Topic": topic, "Partitions": [1, 7]}, {"Topic": "unknown", "Partitions": [0]}])
+    c.ask(
+        "one partition and unknown ones",
+        "DescribeLogDirs",
+        Topics=[{"Topic": topic, "Partitions": [1, 7]}, {"Topic": "unknown", "Partitions": [0]}],
+    )
     c.ask("not a replica", "DescribeLogDirs", node=3, Topics=[{"Topic": topic, "Partitions": [0]}])
     for node in (1, 3):
         own = c.call("DescribeLogDirs", node=node, Topics=[{"Topic": topic, "Partitions": [0]}])["Results"][0]["LogDir"]
         for label, path in ("same directory", own), ("unknown directory", "/nowhere"):
-            c.ask(f"{label} on node {node}", "AlterReplicaLogDirs", node=node, Dirs=[{"Path": path, "Topics": [{"Name": topic, "Partitions": [0, 7]}]}])
+            c.ask(
+                f"{label} on node {node}",
+                "AlterReplicaLogDirs",
+                node=node,
+                Dirs=[{"Path": path, "Topics": [{"Name": topic, "Partitions": [0, 7]}]}],
+            )
 
 
 # -- Groups --
@@ -580,8 +726,12 @@ class Member:
     def __init__(self, c, group, line, instance=None, kind="custom", protocols=None):
         self.c, self.line, self.generation = c, line, -1
         self.fields = {"GroupId": group, "MemberId": "", "GroupInstanceId": instance}
-        self.joining = {"SessionTimeoutMs": 120_000, "RebalanceTimeoutMs": 120_000, "ProtocolType": kind,
-                        "Protocols": [{"Name": name, "Metadata": data} for name, data in (protocols or {"first": b"%d" % line}).items()]}
+        self.joining = {
+            "SessionTimeoutMs": 120_000,
+            "RebalanceTimeoutMs": 120_000,
+            "ProtocolType": kind,
+            "Protocols": [{"Name": name, "Metadata": data} for name, data in (protocols or {"first": b"%d" % line}).items()],
+        }
 
     @property
     def id(self):
@@ -602,11 +752,14 @@ class Member:
         def finish(label):
             response = receive(label)
             self.fields["MemberId"], self.generation = response["MemberId"], response["GenerationId"]
+
         return finish
 
     def sync(self, *members, **fields):
         assignments = [{"MemberId": member.id, "Assignment": b"share %d" % member.line} for member in members]
-        return self.send("SyncGroup", **{"ProtocolType": self.joining["ProtocolType"], "ProtocolName": "first", "Assignments": assignments, **fields})
+        return self.send(
+            "SyncGroup", **{"ProtocolType": self.joining["ProtocolType"], "ProtocolName": "first", "Assignments": assignments, **fields}
+        )
 
     def leave(self, **fields):
         return self.send("LeaveGroup", Members=[self.fields | fields], **fields)
@@ -649,17 +802,26 @@ def membership(c):
     def probe(state, member):
         member.send("Heartbeat")(state)
         member.commit(topic)(state)
-        for label, fields in {"unknown member": {"MemberId": "nobody"}, "wrong generation": {"GenerationId": 77, "GenerationIdOrMemberEpoch": 77}}.items():
+        for label, fields in {
+            "unknown member": {"MemberId": "nobody"},
+            "wrong generation": {"GenerationId": 77, "GenerationIdOrMemberEpoch": 77},
+        }.items():
             member.send("Heartbeat", **fields)(f"{state}, {label}")
             member.sync(**fields)(f"{state}, {label}")
             member.commit(topic, **fields)(f"{state}, {label}")
         member.try_join(MemberId="nobody")(f"{state}, unknown member")
         member.leave(MemberId="nobody")(f"{state}, unknown member")
         describe_group(c, state, member.fields["GroupId"])
+
     probe("unknown group", Member(c, c.group("unknown"), 3))
     c.group("g")
-    for label, fields in {"empty group id": {"GroupId": ""}, "short session": {"SessionTimeoutMs": 1}, "long session": {"SessionTimeoutMs": 2**30},
-                          "no protocols": {"Protocols": []}, "no protocol type": {"ProtocolType": ""}}.items():
+    for label, fields in {
+        "empty group id": {"GroupId": ""},
+        "short session": {"SessionTimeoutMs": 1},
+        "long session": {"SessionTimeoutMs": 2**30},
+        "no protocols": {"Protocols": []},
+        "no protocol type": {"ProtocolType": ""},
+    }.items():
         one.try_join(**fields)(label)
     one.join()("first member")
     probe("completing", one)
@@ -670,8 +832,12 @@ def membership(c):
     one.sync(ProtocolName="wrong")("wrong protocol")
     one.commit(topic, MemberId="", GenerationIdOrMemberEpoch=-1)("not a member")
     c.ask("authorized operations", "DescribeGroups", Groups=[group], IncludeAuthorizedOperations=True)
-    for label, fields in {"state": {"StatesFilter": ["stable"]}, "other state": {"StatesFilter": ["Empty", "nonsense"]},
-                          "type": {"TypesFilter": ["Classic"]}, "other type": {"TypesFilter": ["consumer"]}}.items():
+    for label, fields in {
+        "state": {"StatesFilter": ["stable"]},
+        "other state": {"StatesFilter": ["Empty", "nonsense"]},
+        "type": {"TypesFilter": ["Classic"]},
+        "other type": {"TypesFilter": ["consumer"]},
+    }.items():
         c.ask(f"filter by {label}", "ListGroups", only("Groups", "GroupId", group), **fields)
     c.ask("has members", "DeleteGroups", GroupsNames=[group])
     c.ask("has members of another protocol type", "OffsetDelete", GroupId=group, Topics=topics(topic))
@@ -717,7 +883,12 @@ def static_membership(c):
         receive()("fenced")
     new.send("Heartbeat", GroupInstanceId="other")("unknown instance")
     new.send("Heartbeat", GroupInstanceId=None)("no instance")
-    c.ask("static member", "DescribeGroups", lambda response: [one | {"MemberId": ""} for one in response["Groups"][0]["Members"]], Groups=[group])
+    c.ask(
+        "static member",
+        "DescribeGroups",
+        lambda response: [one | {"MemberId": ""} for one in response["Groups"][0]["Members"]],
+        Groups=[group],
+    )
     new.leave(MemberId="", GroupInstanceId="other")("unknown instance")
     new.leave(MemberId="")("by instance")
     describe_group(c, "removed", group)
@@ -737,6 +908,7 @@ def committed_offsets(c):
 
     def delete(label, request):
         c.ask(label, "OffsetDelete", GroupId=group, Topics=request)
+
     read("unknown group", topics(topic))
     read("everything of an unknown group")
     delete("unknown group", topics(topic))
@@ -760,8 +932,10 @@ def committed_offsets(c):
     delete("subscribed and not subscribed", topics(topic, 1) + topics(other))
     member.leave()("consumer")
     c.call("DeleteTopics", Topics=[{"Name": topic}], **TIMEOUT)
-    c.wait("the offsets of a deleted topic are gone",
-           lambda: not c.call("OffsetFetch", Groups=[{"GroupId": group, "Topics": None}])["Groups"][0]["Topics"])
+    c.wait(
+        "the offsets of a deleted topic are gone",
+        lambda: not c.call("OffsetFetch", Groups=[{"GroupId": group, "Topics": None}])["Groups"][0]["Topics"],
+    )
     group = c.group("")
     commit("empty group id", other)
     read("empty group id", topics(other))
@@ -782,6 +956,7 @@ class Transactor:
         def is_served():
             self.node = max(c.call("FindCoordinator", KeyType=1, CoordinatorKeys=[self.name])["Coordinators"][0]["NodeId"], 1)
             return self.adopt(c.call("InitProducerId", node=self.node, TransactionalId=self.name, TransactionTimeoutMs=60000))
+
         c.wait("a transaction coordinator", is_served)
 
     def adopt(self, response):
@@ -800,14 +975,28 @@ class Transactor:
 
     def produce(self, label, version, **header):
         header = {"Attributes": 0x10, "BaseSequence": self.sequence} | self.fields | header
-        response = produce(self.c, label, self.topic, TransactionalId=header.pop("TransactionalId"), data=batch(records(), **header),
-                           node=self.leader, version=version)
+        response = produce(
+            self.c,
+            label,
+            self.topic,
+            TransactionalId=header.pop("TransactionalId"),
+            data=batch(records(), **header),
+            node=self.leader,
+            version=version,
+        )
         self.sequence += response["Responses"][0]["PartitionResponses"][0]["ErrorCode"] == 0
 
     def end(self, label, commits):
         response = self.ask(label, "EndTxn", Committed=commits)
-        self.c.wait("the markers", lambda: "Prepare" not in self.c.call(
-            "DescribeTransactions", node=self.node, TransactionalIds=[self.name])["TransactionStates"][0]["TransactionState"])
+        self.c.wait(
+            "the markers",
+            lambda: (
+                "Prepare"
+                not in self.c.call("DescribeTransactions", node=self.node, TransactionalIds=[self.name])["TransactionStates"][0][
+                    "TransactionState"
+                ]
+            ),
+        )
         self.ask(f"{label} again", "EndTxn", Committed=commits)
         self.ask(f"opposite of {label}", "EndTxn", Committed=not commits)
         self.adopt(response)
@@ -868,8 +1057,15 @@ def transactional_offsets(c):
     def read(label):
         for is_stable in (False, True):
             for wanted in (None, topics(t.topic)):
-                c.ask(f"{label}, stable {is_stable}, all {not wanted}", "OffsetFetch", version=7, GroupId=group, Topics=wanted,
-                      RequireStable=is_stable)
+                c.ask(
+                    f"{label}, stable {is_stable}, all {not wanted}",
+                    "OffsetFetch",
+                    version=7,
+                    GroupId=group,
+                    Topics=wanted,
+                    RequireStable=is_stable,
+                )
+
     send("unknown group", GenerationIdOrMemberEpoch=3, MemberId="nobody")
     send("not added")
     t.ask("wrong epoch", "AddOffsetsToTxn", GroupId=group, ProducerEpoch=9)

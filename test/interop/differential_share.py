@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The scripts of differential.py for share sessions, share offsets and group settings; see differential_scripts.py."""
+
 import base64
 
 from differential_scripts import fill, pairs, records, script, topics, with_id
@@ -22,17 +23,39 @@ def sessions(c, name, settings=None):
     if settings:
         resource = {"ResourceType": GROUP, "ResourceName": group}
         assert c.call("IncrementalAlterConfigs", Resources=[resource | {"Configs": pairs(settings)}])["Responses"][0]["ErrorCode"] == 0
-        c.wait("the leader has the settings", lambda: settings.items() <= {
-            one["Name"]: one["Value"] for one in c.call("DescribeConfigs", node=leader, Resources=[resource])["Results"][0]["Configs"]}.items())
+        c.wait(
+            "the leader has the settings",
+            lambda: (
+                settings.items()
+                <= {
+                    one["Name"]: one["Value"]
+                    for one in c.call("DescribeConfigs", node=leader, Resources=[resource])["Results"][0]["Configs"]
+                }.items()
+            ),
+        )
 
     def ask(label, api, *acks, member=1, epoch=None, index=0, **fields):
         if epoch is None:
             epoch = epochs[member] = epochs.get(member, -1) + 1
         rows = [{"FirstOffset": first, "LastOffset": last, "AcknowledgeTypes": types} for first, last, *types in acks]
-        return c.ask(label, api, **{
-            "node": leader, "line": member, "GroupId": group, "MemberId": base64.urlsafe_b64encode(bytes([member] * 16))[:22],
-            "ShareSessionEpoch": epoch, "MaxWaitMs": 20000, "MinBytes": 1, "MaxRecords": 2, "BatchSize": 2,
-            "Topics": with_id(c, topics(topic, index, AcknowledgementBatches=rows)), **fields})
+        return c.ask(
+            label,
+            api,
+            **{
+                "node": leader,
+                "line": member,
+                "GroupId": group,
+                "MemberId": base64.urlsafe_b64encode(bytes([member] * 16))[:22],
+                "ShareSessionEpoch": epoch,
+                "MaxWaitMs": 20000,
+                "MinBytes": 1,
+                "MaxRecords": 2,
+                "BatchSize": 2,
+                "Topics": with_id(c, topics(topic, index, AcknowledgementBatches=rows)),
+                **fields,
+            },
+        )
+
     return ask
 
 
@@ -69,13 +92,26 @@ def dead_letters(c):
     c.prefix = "dlq." + c.prefix  # Kafka requires this prefix by default.
     for name, copies in ("plain", "false"), ("copied", "true"):
         target = c.topic(f"{name}-failed", configs={"errors.deadletterqueue.group.enable": "true"})
-        ask = sessions(c, name, {"errors.deadletterqueue.topic.name": target, "errors.deadletterqueue.copy.record.enable": copies,
-                                 "share.delivery.count.limit": "2"})
+        ask = sessions(
+            c,
+            name,
+            {
+                "errors.deadletterqueue.topic.name": target,
+                "errors.deadletterqueue.copy.record.enable": copies,
+                "share.delivery.count.limit": "2",
+            },
+        )
 
         def read(label, offset):
             c.wait("the dead letter is written", lambda: c.end(target, c.partitions(target)[0]) > offset)
-            c.ask(f"{name}: {label}", "Fetch", node=1, Topics=topics(target, FetchOffset=offset, PartitionMaxBytes=1 << 20), keep=lambda response: {
-                "Body": [one["Body"] for one in batches_in(response["Responses"][0]["Partitions"][0]["Records"])]})
+            c.ask(
+                f"{name}: {label}",
+                "Fetch",
+                node=1,
+                Topics=topics(target, FetchOffset=offset, PartitionMaxBytes=1 << 20),
+                keep=lambda response: {"Body": [one["Body"] for one in batches_in(response["Responses"][0]["Partitions"][0]["Records"])]},
+            )
+
         ask(f"{name}: first delivery", "ShareFetch")
         ask(f"{name}: rejection", "ShareAcknowledge", (0, 2, REJECT, RELEASE, ACCEPT))
         read("rejected", 0)
@@ -105,7 +141,11 @@ def share_offsets(c):
 def group_settings(c):
     """group settings"""
     group, key = {"ResourceType": GROUP, "ResourceName": c.prefix + "settings"}, "share.auto.offset.reset"
-    for label, values in {"group": {key: "by_duration:PT1H"}, "group's invalid value": {key: "none"}, "group's unknown key": {"x": "1"}}.items():
+    for label, values in {
+        "group": {key: "by_duration:PT1H"},
+        "group's invalid value": {key: "none"},
+        "group's unknown key": {"x": "1"},
+    }.items():
         c.ask(label, "IncrementalAlterConfigs", Resources=[group | {"Configs": pairs(values)}])
     wanted = [group | {"ConfigurationKeys": [key, "share.isolation.level", "share.record.lock.duration.ms", "consumer.session.timeout.ms"]}]
     c.wait("the setting is visible", lambda: "PT1H" in str(c.call("DescribeConfigs", Resources=wanted)))

@@ -6,6 +6,7 @@
 
 Each site is one node in its own network namespace (test/harness/link.py). The forwarders log in as users who have only the ACLs below.
 """
+
 import collections
 import concurrent.futures
 import contextlib
@@ -26,8 +27,11 @@ import rdkafka
 
 PARTITIONS = 3
 SECONDS_MAX = 90
-LINKS = [{"delay_s": 0.01, "loss": 0.005}, {"delay_s": 0.05, "loss": 0.01, "bytes_per_second": 1_250_000},
-         {"delay_s": 0.1, "loss": 0.02, "bytes_per_second": 250_000}]
+LINKS = [
+    {"delay_s": 0.01, "loss": 0.005},
+    {"delay_s": 0.05, "loss": 0.01, "bytes_per_second": 1_250_000},
+    {"delay_s": 0.1, "loss": 0.02, "bytes_per_second": 250_000},
+]
 CENTER = f"{link.NEAR}:9092"  # The namespace is private, so the port is free.
 TRANSACTION_S, CLEANUP_S = 10, 1
 LATE_S = 2  # The time that Kafka may take to abort a transaction, and the reader to notice.
@@ -39,24 +43,34 @@ EXACTLY_ONCE = Mode("exact", ["--exactly-once", f"--transaction-timeout={TRANSAC
 TOPIC, GROUP, TRANSACTIONAL_ID = 2, 3, 5
 READ, WRITE = 3, 4
 # The user, the kind of resource, the prefix of its name, and the operation.
-ACLS = [("plain", TOPIC, "plain.", WRITE),
-        ("exact", TOPIC, "exact.", WRITE), ("exact", TOPIC, "exact.", READ),
-        ("exact", GROUP, "pyralog-forward.", READ), ("exact", TRANSACTIONAL_ID, "pyralog-forward.", WRITE)]
+ACLS = [
+    ("plain", TOPIC, "plain.", WRITE),
+    ("exact", TOPIC, "exact.", WRITE),
+    ("exact", TOPIC, "exact.", READ),
+    ("exact", GROUP, "pyralog-forward.", READ),
+    ("exact", TRANSACTIONAL_ID, "pyralog-forward.", WRITE),
+]
 
 
 class Center(apache_kafka.Cluster):
     """One broker. The test uses its loopback listener as a superuser, and the sites log in at CENTER."""
 
     def __init__(self):
-        super().__init__(1, {
-            "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS",
-            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SITES:SASL_PLAINTEXT",
-            "sasl.enabled.mechanisms": "PLAIN",
-            "listener.name.sites.plain.sasl.jaas.config":
-                'org.apache.kafka.common.security.plain.PlainLoginModule required user_plain="secret" user_exact="secret";',
-            "auto.create.topics.enable": "false", "transaction.state.log.num.partitions": 1,
-            "transaction.abort.timed.out.transaction.cleanup.interval.ms": CLEANUP_S * 1000,
-            "broker.heartbeat.interval.ms": 500, "broker.session.timeout.ms": 4000})
+        super().__init__(
+            1,
+            {
+                "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+                "super.users": "User:ANONYMOUS",
+                "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SITES:SASL_PLAINTEXT",
+                "sasl.enabled.mechanisms": "PLAIN",
+                "listener.name.sites.plain.sasl.jaas.config": 'org.apache.kafka.common.security.plain.PlainLoginModule required user_plain="secret" user_exact="secret";',
+                "auto.create.topics.enable": "false",
+                "transaction.state.log.num.partitions": 1,
+                "transaction.abort.timed.out.transaction.cleanup.interval.ms": CLEANUP_S * 1000,
+                "broker.heartbeat.interval.ms": 500,
+                "broker.session.timeout.ms": 4000,
+            },
+        )
         with open(self.directory / "1.properties", "a") as properties:  # The last value of a key counts.
             properties.write(f"listeners=PLAINTEXT://{self.bootstrap},CONTROLLER://{self.controller},SITES://{CENTER}\n")
 
@@ -65,9 +79,21 @@ class Center(apache_kafka.Cluster):
             return connection.call(api, version, **fields)
 
     def allow(self, acls):
-        self.call("create_acls", creations=[
-            {"principal": f"User:{user}", "resource_type": kind, "resource_name": prefix, "operation": operation,
-             "resource_pattern_type": 4, "host": "*", "permission_type": 3} for user, kind, prefix, operation in acls])
+        self.call(
+            "create_acls",
+            creations=[
+                {
+                    "principal": f"User:{user}",
+                    "resource_type": kind,
+                    "resource_name": prefix,
+                    "operation": operation,
+                    "resource_pattern_type": 4,
+                    "host": "*",
+                    "permission_type": 3,
+                }
+                for user, kind, prefix, operation in acls
+            ],
+        )
 
     def create_topic(self, topic, configs=()):
         wanted = {"name": topic, "num_partitions": PARTITIONS, "replication_factor": 1, "configs": configs}
@@ -80,9 +106,17 @@ class Center(apache_kafka.Cluster):
 
     def has_open_transaction(self, site, topic):
         """Return whether @topic has records of a transaction of @site that is still open."""
-        ids = [row["producer_id"] for row in self.call("list_transactions", 0)["transaction_states"] if f".{site.name}." in row["transactional_id"]]
+        ids = [
+            row["producer_id"]
+            for row in self.call("list_transactions", 0)["transaction_states"]
+            if f".{site.name}." in row["transactional_id"]
+        ]
         rows = self.call("describe_producers", topics=[{"name": topic, "partition_indexes": range(PARTITIONS)}])["topics"][0]["partitions"]
-        return any(producer["producer_id"] in ids and producer["current_txn_start_offset"] >= 0 for row in rows for producer in row["active_producers"])
+        return any(
+            producer["producer_id"] in ids and producer["current_txn_start_offset"] >= 0
+            for row in rows
+            for producer in row["active_producers"]
+        )
 
 
 class Site:
@@ -104,7 +138,9 @@ class Site:
 
     def launch_forwarder(self):
         with self.link.inside(), open(self.log, "a") as log:
-            self.forwarder = subprocess.Popen(["setpriv", "--pdeathsig", "KILL", *self.words], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.forwarder = subprocess.Popen(
+                ["setpriv", "--pdeathsig", "KILL", *self.words], stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
 
     def kill_forwarder(self):
         assert self.forwarder.poll() is None, f"the forwarder of {self.name} exited with status {self.forwarder.returncode}"
@@ -126,10 +162,14 @@ class Site:
     @contextlib.contextmanager
     def forwarding(self, topic, mode):
         """Run a forwarder for @topic, and print its log if the block fails."""
-        login = apache_kafka.write_properties(self.cluster.directory / "center.properties", {
-            "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": mode.user, "sasl.password": "secret"})
+        login = apache_kafka.write_properties(
+            self.cluster.directory / "center.properties",
+            {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": mode.user, "sasl.password": "secret"},
+        )
         self.name = f"site{self.number}-{topic}"
-        self.words = self.cluster.command("forward", f"--to={CENTER}", f"--to-config={login}", f"--site={self.name}", f"--topic={topic}", *mode.options)
+        self.words = self.cluster.command(
+            "forward", f"--to={CENTER}", f"--to-config={login}", f"--site={self.name}", f"--topic={topic}", *mode.options
+        )
         self.log.write_text("")
         self.launch_forwarder()
         try:
@@ -175,8 +215,10 @@ class Reader(rdkafka.Consumer):
             self.read()
         self.read_for(2)  # Nothing else may follow.
         for source in {*wanted, *self.first_copies}:
-            found = [(int(origin.split(b"/")[-1]), (record.value, record.key, record.timestamp, record.headers[:-2]))
-                     for origin, record in self.first_copies[source].items()]
+            found = [
+                (int(origin.split(b"/")[-1]), (record.value, record.key, record.timestamp, record.headers[:-2]))
+                for origin, record in self.first_copies[source].items()
+            ]
             for ours, theirs in itertools.zip_longest(wanted.get(source, []), found):
                 assert ours == theirs, f"{source}: expected {ours!s:.300}, but the center has {theirs!s:.300}"
 
@@ -184,8 +226,12 @@ class Reader(rdkafka.Consumer):
 def make_content(site, number):
     """Return the value, key, timestamp and headers of a record. Some values, keys and header values are null."""
     value = b"reading " + random.Random(number).randbytes(number % 200)
-    return (value if number % 31 else None, b"%d/%d" % (site.number, number) if number % 17 else None, FIRST_TIMESTAMP + number,
-            [("number", b"%d" % number), ("unit", b"mm" if number % 5 else None)])
+    return (
+        value if number % 31 else None,
+        b"%d/%d" % (site.number, number) if number % 17 else None,
+        FIRST_TIMESTAMP + number,
+        [("number", b"%d" % number), ("unit", b"mm" if number % 5 else None)],
+    )
 
 
 def write(site, producer, topic, contents, wanted):
@@ -200,6 +246,7 @@ def write(site, producer, topic, contents, wanted):
 @contextlib.contextmanager
 def steady_load(center, sites, topic, mode):
     """Produce at all sites and forward, until the block ends. Then check that the Reader, which is yielded, finds every record."""
+
     def produce(site):
         with site.open_producer() as producer:
             for first in itertools.count(0, 15):
@@ -215,7 +262,9 @@ def steady_load(center, sites, topic, mode):
             stack.enter_context(site.forwarding(topic, mode))
         loads = [pool.submit(produce, site) for site in sites]
         try:
-            harness.wait_for("all sites deliver", lambda: reader.read_for(0.2) or len(reader.first_copies) == len(sites) * PARTITIONS, SECONDS_MAX)
+            harness.wait_for(
+                "all sites deliver", lambda: reader.read_for(0.2) or len(reader.first_copies) == len(sites) * PARTITIONS, SECONDS_MAX
+            )
             yield reader
         finally:
             stop.set()
@@ -227,6 +276,7 @@ def steady_load(center, sites, topic, mode):
 
 def inject_faults(center, sites, reader):
     """Kill each forwarder twice, each node once and the center once, and cut each link, in a random order. Outages overlap other faults."""
+
     def cut(site):
         site.link.is_cut = True
         outages.append(threading.Timer(rng.uniform(2, TRANSACTION_S + 3), setattr, [site.link, "is_cut", False]))
@@ -272,6 +322,7 @@ def exactly_once(center, sites):
 
 def cut_in_transaction(center, sites):
     """a site that is cut off in a transaction holds up readers only until the transaction times out"""
+
     def cut_if_open():
         if not center.has_open_transaction(victim, topic):
             return None
@@ -301,7 +352,7 @@ def refuse_and_resume(center, site, mode):
         contents[offset * PARTITIONS + partition] = (b"large" + random.Random(0).randbytes(60_000), None, FIRST_TIMESTAMP, [])
 
     def before_stops():
-        return {(name, partition): records[:stops.get(partition)] for (name, partition), records in wanted.items()}
+        return {(name, partition): records[: stops.get(partition)] for (name, partition), records in wanted.items()}
 
     center.create_topic(topic, [{"name": "max.message.bytes", "value": "50000"}])
     site.create_topic(topic)
@@ -312,8 +363,10 @@ def refuse_and_resume(center, site, mode):
             harness.wait_for(message, lambda: message in site.log.read_text(), SECONDS_MAX)
         write(site, producer, topic, [make_content(site, number) for number in range(1000, 1030)], wanted)
         reader.expect(before_stops())
-        center.call("incremental_alter_configs", resources=[
-            {"resource_type": TOPIC, "resource_name": topic, "configs": [{"name": "max.message.bytes", "value": "100000"}]}])
+        center.call(
+            "incremental_alter_configs",
+            resources=[{"resource_type": TOPIC, "resource_name": topic, "configs": [{"name": "max.message.bytes", "value": "100000"}]}],
+        )
         reader.expect(wanted)
         assert site.log.read_text().count("is stopped at") == len(stops)
     return reader

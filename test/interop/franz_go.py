@@ -5,6 +5,7 @@
 Its TestGroupETL passes records through three consumer groups whose members come and go, and checks that every
 record arrives exactly once and in order.
 """
+
 import json
 import os
 import re
@@ -23,18 +24,25 @@ SETTINGS = {
     # franz-go's own CI raises Kafka's limit too: TestShareGroupETL can release a record five times, and then waits for it forever.
     "groups.share_deliveries_max": 10,
     # This is Kafka's broker.session.timeout.ms. The tests expect stable leaders, but their load can stall a shard on a small machine for seconds.
-    "replication.silence_timeout_ms": 9000}
+    "replication.silence_timeout_ms": 9000,
+}
 
 
 def download(go, module, directory, env):
     output = interop.run(go, "mod", "download", "-json", module, cwd=directory, env=env)
-    return json.loads(output[output.index("{"):])["Dir"]
+    return json.loads(output[output.index("{") :])["Dir"]
 
 
 def install_go(directory):
     """Download the Go toolchain to @directory/go. Return the path of its go command, and the environment for it."""
-    env = {"GOPATH": str(directory / "go"), "GOMODCACHE": str(directory / "go" / "modules"),
-           "GOCACHE": str(directory / "go" / "cache"), "GOFLAGS": "-modcacherw", "GOTOOLCHAIN": "local", "CGO_ENABLED": "0"}
+    env = {
+        "GOPATH": str(directory / "go"),
+        "GOMODCACHE": str(directory / "go" / "modules"),
+        "GOCACHE": str(directory / "go" / "cache"),
+        "GOFLAGS": "-modcacherw",
+        "GOTOOLCHAIN": "local",
+        "CGO_ENABLED": "0",
+    }
     architecture = interop.run("go", "env", "GOARCH", env=env).strip()
     toolchain = download("go", f"golang.org/toolchain@v0.0.1-{TOOLCHAIN}.linux-{architecture}", directory, env)
     interop.run("chmod", "-R", "+x", f"{toolchain}/bin", f"{toolchain}/pkg/tool")  # A module does not record file modes.
@@ -44,8 +52,9 @@ def install_go(directory):
 def build(directory):
     go, env = install_go(directory)
     shutil.copytree(download(go, MODULE, directory, env), directory / "source")
-    interop.run(go, "test", "-c", "-vet=off", "-o", directory / "kgo.test", "./pkg/kgo",
-                cwd=directory / "source", env=env, seconds_max=3600)
+    interop.run(
+        go, "test", "-c", "-vet=off", "-o", directory / "kgo.test", "./pkg/kgo", cwd=directory / "source", env=env, seconds_max=3600
+    )
     shutil.rmtree(directory / "go")
 
 
@@ -55,19 +64,33 @@ def install():
 
 def list_tests(package):
     """Return the names of the test functions that need a broker."""
-    return [match[1] for path in sorted(package.glob("*_test.go"))
-            for match in re.finditer(r"^func (Test\w+)\(.*?^}", path.read_text(), re.M | re.S)
-            if BROKER_HELPERS.search(match[0])]
+    return [
+        match[1]
+        for path in sorted(package.glob("*_test.go"))
+        for match in re.finditer(r"^func (Test\w+)\(.*?^}", path.read_text(), re.M | re.S)
+        if BROKER_HELPERS.search(match[0])
+    ]
 
 
 def run(target, report):
     directory = install()
     package = directory / "source" / "pkg" / "kgo"
     names = report.without_exceptions("franz-go", list_tests(package))
-    env = {"KGO_SEEDS": target.bootstrap, "KGO_LOG_LEVEL": os.environ.get("KGO_LOG_LEVEL", "none"),
-           "KGO_TEST_RECORDS": os.environ.get("KGO_TEST_RECORDS", str(RECORD_COUNT))}
-    status, output = interop.execute(directory / "kgo.test", "-test.v", "-test.parallel=8", f"-test.timeout={SECONDS_MAX}s",
-                                     f"-test.run=^({'|'.join(names)})$", cwd=package, env=env, seconds_max=SECONDS_MAX + 60)
+    env = {
+        "KGO_SEEDS": target.bootstrap,
+        "KGO_LOG_LEVEL": os.environ.get("KGO_LOG_LEVEL", "none"),
+        "KGO_TEST_RECORDS": os.environ.get("KGO_TEST_RECORDS", str(RECORD_COUNT)),
+    }
+    status, output = interop.execute(
+        directory / "kgo.test",
+        "-test.v",
+        "-test.parallel=8",
+        f"-test.timeout={SECONDS_MAX}s",
+        f"-test.run=^({'|'.join(names)})$",
+        cwd=package,
+        env=env,
+        seconds_max=SECONDS_MAX + 60,
+    )
     interop.save_log("franz-go", output)
     # The lines that a test logs follow a line that names it.
     messages, current = {}, None

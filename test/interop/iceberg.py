@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Follow docs/guides/iceberg.md: copy a topic into an Iceberg table with Iceberg's own sink for Kafka Connect."""
+
 import contextlib
 import hashlib
 import json
@@ -20,9 +21,20 @@ def install():
     """Return the directory with the jars of the sink."""
     apache_kafka.install(CONNECT_RELEASE)
     name = "iceberg-" + hashlib.sha256((EXAMPLE / "pom.xml").read_bytes()).hexdigest()[:8]
-    return interop.cached(name, lambda directory: interop.run(
-        "mvn", "--batch-mode", "--quiet", "--strict-checksums", "--file", EXAMPLE / "pom.xml", f"-DoutputDirectory={directory}",
-        f"-Dmaven.repo.local={apache_kafka.HOME / 'maven'}", apache_kafka.COPY_GOAL))
+    return interop.cached(
+        name,
+        lambda directory: interop.run(
+            "mvn",
+            "--batch-mode",
+            "--quiet",
+            "--strict-checksums",
+            "--file",
+            EXAMPLE / "pom.xml",
+            f"-DoutputDirectory={directory}",
+            f"-Dmaven.repo.local={apache_kafka.HOME / 'maven'}",
+            apache_kafka.COPY_GOAL,
+        ),
+    )
 
 
 class Pipeline:
@@ -31,16 +43,25 @@ class Pipeline:
         (self.directory / "plugins").mkdir()
         (self.directory / "plugins" / "iceberg").symlink_to(install())
         # The last value of a key counts. The short sessions let a new worker take over soon after a kill.
-        (self.directory / "worker.properties").write_text((EXAMPLE / "worker.properties").read_text() + (
-            f"bootstrap.servers={target.bootstrap}\nlisteners=http://{self.port}\nconsumer.session.timeout.ms=6000\n"))
-        (self.directory / "sink.properties").write_text((EXAMPLE / "sink.properties").read_text() + "iceberg.kafka.session.timeout.ms=6000\n")
+        (self.directory / "worker.properties").write_text(
+            (EXAMPLE / "worker.properties").read_text()
+            + (f"bootstrap.servers={target.bootstrap}\nlisteners=http://{self.port}\nconsumer.session.timeout.ms=6000\n")
+        )
+        (self.directory / "sink.properties").write_text(
+            (EXAMPLE / "sink.properties").read_text() + "iceberg.kafka.session.timeout.ms=6000\n"
+        )
 
     @contextlib.contextmanager
     def worker(self):
         """Run the worker until the end of the with statement, and then kill it."""
         log = self.directory / "worker.log"
-        words = apache_kafka.java("org.apache.kafka.connect.cli.ConnectStandalone", "worker.properties", "sink.properties", release=CONNECT_RELEASE)
-        with open(log, "a") as file, subprocess.Popen(words, cwd=self.directory, stdin=subprocess.DEVNULL, stdout=file, stderr=file) as process:
+        words = apache_kafka.java(
+            "org.apache.kafka.connect.cli.ConnectStandalone", "worker.properties", "sink.properties", release=CONNECT_RELEASE
+        )
+        with (
+            open(log, "a") as file,
+            subprocess.Popen(words, cwd=self.directory, stdin=subprocess.DEVNULL, stdout=file, stderr=file) as process,
+        ):
             try:
                 yield
             except Exception as error:
@@ -66,8 +87,15 @@ class Pipeline:
     def check(self):
         """Wait for the rows, and check that Iceberg's reader finds each record exactly once."""
         harness.wait_for("the table has all records", lambda: self.committed_count() >= len(self.expected), COMMIT_SECONDS_MAX)
-        output = interop.run("java", *apache_kafka.JVM_FOR_TESTS, "-cp", "plugins/iceberg/*", EXAMPLE / "ReadTable.java", "warehouse/shop/orders",
-                             cwd=self.directory)
+        output = interop.run(
+            "java",
+            *apache_kafka.JVM_FOR_TESTS,
+            "-cp",
+            "plugins/iceberg/*",
+            EXAMPLE / "ReadTable.java",
+            "warehouse/shop/orders",
+            cwd=self.directory,
+        )
         columns = sorted({name for row in self.expected for name in row})
         expected = [" ".join(f"{name}={row.get(name, 'null')}" for name in columns) for row in self.expected]
         assert sorted(line for line in output.splitlines() if line.startswith("id=")) == sorted(expected), interop.tail(output)
@@ -76,8 +104,19 @@ class Pipeline:
 def run(target, report):
     pipeline = Pipeline(target)
     for name, count in ("orders", 4), ("control-iceberg", 1):
-        interop.run(*apache_kafka.java("org.apache.kafka.tools.TopicCommand", "--bootstrap-server", target.bootstrap, "--create", "--topic", name,
-                                       "--partitions", count, release=CONNECT_RELEASE))
+        interop.run(
+            *apache_kafka.java(
+                "org.apache.kafka.tools.TopicCommand",
+                "--bootstrap-server",
+                target.bootstrap,
+                "--create",
+                "--topic",
+                name,
+                "--partitions",
+                count,
+                release=CONNECT_RELEASE,
+            )
+        )
     with pipeline.worker():
         with report.case("Iceberg's sink creates a table from a topic"):
             pipeline.produce(1000)

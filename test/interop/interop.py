@@ -13,6 +13,7 @@ A suite is one script that ends like this:
 By default the suite starts a Pyralog cluster. With --bootstrap it runs against any other cluster instead, which
 is how a failing test is compared with Apache Kafka.
 """
+
 import argparse
 import contextlib
 import fcntl
@@ -49,9 +50,16 @@ def tail(text):
 def execute(*words, cwd=None, env=None, lines="", seconds_max=900):
     """Run a program with @lines as its input and @env added to the environment. Return its exit status and its
     combined output. After @seconds_max, the program and its children are killed and the status is None."""
-    with subprocess.Popen([str(word) for word in words], cwd=cwd, env=os.environ | (env or {}), text=True,
-                          errors="replace", stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                          stderr=subprocess.STDOUT) as process:
+    with subprocess.Popen(
+        [str(word) for word in words],
+        cwd=cwd,
+        env=os.environ | (env or {}),
+        text=True,
+        errors="replace",
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+    ) as process:
         try:
             output, _ = process.communicate(lines, seconds_max)
             return process.returncode, output
@@ -106,8 +114,7 @@ def save_log(name, output):
 
 def exceptions(suite):
     """Return {test: reason} for the tests of @suite that exceptions.txt lists."""
-    rows = [line.split(None, 2) for line in (HERE / "exceptions.txt").read_text().splitlines()
-            if line.strip() and not line.startswith("#")]
+    rows = [line.split(None, 2) for line in (HERE / "exceptions.txt").read_text().splitlines() if line.strip() and not line.startswith("#")]
     return {test: reason for name, test, reason in rows if name == suite}
 
 
@@ -173,8 +180,9 @@ class Report:
 
 
 def run_on_pyralog(suite, report, options, settings, scratch):
-    with harness.Cluster(options.nodes, {"storage.shards": options.shards} | settings, with_proxy=False,
-                         keep=options.keep, is_secure=options.is_secure) as cluster:
+    with harness.Cluster(
+        options.nodes, {"storage.shards": options.shards} | settings, with_proxy=False, keep=options.keep, is_secure=options.is_secure
+    ) as cluster:
         cluster.start()
         target = Target(cluster.kafka_bootstrap, cluster, scratch)
         kcat = ["kcat", "-L", *(f"-X{key}={value}" for key, value in target.login.items())]

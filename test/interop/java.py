@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Run Apache Kafka's command-line tools, Kafka Streams, Kafka Connect and MirrorMaker 2."""
+
 import collections
 import concurrent.futures
 import contextlib
@@ -21,17 +22,33 @@ import rdkafka
 SOURCES = interop.HERE / "java"
 SECONDS_MAX = 240
 # By the name of the script in Kafka's bin directory.
-TOOLS = {name: f"org.apache.kafka.tools.{main_class}" for name, main_class in {
-    "configs": "ConfigCommand",
-    "acls": "AclCommand", "broker-api-versions": "BrokerApiVersionsCommand", "cluster": "ClusterTool",
-    "console-consumer": "consumer.ConsoleConsumer", "console-producer": "ConsoleProducer",
-    "consumer-groups": "consumer.group.ConsumerGroupCommand", "consumer-perf-test": "ConsumerPerformance",
-    "delete-records": "DeleteRecordsCommand", "get-offsets": "GetOffsetShell", "leader-election": "LeaderElectionCommand",
-    "log-dirs": "LogDirsCommand", "producer-perf-test": "ProducerPerformance", "reassign-partitions": "reassign.ReassignPartitionsCommand",
-    "console-share-consumer": "consumer.ConsoleShareConsumer", "share-groups": "consumer.group.ShareGroupCommand",
-    "features": "FeatureCommand", "metadata-quorum": "MetadataQuorumCommand",
-    "topics": "TopicCommand", "transactions": "TransactionsCommand",
-    "verifiable-consumer": "VerifiableConsumer", "verifiable-producer": "VerifiableProducer"}.items()}
+TOOLS = {
+    name: f"org.apache.kafka.tools.{main_class}"
+    for name, main_class in {
+        "configs": "ConfigCommand",
+        "acls": "AclCommand",
+        "broker-api-versions": "BrokerApiVersionsCommand",
+        "cluster": "ClusterTool",
+        "console-consumer": "consumer.ConsoleConsumer",
+        "console-producer": "ConsoleProducer",
+        "consumer-groups": "consumer.group.ConsumerGroupCommand",
+        "consumer-perf-test": "ConsumerPerformance",
+        "delete-records": "DeleteRecordsCommand",
+        "get-offsets": "GetOffsetShell",
+        "leader-election": "LeaderElectionCommand",
+        "log-dirs": "LogDirsCommand",
+        "producer-perf-test": "ProducerPerformance",
+        "reassign-partitions": "reassign.ReassignPartitionsCommand",
+        "console-share-consumer": "consumer.ConsoleShareConsumer",
+        "share-groups": "consumer.group.ShareGroupCommand",
+        "features": "FeatureCommand",
+        "metadata-quorum": "MetadataQuorumCommand",
+        "topics": "TopicCommand",
+        "transactions": "TransactionsCommand",
+        "verifiable-consumer": "VerifiableConsumer",
+        "verifiable-producer": "VerifiableProducer",
+    }.items()
+}
 
 
 class Tools:
@@ -48,8 +65,9 @@ class Tools:
 
     def execute(self, command, lines="", bootstrap=None):
         """Run a command such as "topics --list" with @lines as its input. Return its status, output and error output."""
-        self.process = self.process or subprocess.Popen(apache_kafka.java(SOURCES / "ToolRunner.java"), text=True,
-                                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        self.process = self.process or subprocess.Popen(
+            apache_kafka.java(SOURCES / "ToolRunner.java"), text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE
+        )
         tool, *words = command.split()
         words.insert(at := 0 if tool in ("transactions", "features", "metadata-quorum") else len(words), "--bootstrap-server")
         words.insert(at + 1, bootstrap or self.bootstrap)
@@ -90,7 +108,9 @@ class Tools:
         """Run a Java program until the end of the with statement, and then kill it. Yields the path of its log."""
         log = self.directory / "application.log"
         with open(log, "w") as file:
-            process = subprocess.Popen(apache_kafka.java(main_class, *arguments, **options), stdin=subprocess.DEVNULL, stdout=file, stderr=file)
+            process = subprocess.Popen(
+                apache_kafka.java(main_class, *arguments, **options), stdin=subprocess.DEVNULL, stdout=file, stderr=file
+            )
         try:
             yield log
         except Exception as error:
@@ -158,25 +178,36 @@ def tool_quorum(kafka):
     client = "configs --entity-type clients --entity-name slow"
     kafka(f"{client} --alter --add-config producer_byte_rate=100000")
     kafka.expect(f"{client} --describe", r"client-id 'slow' are producer_byte_rate=(\d+)", ["100000"])
-    output = kafka("producer-perf-test --topic paged --num-records 600 --record-size 1000 --throughput -1 --print-metrics "
-                   "--command-property client.id=slow")
+    output = kafka(
+        "producer-perf-test --topic paged --num-records 600 --record-size 1000 --throughput -1 --print-metrics "
+        "--command-property client.id=slow"
+    )
     assert float(re.search(r"produce-throttle-time-max.*: (\S+)", output)[1]) > 0, output
     kafka(f"{client} --alter --delete-config producer_byte_rate")
 
 
 def tool_security(kafka):
     """kafka-configs adds a user, kafka-acls gives it access, and the Java clients log in with SCRAM over TLS"""
+
     def login(user, mechanism, password):
-        return kafka.file(f"{user}.properties", {
-            "security.protocol": "SASL_SSL", "ssl.truststore.type": "PEM", "ssl.truststore.location": cluster.security.native.ca,
-            "sasl.mechanism": mechanism, "sasl.jaas.config":
-            f'org.apache.kafka.common.security.scram.ScramLoginModule required username="{user}" password="{password}";'})
+        return kafka.file(
+            f"{user}.properties",
+            {
+                "security.protocol": "SASL_SSL",
+                "ssl.truststore.type": "PEM",
+                "ssl.truststore.location": cluster.security.native.ca,
+                "sasl.mechanism": mechanism,
+                "sasl.jaas.config": f'org.apache.kafka.common.security.scram.ScramLoginModule required username="{user}" password="{password}";',
+            },
+        )
+
     with harness.Cluster(1, with_proxy=False, is_secure=True) as cluster:
         admin, ann = login("admin", "SCRAM-SHA-256", harness.PASSWORD), login("ann", "SCRAM-SHA-512", "ann-password")
         cluster.launch()
 
         def as_user(user, command, **options):
             return "".join(kafka.execute(f"{command} --command-config {user}", bootstrap=cluster.kafka_bootstrap, **options)[1:])
+
         assert "Created topic" in as_user(admin, "topics --create --topic shop.orders")
         assert "Created topic" in as_user(admin, "topics --create --topic payroll")
         assert "SaslAuthenticationException" in as_user(ann, "topics --list")
@@ -202,22 +233,47 @@ def tool_security(kafka):
 
 def tool_oauth(kafka):
     """the Java clients get tokens from an OAuth issuer, and reauthenticate while they produce and consume"""
-    with oauth.Issuer([oauth.Key(kafka.directory, "key", 2048)]) as issuer, harness.Cluster(
-            1, issuer.settings | {"auth.reauthenticate_ms": 2000, "storage.shards": 2}, with_proxy=False, is_secure=True) as cluster:
+    with (
+        oauth.Issuer([oauth.Key(kafka.directory, "key", 2048)]) as issuer,
+        harness.Cluster(
+            1, issuer.settings | {"auth.reauthenticate_ms": 2000, "storage.shards": 2}, with_proxy=False, is_secure=True
+        ) as cluster,
+    ):
         package = "org.apache.kafka.common.security.oauthbearer"
-        login = kafka.file("oauth.properties", {
-            "security.protocol": "SASL_SSL", "ssl.truststore.type": "PEM", "ssl.truststore.location": cluster.security.native.ca,
-            "sasl.mechanism": "OAUTHBEARER", "sasl.oauthbearer.token.endpoint.url": issuer.url,
-            "sasl.login.callback.handler.class": f"{package}.OAuthBearerLoginCallbackHandler",
-            "sasl.jaas.config": f'{package}.OAuthBearerLoginModule required clientId="ann" clientSecret="secret";'})
+        login = kafka.file(
+            "oauth.properties",
+            {
+                "security.protocol": "SASL_SSL",
+                "ssl.truststore.type": "PEM",
+                "ssl.truststore.location": cluster.security.native.ca,
+                "sasl.mechanism": "OAUTHBEARER",
+                "sasl.oauthbearer.token.endpoint.url": issuer.url,
+                "sasl.login.callback.handler.class": f"{package}.OAuthBearerLoginCallbackHandler",
+                "sasl.jaas.config": f'{package}.OAuthBearerLoginModule required clientId="ann" clientSecret="secret";',
+            },
+        )
         cluster.start()
         cluster.security.add_users(cluster, "ann")
         cluster.type("topic", "create", "orders", "-p", "4")
 
         def measure(tool, *words):
-            return interop.run(*apache_kafka.java(TOOLS[tool], "--bootstrap-server", cluster.kafka_bootstrap, "--command-config", login,
-                                                  "--topic", "orders", "--num-records", "100", "--print-metrics", *words),
-                               env={"JAVA_TOOL_OPTIONS": f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={issuer.url}"})
+            return interop.run(
+                *apache_kafka.java(
+                    TOOLS[tool],
+                    "--bootstrap-server",
+                    cluster.kafka_bootstrap,
+                    "--command-config",
+                    login,
+                    "--topic",
+                    "orders",
+                    "--num-records",
+                    "100",
+                    "--print-metrics",
+                    *words,
+                ),
+                env={"JAVA_TOOL_OPTIONS": f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={issuer.url}"},
+            )
+
         with concurrent.futures.ThreadPoolExecutor() as pool:
             consumer = pool.submit(measure, "consumer-perf-test", "--timeout", "120000")
             eventually(lambda: "perf-consumer" in cluster.type("group", "list").stdout or consumer.done(), True)
@@ -264,8 +320,11 @@ def tool_console(kafka):
     for codec in ("none", "gzip", "snappy", "lz4", "zstd"):
         times_ms.append(time.time_ns() // 10**6)
         lines += [f"codec:{codec}\tkey{number}\t{'value' * number}\n" for number in range(100)]
-        kafka(f"console-producer --topic console --compression-codec {codec} --reader-property parse.key=true "
-              "--reader-property parse.headers=true", lines="".join(lines[-100:]))
+        kafka(
+            f"console-producer --topic console --compression-codec {codec} --reader-property parse.key=true "
+            "--reader-property parse.headers=true",
+            lines="".join(lines[-100:]),
+        )
     consume = "console-consumer --topic console --formatter-property print.key=true --formatter-property print.headers=true"
     assert kafka(f"{consume} --from-beginning --max-messages 500") == "".join(lines)
     assert kafka(f"{consume} --partition 0 --offset 250 --max-messages 2 --isolation-level read_committed") == "".join(lines[250:252])
@@ -296,13 +355,17 @@ def tool_groups(kafka):
         consumer.subscribe("billed")
         assert [record.offset for record in consumer.take(3)] == [10, 11, 12]
         kafka.expect(f"{groups} --describe --state", r"(\w+) +(\w+) +(\d+) *$", [("range", "Stable", "1")])
-        kafka.expect(f"{groups} --describe --members --verbose", r"(/127.0.0.1) +(\w+) .* (billed:\S+)", [("/127.0.0.1", "reader", "billed:0,1")])
+        kafka.expect(
+            f"{groups} --describe --members --verbose", r"(/127.0.0.1) +(\w+) .* (billed:\S+)", [("/127.0.0.1", "reader", "billed:0,1")]
+        )
         kafka.fails(f"{groups} --delete", "GroupNotEmptyException")
         kafka.fails(f"{groups} --reset-offsets --to-earliest --topic billed --execute", "is inactive")
 
     for how, first, second in (("--to-earliest", 0, 0), ("--shift-by 4", 4, 4), ("--to-latest", 13, 10), ("--by-duration PT1H", 0, 0)):
         kafka(f"{groups} --reset-offsets {how} --topic billed --execute")
-        kafka.expect(f"{groups} --describe", offsets, [("0", str(first), "13", str(13 - first)), ("1", str(second), "10", str(10 - second))])
+        kafka.expect(
+            f"{groups} --describe", offsets, [("0", str(first), "13", str(13 - first)), ("1", str(second), "10", str(10 - second))]
+        )
     kafka(f"{groups} --delete-offsets --topic billed:0")
     kafka.expect(f"{groups} --describe", offsets, [("1", "0", "10", "10")])
     assert "was successful" in kafka(f"{groups} --delete")
@@ -315,8 +378,10 @@ def tool_offsets_topic(kafka):
     produce(kafka.bootstrap, "watched", range(7))
     kafka("console-consumer --topic watched --group watched --from-beginning --max-messages 7")
     read = "console-consumer --topic __consumer_offsets --from-beginning --timeout-ms 5000 --formatter org.apache.kafka.tools.consumer."
-    for formatter, pattern in (("Offsets", r'"group":"watched","topic":"watched","partition":0}.{0,40}"offset":7,'),
-                               ("GroupMetadata", r'"group":"watched"}.{0,100}"protocol":"range".{0,300}"clientId":"console-consumer"')):
+    for formatter, pattern in (
+        ("Offsets", r'"group":"watched","topic":"watched","partition":0}.{0,40}"offset":7,'),
+        ("GroupMetadata", r'"group":"watched"}.{0,100}"protocol":"range".{0,300}"clientId":"console-consumer"'),
+    ):
         eventually(lambda: bool(re.search(pattern, kafka.execute(f"{read}{formatter}MessageFormatter")[1])), True, seconds_max=60)
 
 
@@ -324,11 +389,17 @@ def tool_verifiable(kafka):
     """the verifiable producer and consumer, and both performance tests"""
     kafka.create("verified", 5)
     words = f"--bootstrap-server {kafka.bootstrap} --topic verified --max-messages 5000 --acks -1 --repeating-keys 50".split()
-    sent = events(interop.run(*apache_kafka.java(TOOLS["verifiable-producer"], *words)), "producer_send_success")  # Flushes when its JVM exits.
+    sent = events(
+        interop.run(*apache_kafka.java(TOOLS["verifiable-producer"], *words)), "producer_send_success"
+    )  # Flushes when its JVM exits.
     assert sorted(int(event["value"]) for event in sent) == list(range(5000))
-    output = kafka("verifiable-consumer --topic verified --group-id verifier --max-messages 5000 --verbose --group-protocol classic "
-                   "--assignment-strategy org.apache.kafka.clients.consumer.CooperativeStickyAssignor")
-    written, read = ([(one["partition"], one["offset"], one["key"], one["value"]) for one in some] for some in (sent, events(output, "record_data")))
+    output = kafka(
+        "verifiable-consumer --topic verified --group-id verifier --max-messages 5000 --verbose --group-protocol classic "
+        "--assignment-strategy org.apache.kafka.clients.consumer.CooperativeStickyAssignor"
+    )
+    written, read = (
+        [(one["partition"], one["offset"], one["key"], one["value"]) for one in some] for some in (sent, events(output, "record_data"))
+    )
     assert sorted(read, key=lambda record: record[0]) == sorted(written)
     assert {event["success"] for event in events(output, "offsets_committed")} == {True}
 
@@ -349,10 +420,16 @@ def tool_reassign(kafka):
     for replicas in ([2, last], [last, 2], [1, last, 2]):
         path = kafka.file("move.json", {"version": 1, "partitions": [{"topic": "moved", "partition": 0, "replicas": replicas}]})
         assert "Successfully started" in kafka(f"reassign-partitions --execute --reassignment-json-file {path}")
-        kafka.expect(f"reassign-partitions --verify --preserve-throttles --reassignment-json-file {path}", "moved-0 is (completed)", ["completed"])
+        kafka.expect(
+            f"reassign-partitions --verify --preserve-throttles --reassignment-json-file {path}", "moved-0 is (completed)", ["completed"]
+        )
         kafka(f"reassign-partitions --verify --reassignment-json-file {path}")
-        assert re.search("Successfully completed|Valid replica already", kafka("leader-election --election-type preferred --topic moved --partition 0"))
-        kafka.expect("topics --describe --topic moved", r"Leader: (\d)\tReplicas: (\S+)", [(str(replicas[0]), ",".join(map(str, replicas)))])
+        assert re.search(
+            "Successfully completed|Valid replica already", kafka("leader-election --election-type preferred --topic moved --partition 0")
+        )
+        kafka.expect(
+            "topics --describe --topic moved", r"Leader: (\d)\tReplicas: (\S+)", [(str(replicas[0]), ",".join(map(str, replicas)))]
+        )
     assert "No partition reassignments found" in kafka("reassign-partitions --list")
     kafka("leader-election --election-type preferred --all-topic-partitions")
     assert contents(kafka.bootstrap, "moved") == before
@@ -365,8 +442,10 @@ def tool_transactions(kafka):
         producer.begin()
         producer.produce("ledger", b"lost")
         producer.flush()
-        kafka("producer-perf-test --topic ledger --num-records 50 --record-size 1 --throughput 100 --transactional-id payments "
-              "--transaction-duration-ms 50")
+        kafka(
+            "producer-perf-test --topic ledger --num-records 50 --record-size 1 --throughput 100 --transactional-id payments "
+            "--transaction-duration-ms 50"
+        )
         kafka.expect("transactions list", r"^(stuck|payments)\s+\d+\s+\d+\s+(\w+)", [("stuck", "Ongoing"), ("payments", "CompleteCommit")])
         assert "ledger-0" in kafka("transactions describe --transactional-id stuck")
         assert "ledger" not in kafka("transactions find-hanging --topic ledger --max-transaction-timeout 0")
@@ -380,7 +459,9 @@ def tool_consumer_protocol(kafka):
     kafka.create("switched")
     produce(kafka.bootstrap, "switched", range(9))
     for start, protocol in ((0, "classic"), (3, "consumer"), (6, "classic")):
-        output = kafka(f"console-consumer --topic switched --group switch --from-beginning --max-messages 3 --command-property group.protocol={protocol}")
+        output = kafka(
+            f"console-consumer --topic switched --group switch --from-beginning --max-messages 3 --command-property group.protocol={protocol}"
+        )
         assert output.split() == [str(start + index) for index in range(3)], output
         kafka.expect("consumer-groups --list --type", r"^switch +(\w+)", [protocol.title()])
         kafka.expect("consumer-groups --describe --group switch", r"^switch +switched +0 +(\d)", [str(start + 3)])
@@ -388,12 +469,16 @@ def tool_consumer_protocol(kafka):
 
 def tool_share(kafka):
     """console-share-consumer accepts, releases and rejects; share-groups describes, resets and deletes"""
+
     def consume(count, more=""):
-        return kafka(f"console-share-consumer --topic jobs --group workers --max-messages {count} --timeout-ms 60000 "
-                     f"--formatter-property print.delivery=true {more}").splitlines()
+        return kafka(
+            f"console-share-consumer --topic jobs --group workers --max-messages {count} --timeout-ms 60000 "
+            f"--formatter-property print.delivery=true {more}"
+        ).splitlines()
 
     def expect_start_and_lag(*rows):
         kafka.expect("share-groups --describe --group workers", r"^workers +jobs +0 +(\d+) +(\d+)", rows)
+
     kafka.create("jobs")
     produce(kafka.bootstrap, "jobs", range(3))
     kafka("configs --group workers --alter --add-config share.auto.offset.reset=earliest")
@@ -418,8 +503,15 @@ def protocol_change(kafka):
         for membership in "dynamic", "static":
             name = f"rolled-{assignor}-{membership}"
             kafka.create(name, 6)
-            assert "each once" in interop.run(*apache_kafka.java(SOURCES / "RollingRestart.java", kafka.bootstrap, name,
-                                                                 f"org.apache.kafka.clients.consumer.{assignor}Assignor", membership))
+            assert "each once" in interop.run(
+                *apache_kafka.java(
+                    SOURCES / "RollingRestart.java",
+                    kafka.bootstrap,
+                    name,
+                    f"org.apache.kafka.clients.consumer.{assignor}Assignor",
+                    membership,
+                )
+            )
 
 
 def streams(kafka):
@@ -427,15 +519,27 @@ def streams(kafka):
     kafka.create("lines", 3)
     kafka.create("totals", 2)
     state, expected = kafka.directory / "state", collections.Counter()
-    properties = kafka.file("streams.properties", {
-        "bootstrap.servers": kafka.bootstrap, "application.id": "wordcount", "state.dir": state, "replication.factor": 3,
-        "commit.interval.ms": 200, "repartition.purge.interval.ms": 200, "session.timeout.ms": 6000, "heartbeat.interval.ms": 500})
+    properties = kafka.file(
+        "streams.properties",
+        {
+            "bootstrap.servers": kafka.bootstrap,
+            "application.id": "wordcount",
+            "state.dir": state,
+            "replication.factor": 3,
+            "commit.interval.ms": 200,
+            "repartition.purge.interval.ms": 200,
+            "session.timeout.ms": 6000,
+            "heartbeat.interval.ms": 500,
+        },
+    )
     for run_number in range(2):
         lines = [f"word{number % 97} word{number % 13} run{run_number}" for number in range(3000)]
         expected.update(" ".join(lines).split())
         produce(kafka.bootstrap, "lines", lines, 3)
         with kafka.application(SOURCES / "WordCount.java", properties, "lines", "totals") as log:
-            eventually(lambda: dict(map(str.split, contents(kafka.bootstrap, "totals", "%k %s"))), {word: str(n) for word, n in expected.items()})
+            eventually(
+                lambda: dict(map(str.split, contents(kafka.bootstrap, "totals", "%k %s"))), {word: str(n) for word, n in expected.items()}
+            )
             # Once everything is committed, a restart counts nothing twice. Streams then deletes the repartitioned records.
             kafka.expect("consumer-groups --describe --group wordcount", r"^wordcount +\S+ +\d +\d+ +\d+ +(\d+) ", "000000")
             offsets = "get-offsets --topic wordcount-words-repartition --time"
@@ -471,8 +575,15 @@ def streams_table(kafka):
         return rdkafka.kcat(kafka.bootstrap, "-C", "-e", "-q", "-t", "balances", "-K", " ", f"-Xisolation.level={isolation}").splitlines()
 
     def job(*settings):
-        return kafka.application(harness.ROOT / "examples" / "streams" / "Balances.java", f"bootstrap.servers={kafka.bootstrap}",
-                                 f"state.dir={kafka.directory / 'bank'}", "session.timeout.ms=6000", "heartbeat.interval.ms=500", *settings)
+        return kafka.application(
+            harness.ROOT / "examples" / "streams" / "Balances.java",
+            f"bootstrap.servers={kafka.bootstrap}",
+            f"state.dir={kafka.directory / 'bank'}",
+            "session.timeout.ms=6000",
+            "heartbeat.interval.ms=500",
+            *settings,
+        )
+
     pyralog("topic", "create", "--partitions=3", "transfers")
     pyralog("kv", "create", "--partitions=3", "--table-partitioner=murmur2", "--table-indexes=balance:number", "balances")
     transfer(1000)
@@ -495,11 +606,20 @@ def streams_table(kafka):
 def connect(kafka):
     """Kafka Connect in distributed mode resumes after its worker is killed"""
     port, source, sink = harness.Port(), kafka.directory / "source.txt", kafka.directory / "sink.txt"
-    properties = kafka.file("worker.properties", {
-        "bootstrap.servers": kafka.bootstrap, "group.id": "workers", "listeners": f"http://{port}", "plugin.discovery": "service_load",
-        "offset.flush.interval.ms": 500, "scheduled.rebalance.max.delay.ms": 0, "consumer.session.timeout.ms": 6000,
-        **{f"{part}.converter": "org.apache.kafka.connect.storage.StringConverter" for part in ("key", "value")},
-        **{f"{part}.storage.topic": f"connect-{part}" for part in ("config", "offset", "status")}})
+    properties = kafka.file(
+        "worker.properties",
+        {
+            "bootstrap.servers": kafka.bootstrap,
+            "group.id": "workers",
+            "listeners": f"http://{port}",
+            "plugin.discovery": "service_load",
+            "offset.flush.interval.ms": 500,
+            "scheduled.rebalance.max.delay.ms": 0,
+            "consumer.session.timeout.ms": 6000,
+            **{f"{part}.converter": "org.apache.kafka.connect.storage.StringConverter" for part in ("key", "value")},
+            **{f"{part}.storage.topic": f"connect-{part}" for part in ("config", "offset", "status")},
+        },
+    )
 
     def rest(path, body=None):
         request = urllib.request.Request(f"http://{port}/{path}", body and json.dumps(body).encode(), {"Content-Type": "application/json"})
@@ -509,6 +629,7 @@ def connect(kafka):
 
     def offsets(name):
         return [one["offset"] for one in rest(f"connectors/{name}/offsets").get("offsets", [])]
+
     sink.touch()
     for count in (1000, 2000):
         with open(source, "a") as file:
@@ -516,26 +637,53 @@ def connect(kafka):
         with kafka.application("org.apache.kafka.connect.cli.ConnectDistributed", properties, release=apache_kafka.CONNECTORS_RELEASE):
             eventually(lambda: rest("health").get("status"), "healthy")
             if count == 1000:  # The second worker finds the connectors in the configuration topic.
-                assert rest("connectors", {"name": "source", "config": {"connector.class": "FileStreamSource", "file": str(source), "topic": "copied",
-                                           "topic.creation.default.partitions": 1, "topic.creation.default.replication.factor": 3}})
-                assert rest("connectors", {"name": "sink", "config": {"connector.class": "FileStreamSink", "file": str(sink), "topics": "copied"}})
+                assert rest(
+                    "connectors",
+                    {
+                        "name": "source",
+                        "config": {
+                            "connector.class": "FileStreamSource",
+                            "file": str(source),
+                            "topic": "copied",
+                            "topic.creation.default.partitions": 1,
+                            "topic.creation.default.replication.factor": 3,
+                        },
+                    },
+                )
+                assert rest(
+                    "connectors", {"name": "sink", "config": {"connector.class": "FileStreamSink", "file": str(sink), "topics": "copied"}}
+                )
             eventually(lambda: offsets("source") + offsets("sink"), [{"position": source.stat().st_size}, {"kafka_offset": count}])
             assert sink.read_text() == source.read_text()
-            eventually(lambda: [task["state"] for name in ("source", "sink") for task in rest(f"connectors/{name}/status")["tasks"]], ["RUNNING"] * 2)
+            eventually(
+                lambda: [task["state"] for name in ("source", "sink") for task in rest(f"connectors/{name}/status")["tasks"]],
+                ["RUNNING"] * 2,
+            )
 
 
 def mirror_maker(kafka):
     """MirrorMaker 2 copies topics, configurations and group offsets from Apache Kafka"""
     topic = group = f"mirrored-{time.time_ns()}"
     with apache_kafka.reference(1) as source:
-        kafka(f"topics --create --topic {topic} --partitions 3 --config retention.ms=86400000 --config cleanup.policy=compact", bootstrap=source)
+        kafka(
+            f"topics --create --topic {topic} --partitions 3 --config retention.ms=86400000 --config cleanup.policy=compact",
+            bootstrap=source,
+        )
         produce(source, topic, range(300), 3, key=b"key", headers=[("origin", b"kafka")])
         with rdkafka.Consumer(source, {"group.id": group}) as consumer:
             consumer.commit({(topic, index): 100 for index in range(3)})
-        properties = kafka.file("mirror-maker.properties", {
-            "kafka.bootstrap.servers": source, "pyralog.bootstrap.servers": kafka.bootstrap, "kafka->pyralog.topics": topic,
-            "kafka->pyralog.groups": group, "sync.topic.configs.interval.seconds": 2, "plugin.discovery": "service_load",
-            "offset.flush.interval.ms": 1000})
+        properties = kafka.file(
+            "mirror-maker.properties",
+            {
+                "kafka.bootstrap.servers": source,
+                "pyralog.bootstrap.servers": kafka.bootstrap,
+                "kafka->pyralog.topics": topic,
+                "kafka->pyralog.groups": group,
+                "sync.topic.configs.interval.seconds": 2,
+                "plugin.discovery": "service_load",
+                "offset.flush.interval.ms": 1000,
+            },
+        )
         properties.write_text((SOURCES / properties.name).read_text() + properties.read_text())  # The last value of a key counts.
         with kafka.application("org.apache.kafka.connect.mirror.MirrorMaker", properties, release=apache_kafka.CONNECTORS_RELEASE):
             eventually(lambda: topic in kafka("topics --list").split(), True)
@@ -544,16 +692,40 @@ def mirror_maker(kafka):
                 eventually(lambda: list(consumer.committed(*((topic, index) for index in range(3))).values()), [100] * 3)
                 produce(source, topic, ["after the move"], key=b"key")
                 kafka(f"configs --topic {topic} --alter --add-config max.message.bytes=50000", bootstrap=source)
-                kafka.expect(f"configs --topic {topic} --describe", r"^  (\S+) sensitive",
-                             ["cleanup.policy=compact", "retention.ms=86400000", "max.message.bytes=50000"])
+                kafka.expect(
+                    f"configs --topic {topic} --describe",
+                    r"^  (\S+) sensitive",
+                    ["cleanup.policy=compact", "retention.ms=86400000", "max.message.bytes=50000"],
+                )
                 consumer.subscribe(topic)
                 assert consumer.take(1)[0].value == b"after the move"
 
 
 def run(target, report):
     with contextlib.closing(Tools(target)) as kafka:
-        report.functions([tool_cluster, tool_offsets_topic, tool_quorum, tool_security, tool_oauth, tool_topics, tool_console, tool_groups, tool_verifiable, tool_reassign,
-                          tool_share, tool_transactions, tool_consumer_protocol, protocol_change, streams, streams_table, connect, mirror_maker], kafka)
+        report.functions(
+            [
+                tool_cluster,
+                tool_offsets_topic,
+                tool_quorum,
+                tool_security,
+                tool_oauth,
+                tool_topics,
+                tool_console,
+                tool_groups,
+                tool_verifiable,
+                tool_reassign,
+                tool_share,
+                tool_transactions,
+                tool_consumer_protocol,
+                protocol_change,
+                streams,
+                streams_table,
+                connect,
+                mirror_maker,
+            ],
+            kafka,
+        )
 
 
 def install():

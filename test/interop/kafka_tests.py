@@ -5,6 +5,7 @@
 kafka_tests/README.md describes the shim that makes this possible. A test must pass, unless kafka_tests/expected_failures.txt
 lists it; then it must fail as listed. The result and the log of each test stay in the results directory.
 """
+
 import argparse
 import collections
 import dataclasses
@@ -25,13 +26,17 @@ import interop
 from interop import harness
 
 HOME = interop.HERE / "kafka_tests"
-JARS_SHA256 = {"4.2.0": "6fe49fe9b248c62374e87beb67a463e4c171c10b7aaed9efe84f3833b9bc6012",
-               "4.4.0": "8eb23384808f327b7f422cd7c3a749de4c47e4204122fd612966e321e02ca16e"}
+JARS_SHA256 = {
+    "4.2.0": "6fe49fe9b248c62374e87beb67a463e4c171c10b7aaed9efe84f3833b9bc6012",
+    "4.4.0": "8eb23384808f327b7f422cd7c3a749de4c47e4204122fd612966e321e02ca16e",
+}
 # Tests of features that Pyralog leaves out are not run, and neither is one that connects to an address outside of this machine.
 LEFT_OUT = re.compile("Streams|DelegationToken|ClientInstanceId|ClientMetrics|IntervalMsParser|Telemetry|TwoPhase|2PC|HandlingBadIP")
 # The shim breaks these tests on Kafka. It starts one controller where they count them, and it cannot shift a broker id in a message.
-BROKEN_ON_KAFKA = re.compile(r"MetadataQuorumCommandTest\.|ClusterToolTest\.testListEndpointsWithBootstrapController"
-                             r"|PlaintextAdminIntegrationTest\.testCreatePartitions$")
+BROKEN_ON_KAFKA = re.compile(
+    r"MetadataQuorumCommandTest\.|ClusterToolTest\.testListEndpointsWithBootstrapController"
+    r"|PlaintextAdminIntegrationTest\.testCreatePartitions$"
+)
 REASONS = ("internals", "wording", "difference")
 METHODS_PER_JOB = 16
 # These tests depend on chance, and are repeated if they fail in the known way: {method: (text of the failure, most attempts)}.
@@ -44,15 +49,24 @@ RACES = {
 MAY_PASS = {"PlaintextAdminIntegrationTest.testAbortTransaction"}
 # These tests run alone, after the others. Each expects to finish several steps within one second: the time between two assignments
 # of a group, or a single poll() in which a consumer must log in twice and join.
-TIMING = re.compile(r"ConsumerProtocolMigrationTest\.test(OnlineMigration|DowngradeMigrationPolicy)|ShareGroupHeartbeatRequestTest\."
-                    r"|ConsumerGroupHeartbeatRequestTest\.testConsumerGroupHeartbeatRebalance|ServiceWithAuthenticationSuccess")
+TIMING = re.compile(
+    r"ConsumerProtocolMigrationTest\.test(OnlineMigration|DowngradeMigrationPolicy)|ShareGroupHeartbeatRequestTest\."
+    r"|ConsumerGroupHeartbeatRequestTest\.testConsumerGroupHeartbeatRebalance|ServiceWithAuthenticationSuccess"
+)
 JOBS_MAX = 12  # The tests mostly wait, so there are several JVMs for each core.
 TEST_SECONDS_MAX = 400
-JVM = [*apache_kafka.JVM_FOR_TESTS, "-Xmn128m", "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote",
-       "--add-opens=java.base/java.lang=ALL-UNNAMED", "--add-opens=java.base/java.util=ALL-UNNAMED",
-       f"-Dlog4j2.configurationFile={HOME / 'log4j2.properties'}", "-Djunit.jupiter.execution.timeout.default=300s",
-       "-Djunit.jupiter.extensions.autodetection.enabled=true",
-       f"-Dshim.clusterSettings={interop.ROOT / 'src' / 'metadata' / 'cluster_config.def'}"]
+JVM = [
+    *apache_kafka.JVM_FOR_TESTS,
+    "-Xmn128m",
+    "-XX:+UnlockDiagnosticVMOptions",
+    "-XX:-BytecodeVerificationRemote",
+    "--add-opens=java.base/java.lang=ALL-UNNAMED",
+    "--add-opens=java.base/java.util=ALL-UNNAMED",
+    f"-Dlog4j2.configurationFile={HOME / 'log4j2.properties'}",
+    "-Djunit.jupiter.execution.timeout.default=300s",
+    "-Djunit.jupiter.extensions.autodetection.enabled=true",
+    f"-Dshim.clusterSettings={interop.ROOT / 'src' / 'metadata' / 'cluster_config.def'}",
+]
 MARK = "@shim "
 
 
@@ -69,6 +83,7 @@ class TestClass:
 @dataclasses.dataclass
 class Result:
     """@outcome is passed, failed, crashed (a node or the JVM did), disabled (by Kafka), or `no broker` for a unit test."""
+
     name: str
     outcome: str
     message: str = ""
@@ -85,11 +100,22 @@ def digest(paths):
 
 def install_jars(release):
     def download(directory):
-        interop.run("mvn", "--batch-mode", "--quiet", "--strict-checksums", "--file", HOME / "pom.xml", f"-Dkafka={release}",
-                    f"-Dmaven.repo.local={apache_kafka.HOME / 'maven'}", f"-DoutputDirectory={directory}", apache_kafka.COPY_GOAL)
+        interop.run(
+            "mvn",
+            "--batch-mode",
+            "--quiet",
+            "--strict-checksums",
+            "--file",
+            HOME / "pom.xml",
+            f"-Dkafka={release}",
+            f"-Dmaven.repo.local={apache_kafka.HOME / 'maven'}",
+            f"-DoutputDirectory={directory}",
+            apache_kafka.COPY_GOAL,
+        )
         if (found := digest(directory.glob("*.jar"))) != JARS_SHA256[release]:
-            raise interop.CommandError(f"the jars in {directory} have the digest {found}, not {JARS_SHA256[release]}; "
-                                       "if you changed pom.xml, update JARS_SHA256")
+            raise interop.CommandError(
+                f"the jars in {directory} have the digest {found}, not {JARS_SHA256[release]}; if you changed pom.xml, update JARS_SHA256"
+            )
 
     apache_kafka.install_java()
     return interop.cached(f"kafka-tests-{release}-{JARS_SHA256[release][:12]}", download)
@@ -104,8 +130,16 @@ def install_release(release, classes):
         return f"{directory / 'patched'}:{directory / 'shim'}:{jars}/*"
 
     def build(directory):
-        interop.run("javac", *(f"-J{option}" for option in apache_kafka.JVM_FOR_TESTS), "-proc:none", "-cp", f"{jars}/*",
-                    "-d", directory / "shim", *sources)
+        interop.run(
+            "javac",
+            *(f"-J{option}" for option in apache_kafka.JVM_FOR_TESTS),
+            "-proc:none",
+            "-cp",
+            f"{jars}/*",
+            "-d",
+            directory / "shim",
+            *sources,
+        )
         interop.run("java", *JVM, "-cp", class_path(directory), "shim.Patcher", directory / "patched")
         listing = interop.run("java", *JVM, "-cp", class_path(directory), "shim.Runner", *(one.java_name for one in classes))
         (directory / "methods").write_text(listing)
@@ -179,8 +213,15 @@ class Jvm:
         self.class_path, self.is_reusable = class_path, True
         self.scratch = tempfile.TemporaryDirectory(prefix="pyralog-kafka-tests-", ignore_cleanup_errors=True)
         words = ["java", *JVM, *properties, f"-Djava.io.tmpdir={self.scratch.name}", "-cp", class_path, "shim.Runner"]
-        self.process = subprocess.Popen(words, cwd=self.scratch.name, text=True, errors="replace", stdin=subprocess.PIPE,
-                                        stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+        self.process = subprocess.Popen(
+            words,
+            cwd=self.scratch.name,
+            text=True,
+            errors="replace",
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+        )
 
     def run(self, test_class, methods):
         """Run the methods, and yield the method, the Result and the log of each test."""
@@ -227,8 +268,11 @@ class Suite:
             self.methods |= methods
 
     def selected(self, test_class):
-        return [method for method in self.methods[test_class] if not LEFT_OUT.search(method)
-                and (self.report.wants(test_class.test_name(method)) or test_class.area in self.options.case)]
+        return [
+            method
+            for method in self.methods[test_class]
+            if not LEFT_OUT.search(method) and (self.report.wants(test_class.test_name(method)) or test_class.area in self.options.case)
+        ]
 
     def needs_run(self, name):
         if self.options.resume:
@@ -239,7 +283,7 @@ class Suite:
     def run(self):
         parallel, alone = collections.defaultdict(list), collections.defaultdict(list)
         for test_class in self.methods:
-            for method in self.selected(test_class)[::self.options.every]:
+            for method in self.selected(test_class)[:: self.options.every]:
                 name = test_class.test_name(method)
                 if self.needs_run(name):
                     (alone if TIMING.search(name) else parallel)[test_class].append(method)
@@ -252,7 +296,7 @@ class Suite:
         remaining = queue.SimpleQueue()
         for test_class, methods in methods_by_class.items():
             for start in range(0, len(methods), METHODS_PER_JOB):
-                remaining.put((test_class, methods[start:start + METHODS_PER_JOB]))
+                remaining.put((test_class, methods[start : start + METHODS_PER_JOB]))
         with ThreadPoolExecutor(jvm_count) as pool:
             for worker in [pool.submit(self.work, remaining) for _ in range(jvm_count)]:
                 worker.result()
@@ -329,14 +373,17 @@ class Suite:
     def check_totals(self):
         counts = self.count()
         total = sum(counts.values(), collections.Counter())
-        rows = [f"| {area} | {row.total():,} | " + " | ".join(f"{row[column]:,}" for column in ("passed", *REASONS)) + " |"
-                for area, row in [*counts.items(), ("all", total)]]
+        rows = [
+            f"| {area} | {row.total():,} | " + " | ".join(f"{row[column]:,}" for column in ("passed", *REASONS)) + " |"
+            for area, row in [*counts.items(), ("all", total)]
+        ]
         print("\n# ".join([f"# | area | tests | passed | {' | '.join(REASONS)} |", *rows]))
         if self.options.case or self.options.every > 1:
             return
         with self.report.case("expected_failures.txt lists only tests that exist"):
-            names = {result.name for one in self.methods for method in self.selected(one)
-                     for result in self.results.load(one.test_name(method))}
+            names = {
+                result.name for one in self.methods for method in self.selected(one) for result in self.results.load(one.test_name(method))
+            }
             unknown = set(self.expectations.entries) - names - {name.partition("[")[0] for name in names}
             assert not unknown, unknown
         with self.report.case("the documentation states these counts"):
@@ -362,8 +409,9 @@ def parse_options():
     parser.add_argument("--report", action="store_true", help="run nothing, and report the stored results")
     parser.add_argument("--keep-going", action="store_true", help="continue a test after a failed comparison, to see what it hides")
     parser.add_argument("--every", type=int, default=1, metavar="N", help="run only every N-th method of each class")
-    parser.add_argument("--jobs", type=int, default=min(4 * len(os.sched_getaffinity(0)), JOBS_MAX),
-                        help="JVMs to run at once (default: %(default)s)")
+    parser.add_argument(
+        "--jobs", type=int, default=min(4 * len(os.sched_getaffinity(0)), JOBS_MAX), help="JVMs to run at once (default: %(default)s)"
+    )
     parser.add_argument("--build", metavar="DIRECTORY", help="the build to test (default: $PYRALOG_BUILD, or build)")
     parser.add_argument("--results", type=Path, metavar="DIRECTORY", help="where to store results and logs (default: BUILD/kafka-tests)")
     return parser.parse_args()

@@ -5,6 +5,7 @@ The message layouts come from the JSON schemas inside Apache Kafka's own client 
 field names of its schema. The encoder uses the default for a missing field, and ignores keys that the chosen version
 does not have, so that one dict can serve all versions. The decoder rejects what the schema does not allow.
 """
+
 import functools
 import gzip
 import io
@@ -19,8 +20,21 @@ import segments
 
 NUMBERS = {"bool": "?", "int8": "b", "int16": "h", "uint16": "H", "int32": "i", "int64": "q", "float64": "d", "uuid": "16s"}
 BATCH_HEADER = struct.Struct(">qiibIhiqqqhii")
-BATCH_FIELDS = ("BaseOffset", "Length", "LeaderEpoch", "Magic", "Crc", "Attributes", "LastOffsetDelta", "BaseTimestamp",
-                "MaxTimestamp", "ProducerId", "ProducerEpoch", "BaseSequence", "Count")
+BATCH_FIELDS = (
+    "BaseOffset",
+    "Length",
+    "LeaderEpoch",
+    "Magic",
+    "Crc",
+    "Attributes",
+    "LastOffsetDelta",
+    "BaseTimestamp",
+    "MaxTimestamp",
+    "ProducerId",
+    "ProducerEpoch",
+    "BaseSequence",
+    "Count",
+)
 CRC_END = 21
 # By codec number. Except for gzip, each wraps its input in the codec's format as one literal block.
 COMPRESSORS = {
@@ -85,8 +99,11 @@ class Codec:
             if value is None:
                 return b"\xff"
             flag = b"\1" * self.is_nullable_struct(field)
-            return flag + b"".join(self.encode(value.get(one["name"], default_of(one)), one, one["type"])
-                                   for one in self.fields(field)) + b"\0" * self.is_flexible
+            return (
+                flag
+                + b"".join(self.encode(value.get(one["name"], default_of(one)), one, one["type"]) for one in self.fields(field))
+                + b"\0" * self.is_flexible
+            )
         value = value.encode() if isinstance(value, str) else value
         count = -1 if value is None else len(value)
         prefix = uvarint(count + 1) if self.is_flexible else struct.pack(">h" if kind == "string" else ">i", count)
@@ -196,6 +213,6 @@ def batches_in(data):
         fields = dict(zip(BATCH_FIELDS, BATCH_HEADER.unpack_from(data)))
         if (end := 12 + fields["Length"]) > len(data):
             break
-        found.append(fields | {"Crc": fields["Crc"] == segments.crc32c(data[CRC_END:end]), "Body": data[BATCH_HEADER.size:end]})
+        found.append(fields | {"Crc": fields["Crc"] == segments.crc32c(data[CRC_END:end]), "Body": data[BATCH_HEADER.size : end]})
         data = data[end:]
     return found

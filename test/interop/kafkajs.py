@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Test KafkaJS, a client that shares no code with the others and uses older protocol versions. The cases are in kafkajs.js."""
+
 import interop
 
 VERSION = "2.2.4"
@@ -9,8 +10,12 @@ SECONDS_MAX = 180
 
 
 def install():
-    return interop.cached(f"kafkajs-{VERSION}", lambda directory: interop.run(
-        "npm", "install", "--prefix", directory, "--ignore-scripts", "--no-audit", "--no-fund", f"kafkajs@{VERSION}"))
+    return interop.cached(
+        f"kafkajs-{VERSION}",
+        lambda directory: interop.run(
+            "npm", "install", "--prefix", directory, "--ignore-scripts", "--no-audit", "--no-fund", f"kafkajs@{VERSION}"
+        ),
+    )
 
 
 def run(target, report):

@@ -5,6 +5,7 @@
 Every test that contacts a broker runs in a process of its own. A cluster given with --bootstrap
 must create topics on first use, with four partitions, and broker N must be in the rack RACKN.
 """
+
 import concurrent.futures
 import os
 import re
@@ -17,19 +18,26 @@ import interop
 PACKAGE_VERSION = "1.10.1"  # It has librdkafka 2.15.1.
 # These tests run each subtest separately, because they are long or because only some subtests are exceptions. The
 # pattern matches the functions that are subtests.
-SPLIT_BY_FUNCTION = {"0081_admin": r"do_test_(?!apis)\w+", "0113_cooperative_rebalance": r"[a-z]_\w+",
-                     "0174_share_consumer_concurrency": r"do_test_\w+",
-                     "0142_reauthentication": r"do_test_(?!\w*oauthbearer)\w+"}
+SPLIT_BY_FUNCTION = {
+    "0081_admin": r"do_test_(?!apis)\w+",
+    "0113_cooperative_rebalance": r"[a-z]_\w+",
+    "0174_share_consumer_concurrency": r"do_test_\w+",
+    "0142_reauthentication": r"do_test_(?!\w*oauthbearer)\w+",
+}
 # The same, with texts that select subtests by their titles.
 SPLIT_BY_TITLE = {
     "0055_producer_latency": ["standard", "linger.ms ", "no acks", "idempotence", "transactions"],
     "0061_consumer_lag": ["without transactions", "with transactions"],
-    "0113_cooperative_rebalance/u_multiple_subscription_changes": [f"subscription_variation: {n}" for n in range(3)]}
+    "0113_cooperative_rebalance/u_multiple_subscription_changes": [f"subscription_variation: {n}" for n in range(3)],
+}
 # The runner selects tests by number. These have the same number, and differ by the titles of their subtests.
-TITLES = {"0045_subscribe_update_topic_remove": "do_test_topic_remove:",
-          "0045_subscribe_update_non_exist_and_partchange": "do_test_non_exist_and_partchange:",
-          "0045_subscribe_update": "do_test_regex:", "0045_resubscribe_with_regex": "Resubscribe with Regex",
-          "0045_subscribe_many_updates": "rebalance callback"}
+TITLES = {
+    "0045_subscribe_update_topic_remove": "do_test_topic_remove:",
+    "0045_subscribe_update_non_exist_and_partchange": "do_test_non_exist_and_partchange:",
+    "0045_subscribe_update": "do_test_regex:",
+    "0045_resubscribe_with_regex": "Resubscribe with Regex",
+    "0045_subscribe_many_updates": "rebalance callback",
+}
 # This test runs in the quick mode of the suite, because it measures only speed.
 QUICK = ("0038",)
 # The tests mostly wait for timers, so many can run at once. The longest start first.
@@ -52,8 +60,15 @@ def build(directory):
     interop.run("npm", "pack", f"@confluentinc/kafka-javascript@{PACKAGE_VERSION}", cwd=directory)
     interop.run("tar", "-xf", next(directory.glob("*.tgz")), "package/deps/librdkafka", cwd=directory)
     source = (directory / "package" / "deps" / "librdkafka").rename(directory / "source")
-    interop.run("bash", "configure", "--disable-optimization", "--disable-debug-symbols", "--no-download",
-                *(f"--disable-{name}" for name in ("gssapi", "curl", "lz4-ext")), cwd=source)
+    interop.run(
+        "bash",
+        "configure",
+        "--disable-optimization",
+        "--disable-debug-symbols",
+        "--no-download",
+        *(f"--disable-{name}" for name in ("gssapi", "curl", "lz4-ext")),
+        cwd=source,
+    )
     for part, name in (("src", "librdkafka.a"), ("src-cpp", "librdkafka++.a")):
         interop.run("make", f"-j{len(os.sched_getaffinity(0))}", "-C", part, name, cwd=source, seconds_max=3600)
     for path in (source / "src").glob("*.o"):  # Otherwise make takes them for the runner's own objects.
@@ -66,8 +81,11 @@ def build_runner(tests, numbers, libraries):
     # This test runs twice. Leave out the run with a Java program, which needs Kafka's binary distribution.
     twice = tests / "0098-consumer-txn.cpp"
     twice.write_text(re.sub(r"do_test_consumer_txn_test\(true.*", "", twice.read_text()))
-    sources = [*tests.glob("[08]*-*.c*"), *(tests / f"{name}.c" for name in ("test", "rusage", "sockem", "sockem_ctrl")),
-               tests / "testcpp.cpp"]
+    sources = [
+        *tests.glob("[08]*-*.c*"),
+        *(tests / f"{name}.c" for name in ("test", "rusage", "sockem", "sockem_ctrl")),
+        tests / "testcpp.cpp",
+    ]
     # The runner refers to the other tests too, but does not call them.
     suffixes = {".c"} | {path.suffix for path in sources if path.name[:4] in numbers}
     sources = [path for path in sources if path.suffix in suffixes and (path.name[:4] in numbers or path.name[0].isalpha())]
@@ -75,8 +93,16 @@ def build_runner(tests, numbers, libraries):
     (tests / "stubs.c").write_text("".join(f"__attribute__((weak)) int main_{name}() {{ return 1; }}\n" for name in names))
     sources.append(tests / "stubs.c")
     objects = [f"{path.stem}.o" for path in sources] + ["tinycthread.o", "tinycthread_extra.o", "rdlist.o"]
-    interop.run("make", f"-j{len(os.sched_getaffinity(0))}", "--file=/dev/null", "VPATH=../src",
-                "CPPFLAGS=-w -I../src -I../src-cpp", *objects, cwd=tests, seconds_max=3600)
+    interop.run(
+        "make",
+        f"-j{len(os.sched_getaffinity(0))}",
+        "--file=/dev/null",
+        "VPATH=../src",
+        "CPPFLAGS=-w -I../src -I../src-cpp",
+        *objects,
+        cwd=tests,
+        seconds_max=3600,
+    )
     interop.run("g++", "-rdynamic", "-o", "test-runner", *objects, *libraries, "-lm", cwd=tests)
 
 
@@ -97,7 +123,7 @@ def list_tests(source, scenario):
             continue
         if name in SPLIT_BY_FUNCTION:
             text = next((source / "tests").glob(f"{name[:4]}-*.c*")).read_text()
-            calls = text[re.search(rf"^(static void do_test_apis|int main_{name})\(", text, re.M).start():]
+            calls = text[re.search(rf"^(static void do_test_apis|int main_{name})\(", text, re.M).start() :]
             tests |= {f"{name}/{one}": f"{one}:" for one in re.findall(rf"^ +({SPLIT_BY_FUNCTION[name]})\(", calls, re.M)}
         else:
             tests[name] = TITLES.get(name, "")
@@ -123,7 +149,8 @@ def prepare(source, target):
     # The runner scales its timeouts in a similar way when it runs several tests at once.
     (target.directory / "tests" / "test.conf").write_text(
         f"bootstrap.servers={target.bootstrap}\ntest.topic.random=true\ntest.timeout.multiplier=2\n"
-        + "".join(f"{key}={value}\n" for key, value in target.login.items()))
+        + "".join(f"{key}={value}\n" for key, value in target.login.items())
+    )
 
 
 def run_test(source, target, scenario, suite, name, title):
@@ -133,8 +160,16 @@ def run_test(source, target, scenario, suite, name, title):
     env = {"TESTS": test[:4], "KAFKA_PATH": str(target.directory), "BROKERS": target.bootstrap, "TEST_KAFKA_VERSION": "4.2.0"}
     started = time.monotonic()
     # The runner skips some tests if the variable CI is set.
-    status, output = interop.execute("env", "-u", "CI", source / "tests" / "test-runner", *words, cwd=target.directory / "tests",
-                                     env=env | ({"SUBTESTS": title} if title else {}), seconds_max=SECONDS_MAX)
+    status, output = interop.execute(
+        "env",
+        "-u",
+        "CI",
+        source / "tests" / "test-runner",
+        *words,
+        cwd=target.directory / "tests",
+        env=env | ({"SUBTESTS": title} if title else {}),
+        seconds_max=SECONDS_MAX,
+    )
     output, seconds = re.sub(r"\033\[\d+m", "", output), time.monotonic() - started
     interop.save_log(f"{suite}-{name}", output)
     # The runner's threads can print into one line, so the text after the test's prefix may belong to another test.

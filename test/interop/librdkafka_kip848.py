@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Run those tests of librdkafka's suite that use consumer groups, with group.protocol=consumer (KIP-848)."""
+
 import os
 
 import interop
@@ -20,8 +21,12 @@ SETTINGS = librdkafka.SETTINGS | {"groups.consumer_heartbeat_ms": HEARTBEAT_MS, 
 
 def run(target, report):
     os.environ["TEST_CONSUMER_GROUP_PROTOCOL"] = "consumer"
-    librdkafka.run(target, report, selects=lambda name: any(text in name for text in TESTS) and not any(
-        text in name for text in librdkafka.SECURE + CLASSIC_ONLY), suite="librdkafka-848")
+    librdkafka.run(
+        target,
+        report,
+        selects=lambda name: any(text in name for text in TESTS) and not any(text in name for text in librdkafka.SECURE + CLASSIC_ONLY),
+        suite="librdkafka-848",
+    )
 
 
 if __name__ == "__main__":

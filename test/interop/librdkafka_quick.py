@@ -4,6 +4,7 @@
 
 They come from Debian's source package and are linked with Debian's library, so they also stand for older clients.
 """
+
 import re
 import zlib
 
@@ -13,8 +14,19 @@ import sysroot
 
 VERSION = "2.0.2-1"
 # What the tests need to know about Debian's library. This list replaces the slow configure script.
-FEATURES = ["WITH_ZLIB", "WITH_ZSTD", "WITH_SNAPPY", "WITH_SSL", "WITH_SOCKEM", "WITH_RAPIDJSON", "WITH_PLUGINS",
-            "WITH_SASL_OAUTHBEARER", "HAVE_STRNDUP", "HAVE_STRERROR_R", "HAVE_STRCASESTR"]
+FEATURES = [
+    "WITH_ZLIB",
+    "WITH_ZSTD",
+    "WITH_SNAPPY",
+    "WITH_SSL",
+    "WITH_SOCKEM",
+    "WITH_RAPIDJSON",
+    "WITH_PLUGINS",
+    "WITH_SASL_OAUTHBEARER",
+    "HAVE_STRNDUP",
+    "HAVE_STRERROR_R",
+    "HAVE_STRCASESTR",
+]
 # Test 0015 is left to the current version: in this one, rd_kafka_seek_partitions takes its 7000 ms for microseconds.
 # So is 0050: if a subscription grows during a Metadata request, this version reports the added topic as unknown. It does
 # the same against its own mock broker.
@@ -29,9 +41,17 @@ def download(directory):
     sysroot.write_sources(apt / "sources")
     for path in (apt / "sources").iterdir():
         path.write_text(re.sub(r"^(Types: *)?deb\b.*?(?= \[| \w+:|$)", r"\1deb-src", path.read_text(), flags=re.M))
-    options = [f"-o{name}={value}" for name, value in {
-        "APT::Sandbox::User": "", "Acquire::Retries": 3, "Dir::State::Lists": apt / "lists", "Dir::Cache": apt,
-        "Dir::Etc::SourceList": "/dev/null", "Dir::Etc::SourceParts": apt / "sources"}.items()]
+    options = [
+        f"-o{name}={value}"
+        for name, value in {
+            "APT::Sandbox::User": "",
+            "Acquire::Retries": 3,
+            "Dir::State::Lists": apt / "lists",
+            "Dir::Cache": apt,
+            "Dir::Etc::SourceList": "/dev/null",
+            "Dir::Etc::SourceParts": apt / "sources",
+        }.items()
+    ]
     interop.run("apt-get", *options, "update")
     interop.run("apt-get", *options, "source", "--download-only", f"librdkafka={VERSION}", cwd=apt)
     interop.run("dpkg-source", "--extract", apt / f"librdkafka_{VERSION}.dsc", directory / "source")

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Run the tests of librdkafka's suite for share groups."""
+
 import interop
 import librdkafka
 
@@ -13,7 +14,9 @@ def run(target, report):
     librdkafka.run(target, report, selects=lambda name: any(text in name for text in librdkafka.SHARE) and "0174" not in name)
     # The producers of 0174 wait for each record, and the test fails if they are still running after two minutes.
     (directory := target.directory / "concurrency").mkdir()
-    librdkafka.run(interop.Target(target.bootstrap, target.cluster, directory), report, selects=lambda name: "0174" in name, parallel_count=2)
+    librdkafka.run(
+        interop.Target(target.bootstrap, target.cluster, directory), report, selects=lambda name: "0174" in name, parallel_count=2
+    )
 
 
 if __name__ == "__main__":

@@ -7,6 +7,7 @@
 PROGRAM is the built kafka_pages. For every message and version, the fields must agree in order, type, name and
 nullability. A number in a request that older versions lack must also have Kafka's default.
 """
+
 import json
 import re
 import subprocess
@@ -17,8 +18,14 @@ import apache_kafka
 import interop
 
 # One struct serves all requests that list partitions by topic, and Kafka has several names for each of its fields.
-SYNONYMS = {"topic": "name", "topic_name": "name", "partitions": "partition_indexes", "results_by_topic": "topics",
-            "results_by_partition": "partition_indexes", "partition_error_code": "error_code"}
+SYNONYMS = {
+    "topic": "name",
+    "topic_name": "name",
+    "partitions": "partition_indexes",
+    "results_by_topic": "topics",
+    "results_by_partition": "partition_indexes",
+    "partition_error_code": "error_code",
+}
 # Kafka 4 no longer describes these versions, which a node only rejects.
 REMOVED = {(name, version) for name in ("ProduceRequest", "ProduceResponse") for version in range(3)}
 
@@ -72,8 +79,12 @@ def main():
         oldest.setdefault(name, {field[:2] for field in fields})
         common = {one["name"]: one for one in schema.get("commonStructs", [])}
         ours = [key, True, is_flexible, *normalized(fields, name, oldest[name])]
-        theirs = [schema["apiKey"], covers(schema["validVersions"], version), covers(schema["flexibleVersions"], version),
-                  *normalized(their_fields(schema["fields"], version, common), name, oldest[name])]
+        theirs = [
+            schema["apiKey"],
+            covers(schema["validVersions"], version),
+            covers(schema["flexibleVersions"], version),
+            *normalized(their_fields(schema["fields"], version, common), name, oldest[name]),
+        ]
         problems[name] = problems.get(name, "") + ("" if ours == theirs else f"v{version}: {ours}\nKafka: {theirs}\n")
     report = interop.Report([])
     for name, problem in problems.items():

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Moves from Apache Kafka to Pyralog with `pyralog migrate`, under load, while the broker, a node and the command are killed."""
+
 import collections
 import concurrent.futures
 import contextlib
@@ -17,12 +18,29 @@ import rdkafka
 from migration import SECONDS_MAX, Migration
 
 PARTITIONS = 4
-KAFKA_SETTINGS = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS",
-                  "log.cleaner.backoff.ms": 200, "transaction.state.log.num.partitions": 1}
-TOPICS = {"orders": {"max.message.bytes": "52428800"}, "payments": {"message.timestamp.type": "LogAppendTime"},
-          "stock": {"cleanup.policy": "compact", "segment.ms": "1000", "min.cleanable.dirty.ratio": "0.01"}}
-ACLS = [{"resource_type": kind, "resource_name": name, "resource_pattern_type": 3, "principal": "User:alice", "host": "*", "operation": 8,
-         "permission_type": 3} for kind, name in ((2, "orders"), (3, "billing"), (4, "kafka-cluster"), (5, "shop"))]
+KAFKA_SETTINGS = {
+    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users": "User:ANONYMOUS",
+    "log.cleaner.backoff.ms": 200,
+    "transaction.state.log.num.partitions": 1,
+}
+TOPICS = {
+    "orders": {"max.message.bytes": "52428800"},
+    "payments": {"message.timestamp.type": "LogAppendTime"},
+    "stock": {"cleanup.policy": "compact", "segment.ms": "1000", "min.cleanable.dirty.ratio": "0.01"},
+}
+ACLS = [
+    {
+        "resource_type": kind,
+        "resource_name": name,
+        "resource_pattern_type": 3,
+        "principal": "User:alice",
+        "host": "*",
+        "operation": 8,
+        "permission_type": 3,
+    }
+    for kind, name in ((2, "orders"), (3, "billing"), (4, "kafka-cluster"), (5, "shop"))
+]
 
 
 def call(bootstrap, api, version=None, **fields):
@@ -128,23 +146,54 @@ def same_metadata(kafka, cluster):
     assert "cleanup.policy=compact" in cluster.type("topic", "describe", "--settings", "stock").stdout.split()
     listed = cluster.type("acl", "list").stdout
     assert listed.count("alice") == len(ACLS) and "transactional" in listed, listed
-    rows = [row for node in cluster.nodes.values() for topic in call(node.kafka_address, "offset_fetch", 7, group_id="modern")["topics"]
-            for row in topic["partitions"]]
+    rows = [
+        row
+        for node in cluster.nodes.values()
+        for topic in call(node.kafka_address, "offset_fetch", 7, group_id="modern")["topics"]
+        for row in topic["partitions"]
+    ]
     assert [(row["committed_offset"], row["committed_leader_epoch"], row["metadata"]) for row in rows] == [(0, -1, "note")], rows
 
 
 def prepare(bootstrap):
-    call(bootstrap, "create_topics", timeout_ms=60000, topics=[
-        {"name": name, "num_partitions": PARTITIONS, "replication_factor": 1,
-         "configs": [{"name": key, "value": value} for key, value in configs.items()]} for name, configs in TOPICS.items()])
+    call(
+        bootstrap,
+        "create_topics",
+        timeout_ms=60000,
+        topics=[
+            {
+                "name": name,
+                "num_partitions": PARTITIONS,
+                "replication_factor": 1,
+                "configs": [{"name": key, "value": value} for key, value in configs.items()],
+            }
+            for name, configs in TOPICS.items()
+        ],
+    )
     call(bootstrap, "create_acls", creations=ACLS)
     call(bootstrap, "find_coordinator", 3, key="modern")
     member = {"group_id": "modern", "member_id": "one"}
-    harness.wait_for("the member has joined", lambda: not call(bootstrap, "consumer_group_heartbeat", **member, rebalance_timeout_ms=60000,
-                                                               subscribed_topic_names=["orders"], topic_partitions=[])["error_code"])
+    harness.wait_for(
+        "the member has joined",
+        lambda: (
+            not call(
+                bootstrap,
+                "consumer_group_heartbeat",
+                **member,
+                rebalance_timeout_ms=60000,
+                subscribed_topic_names=["orders"],
+                topic_partitions=[],
+            )["error_code"]
+        ),
+    )
     call(bootstrap, "consumer_group_heartbeat", **member, member_epoch=-1)
-    call(bootstrap, "offset_commit", 9, group_id="modern", topics=[
-        {"name": "orders", "partitions": [{"committed_offset": 0, "committed_leader_epoch": 99, "committed_metadata": "note"}]}])
+    call(
+        bootstrap,
+        "offset_commit",
+        9,
+        group_id="modern",
+        topics=[{"name": "orders", "partitions": [{"committed_offset": 0, "committed_leader_epoch": 99, "committed_metadata": "note"}]}],
+    )
 
 
 def run(target, report):

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Check table histories from the cluster simulator and the chaos test with the Porcupine linearizability checker."""
+
 import hashlib
 import random
 import re
@@ -80,10 +81,17 @@ def run(target, report):
                 verdicts.add(ours)
         assert verdicts == {"Ok", "Illegal"}, verdicts
     with report.case("the history of the chaos test is linearizable"):
-        interop.run(sys.executable, interop.ROOT / "test" / "chaos" / "chaos.py", "--nodes=3", f"--topics=orders,{table_load.TOPIC}",
-                    f"--seconds={CHAOS_SECONDS}", "--faults=kill,pause,restart,isolate,part,slow", "--pause-ms=100",
-                    f"--table-histories={target.directory}")
-        path, = target.directory.glob("*.txt")
+        interop.run(
+            sys.executable,
+            interop.ROOT / "test" / "chaos" / "chaos.py",
+            "--nodes=3",
+            f"--topics=orders,{table_load.TOPIC}",
+            f"--seconds={CHAOS_SECONDS}",
+            "--faults=kill,pause,restart,isolate,part,slow",
+            "--pause-ms=100",
+            f"--table-histories={target.directory}",
+        )
+        (path,) = target.directory.glob("*.txt")
         assert verdict(path.read_text()) == "Ok", interop.save_log(f"porcupine-{path.stem}", path.read_text()) or f"seed {path.stem}"
 
 

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Check that Go's pprof reads the CPU profiles of the library and of a node, without their binaries."""
+
 import os
 import re
 import shutil

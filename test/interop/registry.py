@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """What the suites about schemas share: requests to a registry, and the installation of its clients."""
+
 import base64
 import http.client
 import json
@@ -9,15 +10,23 @@ import sys
 import apache_kafka
 import interop
 
-PYTHON_PACKAGES = ["confluent-kafka[avro,json,protobuf,schemaregistry]==2.16.2", "protobuf==7.37.1", "googleapis-common-protos==1.76.0",
-                   "fastavro==1.15.0", "python-schema-registry-client==2.6.1"]
+PYTHON_PACKAGES = [
+    "confluent-kafka[avro,json,protobuf,schemaregistry]==2.16.2",
+    "protobuf==7.37.1",
+    "googleapis-common-protos==1.76.0",
+    "fastavro==1.15.0",
+    "python-schema-registry-client==2.6.1",
+]
 
 
 def install_python():
     """Make Confluent's client and the packages of its serializers importable, and return their directory."""
+
     def fill(directory):
         interop.run(sys.executable, "-m", "venv", directory / "venv")
-        interop.run(directory / "venv" / "bin" / "pip", "install", "--only-binary=:all:", "--target", directory / "packages", *PYTHON_PACKAGES)
+        interop.run(
+            directory / "venv" / "bin" / "pip", "install", "--only-binary=:all:", "--target", directory / "packages", *PYTHON_PACKAGES
+        )
 
     versions = "-".join(package.partition("==")[2] for package in PYTHON_PACKAGES)
     packages = interop.cached(f"serializers-{versions}-{sys.implementation.cache_tag}", fill) / "packages"
@@ -27,8 +36,17 @@ def install_python():
 
 def fetch_artifact(artifact, directory):
     apache_kafka.install_java()
-    interop.run("mvn", "--batch-mode", "--quiet", "--strict-checksums", f"-Dmaven.repo.local={apache_kafka.HOME / 'maven'}", f"-Dartifact={artifact}",
-                f"-DoutputDirectory={directory}", apache_kafka.COPY_GOAL.removesuffix("-dependencies"), cwd=directory)
+    interop.run(
+        "mvn",
+        "--batch-mode",
+        "--quiet",
+        "--strict-checksums",
+        f"-Dmaven.repo.local={apache_kafka.HOME / 'maven'}",
+        f"-Dartifact={artifact}",
+        f"-DoutputDirectory={directory}",
+        apache_kafka.COPY_GOAL.removesuffix("-dependencies"),
+        cwd=directory,
+    )
 
 
 class Registry:
@@ -41,7 +59,9 @@ class Registry:
         """Return the status and the body of the response."""
         connection = http.client.HTTPConnection(self.address, timeout=60)
         try:
-            connection.request(method, self.prefix + path, body and json.dumps(body), {"Content-Type": "application/vnd.schemaregistry.v1+json"})
+            connection.request(
+                method, self.prefix + path, body and json.dumps(body), {"Content-Type": "application/vnd.schemaregistry.v1+json"}
+            )
             response = connection.getresponse()
             return response.status, json.loads(response.read() or "null")
         finally:
@@ -59,7 +79,9 @@ class Registry:
 
     def append(self, topic, values, **schema):
         """Append the @values, which are JSON if there is a @schema, and otherwise bytes. Return the first offset."""
-        records = [{"value": value} if schema else {"value": base64.b64encode(value).decode(), "value_encoding": "base64"} for value in values]
+        records = [
+            {"value": value} if schema else {"value": base64.b64encode(value).decode(), "value_encoding": "base64"} for value in values
+        ]
         return self.call("POST", f"/api/v1/topics/{topic}/records", {"records": records, **schema})["offset"]
 
     def read(self, topic, offset, count, query=""):

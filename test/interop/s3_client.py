@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Check the S3 client against SeaweedFS, and its signatures against botocore, the library of Amazon's own tools."""
+
 import contextlib
 import subprocess
 
@@ -14,6 +15,7 @@ import seaweed
 def signatures(_):
     """botocore computes the same signature for every request"""
     from botocore import auth, awsrequest, credentials
+
     signer = auth.S3SigV4Auth(credentials.Credentials(fake_aws.KEY_ID, fake_aws.SECRET), "s3", "eu-west-3")
     with fake_aws.Server() as aws:
         fake_aws.run_store_tests("s3://bucket/a=b c", fake_aws.KEYS | {"AWS_ENDPOINT_URL": aws.endpoint, "AWS_REGION": "eu-west-3"})
@@ -23,8 +25,10 @@ def signatures(_):
         request = awsrequest.AWSRequest(method, aws.endpoint + path, signed)
         request.context["timestamp"] = headers["x-amz-date"]
         signature = signer.signature(signer.string_to_sign(request, signer.canonical_request(request)), request)
-        assert headers["authorization"] == (f"AWS4-HMAC-SHA256 Credential={signer.scope(request)}, SignedHeaders="
-                                            f"{signer.signed_headers(signer.headers_to_sign(request))}, Signature={signature}"), path
+        assert headers["authorization"] == (
+            f"AWS4-HMAC-SHA256 Credential={signer.scope(request)}, SignedHeaders="
+            f"{signer.signed_headers(signer.headers_to_sign(request))}, Signature={signature}"
+        ), path
 
 
 def requests(s3):
@@ -36,12 +40,14 @@ def requests(s3):
 def explanations(s3):
     """a wrong endpoint, bucket, key id, secret or permission is explained"""
     closed = harness.Port()
-    for url, variables, expected in [(s3.url("p"), {}, ""),
-                                     (s3.url("p"), {"AWS_ENDPOINT_URL": f"http://{closed}"}, "this endpoint"),
-                                     ("s3://missing", {"AWS_ACCESS_KEY_ID": seaweed.USER_ID}, "create the bucket"),
-                                     (s3.url("p"), {"AWS_ACCESS_KEY_ID": "UNKNOWN"}, "does not know the key id"),
-                                     (s3.url("p"), {"AWS_SECRET_ACCESS_KEY": "wrong"}, "secret key is wrong"),
-                                     (s3.url("p"), {"AWS_ACCESS_KEY_ID": seaweed.READER_ID}, "allow s3:PutObject")]:
+    for url, variables, expected in [
+        (s3.url("p"), {}, ""),
+        (s3.url("p"), {"AWS_ENDPOINT_URL": f"http://{closed}"}, "this endpoint"),
+        ("s3://missing", {"AWS_ACCESS_KEY_ID": seaweed.USER_ID}, "create the bucket"),
+        (s3.url("p"), {"AWS_ACCESS_KEY_ID": "UNKNOWN"}, "does not know the key id"),
+        (s3.url("p"), {"AWS_SECRET_ACCESS_KEY": "wrong"}, "secret key is wrong"),
+        (s3.url("p"), {"AWS_ACCESS_KEY_ID": seaweed.READER_ID}, "allow s3:PutObject"),
+    ]:
         with contextlib.ExitStack() as stack:
             problem = fake_aws.problem(fake_aws.start_node(stack, url, s3.env | variables))
             print(f"# {problem}")

@@ -4,6 +4,7 @@
 
 Apicurio is a second opinion, not a judge. A request whose responses differ must say why in REQUESTS.
 """
+
 import contextlib
 import json
 import re
@@ -28,8 +29,17 @@ def proto(fields):
 
 
 def json_schema(is_open=False, **properties):
-    return {"schemaType": "JSON", "schema": json.dumps({"$schema": "http://json-schema.org/draft-07/schema#", "type": "object",
-            "additionalProperties": is_open, "properties": {name: {"type": kind} for name, kind in properties.items()}})}
+    return {
+        "schemaType": "JSON",
+        "schema": json.dumps(
+            {
+                "$schema": "http://json-schema.org/draft-07/schema#",
+                "type": "object",
+                "additionalProperties": is_open,
+                "properties": {name: {"type": kind} for name, kind in properties.items()},
+            }
+        ),
+    }
 
 
 NAME, AGE = {"name": "name", "type": "string"}, {"name": "age", "type": "int"}
@@ -42,40 +52,70 @@ STRICTER = "Apicurio has its own, stricter rules for Protobuf. The encoding allo
 
 # The method, the path, the body, and why the responses differ.
 REQUESTS = [
-    ("GET", "/subjects"), ("GET", "/config", None, LEVEL),
-    ("GET", "/mode"), ("GET", "/schemas/ids/77"), ("GET", "/subjects/user/versions"),
-    ("PUT", "/config", {"compatibility": "BACKWARD"}), ("PUT", "/config", {"compatibility": "SIDEWAYS"}),
+    ("GET", "/subjects"),
+    ("GET", "/config", None, LEVEL),
+    ("GET", "/mode"),
+    ("GET", "/schemas/ids/77"),
+    ("GET", "/subjects/user/versions"),
+    ("PUT", "/config", {"compatibility": "BACKWARD"}),
+    ("PUT", "/config", {"compatibility": "SIDEWAYS"}),
     ("POST", "/subjects/user", avro(NAME)),
-    ("POST", "/subjects/user/versions", avro(NAME)), ("POST", "/subjects/user/versions", avro(NAME)),
-    ("POST", "/subjects/user/versions", {"schema": "{"}), ("POST", "/subjects/user/versions", avro(NAME, AGE)),
+    ("POST", "/subjects/user/versions", avro(NAME)),
+    ("POST", "/subjects/user/versions", avro(NAME)),
+    ("POST", "/subjects/user/versions", {"schema": "{"}),
+    ("POST", "/subjects/user/versions", avro(NAME, AGE)),
     ("POST", "/compatibility/subjects/user/versions/latest", avro(NAME, AGE)),
     ("POST", "/compatibility/subjects/user/versions", avro(NAME, OPTIONAL_AGE)),
     ("POST", "/subjects/user/versions", avro(NAME, OPTIONAL_AGE)),
-    ("POST", "/subjects/user", avro(NAME)), ("POST", "/subjects/user", avro(AGE)),
-    ("GET", "/subjects/user/versions"), ("GET", "/subjects/user/versions/latest"), ("GET", "/subjects/user/versions/-1"),
-    ("GET", "/subjects/user/versions/9"), ("GET", "/subjects/user/versions/0", None, INVALID), ("GET", "/subjects/user/versions/1/schema"),
-    ("GET", "/schemas/ids/1"), ("GET", "/schemas/ids/1/subjects"), ("GET", "/schemas/ids/1/versions"),
-    ("GET", "/config/user", None, LEVEL), ("GET", "/config/user?defaultToGlobal=true"), ("PUT", "/config/user", {"compatibility": "FULL"}),
-    ("GET", "/config/user"), ("POST", "/compatibility/subjects/user/versions", avro(OPTIONAL_AGE)), ("DELETE", "/config/user"),
-    ("POST", "/subjects/team/versions", TEAM), ("GET", "/subjects/team/versions/1"), ("GET", "/subjects/user/versions/1/referencedby"),
-    ("POST", "/subjects/other/versions", TEAM | {"references": []}), ("DELETE", "/subjects/user/versions/1"),
-    ("POST", "/subjects/proto/versions", proto("int32 a = 1;")), ("POST", "/subjects/proto/versions", proto("int32 a = 1; string b = 2;")),
+    ("POST", "/subjects/user", avro(NAME)),
+    ("POST", "/subjects/user", avro(AGE)),
+    ("GET", "/subjects/user/versions"),
+    ("GET", "/subjects/user/versions/latest"),
+    ("GET", "/subjects/user/versions/-1"),
+    ("GET", "/subjects/user/versions/9"),
+    ("GET", "/subjects/user/versions/0", None, INVALID),
+    ("GET", "/subjects/user/versions/1/schema"),
+    ("GET", "/schemas/ids/1"),
+    ("GET", "/schemas/ids/1/subjects"),
+    ("GET", "/schemas/ids/1/versions"),
+    ("GET", "/config/user", None, LEVEL),
+    ("GET", "/config/user?defaultToGlobal=true"),
+    ("PUT", "/config/user", {"compatibility": "FULL"}),
+    ("GET", "/config/user"),
+    ("POST", "/compatibility/subjects/user/versions", avro(OPTIONAL_AGE)),
+    ("DELETE", "/config/user"),
+    ("POST", "/subjects/team/versions", TEAM),
+    ("GET", "/subjects/team/versions/1"),
+    ("GET", "/subjects/user/versions/1/referencedby"),
+    ("POST", "/subjects/other/versions", TEAM | {"references": []}),
+    ("DELETE", "/subjects/user/versions/1"),
+    ("POST", "/subjects/proto/versions", proto("int32 a = 1;")),
+    ("POST", "/subjects/proto/versions", proto("int32 a = 1; string b = 2;")),
     ("POST", "/compatibility/subjects/proto/versions", proto("string a = 1; string b = 2;")),
     ("POST", "/compatibility/subjects/proto/versions", proto("int64 a = 1; string b = 2;"), STRICTER),
     ("POST", "/compatibility/subjects/proto/versions", proto("int32 a = 1;"), STRICTER),
     ("POST", "/subjects/broken/versions", proto("int32 a = 1")),
-    ("POST", "/subjects/json/versions", json_schema(a="integer")), ("POST", "/subjects/json/versions", json_schema(a="integer", b="string")),
+    ("POST", "/subjects/json/versions", json_schema(a="integer")),
+    ("POST", "/subjects/json/versions", json_schema(a="integer", b="string")),
     ("POST", "/compatibility/subjects/json/versions", json_schema(a="integer")),
     ("POST", "/compatibility/subjects/json/versions", json_schema(a="string", b="string")),
     ("POST", "/compatibility/subjects/json/versions", json_schema(True, a="integer", b="string")),
-    ("POST", "/subjects/gone/versions", avro(name="Gone")), ("DELETE", "/subjects/gone?permanent=true", None, STATUS),
+    ("POST", "/subjects/gone/versions", avro(name="Gone")),
+    ("DELETE", "/subjects/gone?permanent=true", None, STATUS),
     ("DELETE", "/subjects/gone"),
-    ("DELETE", "/subjects/gone"), ("GET", "/subjects"), ("GET", "/subjects?deleted=true"), ("GET", "/subjects/gone/versions"),
-    ("DELETE", "/subjects/gone?permanent=true"), ("DELETE", "/subjects/user/versions/2?permanent=true", None, STATUS),
-    ("DELETE", "/subjects/user/versions/2"), ("DELETE", "/subjects/user/versions/2", None, STATUS), ("GET", "/subjects/user/versions?deleted=true"),
+    ("DELETE", "/subjects/gone"),
+    ("GET", "/subjects"),
+    ("GET", "/subjects?deleted=true"),
+    ("GET", "/subjects/gone/versions"),
+    ("DELETE", "/subjects/gone?permanent=true"),
+    ("DELETE", "/subjects/user/versions/2?permanent=true", None, STATUS),
+    ("DELETE", "/subjects/user/versions/2"),
+    ("DELETE", "/subjects/user/versions/2", None, STATUS),
+    ("GET", "/subjects/user/versions?deleted=true"),
     ("PUT", "/mode/user", {"mode": "READONLY"}),
     ("POST", "/subjects/user/versions", avro(), "Apicurio registers a schema although the subject is read-only."),
-    ("GET", "/mode/user"), ("DELETE", "/mode/user"),
+    ("GET", "/mode/user"),
+    ("DELETE", "/mode/user"),
     ("PUT", "/mode", {"mode": "ASLEEP"}, INVALID),
     ("GET", "/contexts", None, "Confluent's Go client expects the default context to be named '.'."),
 ]
@@ -86,8 +126,17 @@ def install_java():
     for release in Path("/usr/lib/jvm").glob("*/release"):
         if int(re.search(r'JAVA_VERSION="(\d+)', release.read_text())[1]) >= JAVA_MIN:
             return release.parent / "bin" / "java"
-    return interop.cached("openjdk-25", lambda directory: interop.run(
-        "micromamba", "create", "--yes", "--prefix", directory / "env", "--channel=conda-forge", "openjdk=25")) / "env" / "bin" / "java"
+    return (
+        interop.cached(
+            "openjdk-25",
+            lambda directory: interop.run(
+                "micromamba", "create", "--yes", "--prefix", directory / "env", "--channel=conda-forge", "openjdk=25"
+            ),
+        )
+        / "env"
+        / "bin"
+        / "java"
+    )
 
 
 def install():
@@ -102,8 +151,19 @@ def install():
 @contextlib.contextmanager
 def apicurio(directory):
     (java, home), port, management = install(), harness.Port(), harness.Port()
-    words = ["setpriv", "--pdeathsig", "KILL", java, "-XX:TieredStopAtLevel=1", f"-Dquarkus.http.host={harness.HOST}", f"-Dquarkus.http.port={port.number}",
-             f"-Dquarkus.management.host={harness.HOST}", f"-Dquarkus.management.port={management.number}", "-jar", home / "quarkus-run.jar"]
+    words = [
+        "setpriv",
+        "--pdeathsig",
+        "KILL",
+        java,
+        "-XX:TieredStopAtLevel=1",
+        f"-Dquarkus.http.host={harness.HOST}",
+        f"-Dquarkus.http.port={port.number}",
+        f"-Dquarkus.management.host={harness.HOST}",
+        f"-Dquarkus.management.port={management.number}",
+        "-jar",
+        home / "quarkus-run.jar",
+    ]
     api = registry.Registry(port, "/apis/ccompat/v7")
 
     def is_ready():

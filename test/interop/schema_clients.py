@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Run the packaged tests of Confluent's registry clients for JavaScript and Go, and use its serializers for Python, which has none."""
+
 import base64
 import datetime
 import decimal
@@ -15,22 +16,41 @@ import registry
 
 NPM_PACKAGES = ["@confluentinc/schemaregistry@1.10.1", "jest@29.7.0", "kafkajs@2.2.4"]
 GO_MODULE = "github.com/confluentinc/confluent-kafka-go/v2@v2.14.1"
-PAYMENT = {"type": "record", "name": "Payment", "fields": [
-    {"name": "id", "type": "long"}, {"name": "at", "type": {"type": "long", "logicalType": "timestamp-millis"}},
-    {"name": "total", "type": {"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}}]}
+PAYMENT = {
+    "type": "record",
+    "name": "Payment",
+    "fields": [
+        {"name": "id", "type": "long"},
+        {"name": "at", "type": {"type": "long", "logicalType": "timestamp-millis"}},
+        {"name": "total", "type": {"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}},
+    ],
+}
 
 
 def install_javascript():
-    return interop.cached("-".join(package.split("/")[-1] for package in NPM_PACKAGES), lambda directory: interop.run(
-        "npm", "install", "--prefix", directory, "--ignore-scripts", "--no-audit", "--no-fund", *NPM_PACKAGES))
+    return interop.cached(
+        "-".join(package.split("/")[-1] for package in NPM_PACKAGES),
+        lambda directory: interop.run(
+            "npm", "install", "--prefix", directory, "--ignore-scripts", "--no-audit", "--no-fund", *NPM_PACKAGES
+        ),
+    )
 
 
 def install_go():
     def build(directory):
         go, env = franz_go.install_go(directory)
         shutil.copytree(franz_go.download(go, GO_MODULE, directory, env), directory / "source")
-        interop.run(go, "test", "-c", "-vet=off", "-o", directory / "registry.test", "./schemaregistry", cwd=directory / "source",
-                    env=env | {"CGO_ENABLED": "1"})
+        interop.run(
+            go,
+            "test",
+            "-c",
+            "-vet=off",
+            "-o",
+            directory / "registry.test",
+            "./schemaregistry",
+            cwd=directory / "source",
+            env=env | {"CGO_ENABLED": "1"},
+        )
         shutil.rmtree(directory / "go")
 
     return interop.cached(f"confluent-kafka-go-{GO_MODULE.partition('@')[2]}-{franz_go.TOOLCHAIN}", build)
@@ -59,10 +79,23 @@ def run_javascript(target, api, report):
     shutil.copytree(modules / "@confluentinc" / "schemaregistry", directory)
     constants = directory / "dist" / "test" / "test-constants.js"
     constants.write_text(constants.read_text().replace("http://localhost:8081", api.url))
-    config = {"rootDir": str(directory), "roots": ["dist/e2e"], "testMatch": ["**/*.spec.js"], "transform": {}, "modulePaths": [str(modules)],
-              "moduleNameMapper": {"^@confluentinc/kafka-javascript$": str(interop.HERE / "schemas" / "kafka_javascript.js")}}
-    _, output = interop.execute(modules / ".bin" / "jest", f"--config={json.dumps(config)}", "--runInBand", "--forceExit", "--json",
-                                f"--outputFile={directory / 'results.json'}", env={"BROKERS": target.bootstrap, "KAFKAJS_NO_PARTITIONER_WARNING": "1"})
+    config = {
+        "rootDir": str(directory),
+        "roots": ["dist/e2e"],
+        "testMatch": ["**/*.spec.js"],
+        "transform": {},
+        "modulePaths": [str(modules)],
+        "moduleNameMapper": {"^@confluentinc/kafka-javascript$": str(interop.HERE / "schemas" / "kafka_javascript.js")},
+    }
+    _, output = interop.execute(
+        modules / ".bin" / "jest",
+        f"--config={json.dumps(config)}",
+        "--runInBand",
+        "--forceExit",
+        "--json",
+        f"--outputFile={directory / 'results.json'}",
+        env={"BROKERS": target.bootstrap, "KAFKAJS_NO_PARTITIONER_WARNING": "1"},
+    )
     interop.save_log("schemaregistry-javascript", output)
     files = json.loads((directory / "results.json").read_text())["testResults"]
     assert len(files) == 3 and all(file["assertionResults"] for file in files), output
@@ -85,7 +118,9 @@ class Python:
 
     def check(self, topic, serializer, deserializer, value, shown):
         serialization = importlib.import_module("confluent_kafka.serialization")
-        self.api.call("POST", "/api/v1/topics", {"topic": topic, "partition_count": 1, "configs": {"confluent.value.schema.validation": "true"}})
+        self.api.call(
+            "POST", "/api/v1/topics", {"topic": topic, "partition_count": 1, "configs": {"confluent.value.schema.validation": "true"}}
+        )
         context, errors = serialization.SerializationContext(topic, serialization.MessageField.VALUE, []), []
         data, producer = serializer(value, context), self.ck.Producer({"bootstrap.servers": self.target.bootstrap})
         for payload, headers in (data, context.headers), (b"plain", []):
@@ -102,31 +137,54 @@ class Python:
 
 def python_avro(python):
     """Python: Avro, with the id in the value and with the GUID in a header"""
-    avro, value = python.module("avro"), {"id": 2**63 - 1, "at": datetime.datetime(2027, 1, 2, tzinfo=datetime.timezone.utc), "total": decimal.Decimal("-0.05")}
+    avro, value = (
+        python.module("avro"),
+        {"id": 2**63 - 1, "at": datetime.datetime(2027, 1, 2, tzinfo=datetime.timezone.utc), "total": decimal.Decimal("-0.05")},
+    )
     for topic, settings in ("avro", {}), ("avro-header", {"schema.id.serializer": python.sr.header_schema_id_serializer}):
-        python.check(topic, avro.AvroSerializer(python.client, json.dumps(PAYMENT), conf=settings), avro.AvroDeserializer(python.client), value,
-                     '{"id":9223372036854775807,"at":"2027-01-02T00:00:00.000Z","total":-0.05}')
+        python.check(
+            topic,
+            avro.AvroSerializer(python.client, json.dumps(PAYMENT), conf=settings),
+            avro.AvroDeserializer(python.client),
+            value,
+            '{"id":9223372036854775807,"at":"2027-01-02T00:00:00.000Z","total":-0.05}',
+        )
 
 
 def python_protobuf(python):
     """Python: Protobuf, which sends descriptors and registers its imports"""
     kind, protobuf = importlib.import_module("google.api.log_pb2").LogDescriptor, python.module("protobuf")
     for topic, settings in ("protobuf", {}), ("protobuf-header", {"schema.id.serializer": python.sr.header_schema_id_serializer}):
-        python.check(topic, protobuf.ProtobufSerializer(kind, python.client, settings), protobuf.ProtobufDeserializer(kind, None, python.client),
-                     kind(name="n", labels=[{"key": "k", "value_type": "BOOL"}]),
-                     '{"name":"n","labels":[{"key":"k","value_type":"BOOL","description":""}],"description":"","display_name":""}')
+        python.check(
+            topic,
+            protobuf.ProtobufSerializer(kind, python.client, settings),
+            protobuf.ProtobufDeserializer(kind, None, python.client),
+            kind(name="n", labels=[{"key": "k", "value_type": "BOOL"}]),
+            '{"name":"n","labels":[{"key":"k","value_type":"BOOL","description":""}],"description":"","display_name":""}',
+        )
 
 
 def python_json(python):
     """Python: JSON Schema"""
-    module, schema = python.module("json_schema"), json.dumps({"title": "User", "type": "object", "properties": {"name": {"type": "string"}}})
-    python.check("json", module.JSONSerializer(schema, python.client, json_encode=lambda value: json.dumps(value, separators=",:")),
-                 module.JSONDeserializer(schema), {"name": "Ada"}, '{"name":"Ada"}')
+    module, schema = (
+        python.module("json_schema"),
+        json.dumps({"title": "User", "type": "object", "properties": {"name": {"type": "string"}}}),
+    )
+    python.check(
+        "json",
+        module.JSONSerializer(schema, python.client, json_encode=lambda value: json.dumps(value, separators=",:")),
+        module.JSONDeserializer(schema),
+        {"name": "Ada"},
+        '{"name":"Ada"}',
+    )
 
 
 def python_client(python):
     """Python: the client's calls for versions, compatibility and deletion"""
-    client, schemas = python.client, [python.sr.Schema(json.dumps(PAYMENT | {"fields": PAYMENT["fields"][:count]}), "AVRO") for count in (2, 1, 3)]
+    client, schemas = (
+        python.client,
+        [python.sr.Schema(json.dumps(PAYMENT | {"fields": PAYMENT["fields"][:count]}), "AVRO") for count in (2, 1, 3)],
+    )
     ids = [client.register_schema("calls", schema) for schema in schemas[:2]]
     assert client.lookup_schema("calls", schemas[0]).version == 1 and client.get_latest_version("calls").schema_id == ids[1]
     assert not client.test_compatibility("calls", schemas[2]) and not client.test_compatibility_all_versions("calls", schemas[2])

@@ -4,6 +4,7 @@
 
 $PYRALOG_SEED chooses other schemas and records.
 """
+
 import base64
 import copy
 import decimal
@@ -26,8 +27,12 @@ import registry
 AVRO = "org.apache.avro:avro:1.12.2"
 PAIR_COUNT, SCHEMA_COUNT, RECORDS_PER_SCHEMA = 3000, 400, 10
 SEED = int(os.environ.get("PYRALOG_SEED", 61))
-LOGICAL = [{"type": "int", "logicalType": "date"}, {"type": "int", "logicalType": "time-millis"}, {"type": "long", "logicalType": "timestamp-micros"},
-           {"type": "bytes", "logicalType": "decimal", "precision": 40, "scale": 4}]
+LOGICAL = [
+    {"type": "int", "logicalType": "date"},
+    {"type": "int", "logicalType": "time-millis"},
+    {"type": "long", "logicalType": "timestamp-micros"},
+    {"type": "bytes", "logicalType": "decimal", "precision": 40, "scale": 4},
+]
 DEFAULTS = {"null": None, "boolean": True, "int": 1, "long": 2, "float": 1.5, "double": 2.5, "string": "a", "bytes": "\u00ff"}
 # In JSON, these messages look like any other, and not as Protobuf's own mapping has them.
 SHOWN_PLAINLY = {f"google.protobuf.{name}" for name in ("Any", "FieldMask", "Struct", "Value", "ListValue", "NullValue")}
@@ -43,10 +48,17 @@ def install():
 
 # -- Avro --
 
+
 def ask_avro(questions):
     jars = f"{install()}/*:{apache_kafka.HOME / apache_kafka.RELEASE}/*"
-    done = subprocess.run(["java", "-cp", jars, interop.HERE / "schemas" / "AvroJudge.java"], input="\n".join(map(json.dumps, questions)),
-                          capture_output=True, encoding="utf-8", check=False, timeout=600)
+    done = subprocess.run(
+        ["java", "-cp", jars, interop.HERE / "schemas" / "AvroJudge.java"],
+        input="\n".join(map(json.dumps, questions)),
+        capture_output=True,
+        encoding="utf-8",
+        check=False,
+        timeout=600,
+    )
     assert done.returncode == 0, done.stderr
     return [json.loads(line, parse_float=decimal.Decimal) for line in done.stdout.split("\n")[:-1]]
 
@@ -71,8 +83,11 @@ def make_type(rng, depth, records=()):
         branches = {kind_of(one): one for one in (make_type(rng, depth + 1, records) for _ in range(rng.randint(1, 3)))}
         return [one for kind, one in branches.items() if kind != "union"] or ["null", *records[-1:]]
     name["namespace"] = "a"
-    return {"type": "record", **name, "fields": [make_field(rng, field, depth, (*records, f"a.{name['name']}"))
-                                                 for field in rng.sample("abcde", rng.randint(0, 4))]}
+    return {
+        "type": "record",
+        **name,
+        "fields": [make_field(rng, field, depth, (*records, f"a.{name['name']}")) for field in rng.sample("abcde", rng.randint(0, 4))],
+    }
 
 
 def make_field(rng, name, depth, records=()):
@@ -87,8 +102,11 @@ def places(holder, key):
     if isinstance(node, list):
         inner = [(node, index) for index in range(len(node))]
     else:
-        inner = [] if isinstance(node, str) else [(field, "type") for field in node.get("fields", [])] + \
-            [(node, name) for name in ("items", "values") if name in node]
+        inner = (
+            []
+            if isinstance(node, str)
+            else [(field, "type") for field in node.get("fields", [])] + [(node, name) for name in ("items", "values") if name in node]
+        )
     for place in inner:
         yield from places(*place)
 
@@ -129,7 +147,9 @@ def avro_pairs(api, _):
         api.call("POST", f"/subjects/pair{number // 5}/versions", {"schema": json.dumps(writer)})
         status, found = api.send("POST", f"/compatibility/subjects/pair{number // 5}/versions?verbose=true", {"schema": json.dumps(reader)})
         if (None if status == 422 else found["is_compatible"]) != expected:
-            wrong.append((len(str(reader)), f"writer {json.dumps(writer)}\nreader {json.dumps(reader)}\nAvro: {expected}; Pyralog: {found}"))
+            wrong.append(
+                (len(str(reader)), f"writer {json.dumps(writer)}\nreader {json.dumps(reader)}\nAvro: {expected}; Pyralog: {found}")
+            )
     print(f"# {verdicts.count(True)} pairs are compatible, {verdicts.count(False)} are not, and {verdicts.count(None)} are invalid")
     assert min(verdicts.count(True), verdicts.count(False)) > PAIR_COUNT // 5
     assert not wrong, f"{len(wrong)} differences, such as:\n" + "\n\n".join(text for _, text in sorted(wrong)[:3])
@@ -150,8 +170,13 @@ def same_json(found, expected):
 def is_ambiguous(schema):
     """Return whether @schema has a union of two records that share a field name, whose JSON may have to name the branch."""
     unions = [holder[key] for holder, key in places([schema], 0) if isinstance(holder[key], list)]
-    return any(first & second for union in unions for first, second in itertools.combinations(
-        [{field["name"] for field in one["fields"]} for one in union if isinstance(one, dict) and "fields" in one], 2))
+    return any(
+        first & second
+        for union in unions
+        for first, second in itertools.combinations(
+            [{field["name"] for field in one["fields"]} for one in union if isinstance(one, dict) and "fields" in one], 2
+        )
+    )
 
 
 def avro_records(api, _):
@@ -165,19 +190,27 @@ def avro_records(api, _):
         schema_id = api.call("POST", f"/subjects/records{number}/versions", {"schema": json.dumps(schema)})["id"]
         written = [next(samples) for _ in range(RECORDS_PER_SCHEMA)]
         shown = api.decode("avro", schema_id, [base64.b64decode(one["binary"]) for one in written])
-        wrong += [f"{json.dumps(schema)}\nAvro wrote {one['json']}\nPyralog shows {text}" for text, one in zip(shown, written)
-                  if not same_json([json.loads(text, parse_float=decimal.Decimal)], one["json"])]
+        wrong += [
+            f"{json.dumps(schema)}\nAvro wrote {one['json']}\nPyralog shows {text}"
+            for text, one in zip(shown, written)
+            if not same_json([json.loads(text, parse_float=decimal.Decimal)], one["json"])
+        ]
         if not is_ambiguous(schema):
-            questions += [{"schema": schema, "binary": base64.b64encode(data).decode()} for data in api.encode("avro", shown, value_schema=schema_id)]
+            questions += [
+                {"schema": schema, "binary": base64.b64encode(data).decode()} for data in api.encode("avro", shown, value_schema=schema_id)
+            ]
             texts += shown
     print(f"# decoded {SCHEMA_COUNT * RECORDS_PER_SCHEMA} records, and encoded {len(texts)}")
-    wrong += [f"{json.dumps(question['schema'])}\nPyralog encoded {text}\nAvro reads {one['json']}"
-              for question, text, one in zip(questions, texts, ask_avro(questions), strict=True)
-              if not same_json([json.loads(text, parse_float=decimal.Decimal)], one["json"])]
+    wrong += [
+        f"{json.dumps(question['schema'])}\nPyralog encoded {text}\nAvro reads {one['json']}"
+        for question, text, one in zip(questions, texts, ask_avro(questions), strict=True)
+        if not same_json([json.loads(text, parse_float=decimal.Decimal)], one["json"])
+    ]
     assert not wrong, f"{len(wrong)} differences, such as:\n" + "\n\n".join(sorted(wrong, key=len)[:4])
 
 
 # -- Protobuf --
+
 
 def protobuf(name):
     return importlib.import_module(f"google.protobuf.{name}")
@@ -216,8 +249,14 @@ def register_files(api, directory):
             continue
         source = interop.HERE / "schemas" / file.name if file.name == names[0] else packages / file.name
         references = [{"name": name, "subject": name, "version": 1} for name in file.dependency if not name.startswith("google/protobuf/")]
-        yield file, api.call("POST", f"/subjects/{urllib.parse.quote(file.name, safe='')}/versions",
-                             {"schemaType": "PROTOBUF", "schema": source.read_text(), "references": references})["id"]
+        yield (
+            file,
+            api.call(
+                "POST",
+                f"/subjects/{urllib.parse.quote(file.name, safe='')}/versions",
+                {"schemaType": "PROTOBUF", "schema": source.read_text(), "references": references},
+            )["id"],
+        )
 
 
 def protobuf_files(api, directory):
@@ -253,14 +292,17 @@ def make_scalar(rng, field):
         return (rng.getrandbits(abs(bits)) - (bits > 0) * 2 ** (abs(bits) - 1)) >> rng.choice([0, 20])
     if field.enum_type:
         return rng.choice(field.enum_type.values).number
-    return {field.TYPE_BOOL: rng.random() < 0.5, field.TYPE_STRING: rng.choice(["", 'a"\n\0', "é😀"]),
-            field.TYPE_BYTES: rng.randbytes(rng.randrange(5))}.get(field.type, rng.choice([0.1, -1e30, float("inf"), rng.random()]))
+    return {
+        field.TYPE_BOOL: rng.random() < 0.5,
+        field.TYPE_STRING: rng.choice(["", 'a"\n\0', "é😀"]),
+        field.TYPE_BYTES: rng.randbytes(rng.randrange(5)),
+    }.get(field.type, rng.choice([0.1, -1e30, float("inf"), rng.random()]))
 
 
 def fill_message(rng, message, depth=0):
     message.SetInParent()
     if message.DESCRIPTOR.full_name in ("google.protobuf.Timestamp", "google.protobuf.Duration"):
-        message.FromNanoseconds(rng.randrange(-10**18, 10**18) // 10 ** rng.randrange(18) * 10 ** rng.choice([0, 3]) % 10**19 - 10**9)
+        message.FromNanoseconds(rng.randrange(-(10**18), 10**18) // 10 ** rng.randrange(18) * 10 ** rng.choice([0, 3]) % 10**19 - 10**9)
         return
     for field in message.DESCRIPTOR.fields:
         is_map = field.message_type and field.message_type.GetOptions().map_entry
@@ -298,14 +340,17 @@ def protobuf_records(api, directory):
             for message, text, data in zip(messages, shown, encoded, strict=True):
                 assert protobuf("json_format").Parse(text, kind()) == message, f"{name}: {text}\n{message}"
                 assert data.startswith(bytes([2, 2 * index] if index else [0])), data
-                assert kind.FromString(data[2 if index else 1:]) == message, f"{name}: {text}\n{data.hex()}"
+                assert kind.FromString(data[2 if index else 1 :]) == message, f"{name}: {text}\n{data.hex()}"
             count += len(messages)
     print(f"# {count} records")
 
 
 def run(target, report):
-    report.functions([avro_pairs, avro_records, protobuf_files, protobuf_errors, protobuf_records],
-                     registry.Registry(target.cluster.nodes[1].http), Path(target.directory))
+    report.functions(
+        [avro_pairs, avro_records, protobuf_files, protobuf_errors, protobuf_records],
+        registry.Registry(target.cluster.nodes[1].http),
+        Path(target.directory),
+    )
 
 
 if __name__ == "__main__":

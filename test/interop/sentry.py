@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Creates the topics of the package sentry-kafka-schemas, with the requests that Sentry sends and from a deployment file."""
+
 import json
 import sys
 
@@ -14,10 +15,18 @@ MIB = 1 << 20
 
 def read_topics():
     """Return {topic: its settings}."""
+
     def fill(directory):
         interop.run(sys.executable, "-m", "venv", directory / "venv")
-        interop.run(directory / "venv/bin/pip", "install", "--only-binary=:all:", "--no-deps", "--target", directory / "packages",
-                    f"sentry-kafka-schemas=={VERSION}")
+        interop.run(
+            directory / "venv/bin/pip",
+            "install",
+            "--only-binary=:all:",
+            "--no-deps",
+            "--target",
+            directory / "packages",
+            f"sentry-kafka-schemas=={VERSION}",
+        )
 
     files = interop.cached(f"sentry-kafka-schemas-{VERSION}", fill).glob("packages/sentry_kafka_schemas/topics/*.yaml")
     topics = {path.stem: yaml.safe_load(path.read_text()).get("topic_creation_config", {}) for path in files}
@@ -59,7 +68,9 @@ def large_events(target):
 def declared(target):
     """a deployment file declares all of Sentry's topics"""
     path = target.directory / "sentry.json"
-    path.write_text(json.dumps({"deployment": {"topics": [{"name": name, "configs": settings} for name, settings in read_topics().items()]}}, indent=2))
+    path.write_text(
+        json.dumps({"deployment": {"topics": [{"name": name, "configs": settings} for name, settings in read_topics().items()]}}, indent=2)
+    )
     with interop.harness.Cluster(1, {"node.deployment_file": str(path)}) as cluster:
         cluster.start()
         check_settings(cluster.kafka_bootstrap)
