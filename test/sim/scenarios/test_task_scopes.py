@@ -7,6 +7,7 @@
 Runs scenarios from DIRECTORY with PYRALOG_END_TASKS, which makes the simulator do the ending; see test/sim/cluster/end_tasks.c.
 Then reads the steps of all tasks from the source, and fails if the scenarios have missed one that can wait. Checks TSK-1 to TSK-3.
 """
+
 import os
 import re
 import subprocess
@@ -51,7 +52,7 @@ UNREACHABLE = {
 
 WAITS = re.compile(r"\bTASK_WAIT\b|\btask_(sleep|wait_in|await_partition|acquire)\(")
 STARTS_REQUEST = re.compile(r"\btask_(call|submit|job|object|read)\(")
-KIND = re.compile(r'struct task_kind \w+ = \{(.*?)^\};', re.S | re.M)
+KIND = re.compile(r"struct task_kind \w+ = \{(.*?)^\};", re.S | re.M)
 
 
 def read_functions(directory):
@@ -60,7 +61,7 @@ def read_functions(directory):
     for path in directory.glob("*.c"):
         source = Source(str(path), path.read_text())
         for function in source.functions:
-            bodies[function.name] = "\n".join(source.code_lines[function.line_first:function.line_last])
+            bodies[function.name] = "\n".join(source.code_lines[function.line_first : function.line_last])
     return bodies
 
 
@@ -99,8 +100,14 @@ def main():
     results = []
     with tempfile.TemporaryDirectory() as directory:
         for program, case in SCENARIOS:
-            run = subprocess.run([Path(sys.argv[1]) / f"test_{program}", case], env={**os.environ, "PYRALOG_END_TASKS": directory},
-                                 stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
+            run = subprocess.run(
+                [Path(sys.argv[1]) / f"test_{program}", case],
+                env={**os.environ, "PYRALOG_END_TASKS": directory},
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+                text=True,
+                check=False,
+            )
             results.append((f"tasks end cleanly in {program} {case}", run.stdout.splitlines()[-40:] if run.returncode else []))
             if run.returncode:
                 break
