@@ -8,6 +8,7 @@
 PROGRAM is a build's config_pages. The check also verifies that the schema (config/docgen.c) and the parser
 (config/read.c) agree on configs/*.json and on a list of valid and invalid inputs.
 """
+
 import json
 import re
 import subprocess
@@ -20,34 +21,58 @@ PAGE = ROOT / "docs" / "reference" / "configuration.md"
 SCHEMA = ROOT / "configs" / "schema.json"
 # The page starts with these keys.
 COMMON_KEYS = [
-    "node.node_id", "node.data_dir", "node.cluster_nodes", "network.client_address", "network.advertised_address",
-    "network.kafka_address", "network.kafka_advertised_address", "network.allow_insecure", "limits.memory",
+    "node.node_id",
+    "node.data_dir",
+    "node.cluster_nodes",
+    "network.client_address",
+    "network.advertised_address",
+    "network.kafka_address",
+    "network.kafka_advertised_address",
+    "network.allow_insecure",
+    "limits.memory",
     "topics.defaults.retention_ms",
 ]
 
 # Inputs that both the schema and the parser must reject.
 BAD = [
-    {"tsl": {}}, {"storage": {"shrads": 1}}, {"storage": 5}, {"storage": {"wal": []}}, [], 1,
-    {"storage": {"shards": -1}}, {"storage": {"shards": 65}}, {"storage": {"shards": "1"}},
-    {"storage": {"shards": 1.5}}, {"storage": {"shards": None}}, {"storage": {"shards": True}},
-    {"storage": {"must_exist": 1}}, {"storage": {"backend": "aio"}},
-    {"storage": {"wal": {"file_bytes": 65537}}}, {"storage": {"wal": {"file_bytes": "1Mb"}}},
+    {"tsl": {}},
+    {"storage": {"shrads": 1}},
+    {"storage": 5},
+    {"storage": {"wal": []}},
+    [],
+    1,
+    {"storage": {"shards": -1}},
+    {"storage": {"shards": 65}},
+    {"storage": {"shards": "1"}},
+    {"storage": {"shards": 1.5}},
+    {"storage": {"shards": None}},
+    {"storage": {"shards": True}},
+    {"storage": {"must_exist": 1}},
+    {"storage": {"backend": "aio"}},
+    {"storage": {"wal": {"file_bytes": 65537}}},
+    {"storage": {"wal": {"file_bytes": "1Mb"}}},
     {"storage": {"wal": {"file_bytes": "1Mi"}}},
     {"storage": {"scrub": {"bytes_per_s": 5}}},
     {"topics": {"defaults": {"sync_interval_ms": 0}}},
     {"topics": {"defaults": {"sync_interval_ms": "5"}}},
     {"topics": {"defaults": {"retention_ms": "1w"}}},
-    {"node": {"cluster_nodes": [0]}}, {"node": {"cluster_nodes": [1024]}},
-    {"node": {"cluster_nodes": ["1"]}}, {"node": {"cluster_nodes": 1}},
-    {"node": {"cluster_nodes": [{"id": 1}]}}, {"node": {"cluster_nodes": [[1]]}},
+    {"node": {"cluster_nodes": [0]}},
+    {"node": {"cluster_nodes": [1024]}},
+    {"node": {"cluster_nodes": ["1"]}},
+    {"node": {"cluster_nodes": 1}},
+    {"node": {"cluster_nodes": [{"id": 1}]}},
+    {"node": {"cluster_nodes": [[1]]}},
     {"node": {"cluster_nodes": [{"id": 1, "address": ""}]}},
     {"node": {"cluster_nodes": [{"id": 1, "address": "a:1", "rack": "b"}]}},
-    {"node": {"data_dir": ""}}, {"node": {"rack": "a" * 65}}, {"log": {"level": 1}},
+    {"node": {"data_dir": ""}},
+    {"node": {"rack": "a" * 65}},
+    {"log": {"level": 1}},
 ]
 GOOD = [
     {"node": {"node_id": 2, "cluster_nodes": [1, 2, 3], "rack": ""}},
     {"node": {"cluster_nodes": [{"id": 1, "address": "[::1]:9193"}, {"address": "b:1", "id": 2}]}},
-    {}, {"storage": {"shards": 64, "must_exist": True, "backend": "uring"}},
+    {},
+    {"storage": {"shards": 64, "must_exist": True, "backend": "uring"}},
     {"storage": {"scrub": {"bytes_per_s": 0, "interval_ms": "24h"}, "wal": {"file_bytes": 69632}}},
     {"topics": {"defaults": {"retention_bytes": 9223372036854775807, "retention_ms": "0"}}},
 ]
@@ -92,9 +117,24 @@ def fits(value, schema):
                 return False
         if word == "additionalProperties" and any(n not in schema["properties"] for n in value):
             return False
-        if word not in ("type", "enum", "const", "anyOf", "minimum", "maximum",
-                        "multipleOf", "pattern", "properties", "additionalProperties", "minLength",
-                        "maxLength", "minItems", "maxItems", "items", "required"):
+        if word not in (
+            "type",
+            "enum",
+            "const",
+            "anyOf",
+            "minimum",
+            "maximum",
+            "multipleOf",
+            "pattern",
+            "properties",
+            "additionalProperties",
+            "minLength",
+            "maxLength",
+            "minItems",
+            "maxItems",
+            "items",
+            "required",
+        ):
             raise ValueError(f"the checker does not know '{word}'")
     return True
 
@@ -109,8 +149,7 @@ def paths(schema, before=""):
 
 
 def run(program, *words):
-    done = subprocess.run([program, *words], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                          text=True, check=False)
+    done = subprocess.run([program, *words], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True, check=False)
     return done.returncode, done.stdout
 
 
@@ -170,8 +209,10 @@ def cases(program, table, schema_text):
             is_good = value in GOOD and value != []
             taken, output = parser_accepts(program, value, directory)
             both = fits(value, schema) == is_good and taken == is_good
-            yield f"{'good' if is_good else 'bad'}_{json.dumps(value)[:60]}", both or (
-                f"schema {fits(value, schema)}, reader {taken}: {output}")
+            yield (
+                f"{'good' if is_good else 'bad'}_{json.dumps(value)[:60]}",
+                both or (f"schema {fits(value, schema)}, reader {taken}: {output}"),
+            )
 
 
 def main():

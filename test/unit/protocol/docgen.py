@@ -7,6 +7,7 @@
 
 PROGRAM is the built kafka_pages.
 """
+
 import os
 import shlex
 import subprocess

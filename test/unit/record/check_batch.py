@@ -10,6 +10,7 @@
 It shares no code with the C implementation, so it checks that the documentation is accurate. It uses only the
 standard library, so only the header of a zstd batch is decoded.
 """
+
 import os
 import pathlib
 import shlex
@@ -49,7 +50,7 @@ class Reader:
         if count < 0 or self.position + count > len(self.data):
             raise ValueError(f"{count} bytes wanted at {self.position} of {len(self.data)}")
         self.position += count
-        return self.data[self.position - count:self.position]
+        return self.data[self.position - count : self.position]
 
     def number(self, count, signed=True, order="big"):
         return int.from_bytes(self.take(count), order, signed=signed)
@@ -207,7 +208,7 @@ def batch(reader):
     if body.number(1) != 2:
         raise ValueError("magic is not 2")
     crc = body.number(4, False)
-    if crc != crc32c(body.data[body.position:]):
+    if crc != crc32c(body.data[body.position :]):
         raise ValueError("crc does not match")
     attributes = body.number(2, False)
     body.take(4)
@@ -257,8 +258,12 @@ def main_check(judge_make, testdata, corpus):
         is_made = check(1, "batches are made", made.returncode == 0, f"judge_make ended with {made.returncode}")
         put_in = pathlib.Path(f"{path}.txt").read_text().splitlines()
         decoded = dump(path)
-    is_good = is_made & check(2, "batches from the C builder and compressor are decoded",
-                              put_in == decoded and len(put_in) > 1000, first_difference(put_in, decoded))
+    is_good = is_made & check(
+        2,
+        "batches from the C builder and compressor are decoded",
+        put_in == decoded and len(put_in) > 1000,
+        first_difference(put_in, decoded),
+    )
     known = []
     for line in (testdata / "golden.hex").read_text().splitlines():
         if line and not line.startswith("#"):
@@ -266,10 +271,10 @@ def main_check(judge_make, testdata, corpus):
     expected = (testdata / "golden.txt").read_text().splitlines()
     is_good &= check(3, "the known batches are decoded", known == expected, first_difference(expected, known))
     plain = dump(corpus / "plain")
-    differing = [path.name for path in sorted(corpus.iterdir())
-                 if not path.name.startswith(("golden", "zstd")) and dump(path) != plain]
-    is_good &= check(4, "each compressed batch in the corpus has the same records as the plain one", not differing and len(plain) > 5,
-                     str(differing))
+    differing = [path.name for path in sorted(corpus.iterdir()) if not path.name.startswith(("golden", "zstd")) and dump(path) != plain]
+    is_good &= check(
+        4, "each compressed batch in the corpus has the same records as the plain one", not differing and len(plain) > 5, str(differing)
+    )
     return 0 if is_good else 1
 
 

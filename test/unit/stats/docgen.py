@@ -7,6 +7,7 @@
 
 PROGRAM is the built metrics_docgen.
 """
+
 import os
 import shlex
 import subprocess

@@ -7,6 +7,7 @@
 
 PROGRAM is the built wire_pages. The samples are also decoded by test/harness/wire.py, which uses only the page.
 """
+
 import os
 import shlex
 import subprocess
@@ -23,8 +24,7 @@ AGAIN = "run test/unit/wire/docgen.py write PROGRAM"
 def run(program, *words):
     # Run PROGRAM, under PYRALOG_EMULATOR in a cross build.
     emulator = shlex.split(os.environ.get("PYRALOG_EMULATOR", ""))
-    done = subprocess.run([*emulator, program, *words], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True,
-                          check=False)
+    done = subprocess.run([*emulator, program, *words], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True, check=False)
     return done.returncode, done.stdout
 
 
@@ -49,6 +49,7 @@ def cases(program):
     yield "samples_round_trip", "" if (status, output) == (0, f"{len(kept)}\n") else output
     sys.path.insert(0, str(ROOT / "test" / "harness"))
     import wire  # Imported late: it parses the page.
+
     problems = [f"{name}: {problem}" for name, problem in wire.check_samples(SAMPLES) if problem]
     yield "independent_client_decodes_samples", "\n".join(problems)
 
