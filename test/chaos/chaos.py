@@ -17,6 +17,7 @@ too (outages.py).
 The files of a failed round are kept in build/chaos/SEED/. Timing is not deterministic, so a seed reproduces a bug
 often but not always.
 """
+
 import argparse
 import collections
 import json
@@ -55,9 +56,16 @@ FORCE_AFTER_SECONDS = 8  # Wait this long for a partition before running `pyralo
 # Topics that may lose records: (producer class, topic settings, properties for the checker).
 LOSSY_TOPICS = {
     "news": (clients.Producer, {"retention.ms": KEEP_MS, "segment.bytes": 32 << 10}, {"keep_ms": KEEP_MS}),
-    "states": (clients.KeyedProducer, {"cleanup.policy": "compact", "segment.bytes": 32 << 10, "delete.retention.ms": TOMBSTONE_MS},
-               {"is_compacted": True, "tombstone_ms": TOMBSTONE_MS}),
-    reassigner.RELAXED_TOPIC: (clients.RelaxedProducer, {"pyralog.sync": "batch", "pyralog.sync.interval.ms": 20, "segment.bytes": 32 << 10}, {}),
+    "states": (
+        clients.KeyedProducer,
+        {"cleanup.policy": "compact", "segment.bytes": 32 << 10, "delete.retention.ms": TOMBSTONE_MS},
+        {"is_compacted": True, "tombstone_ms": TOMBSTONE_MS},
+    ),
+    reassigner.RELAXED_TOPIC: (
+        clients.RelaxedProducer,
+        {"pyralog.sync": "batch", "pyralog.sync.interval.ms": 20, "segment.bytes": 32 << 10},
+        {},
+    ),
 }
 
 
@@ -69,8 +77,12 @@ class Round:
         self.directory = options.directory / str(seed)
         self.counts, self.recoveries = collections.Counter(), []
         self.topic, self.partitions, self.topics = "orders", self.rng.randrange(1, 4), options.topics
-        self.logs = [(topic, number) for topic in self.topics if topic not in (kafka_load.TOPIC, table_load.TOPIC)
-                     for number in range(self.partitions if topic == self.topic else 1)]
+        self.logs = [
+            (topic, number)
+            for topic in self.topics
+            if topic not in (kafka_load.TOPIC, table_load.TOPIC)
+            for number in range(self.partitions if topic == self.topic else 1)
+        ]
         self.places, self.forced_at, self.kafka, self.table, self.store = {}, 0, None, None, None
         self.producers, self.consumers, self.cluster, self.notes, self.disks = [], [], None, None, None
         self.outages = outages.Watcher(self.progress, lambda: disk_faults.pyralog(self.cluster, "why")[0] == 0)
@@ -85,8 +97,12 @@ class Round:
     def build(self):
         """Create the cluster and its topics, and start the clients."""
         nodes = self.options.nodes or self.rng.choice((3, 3, 4, 5))
-        settings = {"storage.segment_config.max_size": self.rng.choice((MIB // 16, MIB, 8 * MIB)),
-                    "storage.wal.file_bytes": self.rng.choice((MIB, 16 * MIB)), **SCRUB, **self.options.settings}
+        settings = {
+            "storage.segment_config.max_size": self.rng.choice((MIB // 16, MIB, 8 * MIB)),
+            "storage.wal.file_bytes": self.rng.choice((MIB, 16 * MIB)),
+            **SCRUB,
+            **self.options.settings,
+        }
         if self.options.store:
             self.store = tiering.Store(self.options.store, self.directory / "store")
             settings = self.store.settings | settings
@@ -126,7 +142,8 @@ class Round:
         """Add two producers of class @kind and two consumers for a partition."""
         self.producers += [
             self.client(kind, "steady", topic, number, window=1),
-            self.client(kind, "busy", topic, number, window=self.rng.randrange(2, 9), bytes_max=3000)]
+            self.client(kind, "busy", topic, number, window=self.rng.randrange(2, 9), bytes_max=3000),
+        ]
         self.consumers += [self.client(clients.Consumer, level, topic, number, level=level) for level in ("leader", "local")]
         if kind is clients.KeyedProducer:
             self.consumers.append(self.client(clients.Rescanner, "rescan", topic, number, level="local"))
@@ -235,8 +252,10 @@ class Round:
         reader.start()
         reader.join()
         if not reader.is_done:
-            raise harness.ClusterError(f"{reader.log_name}: {level} reader of node {node or 'any'} stopped at {reader.position}, "
-                                  f"the log's end is {end}: {reader.problem or reader.trouble or 'timed out'}")
+            raise harness.ClusterError(
+                f"{reader.log_name}: {level} reader of node {node or 'any'} stopped at {reader.position}, "
+                f"the log's end is {end}: {reader.problem or reader.trouble or 'timed out'}"
+            )
         return reader.end
 
     def holders(self, log):
@@ -252,23 +271,24 @@ class Round:
         for log in self.logs:
             name = "{}-{}".format(*log)
             words += ["--replicas", name, *(self.cluster.nodes[node].data / name for node in self.holders(log))]
-        done = subprocess.run(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-                              timeout=CHECK_SECONDS_MAX, check=False)
+        done = subprocess.run(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=CHECK_SECONDS_MAX, check=False)
         self.note(done.stdout.strip())
         if done.returncode != 0:
             raise harness.ClusterError(done.stdout.strip())
         for count, what in COMPACTION_COUNTS.findall(done.stdout):
             self.counts[what] += int(count)
-        self.counts["installs"] = sum(node.log.read_text(errors="replace").count("segments_installed")
-                                      for node in self.cluster.nodes.values())
+        self.counts["installs"] = sum(
+            node.log.read_text(errors="replace").count("segments_installed") for node in self.cluster.nodes.values()
+        )
         self.compare_directories()
 
     def compare_directories(self):
         """Check that the offline tools accept the data directories, which the checker has found correct."""
         directories = [node.data for node in self.cluster.nodes.values()]
         for pair in zip(directories, directories[1:]):
-            done = subprocess.run([harness.program(), "log", "verify", *pair], capture_output=True, text=True,
-                                  timeout=CHECK_SECONDS_MAX, check=False)
+            done = subprocess.run(
+                [harness.program(), "log", "verify", *pair], capture_output=True, text=True, timeout=CHECK_SECONDS_MAX, check=False
+            )
             if done.returncode != 0:
                 raise harness.ClusterError(done.stdout + done.stderr)
 
@@ -302,9 +322,14 @@ class Round:
                 self.cluster.close()
         if not problem:
             shutil.rmtree(self.directory)
-        return {"seed": self.seed, "problem": problem, "seconds": round(time.monotonic() - begun, 1),
-                "nodes": len(self.cluster.nodes) if self.cluster else 0, "counts": dict(self.counts),
-                "recovery_s": sorted(round(seconds, 3) for seconds in self.recoveries)}
+        return {
+            "seed": self.seed,
+            "problem": problem,
+            "seconds": round(time.monotonic() - begun, 1),
+            "nodes": len(self.cluster.nodes) if self.cluster else 0,
+            "counts": dict(self.counts),
+            "recovery_s": sorted(round(seconds, 3) for seconds in self.recoveries),
+        }
 
 
 class Results:
@@ -332,8 +357,9 @@ class Results:
 
     def summary(self):
         count, failed = self.count(), self.failed()
-        text = (f"{len(self.rounds)} rounds, {self.seconds():.0f} s, {count['kill cycles']} kill cycles, "
-                f"{count['acknowledged']} acknowledged: ")
+        text = (
+            f"{len(self.rounds)} rounds, {self.seconds():.0f} s, {count['kill cycles']} kill cycles, {count['acknowledged']} acknowledged: "
+        )
         if count["records compacted"]:
             text = text[:-2] + "".join(f", {count[what]} {what}" for what in ("records compacted", "tombstones purged", "installs")) + ": "
         return text + (f"seeds {failed} failed" if failed else "no violation")
@@ -347,13 +373,18 @@ def options_of(arguments):
     parser.add_argument("--round-seconds", type=float, default=ROUND_SECONDS)
     parser.add_argument("--nodes", type=int, help="number of nodes (default: random, 3 to 5)")
     parser.add_argument("--faults", type=lambda text: text.split(","), help="comma-separated faults to inject (default: all)")
-    parser.add_argument("--topics", type=lambda text: text.split(","), default=["orders", *LOSSY_TOPICS, kafka_load.TOPIC, table_load.TOPIC],
-                        help="topics to use: orders (keeps all), news (retention), states (compacted), clicks (acks before fsync), "
-                        "payments (Kafka clients), accounts (a served table)")
+    parser.add_argument(
+        "--topics",
+        type=lambda text: text.split(","),
+        default=["orders", *LOSSY_TOPICS, kafka_load.TOPIC, table_load.TOPIC],
+        help="topics to use: orders (keeps all), news (retention), states (compacted), clicks (acks before fsync), "
+        "payments (Kafka clients), accounts (a served table)",
+    )
     parser.add_argument("--table-histories", type=Path, metavar="DIRECTORY", help="save the table's history of each round here")
     parser.add_argument("--pause-ms", type=float, default=0, help="producer delay after each response, to reduce the load")
-    parser.add_argument("--small-disks", type=int, metavar="N",
-                        help="in every N-th round, give one node a disk that fills up or stalls (needs root)")
+    parser.add_argument(
+        "--small-disks", type=int, metavar="N", help="in every N-th round, give one node a disk that fills up or stalls (needs root)"
+    )
     parser.add_argument("--set", action="append", default=[], metavar="KEY=JSON", help="set a configuration key on all nodes")
     parser.add_argument("--store", choices=("directory", "s3"), help="use tiered storage, and inject faults into the store too")
     parser.add_argument("--secure", action="store_true", help="turn on TLS, authentication and ACLs")
@@ -381,12 +412,14 @@ def main(arguments):
     seed = results.rounds[-1]["seed"] + 1 if results.rounds else first
 
     def is_enough(more_seconds=0, more_kills=0):
-        return ((options.seconds is None or results.seconds() + more_seconds >= options.seconds)
-                and (options.kills is None or results.count()["kill cycles"] + more_kills >= options.kills))
+        return (options.seconds is None or results.seconds() + more_seconds >= options.seconds) and (
+            options.kills is None or results.count()["kill cycles"] + more_kills >= options.kills
+        )
 
     while not is_enough() and not results.failed():
-        row = Round(seed, options).run(lambda result, seconds: seconds >= options.round_seconds
-                                         or is_enough(seconds, result.counts["kill cycles"]))
+        row = Round(seed, options).run(
+            lambda result, seconds: seconds >= options.round_seconds or is_enough(seconds, result.counts["kill cycles"])
+        )
         results.add(row)
         print(f"seed {seed}: {row['seconds']:.0f} s, {row['nodes']} nodes, {row['counts']}", flush=True)
         seed += 1

@@ -16,6 +16,7 @@ quorum of nodes crashed before a reader saw it committed.
 In a compacted log, a record keeps its offset. It may be missing from a read or a replica only if its key was written
 again, or if it is a tombstone that has been kept long enough.
 """
+
 import argparse
 import gc
 import itertools
@@ -37,8 +38,7 @@ STRICT = ("leader", "quorum")  # Read levels that are linearizable.
 class Append:
     """One produce request and its outcome."""
 
-    __slots__ = ("name", "begun", "ended", "outcome", "records", "keys", "producer", "sequence", "offset",
-                 "epoch", "is_short", "quorum")
+    __slots__ = ("name", "begun", "ended", "outcome", "records", "keys", "producer", "sequence", "offset", "epoch", "is_short", "quorum")
 
     def __init__(self, name, row):
         self.name, self.begun, self.records = name, row["at"], row["records"]
@@ -84,19 +84,19 @@ class Log:
     def __init__(self, name):
         self.name = name
         self.appends, self.reads = [], []
-        self.values = {}   # Maps an offset to the first value hash reported for it.
+        self.values = {}  # Maps an offset to the first value hash reported for it.
         self.seen_at = {}  # Maps an offset to the completion time of the earliest read that returned it.
-        self.finals = {}   # Maps a reader to the (read, offsets) pairs of its final reads.
-        self.gone = []     # (time, log start offset, operation) for each read below the log start.
-        self.start = 0     # The highest log start offset reported.
+        self.finals = {}  # Maps a reader to the (read, offsets) pairs of its final reads.
+        self.gone = []  # (time, log start offset, operation) for each read below the log start.
+        self.start = 0  # The highest log start offset reported.
         self.keep_ms, self.is_compacted, self.tombstone_ms = None, False, 0
-        self.copies = []   # The data files of each replica of a compacted log, as one Read that never ends.
+        self.copies = []  # The data files of each replica of a compacted log, as one Read that never ends.
         self.restarts = 0  # Number of times that a reader was told to start over.
         self.crashes = None  # (time, node) of each crash, if the log acknowledges before fsync.
-        self.exposed = 0   # Number of unsynced acknowledgements that a crash of a quorum may have lost.
+        self.exposed = 0  # Number of unsynced acknowledgements that a crash of a quorum may have lost.
         self.conflicts = []
         self.differences = []
-        self.epochs = {}   # Maps an offset to its epoch in the data files.
+        self.epochs = {}  # Maps an offset to its epoch in the data files.
         self.places = self.owners = self.order = None
         self.keys = {}  # Maps a value hash to its key.
         self.removable_at = {}  # Maps a value hash to the earliest time at which compaction may remove it.
@@ -184,16 +184,21 @@ class Log:
 
     def known_in(self, read):
         """Return the known offsets in the range of @read."""
-        return self.order[bisect_left(self.order, read.first):bisect_left(self.order, read.next)]
+        return self.order[bisect_left(self.order, read.first) : bisect_left(self.order, read.next)]
 
 
 def read_of_files(name, batches):
     """Return the contents of a replica's files as a Read from offset 0."""
-    records = [(offset - batch.internal_count, None) for batch in batches if not batch.is_control
-               for offset, _, _ in segments.records_of(batch.data)]
+    records = [
+        (offset - batch.internal_count, None)
+        for batch in batches
+        if not batch.is_control
+        for offset, _, _ in segments.records_of(batch.data)
+    ]
     end = (batches[-1].base if batches[-1].is_control else batches[-1].end) - batches[-1].internal_count
-    return Read(name, {"by": name, "at": math.inf, "from": 0},
-                {"at": math.inf, "end": "ok", "records": records, "next": end, "visible": end})
+    return Read(
+        name, {"by": name, "at": math.inf, "from": 0}, {"at": math.inf, "end": "ok", "records": records, "next": end, "visible": end}
+    )
 
 
 def load(paths):
@@ -284,8 +289,11 @@ def torn(log):
         places = [log.places.get(found) for found in append.records]
         if places[0] is None and not any(places):
             continue
-        bases = {place - delta if place is not None else None for delta, place in enumerate(places)
-                 if place is not None or append.records[delta] not in log.removable_at}
+        bases = {
+            place - delta if place is not None else None
+            for delta, place in enumerate(places)
+            if place is not None or append.records[delta] not in log.removable_at
+        }
         if len(bases) > 1:
             yield places[0], f"the records of {append.name} are at {places}"
 
@@ -326,8 +334,13 @@ def gone_too_early(log):
         while log.keep_ms is not None and at < len(known) and known[at] < start:
             owner = log.owners.get(log.values[known[at]])
             if owner and owner.begun > told - log.keep_ms * NS_PER_MS + CLOCKS_NS:
-                yield known[at], (f"{owner.name} was gone for {name} {(told - owner.begun) // NS_PER_MS} ms after it began, "
-                                  f"{log.keep_ms} ms are promised")
+                yield (
+                    known[at],
+                    (
+                        f"{owner.name} was gone for {name} {(told - owner.begun) // NS_PER_MS} ms after it began, "
+                        f"{log.keep_ms} ms are promised"
+                    ),
+                )
             at += 1
 
 
@@ -345,9 +358,10 @@ def newest_of_key(log):
             key, rank = ranks.get(log.values[offset], (None, None))
             newest[key] = rank
         for key, rows in writes.items():
-            certain = max((rank for rank, (found, append) in enumerate(rows)
-                           if append.outcome == "ok" or found in log.places), default=None)
-            is_deleted = any(found == history.name_of(key.encode(), None) for found, _ in rows[certain or 0:])
+            certain = max(
+                (rank for rank, (found, append) in enumerate(rows) if append.outcome == "ok" or found in log.places), default=None
+            )
+            is_deleted = any(found == history.name_of(key.encode(), None) for found, _ in rows[certain or 0 :])
             if certain is None or (key not in newest and is_deleted):
                 continue
             if newest.get(key, -1) < certain:
@@ -378,7 +392,7 @@ def lost(log):
             yield None, f"a record of {append.name} (ok) is not in the log"
     for by, parts in log.finals.items():
         there = set().union(*(offsets for _, offsets in parts))
-        for offset in log.order[bisect_left(log.order, begin_of(parts)):]:
+        for offset in log.order[bisect_left(log.order, begin_of(parts)) :]:
             if offset not in there and not log.may_be_compacted(offset, max(read.ended for read, _ in parts)):
                 owner = log.owners.get(log.values[offset])
                 who = f"{owner.name} ({owner.outcome})" if owner else "an unknown producer"
@@ -408,8 +422,7 @@ def producer_order(log):
 
 def bounds(log, reads):
     """Return (time, end, name) sorted by time: from that time on, the log is known to reach end."""
-    known = [(append.ended, append.offset + len(append.records), append.name)
-             for append in log.appends if append.has_offset()]
+    known = [(append.ended, append.offset + len(append.records), append.name) for append in log.appends if append.has_offset()]
     known += [(read.ended, read.visible, read.name) for read in reads]
     known.sort()
     return known
@@ -428,8 +441,7 @@ def behind(known, asked):
 
 def real_time(log):
     """An append that starts after an acknowledgement or a read completed gets a higher offset."""
-    asked = [(append.begun, log.places[append.records[0]], append.name)
-             for append in log.appends if append.records[0] in log.places]
+    asked = [(append.begun, log.places[append.records[0]], append.name) for append in log.appends if append.records[0] in log.places]
     for end, name, most in behind(bounds(log, log.reads), asked):
         yield end, f"{name} began after {most[2]} had shown the log up to {most[1]}"
 
@@ -455,8 +467,9 @@ def skipped(log):
     """A read returns every record between the requested offset and the next offset that is not compacted."""
     for read in log.reads + log.copies:
         count = bisect_left(log.order, read.next) - bisect_left(log.order, read.first)
-        if count != read.count and not (log.is_compacted and all(
-                offset in read.offsets or log.may_be_compacted(offset, read.ended) for offset in log.known_in(read))):
+        if count != read.count and not (
+            log.is_compacted and all(offset in read.offsets or log.may_be_compacted(offset, read.ended) for offset in log.known_in(read))
+        ):
             yield read.first, f"{read.name} got {read.count} of {count} records up to {read.next}"
 
 
@@ -475,9 +488,27 @@ def other_epoch(log):
             yield append.offset, f"{append.name} was told epoch {append.epoch}, the files have {found}"
 
 
-CHECKS = (two_values, replicas_differ, lost, gone_too_early, newest_of_key, resurrected, unfinished, duplicate, phantom,
-          refused_but_there, torn, producer_order, real_time, stale_read, session_went_back, skipped, from_the_future,
-          too_few_replicas, other_epoch)
+CHECKS = (
+    two_values,
+    replicas_differ,
+    lost,
+    gone_too_early,
+    newest_of_key,
+    resurrected,
+    unfinished,
+    duplicate,
+    phantom,
+    refused_but_there,
+    torn,
+    producer_order,
+    real_time,
+    stale_read,
+    session_went_back,
+    skipped,
+    from_the_future,
+    too_few_replicas,
+    other_epoch,
+)
 
 
 def violations(logs):
@@ -500,21 +531,26 @@ def report(logs, found):
             lines.append(f"{name}: {log}{'' if offset is None else f' offset {offset}'}: {text}")
         if len(rows) > SHOWN_MAX:
             lines.append(f"{name}: {log}: and {len(rows) - SHOWN_MAX} more")
-    lines += [f"{log.name} begins at {log.start}, and ends at {log.order[-1] + 1 if log.order else 0}"
-              for log in logs.values() if log.start]
+    lines += [
+        f"{log.name} begins at {log.start}, and ends at {log.order[-1] + 1 if log.order else 0}" for log in logs.values() if log.start
+    ]
     lines += [f"{log.name}: {log.exposed} unsynced acknowledgements were at risk in crashes" for log in logs.values() if log.exposed]
     for log in logs.values():
         removed = {offset for read in log.copies for offset in log.known_in(read) if offset not in read.offsets}
         if removed:
-            lines.append(f"{log.name}: {len(removed)} records compacted, "
-                         f"{sum(log.is_tombstone(log.values[offset]) for offset in removed)} tombstones purged, "
-                         f"{log.restarts} readers restarted")
+            lines.append(
+                f"{log.name}: {len(removed)} records compacted, "
+                f"{sum(log.is_tombstone(log.values[offset]) for offset in removed)} tombstones purged, "
+                f"{log.restarts} readers restarted"
+            )
     appends = [append for log in logs.values() for append in log.appends]
     outcomes = [append.outcome for append in appends]
-    lines.append(f"{len(logs)} logs, {len(appends)} appends ({outcomes.count('ok')} acknowledged, "
-                 f"{outcomes.count('unknown')} unknown, {outcomes.count('fail')} refused), "
-                 f"{sum(len(log.reads) for log in logs.values())} reads: "
-                 f"{sum(map(len, found.values())) or 'no'} violations")
+    lines.append(
+        f"{len(logs)} logs, {len(appends)} appends ({outcomes.count('ok')} acknowledged, "
+        f"{outcomes.count('unknown')} unknown, {outcomes.count('fail')} refused), "
+        f"{sum(len(log.reads) for log in logs.values())} reads: "
+        f"{sum(map(len, found.values())) or 'no'} violations"
+    )
     return lines
 
 
@@ -526,8 +562,7 @@ def main(arguments):
     logs = load(chosen.histories)
     for name, *directories in chosen.replicas:
         checked = {}
-        logs.setdefault(name, Log(name)).files(
-            {directory: segments.read_log(directory, checked) for directory in directories})
+        logs.setdefault(name, Log(name)).files({directory: segments.read_log(directory, checked) for directory in directories})
     found = violations(logs)
     print("\n".join(report(logs, found)))
     return 1 if found else 0

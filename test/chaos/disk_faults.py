@@ -12,6 +12,7 @@ tolerates data loss on one disk at a time, if it is repaired before the next los
 
 Files are verified with harness/segments.py, which shares no code with the server.
 """
+
 import collections
 import json
 import re
@@ -48,8 +49,11 @@ def flushes_of(path):
     data = path.read_bytes()
     generation, file_bytes = struct.unpack_from("<QQ", data, 32)
     rows = [(at, *struct.unpack_from("<4s4xQ16xQ", data, at)) for at in range(2 * BLOCK_BYTES, len(data), BLOCK_BYTES)]
-    return [Flush(path, at, position, durable) for at, magic, position, durable in rows
-            if magic == b"PWLF" and position == generation * file_bytes + at]
+    return [
+        Flush(path, at, position, durable)
+        for at, magic, position, durable in rows
+        if magic == b"PWLF" and position == generation * file_bytes + at
+    ]
 
 
 class Damage:
@@ -125,8 +129,12 @@ class Disks:
         directory = self.cluster.nodes[number].data / log
         if any(path.suffix == ".swap" or path.name.startswith("install.state") for path in directory.glob("*")):
             return []  # Recovery is about to replace some of these files.
-        rows = [row for row in files_of(directory) if segments.batches_of(row[2], {}, is_last=True)
-                and not any(damage.overlaps(*row[:2]) for damage in self.damages if damage.directory.name == log)]
+        rows = [
+            row
+            for row in files_of(directory)
+            if segments.batches_of(row[2], {}, is_last=True)
+            and not any(damage.overlaps(*row[:2]) for damage in self.damages if damage.directory.name == log)
+        ]
         if not rows:
             return []
         first, end, path = rng.choice(rows)
@@ -176,8 +184,7 @@ class Disks:
             has_forgotten = "disk has lost" in json.dumps(pyralog(self.cluster, "why", "--json"))
             return "forgotten" if has_forgotten else self.is_healthy() and "whole"
 
-        return harness.wait_for(f"it is known whether node {number} has forgotten something", verdict,
-                                SETTLE_SECONDS_MAX) == "forgotten"
+        return harness.wait_for(f"it is known whether node {number} has forgotten something", verdict, SETTLE_SECONDS_MAX) == "forgotten"
 
     def exchange(self, one, other):
         """Swap the data directories of two nodes, check that both refuse to start, and swap back."""
@@ -210,14 +217,14 @@ def zeros(rng, path):
     """block zeroed"""
     data = bytearray(path.read_bytes())
     at = rng.randrange(written(data)) // BLOCK_BYTES * BLOCK_BYTES
-    data[at:at + BLOCK_BYTES] = bytes(len(data[at:at + BLOCK_BYTES]))
+    data[at : at + BLOCK_BYTES] = bytes(len(data[at : at + BLOCK_BYTES]))
     path.write_bytes(data)
 
 
 def cut(rng, path):
     """truncated"""
     data = path.read_bytes()
-    path.write_bytes(data[:rng.randrange(written(data))])
+    path.write_bytes(data[: rng.randrange(written(data))])
 
 
 def gone(_, path):

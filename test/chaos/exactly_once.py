@@ -12,6 +12,7 @@ afterward with kcat, with `pyralog consume`, and in the table.
 Each node has a loop-mounted disk, which needs root. The logs of the nodes and the programs are kept in --directory,
 and so are the disks of a failed run.
 """
+
 import argparse
 import collections
 import contextlib
@@ -40,8 +41,11 @@ COPIERS, OUTPUTS = ("left", "right"), {"copies": 1, "totals": 3}
 COPIER_BACKLOG = 3000  # A copier exits when it has copied the records that existed at its start.
 TIMEOUT_MS = 10_000
 RECOVERY_SECONDS_MAX = 180
-JAVA_LOGGING = ["-Dorg.slf4j.simpleLogger.log.org.apache.kafka=info", "-Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS",
-                "-Duser.timezone=UTC"]
+JAVA_LOGGING = [
+    "-Dorg.slf4j.simpleLogger.log.org.apache.kafka=info",
+    "-Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS",
+    "-Duser.timezone=UTC",
+]
 CLIENT = {"reconnect.backoff.max.ms": 500, "topic.metadata.refresh.interval.ms": 2000}
 
 
@@ -63,12 +67,31 @@ class Run(contextlib.ExitStack):
         self.is_feeding, self.log_starts, self.slowest_seconds = True, {}, 0
 
     def start(self):
-        self.cluster = self.enter_context(harness.Cluster(3, {"storage.wal.file_bytes": 4 << 20}, dict.fromkeys((1, 2, 3), DISK_BYTES),
-                                                          with_proxy=False, keep=self.directory))
-        subprocess.run(["javac", "-J-XX:TieredStopAtLevel=1", "-proc:none", "-cp", f"{apache_kafka.LIBS}/*", "-d", self.directory,
-                        TESTS / "interop" / "java" / "WordCount.java"], check=True)
+        self.cluster = self.enter_context(
+            harness.Cluster(
+                3, {"storage.wal.file_bytes": 4 << 20}, dict.fromkeys((1, 2, 3), DISK_BYTES), with_proxy=False, keep=self.directory
+            )
+        )
+        subprocess.run(
+            [
+                "javac",
+                "-J-XX:TieredStopAtLevel=1",
+                "-proc:none",
+                "-cp",
+                f"{apache_kafka.LIBS}/*",
+                "-d",
+                self.directory,
+                TESTS / "interop" / "java" / "WordCount.java",
+            ],
+            check=True,
+        )
         self.cluster.start()
-        for topic in (*COPIERS, "copies --segment-bytes=1MiB", "lines --partitions=3", "totals --partitions=3 --table --segment-bytes=1GiB"):
+        for topic in (
+            *COPIERS,
+            "copies --segment-bytes=1MiB",
+            "lines --partitions=3",
+            "totals --partitions=3 --table --segment-bytes=1GiB",
+        ):
             command(self.cluster, f"topic create {topic}")
         bootstrap = self.cluster.kafka_bootstrap
         self.producer = self.enter_context(rdkafka.Producer(bootstrap, CLIENT | {"enable.idempotence": True, "message.timeout.ms": 0}))
@@ -78,22 +101,52 @@ class Run(contextlib.ExitStack):
 
     def command_of(self, name):
         if name in COPIERS:
-            return apache_kafka.java(*JAVA_LOGGING, "org.apache.kafka.tools.TransactionalMessageCopier", "--broker-list", self.cluster.kafka_bootstrap,
-                                     "--input-topic", name, "--input-partition", 0, "--output-topic", "copies", "--consumer-group", name,
-                                     "--transactional-id", name, "--transaction-size", 10, "--transaction-timeout", TIMEOUT_MS,
-                                     "--enable-random-aborts")
+            return apache_kafka.java(
+                *JAVA_LOGGING,
+                "org.apache.kafka.tools.TransactionalMessageCopier",
+                "--broker-list",
+                self.cluster.kafka_bootstrap,
+                "--input-topic",
+                name,
+                "--input-partition",
+                0,
+                "--output-topic",
+                "copies",
+                "--consumer-group",
+                name,
+                "--transactional-id",
+                name,
+                "--transaction-size",
+                10,
+                "--transaction-timeout",
+                TIMEOUT_MS,
+                "--enable-random-aborts",
+            )
         # Without a cache, the job emits every count. Its changelogs have small segments, so that it restores from compacted ones.
-        properties = apache_kafka.write_properties(self.directory / "streams.properties", {
-            "bootstrap.servers": self.cluster.kafka_bootstrap, "application.id": "wordcount", "state.dir": self.directory / "state",
-            "processing.guarantee": "exactly_once_v2", "statestore.cache.max.bytes": 0, "replication.factor": 3, "topic.segment.ms": 20_000,
-            "transaction.timeout.ms": TIMEOUT_MS, "session.timeout.ms": 6000, "heartbeat.interval.ms": 500})
-        return apache_kafka.java(*JAVA_LOGGING, "-cp", f"{apache_kafka.LIBS}/*:{self.directory}", "WordCount", properties, "lines", "totals")
+        properties = apache_kafka.write_properties(
+            self.directory / "streams.properties",
+            {
+                "bootstrap.servers": self.cluster.kafka_bootstrap,
+                "application.id": "wordcount",
+                "state.dir": self.directory / "state",
+                "processing.guarantee": "exactly_once_v2",
+                "statestore.cache.max.bytes": 0,
+                "replication.factor": 3,
+                "topic.segment.ms": 20_000,
+                "transaction.timeout.ms": TIMEOUT_MS,
+                "session.timeout.ms": 6000,
+                "heartbeat.interval.ms": 500,
+            },
+        )
+        return apache_kafka.java(
+            *JAVA_LOGGING, "-cp", f"{apache_kafka.LIBS}/*:{self.directory}", "WordCount", properties, "lines", "totals"
+        )
 
     def report_exit(self, name, status):
         """Print the last exceptions of the program @name if it has failed, and a copier's last progress report."""
         event = f"{name} exited with status {status}"
         self.events[event] += 1
-        lines = (self.directory / f"{name}.log").read_bytes()[self.log_starts[name]:].decode(errors="replace").splitlines()
+        lines = (self.directory / f"{name}.log").read_bytes()[self.log_starts[name] :].decode(errors="replace").splitlines()
         errors = [line for line in lines if re.search(r"^\S.*(Exception|Error|ERROR)|^Exception", line)] or lines
         progress = [line for line in lines if '"remaining"' in line]
         say("\n    ".join([event, *(errors[-6:] if status != 0 else []), *progress[-1:]]))
@@ -168,8 +221,10 @@ class Run(contextlib.ExitStack):
         """Inject a fault, heal it, and wait until every program commits again."""
         nodes = self.rng.sample(list(self.cluster.nodes), self.rng.choice((1, 1, 1, 2, 3)))
         program = [self.rng.choice(sorted(self.processes))]
-        fault, victims = self.rng.choice([(self.cluster.kill, nodes), (self.cluster.pause, nodes), (self.cut_power, nodes)] * 3
-                                         + [(self.kill_program, program), (self.pause_program, program)])
+        fault, victims = self.rng.choice(
+            [(self.cluster.kill, nodes), (self.cluster.pause, nodes), (self.cut_power, nodes)] * 3
+            + [(self.kill_program, program), (self.pause_program, program)]
+        )
         seconds = self.rng.choice((0, 0.5, 1, 2, 2, 4, 4, TIMEOUT_MS / 1000 + 3))
         say(f"{self.seen.total()} records committed; {fault.__name__} {victims} for {seconds} s")
         self.events[fault.__name__] += 1
@@ -194,8 +249,10 @@ class Run(contextlib.ExitStack):
             for record in map(json.loads, command(self.cluster, f"consume --json {topic}").splitlines()):
                 count_in_order(by_pyralog, record["key"], record["value"])
             with rdkafka.Consumer(self.cluster.kafka_bootstrap, {"isolation.level": "read_uncommitted"}) as other:
-                self.run_until(f"the last stable offsets of {topic} reach the high watermarks", lambda: all(
-                    self.consumer.watermarks(topic, number) == other.watermarks(topic, number) for number in range(count)))
+                self.run_until(
+                    f"the last stable offsets of {topic} reach the high watermarks",
+                    lambda: all(self.consumer.watermarks(topic, number) == other.watermarks(topic, number) for number in range(count)),
+                )
         expect(by_kcat, self.sent, "the counts of kcat")
         expect(by_pyralog, self.sent, "the counts of pyralog consume")
         for word in self.sent.keys() - COPIERS:

@@ -12,6 +12,7 @@ these bugs:
     repeat   ignores producer sequence numbers, so a retry is appended twice
     lag      sometimes hides the newest batch from readers
 """
+
 import http.server
 import json
 import os
@@ -102,14 +103,16 @@ class Store:
                 self.open(f"{asked['name']}-{number}")
         elif kind == "METADATA":
             name = asked["topics"][0]["name"]
-            rows = [{"number": int(log.rstrip(b"\0").rpartition(b"-")[2]), "log": log, "leader": 1, "epoch": EPOCH}
-                    for log in self.logs if log.startswith(name.encode() + b"-")]
+            rows = [
+                {"number": int(log.rstrip(b"\0").rpartition(b"-")[2]), "log": log, "leader": 1, "epoch": EPOCH}
+                for log in self.logs
+                if log.startswith(name.encode() + b"-")
+            ]
             fields = {"topics": [{"name": name, "partitions": rows}]}
         elif kind == "PRODUCER_ID":
             fields = {"producer": random.getrandbits(60), "epoch": 0}
         elif kind == "PRODUCE":
-            fields = {"offset": self.logs[asked["log"]].append(payload), "epoch": EPOCH, "replicas_in_memory": 1,
-                      "replicas_durable": 1}
+            fields = {"offset": self.logs[asked["log"]].append(payload), "epoch": EPOCH, "replicas_in_memory": 1, "replicas_durable": 1}
         elif kind == "FETCH":
             batches, end = self.logs[asked["log"]].read(asked["offset"])
             fields = {"offset_committed": end, "offset_end": end}
@@ -156,5 +159,6 @@ def main(arguments):
 
 if __name__ == "__main__":
     import signal
+
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     sys.exit(main(sys.argv[1:]))

@@ -4,6 +4,7 @@
 Each fault is a function that starts the fault and leaves it active, so faults can overlap. `heal` ends all of
 them. The affected nodes and the parameters are chosen at random from the round's seed.
 """
+
 import time
 
 import disk_faults
@@ -171,8 +172,7 @@ def disjoint_corruption(chaos):
     nodes = list(chaos.cluster.nodes.values())
     log = chaos.rng.choice(logs_of(chaos.rng.choice(nodes)))
     chaos.cluster.kill(*(node.number for node in nodes if node.is_running()))
-    return sum((chaos.disks.damage(chaos.rng, node.number, log, disk_faults.IN_PLACE)
-                for node in chaos.rng.sample(nodes, len(nodes))), [])
+    return sum((chaos.disks.damage(chaos.rng, node.number, log, disk_faults.IN_PLACE) for node in chaos.rng.sample(nodes, len(nodes))), [])
 
 
 def copy(chaos):
@@ -209,8 +209,7 @@ def exchange(chaos):
 
 def logs_of(node):
     """Return the names of the partitions that a node hosts."""
-    return sorted(path.parent.name for path in node.data.glob("*/partition.metadata")
-                  if not path.parent.name.endswith("-deleted"))
+    return sorted(path.parent.name for path in node.data.glob("*/partition.metadata") if not path.parent.name.endswith("-deleted"))
 
 
 def move(chaos):
@@ -250,21 +249,50 @@ LINKS = (isolate, block_inbound, block_outbound, part, flap, slow)
 DISKS = (lose, damage, damage_wal, disjoint_corruption)  # Allowed only after earlier disk faults are repaired (DSK-1).
 MEMBERS = (move, resize, leave, stay)
 ALONE = (put_back, exchange)  # These also must not overlap with any other fault (DSK-3).
-WEIGHTS = {kill: 8, kill_again: 2, pause: 3, restart: 2, isolate: 2, block_inbound: 1, block_outbound: 1, part: 2, flap: 1, slow: 1,
-           full: 4, slow_disk: 4, kill_store: 8, pause_store: 3,
-           lose: 1, damage: 2, damage_wal: 2, disjoint_corruption: 1, copy: 1, put_back: 1, exchange: 0.3, move: 3, resize: 1, leave: 1, stay: 1}
+WEIGHTS = {
+    kill: 8,
+    kill_again: 2,
+    pause: 3,
+    restart: 2,
+    isolate: 2,
+    block_inbound: 1,
+    block_outbound: 1,
+    part: 2,
+    flap: 1,
+    slow: 1,
+    full: 4,
+    slow_disk: 4,
+    kill_store: 8,
+    pause_store: 3,
+    lose: 1,
+    damage: 2,
+    damage_wal: 2,
+    disjoint_corruption: 1,
+    copy: 1,
+    put_back: 1,
+    exchange: 0.3,
+    move: 3,
+    resize: 1,
+    leave: 1,
+    stay: 1,
+}
 
 
 def possible(chaos):
     """Return {fault: weight} for the enabled faults that can be injected now."""
     cluster, names = chaos.cluster, chaos.options.faults
-    found = {fault: weight for fault, weight in WEIGHTS.items()
-             if (not names or fault.__name__ in names) and (fault not in LINKS or cluster.network)
-             and (fault not in (full, slow_disk) or cluster.disks) and (fault is not put_back or chaos.disks.copies())
-             and (fault not in (*DISKS, *ALONE, copy) or len(cluster.nodes) >= QUORUM_NODES)
-             and (fault not in (*ALONE, copy) or not cluster.disks)  # Directories cannot be renamed across file systems.
-             and (fault not in (kill_store, pause_store) or (chaos.store and chaos.store.is_settled()))
-             and (fault not in MEMBERS or len(cluster.nodes) > reassigner.SPREAD)}
+    found = {
+        fault: weight
+        for fault, weight in WEIGHTS.items()
+        if (not names or fault.__name__ in names)
+        and (fault not in LINKS or cluster.network)
+        and (fault not in (full, slow_disk) or cluster.disks)
+        and (fault is not put_back or chaos.disks.copies())
+        and (fault not in (*DISKS, *ALONE, copy) or len(cluster.nodes) >= QUORUM_NODES)
+        and (fault not in (*ALONE, copy) or not cluster.disks)  # Directories cannot be renamed across file systems.
+        and (fault not in (kill_store, pause_store) or (chaos.store and chaos.store.is_settled()))
+        and (fault not in MEMBERS or len(cluster.nodes) > reassigner.SPREAD)
+    }
     if any(fault in DISKS + ALONE for fault in found) and not chaos.disks.allows_fault():
         found = {fault: weight for fault, weight in found.items() if fault not in DISKS + ALONE}
     return found

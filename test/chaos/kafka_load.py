@@ -10,6 +10,7 @@ committed, but it must not repeat a committed record or skip one.
 The clients connect to the nodes directly. A network fault cuts only the links between nodes, so the clients can
 still reach a leader or a coordinator that has been deposed and does not know it yet.
 """
+
 import collections
 import json
 import random
@@ -29,10 +30,22 @@ MEMBER_SECONDS_MAX = 40  # Each member is replaced after a random time, which ca
 FINISH_SECONDS_MAX = 120
 SHOWN_MAX = 5
 SETTINGS = {"reconnect.backoff.max.ms": 200, "topic.metadata.refresh.interval.ms": 2000}
-PRODUCER_SETTINGS = {"enable.idempotence": True, "message.timeout.ms": 0, "request.timeout.ms": 2000, "linger.ms": 2,
-                     "batch.num.messages": 10, "compression.codec": "lz4"}
-MEMBER_SETTINGS = {"group.id": "billing", "session.timeout.ms": 6000, "heartbeat.interval.ms": 300,
-                   "max.poll.interval.ms": 120000, "coordinator.query.interval.ms": 1000, "fetch.wait.max.ms": 200}
+PRODUCER_SETTINGS = {
+    "enable.idempotence": True,
+    "message.timeout.ms": 0,
+    "request.timeout.ms": 2000,
+    "linger.ms": 2,
+    "batch.num.messages": 10,
+    "compression.codec": "lz4",
+}
+MEMBER_SETTINGS = {
+    "group.id": "billing",
+    "session.timeout.ms": 6000,
+    "heartbeat.interval.ms": 300,
+    "max.poll.interval.ms": 120000,
+    "coordinator.query.interval.ms": 1000,
+    "fetch.wait.max.ms": 200,
+}
 
 # One event in the life of a partition. The kinds, with the meaning of @offset and @number, are:
 #   acknowledged  The producer got @offset for record @number. A late retry may get no offset, which is negative.
@@ -83,8 +96,12 @@ def check_group(events):
 
 def violations(events):
     """Return a message for each violation in @events, which are in the order of their times."""
-    return [f"{TOPIC}-{partition}: {text}" for partition in sorted({event.partition for event in events})
-            for check in (check_log, check_group) for text in check([one for one in events if one.partition == partition])]
+    return [
+        f"{TOPIC}-{partition}: {text}"
+        for partition in sorted({event.partition for event in events})
+        for check in (check_log, check_group)
+        for text in check([one for one in events if one.partition == partition])
+    ]
 
 
 class Load:
@@ -181,6 +198,7 @@ class Load:
 
     def recover(self, healed_ns):
         """Wait until each partition has acknowledged a record that was sent after the time @healed_ns."""
+
         def has_recovered():
             return min(self.last_begun_ns) > healed_ns
 
@@ -207,8 +225,10 @@ class Load:
         self.wait_for("the Kafka producer has a response for every record", lambda: not self.producer.is_alive())
         self.scan()
         ends = collections.Counter(event.partition for event in list(self.events) if event.kind == "scanned")
-        self.wait_for("the Kafka consumer group receives every record",
-                      lambda: all(self.received[partition] >= end for partition, end in ends.items()))
+        self.wait_for(
+            "the Kafka consumer group receives every record",
+            lambda: all(self.received[partition] >= end for partition, end in ends.items()),
+        )
         self.stop_consuming.set()
         self.wait_for("the members leave the Kafka consumer group", lambda: not any(one.is_alive() for one in self.members))
         if found := violations(self.events):

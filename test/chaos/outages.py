@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Checks that `pyralog why` does not call the cluster healthy during an outage."""
+
 import threading
 import time
 

@@ -8,6 +8,7 @@ them to finish.
 Every topic's quorums tolerate the loss of one node and one disk. With N replicas, write quorum W and election
 quorum E: 2 <= W <= N - 1, and E = N - W + 1 <= N - 1.
 """
+
 import os
 import time
 
@@ -60,8 +61,7 @@ def move(cluster, rng, names):
         return []
     name, row = rng.choice(rows)
     nodes = rng.sample(list(cluster.nodes), len(row["replicas"]))
-    done = ask(cluster, rng, "PARTITION_MOVE", log=row["log"], moves=row["moves"],
-               nodes=[{"node": node} for node in nodes])
+    done = ask(cluster, rng, "PARTITION_MOVE", log=row["log"], moves=row["moves"], nodes=[{"node": node} for node in nodes])
     return [f"{name}-{row['number']} to", *nodes] if done else []
 
 
@@ -76,8 +76,15 @@ def resize(cluster, rng, names):
     settings = {"pyralog.write.quorum": write, "pyralog.read.quorum": copies - write + 1}
     if topic["name"] == RELAXED_TOPIC:
         settings["pyralog.sync"] = rng.choice(("always", "batch", "batch", "os"))
-    done = ask(cluster, rng, "TOPIC_ALTER", request=os.urandom(16), topic=topic["topic"], replication_factor=copies,
-               configs=wire.config_rows(settings))
+    done = ask(
+        cluster,
+        rng,
+        "TOPIC_ALTER",
+        request=os.urandom(16),
+        topic=topic["topic"],
+        replication_factor=copies,
+        configs=wire.config_rows(settings),
+    )
     return [topic["name"], f"N = {copies}, W = {write}"] if done else []
 
 
@@ -91,13 +98,11 @@ def leave(cluster, rng, is_back=False):
 
 def settle(cluster, rng, names):
     """Recommission all nodes and wait for all reassignments to finish. Return {log: nodes}."""
-    harness.wait_for("all nodes may stay", lambda: len(leave(cluster, rng, is_back=True)) == len(cluster.nodes),
-                     SETTLE_SECONDS_MAX)
+    harness.wait_for("all nodes may stay", lambda: len(leave(cluster, rng, is_back=True)) == len(cluster.nodes), SETTLE_SECONDS_MAX)
 
     def places():
         found = topics(cluster, rng, names)
-        rows = {f"{topic['name']}-{row['number']}": row
-                for topic in (found or {}).get("topics", ()) for row in topic["partitions"]}
+        rows = {f"{topic['name']}-{row['number']}": row for topic in (found or {}).get("topics", ()) for row in topic["partitions"]}
         is_over = rows and not any(row["is_moving"] or row["leavings"] for row in rows.values())
         return {log: [one["node"] for one in row["replicas"]] for log, row in rows.items()} if is_over else None
 

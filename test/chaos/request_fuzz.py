@@ -16,6 +16,7 @@ After each round, and again after a restart, the fuzzer checks that
 
 The seed fixes the random choices but not the timing, so a failure may take several runs to reproduce.
 """
+
 import argparse
 import collections
 import contextlib
@@ -37,10 +38,23 @@ import wire  # noqa: E402
 
 TABLES = wire.TABLES
 # A failed LOGIN closes its connection. test/fuzz/fuzz_login.c and test/sim/scenarios/node/test_access.c fuzz that request.
-KINDS = [kind for kind in TABLES.kinds.values()
-         if kind.number >= TABLES.kinds["CLIENT_HELLO"].number and kind.number % 2 == 0 and kind.name != "LOGIN"]
-WEIGHTS = {"PRODUCE": 10, "FETCH": 3, "GROUP_JOIN": 4, "GROUP_SYNC": 3, "OFFSETS_COMMIT": 3, "TOPIC_CREATE": 2, "TOPIC_ALTER": 2,
-           "TABLE_WRITE": 8, "TABLE_READ": 2, "TABLE_SCAN": 4}
+KINDS = [
+    kind
+    for kind in TABLES.kinds.values()
+    if kind.number >= TABLES.kinds["CLIENT_HELLO"].number and kind.number % 2 == 0 and kind.name != "LOGIN"
+]
+WEIGHTS = {
+    "PRODUCE": 10,
+    "FETCH": 3,
+    "GROUP_JOIN": 4,
+    "GROUP_SYNC": 3,
+    "OFFSETS_COMMIT": 3,
+    "TOPIC_CREATE": 2,
+    "TOPIC_ALTER": 2,
+    "TABLE_WRITE": 8,
+    "TABLE_READ": 2,
+    "TABLE_SCAN": 4,
+}
 DESTRUCTIVE = {"TOPIC_DELETE", "TOPIC_ALTER", "LOG_TRIM", "FORCE_RECONFIGURE", "RAISE_TOKEN"}
 REQUESTS_PER_ROUND = 300
 WAIT_S_MAX = 60  # A node caps every timeout at this.
@@ -48,13 +62,33 @@ SLACK_S = 60  # How much later than its timeout a response may arrive on a slow 
 PARTITIONS_MAX = 8  # Larger valid counts would only make the run slow.
 TOPIC_PARTITIONS_MAX = 10000
 GZIP, CONTROL = 1, 0x20
-TOPIC_SETTINGS = [("segment.bytes", (1, 4096, 65536)), ("retention.ms", (-1, 1, 2 ** 63 - 1)), ("cleanup.policy", ("delete", "compact")),
-                  ("pyralog.sync", ("always", "batch")), ("pyralog.write.quorum", (1, 2, 9)), ("pyralog.table", ("true", "false"))]
+TOPIC_SETTINGS = [
+    ("segment.bytes", (1, 4096, 65536)),
+    ("retention.ms", (-1, 1, 2**63 - 1)),
+    ("cleanup.policy", ("delete", "compact")),
+    ("pyralog.sync", ("always", "batch")),
+    ("pyralog.write.quorum", (1, 2, 9)),
+    ("pyralog.table", ("true", "false")),
+]
 TABLE_INDEXES = "t:text,n:number,b:bytes:1:2"
-RANGES = {"u8": (0, 255), "u32": (0, 2**32 - 1), "u64": (0, 2**64 - 1), "i32": (-2**31, 2**31 - 1), "i64": (-2**63, 2**63 - 1),
-          "node": (-2**31, 2**31 - 1), "error": (0, 2**32 - 1), "flag": (0, 1)}
-BOUNDARIES = sorted({sign * 2**bits + step for sign in (1, -1) for step in (-2, -1, 0, 1)
-                     for bits in (0, 1, 2, 3, 10, 12, 15, 16, 24, 31, 32, 44, 62, 63, 64)})
+RANGES = {
+    "u8": (0, 255),
+    "u32": (0, 2**32 - 1),
+    "u64": (0, 2**64 - 1),
+    "i32": (-(2**31), 2**31 - 1),
+    "i64": (-(2**63), 2**63 - 1),
+    "node": (-(2**31), 2**31 - 1),
+    "error": (0, 2**32 - 1),
+    "flag": (0, 1),
+}
+BOUNDARIES = sorted(
+    {
+        sign * 2**bits + step
+        for sign in (1, -1)
+        for step in (-2, -1, 0, 1)
+        for bits in (0, 1, 2, 3, 10, 12, 15, 16, 24, 31, 32, 44, 62, 63, 64)
+    }
+)
 GROUP_PARTITIONS = (13, 11, 3)  # The partitions of `__offsets` for group-0 to group-2, and for SIMPLE_GROUPS.
 SIMPLE_GROUPS = ("simple-12", "simple-1", "simple-0")
 ODD_TEXTS = ["", "\0", ".", "..", "../x", "%s%n", "__offsets", "__metadata", "__offsets-0", "\udcff\udcfe", "a\nb", '"\\', "-1", "4095"]
@@ -152,7 +186,7 @@ class Generator:
             return rng.choice((bytes(16), b"\xff" * 16, rng.randbytes(16), self.partition["log"][:12] + b"\xff" * 4))
         if field.type == "text":
             long = "x" * min(rng.choice((field.most, field.most - 1, field.most // 2)), max(self.budget, 0))
-            text = rng.choice((long, long, rng.choice(ODD_TEXTS), self.plausible(field, kind) + "\0x"))[:field.most]
+            text = rng.choice((long, long, rng.choice(ODD_TEXTS), self.plausible(field, kind) + "\0x"))[: field.most]
             self.budget -= len(text)
             return text
         low, high = RANGES[field.type]
@@ -170,7 +204,7 @@ class Generator:
             count = 0
         rows = [self.body(field.body, kind) for _ in range(min(count, field.most, rng.choice((1, 20))))]
         row_bytes = max((len(wire.put_fields(field.body, row, TABLES.version)) for row in rows), default=1)
-        rows = (rows * min(count, field.most))[:min(count, field.most, max(self.budget // row_bytes, len(rows)))]
+        rows = (rows * min(count, field.most))[: min(count, field.most, max(self.budget // row_bytes, len(rows)))]
         self.budget -= len(rows) * row_bytes
         if rows and "partition" in rows[0] and rng.random() < 0.5:
             rows = [{**row, "partition": index} for index, row in enumerate(rows)]
@@ -181,23 +215,61 @@ class Generator:
         rng, end = self.rng, self.ends[self.partition["log"]]
         scratch = f"scratch-{rng.randrange(4)}"
         choices = {
-            "log": [self.partition["log"]], "topic": [self.topic["topic"]], "request": [rng.randbytes(16)],
+            "log": [self.partition["log"]],
+            "topic": [self.topic["topic"]],
+            "request": [rng.randbytes(16)],
             "name": {"GROUP_JOIN": ["range", "range", "sticky"], "METADATA": [self.topic["name"], scratch]}.get(kind, [scratch]),
-            "acks": [2, 2, 2, 1, 0], "timeout_ms": [1000], "wait_ms": [0, 10, 300], "token": [-1, -1, -1, 1], "level": [0, 1, 2],
-            "expected_end": [-1] * 8 + [end], "offset": [end, rng.randint(0, end)], "bytes_max": [1, 4096, 1 << 20], "at": [0, 1, 2],
-            "timestamp_ms": [0, int(time.time() * 1000)], "node": self.nodes, "moves": [self.partition["moves"]],
-            "group": [f"group-{self.group}"], "member": ["a", "b", "c"], "instance": ["", "", "", "i", "j"], "type": ["consumer"],
-            "generation": [self.generations[f"group-{self.group}"]], "session_ms": [1000], "rebalance_ms": [0, 50],
-            "is_new": [1, 1, 0], "is_back": [1, 1, 0], "partition": range(4), "partition_count": range(4), "subject": [""],
-            "producer": [-1], "version_min": [1], "version_max": [TABLES.version]}
+            "acks": [2, 2, 2, 1, 0],
+            "timeout_ms": [1000],
+            "wait_ms": [0, 10, 300],
+            "token": [-1, -1, -1, 1],
+            "level": [0, 1, 2],
+            "expected_end": [-1] * 8 + [end],
+            "offset": [end, rng.randint(0, end)],
+            "bytes_max": [1, 4096, 1 << 20],
+            "at": [0, 1, 2],
+            "timestamp_ms": [0, int(time.time() * 1000)],
+            "node": self.nodes,
+            "moves": [self.partition["moves"]],
+            "group": [f"group-{self.group}"],
+            "member": ["a", "b", "c"],
+            "instance": ["", "", "", "i", "j"],
+            "type": ["consumer"],
+            "generation": [self.generations[f"group-{self.group}"]],
+            "session_ms": [1000],
+            "rebalance_ms": [0, 50],
+            "is_new": [1, 1, 0],
+            "is_back": [1, 1, 0],
+            "partition": range(4),
+            "partition_count": range(4),
+            "subject": [""],
+            "producer": [-1],
+            "version_min": [1],
+            "version_max": [TABLES.version],
+        }
         if kind.startswith("TABLE"):
             producer, epoch = self.producers[-1] if self.producers else (-1, 0)
             keys = ["", "k", "key1", "key2", "key\udcff", "7", "-1e9"]
-            choices.update(key=keys, prefix=["", "", "k"], first=keys, end=keys + [""] * 7, after=keys, index=["", "", "t", "n", "b"],
-                           value=["", "12345678", '{"t":"k","n":7}', '{"t":7,"n":-1e999}', '{"t":"'], kind=[0, 0, 0, 1, 2, 3],
-                           condition=[0] * 9 + [1, 2, 3], version=[-1, end - 1], version_end=[end], version_min=[0, end],
-                           ttl_ms=[0, 0, 0, 1, 500], amount=[1, -2**62], producer=[producer], epoch=[epoch], resume_position=[0],
-                           sequence=[self.sequences[self.partition["log"], producer]] * 5 + [0])
+            choices.update(
+                key=keys,
+                prefix=["", "", "k"],
+                first=keys,
+                end=keys + [""] * 7,
+                after=keys,
+                index=["", "", "t", "n", "b"],
+                value=["", "12345678", '{"t":"k","n":7}', '{"t":7,"n":-1e999}', '{"t":"'],
+                kind=[0, 0, 0, 1, 2, 3],
+                condition=[0] * 9 + [1, 2, 3],
+                version=[-1, end - 1],
+                version_end=[end],
+                version_min=[0, end],
+                ttl_ms=[0, 0, 0, 1, 500],
+                amount=[1, -(2**62)],
+                producer=[producer],
+                epoch=[epoch],
+                resume_position=[0],
+                sequence=[self.sequences[self.partition["log"], producer]] * 5 + [0],
+            )
         if kind == "SHARE_STATE":
             choices.update(partition=[partition["log"] for partition in self.topic["partitions"]])
         if self.member:
@@ -226,15 +298,15 @@ class Generator:
         damage = rng.randrange(7) if rng.random() < 2 * self.risk else None
         if damage == 0:
             at = rng.randrange(min(len(records), 40))
-            records = records[:at] + rng.randbytes(1) + records[at + 1:]
+            records = records[:at] + rng.randbytes(1) + records[at + 1 :]
         elif damage == 1:
             count = rng.choice((count - 1, count + 1, 2**31 - 1))
         elif damage == 2:
             attributes = rng.choice((1, 2, 3, 4, 5, 8, 0x10, 0x20, 0x40, 0x80))
         elif damage == 3:
-            timestamp_ms = rng.choice((-2**63, -2, -1, 0, 2**62, 2**63 - 1))
+            timestamp_ms = rng.choice((-(2**63), -2, -1, 0, 2**62, 2**63 - 1))
         elif damage == 4:
-            producer = (rng.choice((-2**63, -2, 0, 2**63 - 1)), rng.choice((-1, 0, 32767)), rng.choice((-1, 0, 2**31 - 2, 2**31 - 1)))
+            producer = (rng.choice((-(2**63), -2, 0, 2**63 - 1)), rng.choice((-1, 0, 32767)), rng.choice((-1, 0, 2**31 - 2, 2**31 - 1)))
         if is_gzip:
             records, attributes = gzip.compress(records, 1, mtime=0), attributes | GZIP
         if damage == 5:
@@ -357,8 +429,14 @@ class Fuzzer:
         names = ("kept-0", "kept-1", "scratch-0", "table-0", "__offsets")
         for name in names:
             table = {"pyralog.table": "true", "pyralog.table.indexes": TABLE_INDEXES} if name.startswith("table") else {}
-            self.call("TOPIC_CREATE", ("PYR_ERR_EXISTS",), name=name, partition_count=3, timeout_ms=SLACK_S * 1000,
-                      configs=wire.config_rows({"segment.bytes": 65536, **table}))
+            self.call(
+                "TOPIC_CREATE",
+                ("PYR_ERR_EXISTS",),
+                name=name,
+                partition_count=3,
+                timeout_ms=SLACK_S * 1000,
+                configs=wire.config_rows({"segment.bytes": 65536, **table}),
+            )
         harness.wait_for("the topics exist", lambda: set(names) <= set(self.refresh()))
         self.call("PRODUCER_ID", producer=-1)
 
@@ -369,7 +447,11 @@ class Fuzzer:
         text = repr({name: (len(value), value[:2]) if isinstance(value, list) else value for name, value in fields.items()})
         self.recent.append(f"to node {number}: {kind.name} {text[:600]}")
         # A burst must not request so much data that the node rightly disconnects the client for reading too slowly.
-        is_small = self.generator.risk == 0 and not payload and kind.name not in ("FETCH", "METADATA", "OFFSETS_FETCH", "GROUP_DESCRIBE", "TABLE_READ", "TABLE_SCAN")
+        is_small = (
+            self.generator.risk == 0
+            and not payload
+            and kind.name not in ("FETCH", "METADATA", "OFFSETS_FETCH", "GROUP_DESCRIBE", "TABLE_READ", "TABLE_SCAN")
+        )
         for _ in range(20 if is_small and rng.random() < 0.02 else 1):
             correlation = self.send(number, kind.name, fields, payload, values)
         self.wait(correlation, 0.01)
@@ -452,12 +534,21 @@ def run(options):
         except (Failure, OSError, wire.WireError, harness.ClusterError) as error:
             time.sleep(0.5)  # Let a crashing node finish its last words.
             statuses = {number: node.process and node.process.poll() for number, node in cluster.nodes.items()}
-            print(f"seed {options.seed} failed: {error}\nexit statuses: {statuses}\nlast requests:", *fuzzer.recent, cluster.log_tail(), sep="\n")
+            print(
+                f"seed {options.seed} failed: {error}\nexit statuses: {statuses}\nlast requests:",
+                *fuzzer.recent,
+                cluster.log_tail(),
+                sep="\n",
+            )
             return 1
     for kind, outcomes in sorted(fuzzer.outcomes.items()) if options.verbose else ():
-        print(f"{kind:18}", ", ".join(f"{count} {error.removeprefix('PYR_').removeprefix('ERR_')}" for error, count in outcomes.most_common()))
-    print(f"seed {options.seed}: {sum(sum(counts.values()) for counts in fuzzer.outcomes.values())} responses, "
-          f"{sum(map(len, fuzzer.acknowledged.values()))} records acknowledged: no violation")
+        print(
+            f"{kind:18}", ", ".join(f"{count} {error.removeprefix('PYR_').removeprefix('ERR_')}" for error, count in outcomes.most_common())
+        )
+    print(
+        f"seed {options.seed}: {sum(sum(counts.values()) for counts in fuzzer.outcomes.values())} responses, "
+        f"{sum(map(len, fuzzer.acknowledged.values()))} records acknowledged: no violation"
+    )
     return 0
 
 

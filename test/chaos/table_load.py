@@ -5,6 +5,7 @@ table_client.c reads, writes and watches the table through the C library, and te
 table has small segments, frequent compactions, short-lived tombstones and more data than its memory limit. At the end,
 all replicas must have the same entries.
 """
+
 import collections
 import subprocess
 
@@ -15,8 +16,15 @@ import wire
 TOPIC = "accounts"
 PARTITION_COUNT = 2
 INDEX = "group"  # As in test/history/workload.h.
-SETTINGS = {"cleanup.policy": "compact", "segment.bytes": 64 << 10, "min.cleanable.dirty.ratio": 0.01, "delete.retention.ms": 1000,
-            "pyralog.table": "true", "pyralog.table.memory.bytes": 2 << 20, "pyralog.table.indexes": f"{INDEX}:bytes:8:2"}
+SETTINGS = {
+    "cleanup.policy": "compact",
+    "segment.bytes": 64 << 10,
+    "min.cleanable.dirty.ratio": 0.01,
+    "delete.retention.ms": 1000,
+    "pyralog.table": "true",
+    "pyralog.table.memory.bytes": 2 << 20,
+    "pyralog.table.indexes": f"{INDEX}:bytes:8:2",
+}
 SECONDS_MAX = 120
 TAIL_BYTES = 16384
 
@@ -28,8 +36,14 @@ def program(path):
 
 def check(text, is_compacted=True):
     """Return the violation in the history @text, or None."""
-    done = subprocess.run([program("history/check_history"), *["--compacted"] * is_compacted], input=text,
-                          capture_output=True, text=True, timeout=10 * SECONDS_MAX, check=False)
+    done = subprocess.run(
+        [program("history/check_history"), *["--compacted"] * is_compacted],
+        input=text,
+        capture_output=True,
+        text=True,
+        timeout=10 * SECONDS_MAX,
+        check=False,
+    )
     return (done.stdout + done.stderr).strip() or f"status {done.returncode}" if done.returncode else None
 
 
@@ -49,8 +63,9 @@ class Load:
         addresses = ",".join(str(node.client) for node in cluster.nodes.values())
         login = [cluster.security.native.ca, "tables", harness.PASSWORD] if cluster.security else []
         with open(self.history, "w") as output, open(self.errors, "w") as errors:
-            self.process = subprocess.Popen([program("chaos/table_client"), addresses, TOPIC, str(seed), *login],
-                                            stdin=subprocess.PIPE, stdout=output, stderr=errors)
+            self.process = subprocess.Popen(
+                [program("chaos/table_client"), addresses, TOPIC, str(seed), *login], stdin=subprocess.PIPE, stdout=output, stderr=errors
+            )
 
     def tail(self):
         """Return the last complete lines of the history."""
@@ -63,6 +78,7 @@ class Load:
 
     def recover(self, healed_ns):
         """Wait until the table has acknowledged a write that was sent after the time @healed_ns."""
+
         def has_recovered():
             if self.process.poll() is not None:
                 raise self.failure()
@@ -76,8 +92,13 @@ class Load:
             with self.cluster.connect(node, 10) as client:
                 rows, page = [], {"has_more": True, "resume": ""}
                 while page["has_more"]:
-                    page, _ = client.call("TABLE_SCAN", query={"log": log, "timeout_ms": clients.REQUEST_TIMEOUT_MS},
-                                          index=index, has_after=bool(page["resume"]), after=page["resume"])
+                    page, _ = client.call(
+                        "TABLE_SCAN",
+                        query={"log": log, "timeout_ms": clients.REQUEST_TIMEOUT_MS},
+                        index=index,
+                        has_after=bool(page["resume"]),
+                        after=page["resume"],
+                    )
                     rows += page["rows"]
                 return rows
         except (OSError, wire.WireError):
@@ -93,6 +114,7 @@ class Load:
         if violation := check(text):
             raise harness.ClusterError(f"{TOPIC}: {violation}")
         for number, log in enumerate(self.logs):
+
             def agree():
                 first, *others = ([self.entries(node, log, index) for index in ("", INDEX)] for node in holders((TOPIC, number)))
                 return all(first) and all(other == first for other in others)

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests that the chaos test detects each bug of fake_node.py and passes a correct node."""
+
 import os
 import subprocess
 import sys
@@ -50,8 +51,17 @@ class FakeNode(unittest.TestCase):
     @classmethod
     def start(cls, bug):
         env = dict(os.environ, PYRALOG_BUILD=cls.directory.name, FAKE_NODE_BUG=bug)
-        words = [sys.executable, HERE / "chaos.py", "--nodes=1", "--topics=orders", f"--kills={BUGGY_KILLS if bug else KILLS}",
-                 "--seed=1", "--round-seconds=5", "--faults=kill,kill_again", f"--directory={cls.directory.name}/{bug or 'none'}"]
+        words = [
+            sys.executable,
+            HERE / "chaos.py",
+            "--nodes=1",
+            "--topics=orders",
+            f"--kills={BUGGY_KILLS if bug else KILLS}",
+            "--seed=1",
+            "--round-seconds=5",
+            "--faults=kill,kill_again",
+            f"--directory={cls.directory.name}/{bug or 'none'}",
+        ]
         run = subprocess.Popen(words, env=env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         cls.addClassCleanup(run.stdout.close)
         cls.addClassCleanup(run.wait)

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests that checker.py accepts valid histories and rejects each kind of invalid one."""
+
 import contextlib
 import io
 import struct
@@ -47,8 +48,7 @@ class HistoryCase(unittest.TestCase):
         """Read one record per character of @values. A space is an offset without a record."""
         self.recorder.by = by
         number = number or self.ask(first, **fields)
-        rows = [[first + at, history.hash_of(value.encode())]
-                for at, value in enumerate(values) if value != " "]
+        rows = [[first + at, history.hash_of(value.encode())] for at, value in enumerate(values) if value != " "]
         end = first + len(values)
         self.recorder.end(number, "ok", records=rows, next=end, visible=end if visible is None else visible)
 
@@ -556,8 +556,9 @@ class Files(HistoryCase):
     def mark_cleaned(self, node, first, end):
         """Mark a segment of @node as rewritten by compaction."""
         path = self.directory / node / f"{first:020}.log"
-        path.with_suffix(".digest").write_bytes(segments.DIGEST_FLAGS.pack(segments.CLEANED)
-                                                + segments.DIGEST_ENTRY.pack(end, path.stat().st_size, segments.END))
+        path.with_suffix(".digest").write_bytes(
+            segments.DIGEST_FLAGS.pack(segments.CLEANED) + segments.DIGEST_ENTRY.pack(end, path.stat().st_size, segments.END)
+        )
 
     def test_cleaned(self):
         """segments: a compacted segment may lack batches and records, but not change them or lose its end"""
@@ -591,8 +592,7 @@ class Program(HistoryCase):
         logs = checker.load([self.directory / "history"])
         lines = checker.report(logs, checker.violations(logs))
         self.assertIn("lost: orders-0 offset 1: a record of c#2 (ok) is missing for final", lines)
-        self.assertEqual(lines[-1], "1 logs, 2 appends (2 acknowledged, 0 unknown, 0 refused), 1 reads: "
-                                    "2 violations")
+        self.assertEqual(lines[-1], "1 logs, 2 appends (2 acknowledged, 0 unknown, 0 refused), 1 reads: 2 violations")
         with contextlib.redirect_stdout(io.StringIO()) as said:
             self.assertEqual(checker.main([str(self.directory / "history")]), 1)
         self.assertEqual(said.getvalue().splitlines(), lines)

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests how disk_faults.py chooses files to corrupt and detects that they were repaired."""
+
 import random
 import tempfile
 import types
@@ -18,8 +19,7 @@ class Damages(unittest.TestCase):
     def setUp(self):
         holder = tempfile.TemporaryDirectory(prefix="pyralog-faults-")
         self.addCleanup(holder.cleanup)
-        self.nodes = {number: types.SimpleNamespace(number=number, data=Path(holder.name, str(number)))
-                      for number in (1, 2, 3)}
+        self.nodes = {number: types.SimpleNamespace(number=number, data=Path(holder.name, str(number))) for number in (1, 2, 3)}
         self.files = {0: test_checker.batch_of(0, [b"a" * 50, b"b", b"c"]), 3: test_checker.batch_of(3, [b"d" * 50])}
         for node in self.nodes.values():
             (node.data / LOG).mkdir(parents=True)

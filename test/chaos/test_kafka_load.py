@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests that the checks of kafka_load.py accept valid histories and reject each kind of invalid one."""
+
 import unittest
 
 import kafka_load
@@ -18,8 +19,7 @@ class Histories(unittest.TestCase):
             offset = int(word[-1]) if word[-1].isdigit() else None
             steps.append(({"=": "assigned", "!": "committed", "?": "uncertain"}.get(word[1], "consumed"), word[0], offset, offset))
         steps += [("scanned", "scan", offset, number) for offset, number in enumerate(log)]
-        events = [kafka_load.Event(kind, 0, by, offset, number, 2 * at, 2 * at + 1)
-                  for at, (kind, by, offset, number) in enumerate(steps)]
+        events = [kafka_load.Event(kind, 0, by, offset, number, 2 * at, 2 * at + 1) for at, (kind, by, offset, number) in enumerate(steps)]
         return {text.split(": ")[1] for text in kafka_load.violations(events)}
 
     def test_valid(self):

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests the checks for table histories, and runs the chaos test with a served table."""
+
 import subprocess
 import sys
 import tempfile
@@ -37,9 +38,23 @@ class Chaos(unittest.TestCase):
     def test_kills(self):
         """chaos: a served table stays linearizable while nodes are killed"""
         with tempfile.TemporaryDirectory(prefix="pyralog-chaos-") as directory:
-            done = subprocess.run([sys.executable, HERE / "chaos.py", "--nodes=3", f"--topics=orders,{table_load.TOPIC}", "--kills=3",
-                                   "--faults=kill", f"--seed={harness.seed(1)}", "--pause-ms=100", f"--directory={directory}"],
-                                  capture_output=True, text=True, timeout=SECONDS_MAX, check=False)
+            done = subprocess.run(
+                [
+                    sys.executable,
+                    HERE / "chaos.py",
+                    "--nodes=3",
+                    f"--topics=orders,{table_load.TOPIC}",
+                    "--kills=3",
+                    "--faults=kill",
+                    f"--seed={harness.seed(1)}",
+                    "--pause-ms=100",
+                    f"--directory={directory}",
+                ],
+                capture_output=True,
+                text=True,
+                timeout=SECONDS_MAX,
+                check=False,
+            )
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
         for kind in "ok", "local", "watch":
             self.assertIn(f"'table {kind}'", done.stdout)

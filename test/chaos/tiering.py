@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tiered storage for the chaos test: an object store that can be killed, and topics that keep almost nothing on the nodes' disks."""
+
 import os
 import signal
 import time
@@ -18,6 +19,7 @@ UP_SECONDS_MIN = 5
 
 class Historian(clients.Consumer):
     """Keeps jumping back to old offsets, which are only in the object store."""
+
     end = 0
 
     def read(self, **marks):
@@ -35,9 +37,11 @@ class Store:
         self.directory, self.away = directory, directory.with_suffix(".away")
         self.server = seaweed.Server(directory) if kind == "s3" else None
         os.environ.update(self.server.env if self.server else {})
-        self.settings = {"storage.remote.url": self.server.url("chaos") if self.server else str(directory.resolve()),
-                         "storage.remote.object_bytes": 512 << 10,
-                         "storage.remote.upload_interval_ms": 500}
+        self.settings = {
+            "storage.remote.url": self.server.url("chaos") if self.server else str(directory.resolve()),
+            "storage.remote.object_bytes": 512 << 10,
+            "storage.remote.upload_interval_ms": 500,
+        }
         self.restart = None
         if self.server:
             self.server.__enter__()

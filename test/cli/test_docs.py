@@ -10,6 +10,7 @@ the page.
 
 For the guides in OPERATIONS, every command mentioned is run once, in page order.
 """
+
 import contextlib
 import os
 import re
@@ -27,11 +28,21 @@ OPERATIONS = ("operations.md", "resources.md", "recovery.md")
 SECONDS_MAX = 120
 FIRST_PORT = 9192  # The port shown in the documentation.
 KAFKA_PORT = 9092  # Likewise, for Kafka clients.
-PORTS = 40         # Enough for a four-node development cluster.
-HAS_FINDINGS = 4   # The exit status of `pyralog why`.
+PORTS = 40  # Enough for a four-node development cluster.
+HAS_FINDINGS = 4  # The exit status of `pyralog why`.
 # What other programs on the machine can make `pyralog why --deep` recommend for a healthy, idle cluster.
-BUSY_MACHINE = {"cpu_contended", "cpu_overheated", "cpu_quota", "cpu_stolen", "disk_space", "io_wait", "network_saturated",
-                "out_of_memory", "packet_loss", "swapping"}
+BUSY_MACHINE = {
+    "cpu_contended",
+    "cpu_overheated",
+    "cpu_quota",
+    "cpu_stolen",
+    "disk_space",
+    "io_wait",
+    "network_saturated",
+    "out_of_memory",
+    "packet_loss",
+    "swapping",
+}
 
 
 def steps(page):
@@ -72,8 +83,11 @@ class Page:
         self.directory, self.dev = directory, None
         self.ports = free_ports()
         self.port = self.ports[0].number
-        self.environment = {**os.environ, "PYRALOG_SERVER": f"{harness.HOST}:{self.port}",
-                            "PATH": f"{harness.program().parent}:{os.environ['PATH']}"}
+        self.environment = {
+            **os.environ,
+            "PYRALOG_SERVER": f"{harness.HOST}:{self.port}",
+            "PATH": f"{harness.program().parent}:{os.environ['PATH']}",
+        }
 
     def close(self):
         for port in self.ports:
@@ -95,12 +109,21 @@ class Page:
         command = command.replace(f"{harness.HOST}:{FIRST_PORT}", f"{harness.HOST}:{self.port}")
         command = re.sub(rf"(localhost|{harness.HOST}):{KAFKA_PORT}", f"{harness.HOST}:{self.port + 3}", command)
         if not command.startswith("pyralog dev"):
-            done = subprocess.run(["bash", "-o", "pipefail", "-c", command], cwd=self.directory, env=self.environment, text=True,
-                                  stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                                  timeout=SECONDS_MAX, check=False)
+            done = subprocess.run(
+                ["bash", "-o", "pipefail", "-c", command],
+                cwd=self.directory,
+                env=self.environment,
+                text=True,
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+                timeout=SECONDS_MAX,
+                check=False,
+            )
             return done.returncode, self.printed(done.stdout)
-        self.dev = subprocess.Popen([*command.split(), f"--port={self.port}"], cwd=self.directory, env=self.environment,
-                                    text=True, stdout=subprocess.PIPE)
+        self.dev = subprocess.Popen(
+            [*command.split(), f"--port={self.port}"], cwd=self.directory, env=self.environment, text=True, stdout=subprocess.PIPE
+        )
         output = ""
         while "Ctrl-C" not in output and (line := self.dev.stdout.readline()):
             output += line
@@ -159,8 +182,13 @@ class Docs(unittest.TestCase):
         self.assertIn("pyralog why --deep", named)
         with tempfile.TemporaryDirectory() as directory, contextlib.closing(Page(Path(directory))) as page:
             Path(directory, "node.json").write_text(JSON.search(text).group(1))
-            for command in ("pyralog dev --nodes=4", "pyralog topic create --partitions=4 orders",
-                            "pyralog topic create states", "until pyralog why; do sleep 0.2; done", *named):
+            for command in (
+                "pyralog dev --nodes=4",
+                "pyralog topic create --partitions=4 orders",
+                "pyralog topic create states",
+                "until pyralog why; do sleep 0.2; done",
+                *named,
+            ):
                 status, output = page.type(command)
                 if command == "pyralog why --deep" and status == HAS_FINDINGS:
                     kinds = set(re.findall(r"^Advice: .* \[(\w+)\]$", output, re.M))
@@ -187,8 +215,13 @@ class Docs(unittest.TestCase):
             code = code.replace(str(FIRST_PORT), str(page.port))
             Path(directory, "readme.c").write_text(f"#include <pyralog.h>\n#include <stdio.h>\nint main(void) {{\n{code}}}\n")
             Path(directory, "node.json").write_text(JSON.search(text).group(1))
-            for command in ("pyralog config check node.json", "pyralog dev", "pyralog topic create orders",
-                            f"cc -Wall -Werror readme.c -I{harness.ROOT}/include -L{library} -Wl,-rpath,{library} -lpyralog", "./a.out"):
+            for command in (
+                "pyralog config check node.json",
+                "pyralog dev",
+                "pyralog topic create orders",
+                f"cc -Wall -Werror readme.c -I{harness.ROOT}/include -L{library} -Wl,-rpath,{library} -lpyralog",
+                "./a.out",
+            ):
                 status, output = page.type(command)
                 self.assertEqual(status, 0, f"$ {command}\n{output}")
             self.assertRegex(output, r"^on the disks of [23] nodes\n$")

@@ -3,6 +3,7 @@
 
 Covers cli/common/completion.c.
 """
+
 import base64
 import json
 import pathlib
@@ -78,8 +79,7 @@ class Options(NodeCase):
         self.produce(b"a:\n", "-K:")
         self.produce(b"b:\nc:1\n", "-K:", "-Z")
         self.produce(b"\n", "-k", "d", "--tombstone")
-        self.assertEqual([(record["key"], record["value"]) for record in self.records()],
-                         [("a", ""), ("b", None), ("c", "1"), ("d", None)])
+        self.assertEqual([(record["key"], record["value"]) for record in self.records()], [("a", ""), ("b", None), ("c", "1"), ("d", None)])
 
     def test_delimiters(self):
         """produce, consume: delimiters may have escapes, NUL bytes and several bytes"""
@@ -104,17 +104,17 @@ class Options(NodeCase):
         values = [b"\xff", b"a\xc3", b"\xfb\xef\xbe", b"\xed\xa0\x80\0", b"a\0"]
         self.produce(b"\n".join([*values, "é\t".encode()]), "-k", b"\xfe", "-H", b"\xfd=\xfc")
         *binary, text = self.records()
-        self.assertEqual([(record["value"], record.get("value_encoding")) for record in binary],
-                         [(base64.b64encode(value).decode(), "base64") for value in values])
+        self.assertEqual(
+            [(record["value"], record.get("value_encoding")) for record in binary],
+            [(base64.b64encode(value).decode(), "base64") for value in values],
+        )
         self.assertEqual((text["value"], text.get("value_encoding")), ("é\t", None))
         self.assertEqual((text["key"], text["key_encoding"]), ("/g==", "base64"))
-        self.assertEqual(text["headers"], [{"key": "/Q==", "key_encoding": "base64",
-                                            "value": "/A==", "value_encoding": "base64"}])
+        self.assertEqual(text["headers"], [{"key": "/Q==", "key_encoding": "base64", "value": "/A==", "value_encoding": "base64"}])
 
     def test_acks(self):
         """produce: the receipt claims no more than --acks waited for"""
-        durable = [json.loads(self.produce(b"x\n", "--acks", acks, "--json"))["replicas_durable"]
-                   for acks in ("all", "-1", "1")]
+        durable = [json.loads(self.produce(b"x\n", "--acks", acks, "--json"))["replicas_durable"] for acks in ("all", "-1", "1")]
         self.assertEqual(durable, [1, 1, 0])
         self.assertEqual(self.produce(b"x\n", "--acks=0"), b"test_acks-0: 1 record sent, not acknowledged\n")
         self.assertIs(json.loads(self.produce(b"x\n", "--acks=0", "--json"))["acknowledged"], False)
@@ -130,29 +130,42 @@ class Options(NodeCase):
     def test_offsets(self):
         """consume: -o beginning, end and -N, and --from-beginning"""
         self.produce(b"a\nb\nc\n")
-        for words, output in ((["-o", "beginning"], b"a\nb\nc\n"), (["--from-beginning"], b"a\nb\nc\n"),
-                              (["-o", "end"], b""), (["-o", "-2"], b"b\nc\n"), (["--offset=-9"], b"a\nb\nc\n")):
+        for words, output in (
+            (["-o", "beginning"], b"a\nb\nc\n"),
+            (["--from-beginning"], b"a\nb\nc\n"),
+            (["-o", "end"], b""),
+            (["-o", "-2"], b"b\nc\n"),
+            (["--offset=-9"], b"a\nb\nc\n"),
+        ):
             self.assertEqual(self.consume(*words), output, words)
         self.assertIn("only one of", self.refused("consume", "--from-beginning", "-o", "end", self.topic))
 
     def test_create(self):
         """topic create: -p, -r, --replication-factor, 7d, 1GB and --if-not-exists"""
-        topic = json.loads(self.ok("topic", "create", "-p", "3", "-r", "1", "--retention-ms=7d", "--retention-bytes=1GB",
-                                   "--if-not-exists", "--json", "new"))
-        self.assertEqual((topic["partition_count"], topic["retention_ms"], topic["retention_bytes"]),
-                         (3, 7 * 86400000, 10 ** 9))
+        topic = json.loads(
+            self.ok(
+                "topic", "create", "-p", "3", "-r", "1", "--retention-ms=7d", "--retention-bytes=1GB", "--if-not-exists", "--json", "new"
+            )
+        )
+        self.assertEqual((topic["partition_count"], topic["retention_ms"], topic["retention_bytes"]), (3, 7 * 86400000, 10**9))
         again = json.loads(self.ok("topic", "create", "-p", "5", "--if-not-exists", "--json", "new"))
         self.assertEqual((again["id"], again["partition_count"]), (topic["id"], 3))
         self.assertIn("2 replicas", self.refused("topic", "create", "--replication-factor", "2", "--if-not-exists", "x"))
 
     def test_server_first(self):
         """pyralog: every spelling of --server works before and after the command; ls means list"""
+
         def names(output):  # The sizes may still change.
             return [line.split()[0] for line in output.splitlines()]
 
         expected = names(self.ok("topic", "list"))
-        for server in (["-b", self.address], ["-b" + self.address], ["--server", self.address],
-                       ["--timeout=1m", "--brokers=" + self.address], ["--bootstrap-server", self.address]):
+        for server in (
+            ["-b", self.address],
+            ["-b" + self.address],
+            ["--server", self.address],
+            ["--timeout=1m", "--brokers=" + self.address],
+            ["--bootstrap-server", self.address],
+        ):
             self.assertEqual(names(execute(harness.program(), *server, "topic", "ls").stdout), expected, server)
             self.assertEqual(names(execute(harness.program(), "topic", "ls", *server).stdout), expected, server)
         self.assertEqual(execute(harness.program(), "--server").returncode, 2)
@@ -164,6 +177,7 @@ class Options(NodeCase):
 
         def is_healthy():  # An unhealthy partition is reported even if it is internal.
             return b"__offsets" not in self.ok("cluster", "status")
+
         harness.wait_for("a status without __offsets", is_healthy, 30)
         for words in (["topic", "list"], ["cluster", "status"], ["top", "--once", "--interval=100ms"]):
             self.assertNotIn(b"__offsets", self.ok(*words), words)
@@ -183,6 +197,7 @@ class Compression(NodeCase):
 
         def counters():
             return self.cluster.nodes[1].status()["requests"]["produce"]
+
         harness.wait_for("the record count", lambda: counters()["records"] >= 4000)
         self.assertLess(counters()["bytes"], len(lines) // 2)
         self.assertIn("none, lz4 or auto", self.refused("produce", "-z", "zstd", self.topic))
@@ -194,11 +209,16 @@ class Completion(unittest.TestCase):
     def test_scripts(self):
         """completion: each program's generated scripts offer its options"""
         directory = pathlib.Path(harness.program()).parent / "completion"
-        for line, option in (("pyralog produce --whole", "--whole-file"), ("pyralog-load --vers", "--version"),
-                             ("pyralog-sim --seeds", "--seeds=")):
+        for line, option in (
+            ("pyralog produce --whole", "--whole-file"),
+            ("pyralog-load --vers", "--version"),
+            ("pyralog-sim --seeds", "--seeds="),
+        ):
             words = line.split()
-            script = (f'source "$0"; COMP_WORDS=({line}); COMP_CWORD={len(words) - 1}; '
-                      f'$(complete -p {words[0]} | cut -d" " -f3); echo "${{COMPREPLY[@]}}"')
+            script = (
+                f'source "$0"; COMP_WORDS=({line}); COMP_CWORD={len(words) - 1}; '
+                f'$(complete -p {words[0]} | cut -d" " -f3); echo "${{COMPREPLY[@]}}"'
+            )
             self.assertIn(option, execute("bash", "-c", script, directory / words[0]).stdout.decode().split())
             zsh = directory / f"_{words[0]}"
             self.assertTrue(zsh.read_text().startswith(f"#compdef {words[0]}\n"))

@@ -2,9 +2,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """Write an archive that test/cluster/test_upgrade.py reads, with the most recent build or PYRALOG_BUILD.
 
-    make_node.py ARCHIVE             a node's data directory, and a backup
-    make_node.py --tiered ARCHIVE    an object store with a tiered topic
+make_node.py ARCHIVE             a node's data directory, and a backup
+make_node.py --tiered ARCHIVE    an object store with a tiered topic
 """
+
 import functools
 import json
 import sys
@@ -66,7 +67,14 @@ def tier_settings(store):
 
 def fill_tiered(cluster, run, store):
     """Create the topic `archive`, and wait until @store has all of its records and the node no longer has the first ones."""
-    run("topic", "create", "--config=remote.storage.enable=true", "--config=segment.bytes=4096", "--config=local.retention.bytes=1", "archive")
+    run(
+        "topic",
+        "create",
+        "--config=remote.storage.enable=true",
+        "--config=segment.bytes=4096",
+        "--config=local.retention.bytes=1",
+        "archive",
+    )
     transact(cluster, "archive")
     for line in test_upgrade.TIERED_LINES:
         run("produce", "archive", lines=line)
@@ -93,6 +101,7 @@ def archive_store(archive):
 
 def archive_node(archive):
     with harness.Cluster(1, test_upgrade.SETTINGS) as cluster:
+
         def run(*words, lines=""):
             return test_upgrade.run(cluster, *words, lines=lines)
 

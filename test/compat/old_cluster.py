@@ -4,6 +4,7 @@
 
 The old program is built from the git history. PYRALOG_BUILD selects the new build.
 """
+
 import contextlib
 import json
 import re
@@ -24,8 +25,9 @@ PARTITIONS = (("orders", 0), ("orders", 1), ("packed", 0), ("payments", 0), ("re
 
 
 def run(program, cluster, *words, lines=""):
-    return subprocess.run([program, *cluster.command(*words)[1:]], input=lines, capture_output=True, text=True, check=False,
-                          timeout=harness.READY_SECONDS_MAX)
+    return subprocess.run(
+        [program, *cluster.command(*words)[1:]], input=lines, capture_output=True, text=True, check=False, timeout=harness.READY_SECONDS_MAX
+    )
 
 
 def output(program, cluster, *words, lines=""):
@@ -36,15 +38,18 @@ def output(program, cluster, *words, lines=""):
 
 def content_of(program, cluster):
     """Return everything that must survive the move."""
+
     def rows(fields, *words):
         return [[json.loads(line)[field] for field in fields] for line in output(program, cluster, *words, "--json").splitlines()]
 
     content = {name: rows(("offset", "key", "value"), "consume", f"-p{name[1]}", name[0]) for name in PARTITIONS}
     group = json.loads(output(program, cluster, "group", "describe", "--json", "billing"))
-    return content | {"states": dict(rows(("key", "value"), "consume", "states")),
-                      "table": rows(("key", "value", "version"), "kv", "scan", "users"),
-                      "group": group["partitions"][0]["offset"],
-                      "schema": output(program, cluster, "schema", "get", "refunds-value")}
+    return content | {
+        "states": dict(rows(("key", "value"), "consume", "states")),
+        "table": rows(("key", "value", "version"), "kv", "scan", "users"),
+        "group": group["partitions"][0]["offset"],
+        "schema": output(program, cluster, "schema", "get", "refunds-value"),
+    }
 
 
 class Scenario:
@@ -73,8 +78,12 @@ class Scenario:
     def follow_advice(self, name, new):
         """Run the command @name as the refusal has printed it."""
         version, text = self.commands[name]
-        values = {"OLD_KAFKA": self.old.kafka_bootstrap, "OLD": self.old.nodes[1].client, "NEW": new.nodes[1].client,
-                  "DIR": self.directory / "backup"}
+        values = {
+            "OLD_KAFKA": self.old.kafka_bootstrap,
+            "OLD": self.old.nodes[1].client,
+            "NEW": new.nodes[1].client,
+            "DIR": self.directory / "backup",
+        }
         words = [re.sub("[A-Z_]+", lambda match: str(values[match[0]]), word) for word in text.split()]
         subprocess.run([self.programs[version], *words], stdout=2, check=True, timeout=harness.READY_SECONDS_MAX)
 
@@ -144,7 +153,14 @@ def main():
         return
     with contextlib.ExitStack() as closing:
         scenario = Scenario(old_program, closing)
-        steps = (scenario.refuse_directory, scenario.restore, scenario.migrate, scenario.refuse_clients, scenario.refuse_peer, scenario.attach)
+        steps = (
+            scenario.refuse_directory,
+            scenario.restore,
+            scenario.migrate,
+            scenario.refuse_clients,
+            scenario.refuse_peer,
+            scenario.attach,
+        )
         print(f"1..{len(steps)}")
         for number, step in enumerate(steps, 1):
             step()

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Builds other versions of pyralog: an earlier one from the git history, and an imitation of the next one."""
+
 import re
 import shutil
 import subprocess
@@ -48,9 +49,15 @@ def build_next(version):
     files = [path for path in harness.ROOT.glob("[!.]*") if path.is_file()]
     subprocess.run(["cp", "-R", *SOURCES, *files, tree], cwd=harness.ROOT, check=True)
     edit(tree / "src/wire/messages.h", r"(#define WIRE_VERSION) +\d+", rf"\1 {version}")
-    edit(tree / "src/wire/messages.def", r"WIRE_END\((append|append_response|leaders|topic|txn_marker)\)",
-         rf'WIRE_FIELD(\1, {version}, U32, added, "") \g<0>')
+    edit(
+        tree / "src/wire/messages.def",
+        r"WIRE_END\((append|append_response|leaders|topic|txn_marker)\)",
+        rf'WIRE_FIELD(\1, {version}, U32, added, "") \g<0>',
+    )
     edit(tree / "src/metadata/records.h", r"FEATURE_LEVEL_MAX = \w+", r"\g<0> + 1")
-    edit(tree / "src/node/shard/feature_level.c", r"feature_level_of_version\(uint32_t version\)\n\{",
-         rf"\g<0> if (version >= {version}) return FEATURE_LEVEL_MAX;")
+    edit(
+        tree / "src/node/shard/feature_level.c",
+        r"feature_level_of_version\(uint32_t version\)\n\{",
+        rf"\g<0> if (version >= {version}) return FEATURE_LEVEL_MAX;",
+    )
     return build(tree)

@@ -5,6 +5,7 @@
 Usage: read_segment.py DIR. The script uses only Kafka's documentation of .log, .index, .timeindex and
 leader-epoch-checkpoint. It prints one line of totals, or the first inconsistency and exits with status 1.
 """
+
 import os
 import re
 import struct

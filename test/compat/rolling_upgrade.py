@@ -5,6 +5,7 @@
 No release can be upgraded to this version in place yet. So this build (PYRALOG_BUILD) is the old program, and the new one is an
 imitation of the next version. If OLD is given, this build is the new program instead.
 """
+
 import argparse
 import concurrent.futures
 import json
@@ -138,8 +139,10 @@ class Scenario:
         for number in range(PARTITIONS):
             found = self.read_numbers("orders", number)
             assert found == list(range(number, records.result(), PARTITIONS)), f"partition {number} has lost or repeated records"
-            harness.wait_for(f"partition {number} has exactly the committed transactions",
-                             lambda: self.read_numbers("payments", number) == payments.result())
+            harness.wait_for(
+                f"partition {number} has exactly the committed transactions",
+                lambda: self.read_numbers("payments", number) == payments.result(),
+            )
         rows = self.cluster.type("kv", "scan", "users", "--json").stdout.splitlines()
         assert [int(json.loads(row)["value"]) for row in rows] == list(range(keys.result()))
         self.check_no_rollback()

@@ -12,6 +12,7 @@ guest's /share. Emulation is many times slower than the host, so the time limit 
 Prefer one core. The clock of such a guest advances by a nanosecond per instruction, and follows the host's only while
 the guest is idle. A busy host then does not make timeouts expire in the guest. QEMU cannot do this for parallel cores.
 """
+
 import os
 import re
 import shlex
@@ -29,8 +30,10 @@ SECONDS_MAX = 1800  # Only for hangs. The longest scripts are those of the weak 
 POLL_SECONDS = 2
 # These save CPU time, and keep the kernel from treating a busy host as faulty hardware. Without random addresses,
 # the emulator can reuse the code that it has translated for an earlier process.
-KERNEL_OPTIONS = ("root=/dev/vda rw console=ttyS0 quiet panic=-1 net.ifnames=0 "
-                  "mitigations=off norandmaps cryptomgr.notests nowatchdog no_timer_check tsc=reliable")
+KERNEL_OPTIONS = (
+    "root=/dev/vda rw console=ttyS0 quiet panic=-1 net.ifnames=0 "
+    "mitigations=off norandmaps cryptomgr.notests nowatchdog no_timer_check tsc=reliable"
+)
 # Temporary files go to the guest's own disk.
 MOUNT_HOST = """
 mount -t 9p -o ro,trans=virtio,msize=512000,cache=loose,X-mount.mkdir host /host
@@ -102,18 +105,46 @@ class Guest:
         if network:
             prefix, card = network.enter, "tap,ifname=tap0,script=no,downscript=no,model=virtio-net-pci"
         command = [
-            "setpriv", "--pdeathsig=KILL", *prefix, "qemu-system-x86_64", "-accel", "tcg", "-cpu", "Westmere,+rdrand",
-            "-smp", str(cores), "-m", str(memory_mib), "-nodefaults", "-display", "none", "-no-reboot", "-nic", card,
-            "-kernel", self.image / "vmlinuz", "-initrd", self.image / "initrd.img", "-append", KERNEL_OPTIONS,
-            "-drive", "file=disk,format=qcow2,if=virtio,cache=unsafe",
-            "-virtfs", "local,path=share,mount_tag=share,security_model=none",
-            "-chardev", "file,id=console,path=console.log,append=on", "-serial", "chardev:console", "-serial", "stdio"]
+            "setpriv",
+            "--pdeathsig=KILL",
+            *prefix,
+            "qemu-system-x86_64",
+            "-accel",
+            "tcg",
+            "-cpu",
+            "Westmere,+rdrand",
+            "-smp",
+            str(cores),
+            "-m",
+            str(memory_mib),
+            "-nodefaults",
+            "-display",
+            "none",
+            "-no-reboot",
+            "-nic",
+            card,
+            "-kernel",
+            self.image / "vmlinuz",
+            "-initrd",
+            self.image / "initrd.img",
+            "-append",
+            KERNEL_OPTIONS,
+            "-drive",
+            "file=disk,format=qcow2,if=virtio,cache=unsafe",
+            "-virtfs",
+            "local,path=share,mount_tag=share,security_model=none",
+            "-chardev",
+            "file,id=console,path=console.log,append=on",
+            "-serial",
+            "chardev:console",
+            "-serial",
+            "stdio",
+        ]
         if shares_host:
             command += ["-virtfs", "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap"]
         if cores == 1:
             command += ["-icount", "shift=0"]
-        self.emulator = subprocess.Popen(command, cwd=self.directory, bufsize=0,
-                                         stdin=subprocess.PIPE, stdout=subprocess.DEVNULL)
+        self.emulator = subprocess.Popen(command, cwd=self.directory, bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL)
 
         def is_ready():
             self.check_running()

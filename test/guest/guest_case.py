@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The steps and checks that the tests in this directory share."""
+
 import json
 import re
 import shlex

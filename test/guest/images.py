@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Installs a minimal Debian release, with its own kernel and systemd, in a disk image."""
+
 import hashlib
 import shutil
 from pathlib import Path
@@ -9,8 +10,7 @@ from chroot import interop, run
 KERNELS = {"bullseye": "5.10", "bookworm": "6.1", "trixie": "6.12"}
 MIRROR = "http://deb.debian.org/debian"
 PACKAGES = ["linux-image-amd64", "initramfs-tools", "systemd-sysv", "dbus", "iproute2", "procps", "sudo", "curl"]
-CONTAINER_PACKAGES = ["docker.io", "docker-cli", "docker-compose", "apparmor", "containernetworking-plugins",
-                      "e2fsprogs"]
+CONTAINER_PACKAGES = ["docker.io", "docker-cli", "docker-compose", "apparmor", "containernetworking-plugins", "e2fsprogs"]
 
 # The agent reads the name of a script from each line of the second serial port. See Guest.start.
 AGENT = """#!/bin/bash
@@ -55,13 +55,25 @@ def install(release, packages, directory):
         (files / name).parent.mkdir(parents=True, exist_ok=True)
         (files / name).write_text(text)
     # In a mount namespace, an interrupted installation leaves nothing mounted.
-    run("unshare", "--mount", "mmdebstrap", "--variant=minbase", "--architectures=amd64",
-        f"--include={','.join(packages)}", '--essential-hook=cp -r files/. "$1"', release, root, MIRROR, cwd=directory)
+    run(
+        "unshare",
+        "--mount",
+        "mmdebstrap",
+        "--variant=minbase",
+        "--architectures=amd64",
+        f"--include={','.join(packages)}",
+        '--essential-hook=cp -r files/. "$1"',
+        release,
+        root,
+        MIRROR,
+        cwd=directory,
+    )
     run("chroot", root, "sh", "-ec", CONFIGURE)
     for name in ("vmlinuz", "initrd.img", "var/lib/dpkg/status"):
         shutil.copy(root / name, directory / Path(name).name)
-    run("mke2fs", "-q", "-t", "ext4", "-O", "^orphan_file", "-E", "assume_storage_prezeroed=1", "-d", root,
-        directory / "disk.img", "32G")  # Linux 5.10 does not know the feature orphan_file.
+    run(
+        "mke2fs", "-q", "-t", "ext4", "-O", "^orphan_file", "-E", "assume_storage_prezeroed=1", "-d", root, directory / "disk.img", "32G"
+    )  # Linux 5.10 does not know the feature orphan_file.
     shutil.rmtree(root)
     shutil.rmtree(files)
 

@@ -4,6 +4,7 @@
 The control plane and CoreDNS run on the host, where they need no emulation. They share a network namespace with the
 guest's network card, and nothing else can be reached from there.
 """
+
 import json
 
 from chroot import Network, run
@@ -33,11 +34,20 @@ cni.bin_dir = "/usr/lib/cni"
 runtime_type = "io.containerd.runc.v2"
 options.SystemdCgroup = true
 """
-CNI = {"cniVersion": "1.0.0", "name": "pods",
-       "plugins": [{"type": "bridge", "isDefaultGateway": True, "ipam": {"type": "host-local", "subnet": POD_SUBNET}}]}
-KUBELET = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration", "cgroupDriver": "systemd",
-           "authentication": {"anonymous": {"enabled": True}, "webhook": {"enabled": False}},
-           "authorization": {"mode": "AlwaysAllow"}, "clusterDNS": [ADDRESS], "clusterDomain": "cluster.local"}
+CNI = {
+    "cniVersion": "1.0.0",
+    "name": "pods",
+    "plugins": [{"type": "bridge", "isDefaultGateway": True, "ipam": {"type": "host-local", "subnet": POD_SUBNET}}],
+}
+KUBELET = {
+    "apiVersion": "kubelet.config.k8s.io/v1beta1",
+    "kind": "KubeletConfiguration",
+    "cgroupDriver": "systemd",
+    "authentication": {"anonymous": {"enabled": True}, "webhook": {"enabled": False}},
+    "authorization": {"mode": "AlwaysAllow"},
+    "clusterDNS": [ADDRESS],
+    "clusterDomain": "cluster.local",
+}
 
 
 def build_pause_image(directory):
@@ -57,10 +67,21 @@ def add_volume(guest, control_plane, name):
     path = f"/mnt/{name}"
     guest.run(f"truncate -s 20G {path}.img; mkfs.ext4 -q {path}.img; mount --mkdir {path}.img {path}")
     machine = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["guest"]}
-    (control_plane.directory / "volume.json").write_text(json.dumps({
-        "apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name},
-        "spec": {"capacity": {"storage": "20Gi"}, "accessModes": ["ReadWriteOnce"], "local": {"path": path},
-                 "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [machine]}]}}}}))
+    (control_plane.directory / "volume.json").write_text(
+        json.dumps(
+            {
+                "apiVersion": "v1",
+                "kind": "PersistentVolume",
+                "metadata": {"name": name},
+                "spec": {
+                    "capacity": {"storage": "20Gi"},
+                    "accessModes": ["ReadWriteOnce"],
+                    "local": {"path": path},
+                    "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [machine]}]}},
+                },
+            }
+        )
+    )
     control_plane.run("kubectl", "create", "--filename=volume.json")
 
 
@@ -68,8 +89,9 @@ def start_cluster(cleanup, guest, programs):
     """Boot @guest as a machine of a new cluster, and return the ControlPlane, which finds @programs."""
     tools = install_tools(f"kubelet-{VERSION}-coredns-1.8.4", [f"kubernetes-node={VERSION}", "coredns=1.8.4"])
     network = Network(cleanup)
-    network.ip("tuntap add tap0 mode tap", f"address add {ADDRESS}/24 dev tap0", "link set tap0 up",
-               f"route add {POD_SUBNET} via {GUEST_ADDRESS}")
+    network.ip(
+        "tuntap add tap0 mode tap", f"address add {ADDRESS}/24 dev tap0", "link set tap0 up", f"route add {POD_SUBNET} via {GUEST_ADDRESS}"
+    )
     control_plane = ControlPlane(cleanup, network, guest.directory, programs)
     control_plane.start_component("kube-controller-manager", "--node-monitor-grace-period=15m")
     control_plane.start_component("kube-scheduler")

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Run the commands of docs/guides/containers.md with the Docker Engine of Debian 13."""
+
 import json
 import shlex
 

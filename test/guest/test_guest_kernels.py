@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Run the archive as an ordinary user on the kernel of each Debian release, with default settings."""
+
 import json
 import shutil
 from pathlib import Path
@@ -22,12 +23,15 @@ class Kernels(GuestCase):
         return self.guest.run("cat /tmp/node.log")
 
     def write_data(self):
-        self.guest.run("""
+        self.guest.run(
+            """
             pyralog topic create events -p 16
             pyralog topic create background -p 16
             pyralog kv create users
             pyralog kv put users ada '{"born":1815}'
-            pyralog kv put users alan '{"born":1912}'""", "user")
+            pyralog kv put users alan '{"born":1912}'""",
+            "user",
+        )
         self.produce(20000)
 
     def check_data(self, group):

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Install the Helm chart as docs/guides/kubernetes.md says, on a real kubelet, and update it under load."""
+
 import shutil
 import subprocess
 import time
@@ -44,8 +45,14 @@ class Kubernetes(unittest.TestCase):
     def kcat(self, options):
         """Return a command that runs kcat on the host, where it finds the pods through the cluster's DNS."""
         (self.guest.directory / "resolv.conf").write_text(f"nameserver {ADDRESS}\nsearch cluster.local\n")
-        return [*self.cluster.enter, "unshare", "--mount", "sh", "-ec",
-                f"mount --bind resolv.conf /etc/resolv.conf; exec kcat -F pyralog-cluster/kcat.conf -m 120 {options}"]
+        return [
+            *self.cluster.enter,
+            "unshare",
+            "--mount",
+            "sh",
+            "-ec",
+            f"mount --bind resolv.conf /etc/resolv.conf; exec kcat -F pyralog-cluster/kcat.conf -m 120 {options}",
+        ]
 
     def ready_pods(self):
         """Return the uids of the pods that are ready. No container may ever have been restarted."""

@@ -3,6 +3,7 @@
 
 The cases there whose names start with test_weak_user run here, with the host's build. Each fails if the kernel kills a process.
 """
+
 import os
 import shlex
 import sys
@@ -28,8 +29,16 @@ class Memory(unittest.TestCase):
 
     def run_case(self, name):
         paths = os.pathsep.join(str(ROOT / "test" / directory) for directory in ("harness", "cluster", "chaos", "cli"))
-        words = ["env", f"PYRALOG_BUILD={BUILD}", f"PYTHONPATH={paths}", "PYRALOG_NEEDS_CONTROL_GROUP=1",
-                 sys.executable, "-m", "unittest", f"test_memory.Memory.{name}"]
+        words = [
+            "env",
+            f"PYRALOG_BUILD={BUILD}",
+            f"PYTHONPATH={paths}",
+            "PYRALOG_NEEDS_CONTROL_GROUP=1",
+            sys.executable,
+            "-m",
+            "unittest",
+            f"test_memory.Memory.{name}",
+        ]
         # Only the root group may have both processes and groups with limits.
         output = self.guest.run(f"echo $BASHPID >/sys/fs/cgroup/cgroup.procs; on-host-files {shlex.join(words)}")
         print("\n".join(line for line in output.splitlines() if line.startswith("#")))
@@ -38,6 +47,7 @@ class Memory(unittest.TestCase):
 def add_case(name):
     def case(self):
         self.run_case(name)
+
     case.__doc__ = "control groups v2, " + getattr(test_memory.Memory, name).__doc__
     setattr(Memory, name, case)
 

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Run the Debian package under systemd, on the Debian release that has built it."""
+
 import json
 import platform
 import shutil
@@ -61,7 +62,7 @@ class Systemd(GuestCase):
         self.start_with_records()
         pid, watchdog_time = self.show("MainPID"), self.show("WatchdogTimestampMonotonic")
         self.assertEqual(self.guest.run(f"ps -o user= {pid}"), "pyralog\n")
-        self.assertRegex(self.log(), 'backend=uring')
+        self.assertRegex(self.log(), "backend=uring")
         self.assertIn("worker_sandbox landlock=on seccomp=on", self.log())
         self.check_schemas()
         self.guest.wait_until(f"[ $(systemctl show -P WatchdogTimestampMonotonic pyralog) -gt {watchdog_time} ]")

@@ -4,6 +4,7 @@
 Every mount is made in a private mount namespace of one command, so none outlives that command or
 is visible when the directory is deleted.
 """
+
 import functools
 import hashlib
 import os
@@ -29,8 +30,17 @@ NATIVE_ARCH = "arm64" if os.uname().machine == "aarch64" else "amd64"
 
 def run(*words, **options):
     """Return the output of a command, which must succeed."""
-    done = subprocess.run([str(word) for word in words], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True,
-                          stderr=subprocess.STDOUT, errors="replace", timeout=SECONDS_MAX, check=False, **options)
+    done = subprocess.run(
+        [str(word) for word in words],
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        text=True,
+        stderr=subprocess.STDOUT,
+        errors="replace",
+        timeout=SECONDS_MAX,
+        check=False,
+        **options,
+    )
     assert done.returncode == 0, f"{shlex.join(map(str, words))}: status {done.returncode}\n{done.stdout[-4000:]}"
     return done.stdout
 
@@ -59,8 +69,9 @@ class Network:
     """A network namespace with a loopback interface. It exists until the test's @cleanup."""
 
     def __init__(self, cleanup):
-        self.holder = subprocess.Popen(["unshare", "--net", "sh", "-c", "ip link set lo up && echo && exec cat"],
-                                       stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        self.holder = subprocess.Popen(
+            ["unshare", "--net", "sh", "-c", "ip link set lo up && echo && exec cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE
+        )
         cleanup(self.holder.communicate)
         assert self.holder.stdout.readline(), "cannot create a network namespace"
         self.enter = ["nsenter", f"--net=/proc/{self.holder.pid}/ns/net"]
@@ -95,14 +106,39 @@ class Chroot:
             steps.append(["mount", "-o", "remount,bind,ro", self.root])
         steps.append(["mount", "-t", "proc", "proc", self.root / "proc"])
         uid, gid = user.split(":")
-        drop = ["setpriv", f"--reuid={uid}", f"--regid={gid}", "--clear-groups", "--no-new-privs",
-                "--bounding-set=-all", "--pdeathsig=KILL"] if uid != "0" else []
+        drop = (
+            ["setpriv", f"--reuid={uid}", f"--regid={gid}", "--clear-groups", "--no-new-privs", "--bounding-set=-all", "--pdeathsig=KILL"]
+            if uid != "0"
+            else []
+        )
         variables = {"PATH": PATH, "DEBIAN_FRONTEND": "noninteractive", **(environment or {})}
-        steps.append(["exec", "chroot", self.root, "env", "-i", "-C", directory,
-                      *(f"{name}={value}" for name, value in variables.items()), *drop, *words])
+        steps.append(
+            [
+                "exec",
+                "chroot",
+                self.root,
+                "env",
+                "-i",
+                "-C",
+                directory,
+                *(f"{name}={value}" for name, value in variables.items()),
+                *drop,
+                *words,
+            ]
+        )
         script = " && ".join(shlex.join(map(str, step)) for step in steps)
-        return ["setpriv", "--pdeathsig=KILL", *(network.enter if network else []),
-                "unshare", "--mount", "--pid", "--kill-child", "sh", "-c", script]
+        return [
+            "setpriv",
+            "--pdeathsig=KILL",
+            *(network.enter if network else []),
+            "unshare",
+            "--mount",
+            "--pid",
+            "--kill-child",
+            "sh",
+            "-c",
+            script,
+        ]
 
     def shell(self, script, **options):
         return run(*self.command(["sh", "-ec", script], **options))
@@ -126,6 +162,7 @@ class Server:
         def check():
             assert self.process.poll() is None, f"the node exited with status {self.process.returncode}"
             return condition()
+
         try:
             wait_for(what, check)
         except Exception as error:

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """A real Kubernetes control plane in a network namespace. Its programs come from conda-forge."""
+
 import json
 import shutil
 import subprocess
@@ -14,7 +15,8 @@ KUBECONFIG = {
     "clusters": [{"name": "test", "cluster": {"server": f"https://{ADDRESS}:6443", "insecure-skip-tls-verify": True}}],
     "users": [{"name": "test", "user": {"token": "secret"}}],
     "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test", "namespace": "shop"}}],
-    "current-context": "test"}
+    "current-context": "test",
+}
 
 
 def install_tools(name, packages):
@@ -39,8 +41,16 @@ class ControlPlane:
         self.cleanup, self.directory = cleanup, directory
         self.kubeconfig = directory / "kubeconfig"
         self.kubeconfig.write_text(json.dumps(KUBECONFIG))
-        self.enter = [*network.enter, "env", "-i", "-C", directory, f"PATH={tools}:{programs}:/usr/bin",
-                      f"KUBECONFIG={self.kubeconfig}", f"HOME={directory}"]
+        self.enter = [
+            *network.enter,
+            "env",
+            "-i",
+            "-C",
+            directory,
+            f"PATH={tools}:{programs}:/usr/bin",
+            f"KUBECONFIG={self.kubeconfig}",
+            f"HOME={directory}",
+        ]
         self.start_api_server()
         self.run("kubectl", "create", "namespace", "shop")
         self.run("kubectl", "label", "namespace", "shop", "pod-security.kubernetes.io/enforce=restricted")
@@ -66,8 +76,15 @@ class ControlPlane:
         (self.directory / "tokens.csv").write_text("secret,admin,1,system:masters\n")
         self.start("etcd", "--data-dir=etcd", "--unsafe-no-fsync")
         server = self.start(
-            "kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", f"--advertise-address={ADDRESS}",
-            "--cert-dir=certificates", "--token-auth-file=tokens.csv", "--service-account-key-file=service.key",
-            "--service-account-signing-key-file=service.key", "--service-account-issuer=https://test",
-            "--service-cluster-ip-range=10.96.0.0/16", "--kubelet-preferred-address-types=InternalIP")
+            "kube-apiserver",
+            "--etcd-servers=http://127.0.0.1:2379",
+            f"--advertise-address={ADDRESS}",
+            "--cert-dir=certificates",
+            "--token-auth-file=tokens.csv",
+            "--service-account-key-file=service.key",
+            "--service-account-signing-key-file=service.key",
+            "--service-account-issuer=https://test",
+            "--service-cluster-ip-range=10.96.0.0/16",
+            "--kubelet-preferred-address-types=InternalIP",
+        )
         server.wait_for("the API server", lambda: self.succeeds("kubectl", "get", "--raw=/readyz"))

@@ -4,6 +4,7 @@
 Every container is as restricted as a careful operator would make it: it has a read-only root, no capabilities, 128 MiB of memory, and no
 io_uring. A hosts file stands in for DNS, and relay.py for published ports.
 """
+
 import json
 import os
 import subprocess
@@ -19,9 +20,12 @@ SYSTEM_MOUNTS = [
     {"destination": "/proc", "type": "proc", "source": "proc"},
     {"destination": "/dev", "type": "tmpfs", "source": "tmpfs", "options": ["mode=755"]},
     {"destination": "/sys", "type": "sysfs", "source": "sysfs", "options": ["ro"]},
-    {"destination": "/sys/fs/cgroup", "type": "cgroup", "source": "cgroup", "options": ["ro"]}]
-WITHOUT_IO_URING = {"defaultAction": "SCMP_ACT_ALLOW",
-                    "syscalls": [{"names": ["io_uring_setup", "io_uring_enter", "io_uring_register"], "action": "SCMP_ACT_ERRNO"}]}
+    {"destination": "/sys/fs/cgroup", "type": "cgroup", "source": "cgroup", "options": ["ro"]},
+]
+WITHOUT_IO_URING = {
+    "defaultAction": "SCMP_ACT_ALLOW",
+    "syscalls": [{"names": ["io_uring_setup", "io_uring_enter", "io_uring_register"], "action": "SCMP_ACT_ERRNO"}],
+}
 
 
 def unpack_image(directory, arch=NATIVE_ARCH):
@@ -61,7 +65,9 @@ class EngineCase(Case):
     def connect(self, name):
         """Return a new network namespace on the bridge, at a new IP address. Its @name resolves only from now on."""
         network, number = Network(self.addCleanup), 1 + self.launch_count
-        self.host.ip(f"link add name veth{number} type veth peer name eth0 netns {network.holder.pid}", f"link set veth{number} master br0 up")
+        self.host.ip(
+            f"link add name veth{number} type veth peer name eth0 netns {network.holder.pid}", f"link set veth{number} master br0 up"
+        )
         network.ip(f"address add 10.0.0.{number}/24 dev eth0", "link set eth0 up")
         self.addresses[name] = f"10.0.0.{number}"
         self.hosts.write_text("127.0.0.1 localhost\n" + "".join(f"{address} {host}\n" for host, address in self.addresses.items()))
@@ -73,23 +79,47 @@ class EngineCase(Case):
         self.ids[name] = f"pyralog-{os.getpid()}-{self.launch_count}"
         uid, gid = map(int, self.image["User"].split(":"))
         mounts = {**dict.fromkeys(self.image["Volumes"], self.volume(name)), "/etc/hosts": self.hosts, **(mounts or {})}
-        namespaces = [{"type": "pid"}, {"type": "mount"}, {"type": "ipc"}, {"type": "network", "path": f"/proc/{self.connect(name).holder.pid}/ns/net"}]
+        namespaces = [
+            {"type": "pid"},
+            {"type": "mount"},
+            {"type": "ipc"},
+            {"type": "network", "path": f"/proc/{self.connect(name).holder.pid}/ns/net"},
+        ]
         bundle = self.directory / self.ids[name]
         bundle.mkdir()
-        (bundle / "config.json").write_text(json.dumps({
-            "ociVersion": "1.0.2", "root": {"path": str(self.root), "readonly": True},
-            "process": {"user": {"uid": uid, "gid": gid}, "cwd": self.image["WorkingDir"], "noNewPrivileges": True, "capabilities": {},
+        (bundle / "config.json").write_text(
+            json.dumps(
+                {
+                    "ociVersion": "1.0.2",
+                    "root": {"path": str(self.root), "readonly": True},
+                    "process": {
+                        "user": {"uid": uid, "gid": gid},
+                        "cwd": self.image["WorkingDir"],
+                        "noNewPrivileges": True,
+                        "capabilities": {},
                         "args": self.image["Entrypoint"] + (arguments or self.image["Cmd"]),
-                        "env": self.image["Env"] + [f"{key}={value}" for key, value in (environment or {}).items()]},
-            "mounts": SYSTEM_MOUNTS + [{"destination": target, "source": str(source), "options": ["bind"]} for target, source in mounts.items()],
-            "linux": {"namespaces": namespaces, "seccomp": WITHOUT_IO_URING, "resources": {"memory": {"limit": MEMORY_BYTES}}}}))
+                        "env": self.image["Env"] + [f"{key}={value}" for key, value in (environment or {}).items()],
+                    },
+                    "mounts": SYSTEM_MOUNTS
+                    + [{"destination": target, "source": str(source), "options": ["bind"]} for target, source in mounts.items()],
+                    "linux": {"namespaces": namespaces, "seccomp": WITHOUT_IO_URING, "resources": {"memory": {"limit": MEMORY_BYTES}}},
+                }
+            )
+        )
         self.servers[name] = Server(self.addCleanup, [*self.runc, "run", f"--bundle={bundle}", self.ids[name]])
         self.addCleanup(subprocess.run, [*self.runc, "delete", "--force", self.ids[name]], capture_output=True, check=False)
 
     def execute(self, name, *words, lines=""):
         """Run a command in the container @name, and return the CompletedProcess."""
-        return subprocess.run([*self.runc, "exec", self.ids[name], *words], input=lines, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                              text=True, timeout=120, check=False)
+        return subprocess.run(
+            [*self.runc, "exec", self.ids[name], *words],
+            input=lines,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            timeout=120,
+            check=False,
+        )
 
     def pyralog(self, name, *words, lines=""):
         """Return the output of a pyralog command in the container @name, which must succeed."""
@@ -114,8 +144,17 @@ class EngineCase(Case):
         """Return a network that reaches the containers only through @routes, which is {address: (container, port)}."""
         outside = Network(self.addCleanup)
         for address, (name, port) in routes.items():
-            relay = subprocess.Popen([*outside.enter, sys.executable, ROOT / "test/install/relay.py", address, str(self.host.holder.pid),
-                                      f"{self.addresses[name]}:{port}"], stdout=subprocess.PIPE)
+            relay = subprocess.Popen(
+                [
+                    *outside.enter,
+                    sys.executable,
+                    ROOT / "test/install/relay.py",
+                    address,
+                    str(self.host.holder.pid),
+                    f"{self.addresses[name]}:{port}",
+                ],
+                stdout=subprocess.PIPE,
+            )
             self.addCleanup(relay.communicate)
             self.addCleanup(relay.kill)
             self.assertTrue(relay.stdout.readline())
@@ -123,9 +162,27 @@ class EngineCase(Case):
 
     def check_kafka_client(self, network, brokers, files=None, hosts=None):
         """Check that kcat in @network is told of @brokers, and reads "hello" from the topic orders. @files are those of `cluster init`."""
-        login = ["-F", files / "kcat.conf", f"-Xssl.ca.location={files}/ca.crt", "-Xssl.endpoint.identification.algorithm=https"] if files else []
-        kcat = [*network.enter, "unshare", "--mount", "sh", "-ec", 'mount --bind "$0" /etc/hosts; exec timeout 120 kcat "$@"', hosts or self.hosts,
-                "-q", "-m60", *login, "-Xlog_level=0", "-b", brokers[0]]
-        next(iter(self.servers.values())).wait_for(brokers, lambda: brokers == sorted(
-            broker["name"] for broker in json.loads(run(*kcat, "-LJ").splitlines()[-1])["brokers"]))
+        login = (
+            ["-F", files / "kcat.conf", f"-Xssl.ca.location={files}/ca.crt", "-Xssl.endpoint.identification.algorithm=https"]
+            if files
+            else []
+        )
+        kcat = [
+            *network.enter,
+            "unshare",
+            "--mount",
+            "sh",
+            "-ec",
+            'mount --bind "$0" /etc/hosts; exec timeout 120 kcat "$@"',
+            hosts or self.hosts,
+            "-q",
+            "-m60",
+            *login,
+            "-Xlog_level=0",
+            "-b",
+            brokers[0],
+        ]
+        next(iter(self.servers.values())).wait_for(
+            brokers, lambda: brokers == sorted(broker["name"] for broker in json.loads(run(*kcat, "-LJ").splitlines()[-1])["brokers"])
+        )
         self.assertIn("hello\n", run(*kcat, "-Cet", "orders"))

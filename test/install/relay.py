@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """Stands in for a published port or a load balancer. It prints a line once it listens.
 
-    relay.py ADDRESS PID TARGET    forward connections from ADDRESS to TARGET in the network namespace of process PID
+relay.py ADDRESS PID TARGET    forward connections from ADDRESS to TARGET in the network namespace of process PID
 """
+
 import contextlib
 import ctypes
 import os

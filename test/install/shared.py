@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Paths and helpers that the tests in this directory share."""
+
 import os
 import re
 import subprocess
@@ -15,11 +16,15 @@ HEADER = "\n".join(path.read_text() for path in HEADERS)
 SECONDS_MAX = 120
 # The header and the examples must compile as both. Designated initializers require C++20.
 C99 = ["cc", "-std=c99", "-pedantic", "-Wall", "-Wextra", "-Werror"]
-CXX = ["g++", "-x", "c++", "-std=c++20", "-pedantic", "-Wall", "-Wextra", "-Werror",
-       "-Wno-missing-field-initializers"]
+CXX = ["g++", "-x", "c++", "-std=c++20", "-pedantic", "-Wall", "-Wextra", "-Werror", "-Wno-missing-field-initializers"]
 # What readelf shows of a hardened file.
-HARDENING = {"position independence": r"Type: +DYN", "RELRO": "GNU_RELRO", "immediate binding, for full RELRO": r"FLAGS.*NOW",
-             "a stack that is not executable": r"GNU_STACK.* RW ", "the stack protector": "__stack_chk_fail"}
+HARDENING = {
+    "position independence": r"Type: +DYN",
+    "RELRO": "GNU_RELRO",
+    "immediate binding, for full RELRO": r"FLAGS.*NOW",
+    "a stack that is not executable": r"GNU_STACK.* RW ",
+    "the stack protector": "__stack_chk_fail",
+}
 
 
 class Case(unittest.TestCase):
@@ -38,9 +43,15 @@ class Case(unittest.TestCase):
         options.setdefault("timeout", SECONDS_MAX)
         if "input" in options:
             del options["stdin"]
-        done = subprocess.run([str(word) for word in words], stdout=subprocess.PIPE,
-                              stderr=subprocess.STDOUT, text=True, errors="replace",
-                              check=False, **options)
+        done = subprocess.run(
+            [str(word) for word in words],
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            errors="replace",
+            check=False,
+            **options,
+        )
         command = " ".join(str(word) for word in words)
         self.assertEqual(done.returncode, status, f"{command}\n{done.stdout}")
         return done.stdout

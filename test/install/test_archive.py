@@ -3,6 +3,7 @@
 
 The tests on other releases cover cli/static_start.c.
 """
+
 import contextlib
 import json
 import os
@@ -24,10 +25,17 @@ import oauth
 
 ARCHIVE_BYTES_MAX = 20_000_000
 # One case of the cluster tests for each feature that needs a bundled library.
-FEATURE_CASES = {"tls": "Mutual.test_reload", "listeners": "Logins.test_valid_tokens", "migrate": "Migrate.test_records",
-                 "sql_http": "SqlOverHttp.test_results", "tier_reads": "TierReads.test_native", "kafka": "ThreeNodes.test_codecs",
-                 "object_store": "ObjectStore.test_garbled_backup", "schemas": "Records.test_protobuf",
-                 "profiler": "Profile.test_memory_locks_and_io_of_a_node"}
+FEATURE_CASES = {
+    "tls": "Mutual.test_reload",
+    "listeners": "Logins.test_valid_tokens",
+    "migrate": "Migrate.test_records",
+    "sql_http": "SqlOverHttp.test_results",
+    "tier_reads": "TierReads.test_native",
+    "kafka": "ThreeNodes.test_codecs",
+    "object_store": "ObjectStore.test_garbled_backup",
+    "schemas": "Records.test_protobuf",
+    "profiler": "Profile.test_memory_locks_and_io_of_a_node",
+}
 
 
 def tour():
@@ -43,7 +51,7 @@ def answer_names(server):
             query, client = server.recvfrom(512)
         except OSError:
             return
-        question = query[12:query.index(0, 12) + 5]
+        question = query[12 : query.index(0, 12) + 5]
         answers = [struct.pack(">HHHIH4B", 0xC00C, 1, 1, 60, 4, 127, 0, 0, 1)] if question.endswith(b"\0\1\0\1") else []
         server.sendto(query[:2] + struct.pack(">5H", 0x8180, 1, len(answers), 0, 0) + question + b"".join(answers), client)
 
@@ -100,7 +108,9 @@ class Archive(Case):
         (build / "src" / "cli").symlink_to(self.unpack())
         (build / "meson-info").symlink_to(ROOT / "build" / "static" / NATIVE_ARCH / "pyralog" / "meson-info")
         for module, case in FEATURE_CASES.items():
-            output = self.run_program([sys.executable, ROOT / "test/harness/run.py", module, case], env=os.environ | {"PYRALOG_BUILD": str(build)})
+            output = self.run_program(
+                [sys.executable, ROOT / "test/harness/run.py", module, case], env=os.environ | {"PYRALOG_BUILD": str(build)}
+            )
             self.assertRegex(output, r"(?m)^ok 1 (?!.*SKIP)")
 
     def check_host(self, release, name_server, authorities):
@@ -115,9 +125,15 @@ class Archive(Case):
         issuer = self.enterContext(oauth.Issuer([oauth.Key(self.directory, "key")], authority.issue("issuer", host="DNS:issuer.example")))
         (chroot.root / "tmp/password").write_text("not-a-secret-at-all")
         chroot.shell("chown 1234 /tmp/password; chmod 600 /tmp/password")
-        settings = ["auth.enabled=true", "auth.admin_password_file=/tmp/password", "auth.oauth.issuer=a", "auth.oauth.audience=b",
-                    f"auth.oauth.jwks_url=https://issuer.example:{issuer.server_port}/keys", "network.kafka_address=off",
-                    *(f"network.{name}_address=127.0.0.1:{harness.Port().number}" for name in ("client", "peer", "http"))]
+        settings = [
+            "auth.enabled=true",
+            "auth.admin_password_file=/tmp/password",
+            "auth.oauth.issuer=a",
+            "auth.oauth.audience=b",
+            f"auth.oauth.jwks_url=https://issuer.example:{issuer.server_port}/keys",
+            "network.kafka_address=off",
+            *(f"network.{name}_address=127.0.0.1:{harness.Port().number}" for name in ("client", "peer", "http")),
+        ]
         command = chroot.command(["pyralog", "serve", *(f"--set={setting}" for setting in settings)], user="1234:1234", directory="/tmp")
 
         server = Server(self.addCleanup, command)
@@ -155,5 +171,8 @@ class Archive(Case):
                 cluster.wait_ready()
                 cluster.type("topic", "create", "orders", "-p6", "--write-quorum=3", "--compression-type=gzip")
                 self.assertEqual(cluster.type("produce", "orders", lines=lines).returncode, 0)
-                wait_for("all records", lambda: sorted(cluster.type("consume", "orders").stdout.splitlines()) == sorted(lines.splitlines() * count))
+                wait_for(
+                    "all records",
+                    lambda: sorted(cluster.type("consume", "orders").stdout.splitlines()) == sorted(lines.splitlines() * count),
+                )
                 cluster.kill(*cluster.nodes)

@@ -4,6 +4,7 @@
 etcd, kube-apiserver, kube-controller-manager and helm come from conda-forge. The test itself plays the kubelet: it starts and stops a
 container for each pod, runs its probes, and reports the result. Nothing schedules pods, provides load balancers or enforces the network policy.
 """
+
 import base64
 import json
 import os
@@ -16,10 +17,24 @@ from control_plane import ControlPlane
 from engine import EngineCase
 from shared import ROOT
 
-POD_MONITOR = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": "podmonitors.monitoring.coreos.com"},
-               "spec": {"group": "monitoring.coreos.com", "scope": "Namespaced", "names": {"plural": "podmonitors", "kind": "PodMonitor"},
-                        "versions": [{"name": "v1", "served": True, "storage": True,
-                                      "schema": {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}}]}}
+POD_MONITOR = {
+    "apiVersion": "apiextensions.k8s.io/v1",
+    "kind": "CustomResourceDefinition",
+    "metadata": {"name": "podmonitors.monitoring.coreos.com"},
+    "spec": {
+        "group": "monitoring.coreos.com",
+        "scope": "Namespaced",
+        "names": {"plural": "podmonitors", "kind": "PodMonitor"},
+        "versions": [
+            {
+                "name": "v1",
+                "served": True,
+                "storage": True,
+                "schema": {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}},
+            }
+        ],
+    },
+}
 
 
 def host_of(pod):
@@ -68,21 +83,33 @@ class Chart(EngineCase):
         (container,) = pod["spec"]["containers"]
         fields = {f"metadata.labels['{name}']": value for name, value in pod["metadata"]["labels"].items()}
         environment = {item["name"]: item.get("value") or fields[item["valueFrom"]["fieldRef"]["fieldPath"]] for item in container["env"]}
-        volumes = {volume["name"]: self.project(pod, volume) if "projected" in volume
-                   else self.volume(volume["persistentVolumeClaim"]["claimName"]) for volume in pod["spec"]["volumes"]}
+        volumes = {
+            volume["name"]: self.project(pod, volume)
+            if "projected" in volume
+            else self.volume(volume["persistentVolumeClaim"]["claimName"])
+            for volume in pod["spec"]["volumes"]
+        }
 
         def expand(text):
             return re.sub(r"\$\((\w+)\)", lambda match: environment[match[1]], text)
 
         self.assertEqual([container["image"]], self.tags)
         self.assertEqual("{runAsUser}:{runAsGroup}".format(**pod["spec"]["securityContext"]), self.image["User"])
-        self.launch(host_of(pod), [expand(word) for word in container["args"]], environment,
-                    {mount["mountPath"]: volumes[mount["name"]] / expand(mount.get("subPathExpr", "")) for mount in container["volumeMounts"]})
+        self.launch(
+            host_of(pod),
+            [expand(word) for word in container["args"]],
+            environment,
+            {mount["mountPath"]: volumes[mount["name"]] / expand(mount.get("subPathExpr", "")) for mount in container["volumeMounts"]},
+        )
 
     def passes_probes(self, pod):
         (container,), uid = pod["spec"]["containers"], pod["metadata"]["uid"]
         self.assertIsNone(self.servers[host_of(pod)].process.poll(), self.servers[host_of(pod)].output())
-        if uid not in self.started and "startupProbe" in container and self.execute(host_of(pod), *container["startupProbe"]["exec"]["command"]).returncode:
+        if (
+            uid not in self.started
+            and "startupProbe" in container
+            and self.execute(host_of(pod), *container["startupProbe"]["exec"]["command"]).returncode
+        ):
             return False
         self.started.add(uid)
         probe = container["readinessProbe"]["httpGet"]
@@ -102,12 +129,22 @@ class Chart(EngineCase):
         for uid, pod in pods.items():
             if uid not in self.ready and self.passes_probes(pod):
                 self.ready.add(uid)
-                status = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True", "lastTransitionTime": "2020-01-01T00:00:00Z"}]}
-                self.tool("kubectl", "patch", "pod", pod["metadata"]["name"], "--subresource=status", "--patch", json.dumps({"status": status}))
+                status = {
+                    "phase": "Running",
+                    "conditions": [{"type": "Ready", "status": "True", "lastTransitionTime": "2020-01-01T00:00:00Z"}],
+                }
+                self.tool(
+                    "kubectl", "patch", "pod", pod["metadata"]["name"], "--subresource=status", "--patch", json.dumps({"status": status})
+                )
         group = self.get("statefulset", "log")
-        return (group["status"].get("observedGeneration") == group["metadata"]["generation"] and len(pods) == group["spec"]["replicas"] and
-                all(uid in self.ready and pod["metadata"]["labels"]["controller-revision-hash"] == group["status"]["updateRevision"]
-                    for uid, pod in pods.items()))
+        return (
+            group["status"].get("observedGeneration") == group["metadata"]["generation"]
+            and len(pods) == group["spec"]["replicas"]
+            and all(
+                uid in self.ready and pod["metadata"]["labels"]["controller-revision-hash"] == group["status"]["updateRevision"]
+                for uid, pod in pods.items()
+            )
+        )
 
     # -- Tests --
 
@@ -142,8 +179,13 @@ class Chart(EngineCase):
 
         self.check_kafka_client(self.host, [f"log-{number}.log.shop.svc:9092" for number in (1, 2, 3)], files)
         services = [self.get("service", f"log-{number}-outside")["spec"] for number in (1, 2, 3)]
-        routes = {f"127.0.1.{number}:{service['ports'][0]['port']}": (service["selector"]["statefulset.kubernetes.io/pod-name"] + ".log.shop.svc", 9094)
-                  for number, service in enumerate(services, 1)}
+        routes = {
+            f"127.0.1.{number}:{service['ports'][0]['port']}": (
+                service["selector"]["statefulset.kubernetes.io/pod-name"] + ".log.shop.svc",
+                9094,
+            )
+            for number, service in enumerate(services, 1)
+        }
         hosts = self.directory / "outside-hosts"
         hosts.write_text("".join(f"127.0.1.{number} log-{number}.shop.example\n" for number in (1, 2, 3)))
         self.check_kafka_client(self.publish(routes), [f"log-{number}.shop.example:9094" for number in (1, 2, 3)], files, hosts)
@@ -155,21 +197,44 @@ class Chart(EngineCase):
         name = endpoint["tlsConfig"]["serverName"]
         self.pyralog(node, "acl", "add", "prometheus", "--operation=describe", "--cluster")
         token = self.pyralog(node, "user", "token", "create", "prometheus", "scrape").split()[0]
-        self.assertIn("pyralog_", self.tool("curl", "-fsS", "--cacert", files / "ca.crt", "--resolve",
-                                            f"{name}:9194:{self.addresses[node]}", "--oauth2-bearer", token, f"{endpoint['scheme']}://{name}:9194/metrics"))
+        self.assertIn(
+            "pyralog_",
+            self.tool(
+                "curl",
+                "-fsS",
+                "--cacert",
+                files / "ca.crt",
+                "--resolve",
+                f"{name}:9194:{self.addresses[node]}",
+                "--oauth2-bearer",
+                token,
+                f"{endpoint['scheme']}://{name}:9194/metrics",
+            ),
+        )
 
     def test_wrong_values(self):
         """chart: values that would give a broken deployment are refused"""
-        for setting in ("replicaCount=1", "storage.size=20GB", "image.pullSecrets={login}", "outside.enabled=true,outside.host=one.example"):
+        for setting in (
+            "replicaCount=1",
+            "storage.size=20GB",
+            "image.pullSecrets={login}",
+            "outside.enabled=true,outside.host=one.example",
+        ):
             with self.assertRaisesRegex(AssertionError, r"specifications of the schema|must contain %n"):
                 self.tool("helm", "template", "log", self.chart, "--set=image.repository=localhost/pyralog", f"--set={setting}")
 
     def test_deployment(self):
         """chart: declared topics and users exist when the pod is ready, and an upgrade adds to them"""
         self.tool("kubectl", "create", "secret", "generic", "passwords", "--from-literal=shop.password=a long password")
-        settings = ["replicas=1", "security.enabled=false", "deploymentSecret=passwords", "deployment.topics[0].name=orders",
-                    r"deployment.topics[0].configs.retention\.ms=86400000", "deployment.users[0].name=shop",
-                    "deployment.users[0].password_file=shop.password"]
+        settings = [
+            "replicas=1",
+            "security.enabled=false",
+            "deploymentSecret=passwords",
+            "deployment.topics[0].name=orders",
+            r"deployment.topics[0].configs.retention\.ms=86400000",
+            "deployment.users[0].name=shop",
+            "deployment.users[0].password_file=shop.password",
+        ]
         node = "log-1.log.shop.svc"
         self.helm(*settings)
         wait_for("a ready node", self.sync_pods, 120)

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Run the client examples, and the code in the headers and the client guide, against a real cluster."""
+
 import json
 import re
 import subprocess
@@ -28,12 +29,19 @@ PRINTED = [
     "PYR_OK\nPYR_ERR_CONDITION\n",
     "PYR_OK\nPYR_ERR_FENCED\ngreetings-0: the log has a higher fencing token: another writer took over\n",
     "PYR_OK\n",
-    "0 members, from offset 0 on\n"]
+    "0 members, from offset 0 on\n",
+]
 # Text that the example of each header section must print.
-SECTIONS = {"Client": "3 nodes, ", "Topics": "deleted\n", "Replicas": "node 2 lags by ",
-            "Producer": "2 copies on stable storage\n",
-            "Consumer": ": begin\n", "Group": "PYR_OK\n",
-            "Groups": " records left, read by none\n", "SQL": " orders\n" if harness.has_sqlite() else "install libsqlite3-dev"}
+SECTIONS = {
+    "Client": "3 nodes, ",
+    "Topics": "deleted\n",
+    "Replicas": "node 2 lags by ",
+    "Producer": "2 copies on stable storage\n",
+    "Consumer": ": begin\n",
+    "Group": "PYR_OK\n",
+    "Groups": " records left, read by none\n",
+    "SQL": " orders\n" if harness.has_sqlite() else "install libsqlite3-dev",
+}
 LINES = 20000
 
 
@@ -53,14 +61,15 @@ class Client(Case):
     def build_and_run(self, text, compiler):
         """Compile and run @text, which is a whole program or a snippet. Return its output."""
         if "int main" not in text:
-            text = ("#include <pyralog.h>\n#include <stdio.h>\n\nint main(void)\n{\n" +
-                    (text if "pyr_client_open" in text else OPENED + text + "    pyr_client_close(client);\n") +
-                    "    return 0;\n}\n")
+            text = (
+                "#include <pyralog.h>\n#include <stdio.h>\n\nint main(void)\n{\n"
+                + (text if "pyr_client_open" in text else OPENED + text + "    pyr_client_close(client);\n")
+                + "    return 0;\n}\n"
+            )
         source = self.directory / "piece.c"
         source.write_text(text.replace(ADDRESS, self.address))
         program = self.directory / "piece"
-        self.run_program([*compiler, f"-I{ROOT / 'include'}", source, "-o", program, f"-L{LIBRARY}", "-lpyralog",
-                          f"-Wl,-rpath,{LIBRARY}"])
+        self.run_program([*compiler, f"-I{ROOT / 'include'}", source, "-o", program, f"-L{LIBRARY}", "-lpyralog", f"-Wl,-rpath,{LIBRARY}"])
         # The third replica may already have the record when the second acknowledges it.
         return self.run_program([program]).replace("3 copies", "2 copies")
 
@@ -82,11 +91,11 @@ class Client(Case):
     def test_account_is_never_overdrawn(self):
         """client: concurrent conditional appends never overdraw the example account"""
         self.assertEqual(self.example("account", "100"), "done: there are 100 now\n")
-        programs = [subprocess.Popen([EXAMPLES / "example_account", self.address, "-30"], text=True,
-                                     stdout=subprocess.PIPE) for _ in range(5)]
+        programs = [
+            subprocess.Popen([EXAMPLES / "example_account", self.address, "-30"], text=True, stdout=subprocess.PIPE) for _ in range(5)
+        ]
         printed = sorted(program.communicate(timeout=SECONDS_MAX)[0] for program in programs)
-        self.assertEqual(printed, [f"done: there are {left} now\n" for left in (10, 40, 70)] +
-                         2 * ["refused: there are only 10\n"])
+        self.assertEqual(printed, [f"done: there are {left} now\n" for left in (10, 40, 70)] + 2 * ["refused: there are only 10\n"])
 
     def leader(self, topic="numbers"):
         """Return the node ID of the leader of @topic, or 0 if there is none yet."""
@@ -100,8 +109,13 @@ class Client(Case):
         """client: killing the leader during a produce neither loses nor duplicates records"""
         self.example("produce", "numbers", input="")
         leader = harness.wait_for("a leader of the topic", self.leader)
-        producer = subprocess.Popen([EXAMPLES / "example_produce", self.address, "numbers"], text=True,
-                                    stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+        producer = subprocess.Popen(
+            [EXAMPLES / "example_produce", self.address, "numbers"],
+            text=True,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+        )
         for number in range(LINES):
             producer.stdin.write(f"{number}\n")
             if number == LINES // 2:
@@ -126,8 +140,15 @@ class Client(Case):
 
     def start(self, name, *arguments):
         """Start an example. It is killed after the test, or earlier if it hangs."""
-        process = self.enterContext(subprocess.Popen([EXAMPLES / f"example_{name}", self.address, *arguments], text=True,
-                                                     stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT))
+        process = self.enterContext(
+            subprocess.Popen(
+                [EXAMPLES / f"example_{name}", self.address, *arguments],
+                text=True,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+            )
+        )
         timer = threading.Timer(SECONDS_MAX, process.kill)
         timer.start()
         self.addCleanup(timer.cancel)
@@ -135,9 +156,12 @@ class Client(Case):
         return process
 
     def change_setting(self, key, value=None):
-        request = urllib.request.Request(f"http://{self.cluster.nodes[1].http}/api/v1/tables/settings/keys/{key}",
-                                         value and json.dumps({"value": value}).encode(), {"Content-Type": "application/json"},
-                                         method="PUT" if value else "DELETE")
+        request = urllib.request.Request(
+            f"http://{self.cluster.nodes[1].http}/api/v1/tables/settings/keys/{key}",
+            value and json.dumps({"value": value}).encode(),
+            {"Content-Type": "application/json"},
+            method="PUT" if value else "DELETE",
+        )
         urllib.request.urlopen(request, timeout=SECONDS_MAX).close()
 
     def test_counter_through_failover(self):
@@ -165,7 +189,12 @@ class Client(Case):
         """client: the configuration example loads the settings with its prefix, and then follows them"""
         first = self.start("config", "web/")
         self.assertEqual([first.stdout.readline() for _ in range(2)], ["loading\n", "watching\n"])
-        for key, value, line in (("web/threads", "8", "= 8"), ("web/port", "80", "= 80"), ("web/tls", "on", "= on"), ("web/tls", None, "is unset")):
+        for key, value, line in (
+            ("web/threads", "8", "= 8"),
+            ("web/port", "80", "= 80"),
+            ("web/tls", "on", "= on"),
+            ("web/tls", None, "is unset"),
+        ):
             self.change_setting("mail/port", "25")
             self.change_setting(key, value)
             self.assertEqual(first.stdout.readline(), f"{key} {line}\n")
@@ -184,5 +213,4 @@ class Client(Case):
         """client: a missing topic and a wrong address give one clear line and exit status 1"""
         self.assertEqual(self.example("consume", "nothing", status=1), "there is no topic 'nothing'\n")
         output = self.run_program([EXAMPLES / "example_consume", "no where", "numbers"], status=1)
-        self.assertEqual(output, "the host of 'no where:9192' is neither a name nor a number "
-                                 "such as 127.0.0.1 or [::1]\n")
+        self.assertEqual(output, "the host of 'no where:9192' is neither a name nor a number such as 127.0.0.1 or [::1]\n")

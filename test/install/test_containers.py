@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Run the container image, alone and as the compose files describe it."""
+
 import json
 import re
 import shutil
@@ -14,12 +15,17 @@ IMAGE_BYTES_MAX = 25_000_000
 
 def kafka_environment(number):
     """Return the variables of one of three nodes, as they are usually written for Apache's image."""
-    return {"KAFKA_NODE_ID": number, "KAFKA_PROCESS_ROLES": "broker,controller", "KAFKA_CONTROLLER_LISTENER_NAMES": "CONTROLLER",
-            "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,PLAINTEXT_HOST:PLAINTEXT",
-            "KAFKA_CONTROLLER_QUORUM_VOTERS": "1@kafka-1:9093,2@kafka-2:9093,3@kafka-3:9093",
-            "KAFKA_LISTENERS": "PLAINTEXT://:19092,CONTROLLER://:9093,PLAINTEXT_HOST://:9092",
-            "KAFKA_ADVERTISED_LISTENERS": f"PLAINTEXT://kafka-{number}:19092,PLAINTEXT_HOST://127.0.0.1:{number + 1}9092",
-            "KAFKA_INTER_BROKER_LISTENER_NAME": "PLAINTEXT", "KAFKA_NUM_PARTITIONS": 3}
+    return {
+        "KAFKA_NODE_ID": number,
+        "KAFKA_PROCESS_ROLES": "broker,controller",
+        "KAFKA_CONTROLLER_LISTENER_NAMES": "CONTROLLER",
+        "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,PLAINTEXT_HOST:PLAINTEXT",
+        "KAFKA_CONTROLLER_QUORUM_VOTERS": "1@kafka-1:9093,2@kafka-2:9093,3@kafka-3:9093",
+        "KAFKA_LISTENERS": "PLAINTEXT://:19092,CONTROLLER://:9093,PLAINTEXT_HOST://:9092",
+        "KAFKA_ADVERTISED_LISTENERS": f"PLAINTEXT://kafka-{number}:19092,PLAINTEXT_HOST://127.0.0.1:{number + 1}9092",
+        "KAFKA_INTER_BROKER_LISTENER_NAME": "PLAINTEXT",
+        "KAFKA_NUM_PARTITIONS": 3,
+    }
 
 
 class Containers(EngineCase):
@@ -83,7 +89,9 @@ class Containers(EngineCase):
     def test_kafka_variables(self):
         """containers: three nodes form a cluster from the variables of Apache's image, find their volumes, and name the variables that they ignore"""
         for number in (1, 2, 3):
-            self.launch(f"kafka-{number}", environment=kafka_environment(number), mounts={"/var/lib/kafka/data": self.volume(f"kafka{number}")})
+            self.launch(
+                f"kafka-{number}", environment=kafka_environment(number), mounts={"/var/lib/kafka/data": self.volume(f"kafka{number}")}
+            )
         self.wait_healthy()
         self.write_hello("kafka-1")
         self.assertRegex(self.servers["kafka-1"].output(), "kafka_variables_ignored names=KAFKA_INTER_BROKER_LISTENER_NAME\n")
@@ -91,7 +99,9 @@ class Containers(EngineCase):
         self.check_kafka_client(self.host, [f"kafka-{number}:19092" for number in (1, 2, 3)])
         routes = {f"127.0.0.1:{number + 1}9092": (f"kafka-{number}", 9092) for number in (1, 2, 3)}
         self.check_kafka_client(self.publish(routes), list(routes))
-        self.assertIn("cluster of one node", self.execute("kafka-1", "pyralog", "config", "set", "network.kafka_advertised_address=a:1").stdout)
+        self.assertIn(
+            "cluster of one node", self.execute("kafka-1", "pyralog", "config", "set", "network.kafka_advertised_address=a:1").stdout
+        )
 
     def test_compose(self):
         """containers: the compose file forms a secure cluster that serves both the host and other containers"""
@@ -101,7 +111,10 @@ class Containers(EngineCase):
             self.assertEqual([service["image"]], self.tags)
             self.assertTrue(all(port.startswith("127.0.0.1:") for port in service.get("ports", [])))
             self.assertLessEqual({volume["source"] for volume in service["volumes"]}, set(compose["volumes"]))
-            mounts = {volume["target"]: self.volume(volume["source"]) / volume.get("volume", {}).get("subpath", "") for volume in service["volumes"]}
+            mounts = {
+                volume["target"]: self.volume(volume["source"]) / volume.get("volume", {}).get("subpath", "")
+                for volume in service["volumes"]
+            }
             services[name] = {"arguments": service["command"], "environment": service.get("environment"), "mounts": mounts}
         init = services.pop("init")
         for _ in range(2):  # Compose runs it at every start.

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Build and run the embedded examples and the code in the public headers."""
+
 import signal
 import subprocess
 
@@ -12,14 +13,12 @@ CLUSTER_SECTIONS = ["Client", "Topics", "Replicas", "Producer", "Consumer", "Gro
 
 class Examples(Case):
     def example(self, name, *arguments, **options):
-        return self.run_program([EXAMPLES / f"example_{name}", self.directory / "data", *arguments],
-                                **options)
+        return self.run_program([EXAMPLES / f"example_{name}", self.directory / "data", *arguments], **options)
 
     def test_append_reads_the_previous_run(self):
         """examples: append reads the record that the previous run wrote"""
         self.assertEqual(self.example("append"), "offset 0, copies on stable storage: 1\n0: hello\n")
-        self.assertEqual(self.example("append"),
-                         "offset 1, copies on stable storage: 1\n0: hello\n1: hello\n")
+        self.assertEqual(self.example("append"), "offset 1, copies on stable storage: 1\n0: hello\n1: hello\n")
 
     def test_tail_sees_every_record_in_order(self):
         """examples: tail prints each record once, in order"""
@@ -42,14 +41,12 @@ class Examples(Case):
         self.assertEqual(self.example("kv", "list", ""), "apricot orange\nbanana yellow\npear green\n")
         self.example("kv", "delete", "pear")
         self.assertEqual(self.example("kv", "get", "pear"), "")
-        self.assertEqual(self.example("kv", "changes", "4"),
-                         "4 delete apple\n5 put pear\n6 delete pear\n")
+        self.assertEqual(self.example("kv", "changes", "4"), "4 delete apple\n5 put pear\n6 delete pear\n")
         self.assertEqual([self.example("kv", "count", "visits") for _ in range(2)], ["1\n", "2\n"])
 
     def test_people_are_found_by_secondary_index(self):
         """examples: people lists by city and by age"""
-        ann, bob, eve = "ann {\"age\": 41, \"address\": {\"city\": \"Rome\"}}", \
-            "bob {\"age\": 9, \"address\": {\"city\": \"Riga\"}}", "eve {\"age\": 18}"
+        ann, bob, eve = 'ann {"age": 41, "address": {"city": "Rome"}}', 'bob {"age": 9, "address": {"city": "Riga"}}', 'eve {"age": 18}'
         for person in (ann, bob, eve):
             self.example("people", "put", *person.split(" ", 1))
         self.assertEqual(self.example("people", "city", "R"), f"{bob}\n{ann}\n")
@@ -67,19 +64,21 @@ class Wal(Case):
     """The example that uses Pyralog as an application's write-ahead log."""
 
     def start(self):
-        return subprocess.Popen([EXAMPLES / "example_wal", self.directory / "data"], text=True,
-                                stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                                stderr=subprocess.STDOUT)
+        return subprocess.Popen(
+            [EXAMPLES / "example_wal", self.directory / "data"],
+            text=True,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+        )
 
     def totals(self):
         output = self.run_program([EXAMPLES / "example_wal", self.directory / "data"], input="?\n")
-        return {name: int(total) for name, total in
-                (line.split() for line in output.splitlines())}
+        return {name: int(total) for name, total in (line.split() for line in output.splitlines())}
 
     def test_counters_survive_a_restart(self):
         """wal: counters survive a restart"""
-        output = self.run_program([EXAMPLES / "example_wal", self.directory / "data"],
-                                 input="apples 3\npears\napples 2\n")
+        output = self.run_program([EXAMPLES / "example_wal", self.directory / "data"], input="apples 3\npears\napples 2\n")
         self.assertEqual(output, "apples 3\npears 1\napples 5\n")
         self.assertEqual(self.totals(), {"apples": 5, "pears": 1})
 
@@ -115,19 +114,23 @@ class Header(Case):
         body = "\n".join("    " + line for line in lines)
         ending = "" if "return 0" in body else "\n    return 0;"
         source = self.directory / "example.c"
-        source.write_text("#include <pyralog.h>\n#include <stdio.h>\n\nint main(void)\n{\n"
-                          f"{body}{ending}\n}}\n")
+        source.write_text(f"#include <pyralog.h>\n#include <stdio.h>\n\nint main(void)\n{{\n{body}{ending}\n}}\n")
         program = self.directory / "example"
-        self.run_program([*compiler, f"-I{ROOT / 'include'}", source, "-o", program,
-                          f"-L{LIBRARY}", "-lpyralog", f"-Wl,-rpath,{LIBRARY}"])
+        self.run_program([*compiler, f"-I{ROOT / 'include'}", source, "-o", program, f"-L{LIBRARY}", "-lpyralog", f"-Wl,-rpath,{LIBRARY}"])
         return self.run_program([program], cwd=self.directory)
 
     def test_every_section_has_an_example_that_runs(self):
         """header: the example of each section compiles as C99 and as C++, and runs"""
-        expected = {"Errors": "PYR_ERR_", "Version": "0.", "Records": "ann: 5 apples\n",
-                    "Embedded log": "on stable storage: 1\n", "Tables": "1815\n",
-                    "Transactions": "there are apples\n", "Watching": "ada was updated\n",
-                    "CPU profiles": "<svg"}
+        expected = {
+            "Errors": "PYR_ERR_",
+            "Version": "0.",
+            "Records": "ann: 5 apples\n",
+            "Embedded log": "on stable storage: 1\n",
+            "Tables": "1815\n",
+            "Transactions": "there are apples\n",
+            "Watching": "ada was updated\n",
+            "CPU profiles": "<svg",
+        }
         examples = section_examples()
         self.assertEqual(sorted(examples), sorted([*expected, *CLUSTER_SECTIONS]))
         for section, lines in examples.items():

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Run a program that was compiled for the baseline of the C API with a library whose structs have grown."""
+
 import os
 import re
 import shlex
@@ -42,8 +43,24 @@ class Growth(Case):
         for module in MODULES:
             for number, path in enumerate((ROOT / "src" / module).rglob("*.c")):
                 (tree / f"{module}_{number}_{path.name}").write_text(set_field(path.read_text()))
-        self.run_program(["cc", "-c", "-w", "-fPIC", "-fvisibility=hidden", "-D_GNU_SOURCE", '-DPYR_VERSION="grown"', '-DEMBED_COMPILER=""',
-                          '-DEMBED_LIBRARIES=""', "-Iinclude", f"-I{ROOT / 'src'}", f"-I{BUILD / 'src'}", *tree.glob("*.c")], cwd=tree)
+        self.run_program(
+            [
+                "cc",
+                "-c",
+                "-w",
+                "-fPIC",
+                "-fvisibility=hidden",
+                "-D_GNU_SOURCE",
+                '-DPYR_VERSION="grown"',
+                '-DEMBED_COMPILER=""',
+                '-DEMBED_LIBRARIES=""',
+                "-Iinclude",
+                f"-I{ROOT / 'src'}",
+                f"-I{BUILD / 'src'}",
+                *tree.glob("*.c"),
+            ],
+            cwd=tree,
+        )
         # Link as the build does, with these objects in place of the modules' archives.
         words = shlex.split(self.run_program(["ninja", "-C", BUILD, "-t", "commands", "-s", f"src/lib/{SONAME}"]))
         words[words.index("-o") + 1] = tree / SONAME
@@ -64,6 +81,7 @@ class Growth(Case):
         cluster.start()
         self.run_program(cluster.command("topic", "create", "orders"))
         for state, directory in libraries.items():
-            output = self.run_program([program, self.directory / state, cluster.nodes[1].client],
-                                      env=os.environ | {"LD_LIBRARY_PATH": str(directory)})
+            output = self.run_program(
+                [program, self.directory / state, cluster.nodes[1].client], env=os.environ | {"LD_LIBRARY_PATH": str(directory)}
+            )
             self.assertEqual(sorted(output.splitlines()), sorted(f"{name}: {state}" for name in set(GROWABLE) - INPUTS))

@@ -4,6 +4,7 @@
 systemd does not run in a chroot. The test checks the unit with systemd-analyze, and then runs its
 command as its user, with a read-only root and without capabilities.
 """
+
 import contextlib
 import re
 import select
@@ -41,9 +42,17 @@ class Packages(Case):
             with contextlib.chdir(notify_path.parent):
                 notify.bind(notify_path.name)
             notify_path.chmod(0o666)
-            server = Server(self.addCleanup, chroot.command(
-                unit["ExecStart"].split(), network, user, {"NOTIFY_SOCKET": "/run/notify"}, unit["WorkingDirectory"],
-                {state: f"{chroot.root}{state}"}))
+            server = Server(
+                self.addCleanup,
+                chroot.command(
+                    unit["ExecStart"].split(),
+                    network,
+                    user,
+                    {"NOTIFY_SOCKET": "/run/notify"},
+                    unit["WorkingDirectory"],
+                    {state: f"{chroot.root}{state}"},
+                ),
+            )
             server.wait_for("READY=1", lambda: select.select([notify], [], [], 0)[0] and b"READY=1" in notify.recv(999))
         return server
 
@@ -60,14 +69,17 @@ class Packages(Case):
         chroot.shell(f"apt-get update; {install} /tmp/pyralog_*.deb")
         self.assertEqual(list(chroot.root.glob("etc/systemd/system/*/pyralog.service")), [])
         self.assertEqual(chroot.shell("stat -c '%U %a' /var/lib/pyralog"), "pyralog 700\n")
-        self.assertEqual(run("systemd-analyze", "verify", "--man=no", "--recursive-errors=no",
-                             f"--root={chroot.root}", chroot.root / UNIT), "")
+        self.assertEqual(
+            run("systemd-analyze", "verify", "--man=no", "--recursive-errors=no", f"--root={chroot.root}", chroot.root / UNIT), ""
+        )
         run("systemd-analyze", "security", "--offline=yes", "--threshold=50", chroot.root / UNIT)
 
         server = self.start_unit(chroot, network)
         chroot.shell("pyralog topic create orders; echo hello | pyralog produce orders", network=network)
-        chroot.shell("echo 'syntax = \"proto3\"; message Order {}' >/tmp/order.proto; pyralog schema register order /tmp/order.proto",
-                     network=network)
+        chroot.shell(
+            "echo 'syntax = \"proto3\"; message Order {}' >/tmp/order.proto; pyralog schema register order /tmp/order.proto",
+            network=network,
+        )
         server.stop()
         chroot.shell("echo '// edited' >>/etc/pyralog/node.json; dpkg -i /tmp/pyralog_*.deb; grep edited /etc/pyralog/*")
         server = self.start_unit(chroot, network)

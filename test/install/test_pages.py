@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Check the man pages, the README and the libraries' exports against the public header."""
+
 import re
 import subprocess
 
@@ -17,15 +18,20 @@ def dedented(text):
 
 
 def contains(lines, part):
-    return any(lines[at:at + len(part)] == part for at in range(len(lines)))
+    return any(lines[at : at + len(part)] == part for at in range(len(lines)))
 
 
 class Pages(Case):
     def test_manual_pages_pass_the_linter(self):
         """pages: the man pages pass mandoc's linter"""
         self.assertTrue(PAGES)
-        done = subprocess.run(["mandoc", "-T", "lint", "-W", "warning", *PAGES, ROOT / "docs/man/pyralog-protocol.7"],
-                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
+        done = subprocess.run(
+            ["mandoc", "-T", "lint", "-W", "warning", *PAGES, ROOT / "docs/man/pyralog-protocol.7"],
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            check=False,
+        )
         self.assertEqual([line for line in done.stdout.splitlines() if not ACCEPTED_WARNINGS.search(line)], [])
 
     def test_every_function_is_documented(self):
@@ -67,8 +73,9 @@ class Pages(Case):
 class Libraries(Case):
     def names_of(self, words):
         lines = self.run_program(["nm", "--defined-only", *words]).splitlines()
-        return sorted(line.split()[2].partition("@")[0] for line in lines
-                      if re.match(r"[0-9a-f]+ [B-TV-Z] ", line) and " A PYRALOG_" not in line)
+        return sorted(
+            line.split()[2].partition("@")[0] for line in lines if re.match(r"[0-9a-f]+ [B-TV-Z] ", line) and " A PYRALOG_" not in line
+        )
 
     def test_shared_library_exports_the_header(self):
         """libraries: the shared library exports exactly the public functions"""

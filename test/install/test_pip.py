@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Install bindings/python with pip, as its README says. pip downloads setuptools and cffi."""
+
 import os
 import shutil
 
@@ -20,12 +21,10 @@ class Pip(Case):
         self.python = self.directory / "venv" / "bin" / "python"
         self.run_program(["/usr/bin/python3", "-m", "venv", self.directory / "venv"])
         env = {name: value for name, value in os.environ.items() if name != "PYRALOG_BUILD"}
-        return self.run_program([self.python, "-m", "pip", "install", source], status, cwd=ROOT, env=env,
-                                timeout=1800)
+        return self.run_program([self.python, "-m", "pip", "install", source], status, cwd=ROOT, env=env, timeout=1800)
 
     def mypy(self, *words, status=0):
-        return self.run_program(["mypy", "--strict", "--cache-dir", self.directory / "cache", *words], status,
-                                cwd=self.directory)
+        return self.run_program(["mypy", "--strict", "--cache-dir", self.directory / "cache", *words], status, cwd=self.directory)
 
     def test_install(self):
         """pip: the install builds the library, leaves the source clean, and gives a working, typed package"""

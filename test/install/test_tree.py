@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Check that `meson install` installs every file, and that programs build against the result."""
+
 import os
 import re
 
@@ -14,23 +15,22 @@ class Tree(Case):
         super().setUp()
         # A packager's DESTDIR may contain spaces.
         self.destination = self.directory / "dest dir"
-        self.run_program(["meson", "install", "--no-rebuild", "--quiet", "-C", BUILD],
-                         env=dict(os.environ, DESTDIR=str(self.destination)))
+        self.run_program(["meson", "install", "--no-rebuild", "--quiet", "-C", BUILD], env=dict(os.environ, DESTDIR=str(self.destination)))
         self.prefix = self.destination / PREFIX
         self.library = next(self.prefix.glob("lib/**/libpyralog.a")).parent
 
     def package(self, *words):
         """Run pkg-config on the installed library and return its output as a list."""
-        env = dict(os.environ, PKG_CONFIG_PATH=str(self.library / "pkgconfig"),
-                   PKG_CONFIG_SYSROOT_DIR="")
+        env = dict(os.environ, PKG_CONFIG_PATH=str(self.library / "pkgconfig"), PKG_CONFIG_SYSROOT_DIR="")
         # The .pc file names the final prefix, so map its paths into DESTDIR.
         output = self.run_program(["pkg-config", *words, "pyralog"], env=env).split()
         return [re.sub(rf"^(-[IL])/{PREFIX}", rf"\1{self.prefix}", word) for word in output]
 
     def build(self, compiler, name, linked):
         program = self.directory / name
-        self.run_program([*compiler, ROOT / "examples" / f"{name}.c", "-x", "none", "-o", program,
-                          *self.package("--cflags"), "-pthread", *linked])
+        self.run_program(
+            [*compiler, ROOT / "examples" / f"{name}.c", "-x", "none", "-o", program, *self.package("--cflags"), "-pthread", *linked]
+        )
         return program
 
     def shared(self):
@@ -48,16 +48,19 @@ class Tree(Case):
             output = self.run_program([self.build(compiler, "tail", linked), directory])
             self.assertEqual(output.count("\n"), 10)
             output = self.run_program([self.build(compiler, "produce", linked), "no where"], status=1)
-            self.assertEqual(output, "the host of 'no where:9192' is neither a name nor a number "
-                                     "such as 127.0.0.1 or [::1]\n")
+            self.assertEqual(output, "the host of 'no where:9192' is neither a name nor a number such as 127.0.0.1 or [::1]\n")
 
     def test_everything_is_in_place(self):
         """installed: programs, header, libraries, pkg-config file, pages, completions, unit"""
         for path in ("include/pyralog.h", "include/pyralog/client.h", "share/man/man3/pyr_log.3"):
             self.assertTrue((self.prefix / path).exists(), path)
         for name in PROGRAMS:
-            for path in (f"bin/{name}", f"share/man/man1/{name}.1",
-                         f"share/bash-completion/completions/{name}", f"share/zsh/site-functions/_{name}"):
+            for path in (
+                f"bin/{name}",
+                f"share/man/man1/{name}.1",
+                f"share/bash-completion/completions/{name}",
+                f"share/zsh/site-functions/_{name}",
+            ):
                 self.assertTrue((self.prefix / path).exists(), path)
         for name in ("libpyralog.so", "libpyralog.so.1", "libpyralog.a", "pkgconfig/pyralog.pc"):
             self.assertTrue((self.library / name).exists(), name)
@@ -91,22 +94,32 @@ class Tree(Case):
 
     def test_static_library_hides_internal_names(self):
         """installed: the static library's internal names do not clash with a program's own"""
-        names = ["wal_open", "segment_log_open", "io_create", "err_set", "crc32c", "batch_header_read",
-                 "store_lock", "log_seal", "ring_push", "list_push"]
+        names = [
+            "wal_open",
+            "segment_log_open",
+            "io_create",
+            "err_set",
+            "crc32c",
+            "batch_header_read",
+            "store_lock",
+            "log_seal",
+            "ring_push",
+            "list_push",
+        ]
         source = self.directory / "names.c"
-        source.write_text("#include <pyralog.h>\n#include <stdio.h>\n" +
-                          "".join(f"int {name}(void);\nint {name}(void) {{ return 1; }}\n"
-                                  for name in names) +
-                          'int main(void)\n{\n    puts(pyr_version());\n    struct pyr_log *log;\n'
-                          '    return pyr_log_open("", NULL, &log, NULL) == PYR_OK;\n}\n')
+        source.write_text(
+            "#include <pyralog.h>\n#include <stdio.h>\n"
+            + "".join(f"int {name}(void);\nint {name}(void) {{ return 1; }}\n" for name in names)
+            + "int main(void)\n{\n    puts(pyr_version());\n    struct pyr_log *log;\n"
+            '    return pyr_log_open("", NULL, &log, NULL) == PYR_OK;\n}\n'
+        )
         program = self.directory / "names"
         self.run_program([*C99, source, *self.package("--cflags"), "-o", program, *self.static()])
         self.assertTrue(self.run_program([program]).startswith("0."))
 
     def test_pkg_config_keeps_dependencies_private(self):
         """installed: linking the shared library needs only -lpyralog"""
-        self.assertEqual([word for word in self.package("--libs") if word.startswith("-l")],
-                         ["-lpyralog"])
+        self.assertEqual([word for word in self.package("--libs") if word.startswith("-l")], ["-lpyralog"])
         static = self.package("--static", "--libs")
         for word in ("-luring", "-llz4", "-lisal", "-lz", "-lssl", "-lcrypto", "-pthread"):
             self.assertIn(word, static)

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Install the wheel on a machine without a compiler, and run the wheel for ARM64 under QEMU."""
+
 import os
 import shutil
 import sys
@@ -46,6 +47,7 @@ class Wheel(Case):
 
     def test_arm64(self):
         """wheel: under QEMU, Debian's Python for ARM64 writes a log with the wheel for that architecture"""
+
         def unpack_python(path):
             sysroot.unpack(sysroot.configure_apt("arm64", path / "apt"), ["python3", "python3-cffi-backend"], path / "apt", path / "root")
             shutil.rmtree(path / "apt")

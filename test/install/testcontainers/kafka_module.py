@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Starts the image in the first argument with Testcontainers' Kafka module, and prints a record that it has read back."""
+
 import sys
 
 from confluent_kafka import Consumer, Producer
