@@ -7,9 +7,9 @@ must have the same effect when `pyralog config set` sets it.
 """
 
 import collections
-import gzip
 import concurrent.futures
 import contextlib
+import gzip
 import http.client
 import json
 import os

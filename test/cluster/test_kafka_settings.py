@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests of the broker settings that Kafka's tools read and change, of reassignment throttles, and of Kafka's own quotas."""
 
-import json
 import contextlib
+import json
 import struct
 import time
 import unittest

@@ -23,8 +23,8 @@ import time
 import unittest
 from pathlib import Path
 
-import images
 from chroot import NATIVE_ARCH, interop, run, wait_for
+import images
 
 SECONDS_MAX = 1800  # Only for hangs. The longest scripts are those of the weak user.
 POLL_SECONDS = 2

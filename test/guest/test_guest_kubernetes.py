@@ -6,8 +6,8 @@ import subprocess
 import time
 import unittest
 
-import kubelet
 from chroot import interop, released, run
+import kubelet
 from control_plane import ADDRESS
 from guest import POLL_SECONDS, SECONDS_MAX, Guest
 from guest_case import CONSUME_OPTIONS, PRODUCE_OPTIONS, VALUE, guide_commands, keys_in

@@ -6,8 +6,8 @@ import platform
 import shutil
 import unittest
 
-import sysroot
 from chroot import package, run
+import sysroot
 from guest import Guest
 from guest_case import GuestCase, guide_commands
 from images import KERNELS

@@ -17,11 +17,10 @@ import threading
 import unittest
 
 from chroot import NATIVE_ARCH, Chroot, Network, Server, released, run, wait_for
-from shared import ROOT, Case
-
 import certificates
 import harness
 import oauth
+from shared import ROOT, Case
 
 ARCHIVE_BYTES_MAX = 20_000_000
 # One case of the cluster tests for each feature that needs a bundled library.

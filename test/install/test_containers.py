@@ -5,8 +5,8 @@ import json
 import re
 import shutil
 
-import yaml
 from chroot import released, run
+import yaml
 from engine import EngineCase, unpack_image
 from shared import ROOT
 

@@ -14,8 +14,8 @@ import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 
-import interop
 import apache_kafka
+import interop
 import differential_members  # noqa: F401 (it registers its scripts)
 import differential_scripts
 import differential_share  # noqa: F401 (it registers its scripts)

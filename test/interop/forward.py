@@ -20,7 +20,6 @@ import time
 import apache_kafka
 import interop
 from interop import harness
-
 import kafka_raw
 import link
 import rdkafka

@@ -7,8 +7,8 @@ import hashlib
 import json
 import subprocess
 
-import interop
 import apache_kafka
+import interop
 import harness
 import rdkafka
 

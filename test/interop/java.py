@@ -13,8 +13,8 @@ import subprocess
 import time
 import urllib.request
 
-import interop
 import apache_kafka
+import interop
 import harness
 import oauth
 import rdkafka

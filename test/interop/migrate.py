@@ -12,7 +12,6 @@ import threading
 import apache_kafka
 import interop
 from interop import harness
-
 import kafka_raw
 import rdkafka
 from migration import SECONDS_MAX, Migration

@@ -5,10 +5,9 @@
 import hashlib
 import shutil
 
-import franz_go
 import interop
-
 import collector  # interop has put test/harness on the path.
+import franz_go
 import harness
 
 MODULE = "go.opentelemetry.io/collector/pdata@v1.71.0"

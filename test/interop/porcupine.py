@@ -8,8 +8,8 @@ import re
 import shutil
 import sys
 
-import franz_go
 import interop
+import franz_go
 
 sys.path.append(str(interop.ROOT / "test" / "chaos"))
 import harness  # noqa: E402

@@ -8,8 +8,8 @@ import shutil
 import subprocess
 from pathlib import Path
 
-import franz_go
 import interop
+import franz_go
 
 
 def build(directory):

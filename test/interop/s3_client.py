@@ -6,7 +6,6 @@ import contextlib
 import subprocess
 
 import interop
-
 import fake_aws  # interop has put test/harness on the path.
 import harness
 import seaweed

@@ -12,8 +12,8 @@ import subprocess
 from pathlib import Path
 
 import interop
-import registry
 from interop import harness
+import registry
 
 ARTIFACT = "io.apicurio:apicurio-registry-app:3.3.3:tar.gz:all"
 JAVA_MIN = 21

@@ -10,8 +10,8 @@ import json
 import re
 import shutil
 
-import franz_go
 import interop
+import franz_go
 import registry
 
 NPM_PACKAGES = ["@confluentinc/schemaregistry@1.10.1", "jest@29.7.0", "kafkajs@2.2.4"]

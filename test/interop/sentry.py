@@ -5,8 +5,8 @@
 import json
 import sys
 
-import confluent_python
 import interop
+import confluent_python
 import yaml
 
 VERSION = "3.0.2"
