@@ -93,9 +93,7 @@ def entries(is_existing=False):
         entry
         for entry in ROWS
         if entry["case"] in native
-        or "experiment" in entry
-        and workload(entry) in COMPARED
-        and (entry["against"] != kafka.SYNCED or entry["row"] in ("K1", "K3"))
+        or ("experiment" in entry and workload(entry) in COMPARED and (entry["against"] != kafka.SYNCED or entry["row"] in ("K1", "K3")))
     ]
     # P16 goes first, because a virtual disk stalls for a while after the other rows have freed their memory and files.
     return [entry | {"seconds": TAIL_SECONDS} for entry in ROWS if entry["row"] == "P16"] + chosen
@@ -144,8 +142,10 @@ def readme(lines):
             compared.append([title, amount(theirs, "", False), amount(posix, "against_", False), amount(theirs, "against_", False)])
             compared[-1][3 if is_lost(theirs) else 1] = f"**{compared[-1][3 if is_lost(theirs) else 1]}**"
     return [
-        f"One node against one broker of Apache Kafka {kafka.KAFKA_RELEASE}, with the same Kafka clients. Pyralog syncs each write "
-        "before it acknowledges it, and Kafka does not. Containers get the POSIX backend, because they block io_uring.",
+        (
+            f"One node against one broker of Apache Kafka {kafka.KAFKA_RELEASE}, with the same Kafka clients. Pyralog syncs each write "
+            "before it acknowledges it, and Kafka does not. Containers get the POSIX backend, because they block io_uring."
+        ),
         table([head, "Pyralog", "With the POSIX backend", "Kafka"], compared),
         origin(lines),
     ]

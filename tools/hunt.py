@@ -136,7 +136,7 @@ class TestTrial:
     def run(self, _, seconds_left):
         seed, name = new_seed(), self.test["name"]
         status, output = run_test(self.test, self.case, seed, min(HANG_SECONDS, seconds_left))
-        if status in (None, 128 + signal.SIGKILL) and seconds_left < HANG_SECONDS or is_interrupted.is_set():
+        if (status in (None, 128 + signal.SIGKILL) and seconds_left < HANG_SECONDS) or is_interrupted.is_set():
             return 0, [], []
         findings, successors = [], []
         for case, text in re.findall(r"^# run \d+ - (\S+)\n(.*?)(?=^# run \d|\Z)", output, re.M | re.S):

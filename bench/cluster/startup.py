@@ -15,8 +15,8 @@ import time
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "test" / "harness"))
-import kafka_raw  # noqa: E402
-import wire  # noqa: E402
+import kafka_raw
+import wire
 
 RUNS = 21
 

@@ -21,7 +21,6 @@ often but not always.
 import argparse
 import collections
 import json
-import os
 import random
 import re
 import shutil
@@ -32,15 +31,15 @@ import time
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "harness"))
-import clients  # noqa: E402
-import disk_faults  # noqa: E402
-import faults  # noqa: E402
-import harness  # noqa: E402
-import kafka_load  # noqa: E402
-import outages  # noqa: E402
-import reassigner  # noqa: E402
-import table_load  # noqa: E402
-import tiering  # noqa: E402
+import clients
+import disk_faults
+import faults
+import harness
+import kafka_load
+import outages
+import reassigner
+import table_load
+import tiering
 
 HERE = Path(__file__).resolve().parent
 ROUND_SECONDS = 60

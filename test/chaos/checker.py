@@ -26,8 +26,8 @@ from bisect import bisect_left
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "harness"))
-import history  # noqa: E402
-import segments  # noqa: E402
+import history
+import segments
 
 SHOWN_MAX = 5  # Maximum number of violations printed per check.
 NS_PER_MS = 1000000

@@ -25,8 +25,8 @@ import threading
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "harness"))
-import segments  # noqa: E402
-import wire  # noqa: E402
+import segments
+import wire
 
 BUG = os.environ.get("FAKE_NODE_BUG", "")
 EPOCH = 1025

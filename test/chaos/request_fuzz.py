@@ -33,8 +33,8 @@ import zlib
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "harness"))
-import harness  # noqa: E402
-import wire  # noqa: E402
+import harness
+import wire
 
 TABLES = wire.TABLES
 # A failed LOGIN closes its connection. test/fuzz/fuzz_login.c and test/sim/scenarios/node/test_access.c fuzz that request.

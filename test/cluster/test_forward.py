@@ -79,7 +79,7 @@ class Link:
 
     def __init__(self):
         self.listener = socket.create_server((harness.HOST, 0))
-        self.address = "%s:%d" % self.listener.getsockname()
+        self.address = "{}:{}".format(*self.listener.getsockname())
         self.target, self.cut, self.is_up, self.sockets = None, None, True, []
         self.request_bytes_max = None  # Larger requests never arrive.
         self.bytes_per_second = None

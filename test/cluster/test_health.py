@@ -109,7 +109,10 @@ class Health(unittest.TestCase):
             for _ in range(8):
                 self.connect(self.cluster.nodes[2].kafka)
             done = subprocess.run(
-                [harness.program(), "why", f"--server={self.cluster.nodes[node].client}", "--timeout=1s"], capture_output=True, text=True
+                [harness.program(), "why", f"--server={self.cluster.nodes[node].client}", "--timeout=1s"],
+                capture_output=True,
+                text=True,
+                check=False,
             )
             return done.stdout + done.stderr
 

@@ -368,7 +368,7 @@ class HttpApi(unittest.TestCase):
             return ((json.loads(line[6:]), next(lines)[4:].decode().strip()) for line in lines if line.startswith(b"data: "))
 
         def take(events, count):
-            return sorted((next(events)[0]["key"] for _ in range(count)))
+            return sorted(next(events)[0]["key"] for _ in range(count))
 
         self.create("flags", partition_count=2, table={})
         self.api("PUT", "/tables/flags/keys/f0", {"value": "old"})

@@ -32,7 +32,7 @@ class Load(unittest.TestCase):
     def setUp(self):
         self.directory = Path(self.enterContext(tempfile.TemporaryDirectory(prefix="pyralog-load-")))
 
-    def enterContext(self, context):  # noqa: N802 (Python 3.11 has it, older ones do not)
+    def enterContext(self, context):
         value = context.__enter__()
         self.addCleanup(context.__exit__, None, None, None)
         return value

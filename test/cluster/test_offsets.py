@@ -69,7 +69,10 @@ class Offsets(unittest.TestCase):
         self.cluster.stop()
 
         self.assertFalse(os.path.exists(os.path.join(data, "tiny-0")))
-        offline = lambda *words: subprocess.run([harness.program(), "log", *words, "--json", data], capture_output=True, check=True).stdout
+
+        def offline(*words):
+            return subprocess.run([harness.program(), "log", *words, "--json", data], capture_output=True, check=True).stdout
+
         rows = [json.loads(line) for line in offline("dump", "--records", "--log=tiny-0").splitlines()]
         self.assertEqual([(row["offset"], row["value"]) for row in rows], [(number, str(number)) for number in range(3)])
         self.assertTrue(json.loads(offline("verify"))["passed"])
@@ -108,11 +111,12 @@ class Offsets(unittest.TestCase):
         self.assertEqual([row["lag"] for row in json.loads(self.run_one("group", "describe", "--json", "billing"))["partitions"]], [1])
 
         self.cluster.stop()
-        offline = lambda *words: (
-            subprocess.run(
+
+        def offline(*words):
+            return subprocess.run(
                 [harness.program(), "log", *words, "--json", self.cluster.nodes[receipt["node"]].data], capture_output=True, check=True
             ).stdout
-        )
+
         (log,) = (log for log in json.loads(offline("stat"))["logs"] if log["name"] == "orders-0")
         self.assertEqual((log["offset_first"], log["offset_end"]), (3, 8))
         rows = [json.loads(line) for line in offline("dump", "--records", "--log=orders-0", "--from=2").splitlines()]

@@ -8,7 +8,6 @@ import sys
 import tempfile
 import threading
 import unittest
-from pathlib import Path
 
 import harness
 import wire

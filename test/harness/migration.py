@@ -39,8 +39,9 @@ class Migration:
 
     def await_progress(self, what, condition):
         """Wait for a new progress report that meets @condition, and return it."""
+        seen = len(self.lines())
 
-        def find(seen=len(self.lines())):
+        def find():
             assert self.process.poll() is None, f"status {self.process.returncode}: {self.errors()}"
             return next(filter(condition, self.lines()[seen:]), None)
 

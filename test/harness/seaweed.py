@@ -22,7 +22,7 @@ from pathlib import Path
 import harness
 
 sys.path.append(str(harness.ROOT / "test" / "interop"))
-import interop  # noqa: E402
+import interop
 
 PACKAGE, SHA256 = "seaweedfs-4.18-hfc2019e_0", "9267bfd6eaa3b3c0fd8278f28cca98b8f63c8593b1ab02b309aad26043445288"
 BOTOCORE = "1.35.99"

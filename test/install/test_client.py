@@ -11,7 +11,7 @@ import urllib.request
 from shared import BUILD, C99, CXX, ROOT, SECONDS_MAX, Case, section_examples
 
 sys.path.insert(0, str(ROOT / "test" / "harness"))
-import harness  # noqa: E402
+import harness
 
 EXAMPLES = BUILD / "examples"
 LIBRARY = BUILD / "src" / "lib"

@@ -10,7 +10,7 @@ import sys
 from shared import BUILD, C99, HEADER, ROOT, Case
 
 sys.path.insert(0, str(ROOT / "test" / "harness"))
-import harness  # noqa: E402
+import harness
 
 SONAME = "libpyralog.so.1"
 GROWABLE = re.findall(r"^struct pyr_(\w+) \{\n(?:    .*\n)*?    uint64_t reserved\[", HEADER, re.M)

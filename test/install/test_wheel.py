@@ -10,7 +10,7 @@ from chroot import Chroot, Network, Server, interop, released, run
 from shared import ROOT, Case
 
 sys.path.insert(0, str(ROOT / "tools"))
-import sysroot  # noqa: E402
+import sysroot
 
 USER_TEST = """
 import pyralog

@@ -565,7 +565,7 @@ def streams_table(kafka):
         for source, target, amount in transfers:
             expected[source] -= amount
             expected[target] += amount
-        produce(kafka.bootstrap, "transfers", ["%s %s %d" % one for one in transfers], 3)
+        produce(kafka.bootstrap, "transfers", ["{} {} {}".format(*one) for one in transfers], 3)
 
     def balances(condition="1"):
         rows = pyralog("sql", "--json", f"SELECT key, balance FROM balances WHERE {condition}").splitlines()

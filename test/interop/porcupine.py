@@ -12,8 +12,8 @@ import interop
 import franz_go
 
 sys.path.append(str(interop.ROOT / "test" / "chaos"))
-import harness  # noqa: E402
-import table_load  # noqa: E402
+import harness
+import table_load
 
 MODULE = "github.com/anishathalye/porcupine@v1.3.1"
 SOURCE = interop.HERE / "porcupine" / "main.go"

@@ -209,7 +209,8 @@ def migration(target, theirs):
         registry.Registry(target.cluster.nodes[1].http).create_topic("moved")
         done = cluster.type("migrate", f"--from={target.bootstrap}", f"--from-registry={theirs.url}", "--cutover")
         assert done.returncode == 0, done.stderr
-        assert copy.call("GET", "/subjects") == sorted(subjects := theirs.call("GET", "/subjects")) and len(subjects) >= 4, subjects
+        subjects = theirs.call("GET", "/subjects")
+        assert copy.call("GET", "/subjects") == sorted(subjects) and len(subjects) >= 4, subjects
         for subject in subjects:
             for version in theirs.call("GET", f"/subjects/{subject}/versions"):
                 original = theirs.call("GET", f"/subjects/{subject}/versions/{version}")

@@ -139,7 +139,7 @@ def python_avro(python):
     """Python: Avro, with the id in the value and with the GUID in a header"""
     avro, value = (
         python.module("avro"),
-        {"id": 2**63 - 1, "at": datetime.datetime(2027, 1, 2, tzinfo=datetime.timezone.utc), "total": decimal.Decimal("-0.05")},
+        {"id": 2**63 - 1, "at": datetime.datetime(2027, 1, 2, tzinfo=datetime.UTC), "total": decimal.Decimal("-0.05")},
     )
     for topic, settings in ("avro", {}), ("avro-header", {"schema.id.serializer": python.sr.header_schema_id_serializer}):
         python.check(

@@ -7,7 +7,7 @@ import unittest
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "bench"))
-from cluster import instructions  # noqa: E402
+from cluster import instructions
 
 PARTITIONS, DURATION_MS = 100, 250
 # After a change that is meant to move the count, enter the new one, and give the reason in the commit message.

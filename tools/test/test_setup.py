@@ -55,8 +55,7 @@ class Setup(unittest.TestCase):
             env=env,
             text=True,
             stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
+            capture_output=True,
             check=False,
             cwd="/",
         )

@@ -142,7 +142,7 @@ def readmes(tree):
             yield Problem(name, README_LINES_MAX, "R14", f"{count} lines, at most {README_LINES_MAX}: shorten it")
         for path in sorted((tree.root / directory).iterdir()):
             is_named = re.search(rf"(?<![\w.-]){re.escape(path.stem)}(?![\w-])", text)
-            if (path.suffix in (".c", ".py") or path.is_dir() and path.name != "__pycache__") and not is_named:
+            if (path.suffix in (".c", ".py") or (path.is_dir() and path.name != "__pycache__")) and not is_named:
                 yield Problem(name, 1, "R14", f"does not mention {path.name}: say what it holds")
 
 

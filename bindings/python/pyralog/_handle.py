@@ -75,7 +75,7 @@ class Handle:
         token = object()
         try:
             self._calls[token] = threading.get_ident()
-            if self.is_closed or self._parent and self._parent.is_closed:
+            if self.is_closed or (self._parent and self._parent.is_closed):
                 raise ClosedError(f"the {self._kind} is closed")
             if not self._is_shared and len(self._calls) > 1:
                 raise BusyError(f"another call on this {self._kind} is running; use it from one thread at a time")

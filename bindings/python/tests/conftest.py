@@ -9,7 +9,7 @@ import pyralog
 import pytest
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[3] / "test" / "harness"))
-import harness  # noqa: E402
+import harness
 
 
 @pytest.fixture

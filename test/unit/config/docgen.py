@@ -98,7 +98,7 @@ def fits(value, schema):
             return False
         if word == "anyOf" and not any(fits(value, one) for one in rule):
             return False
-        if word == "minimum" and value < rule or word == "maximum" and value > rule:
+        if (word == "minimum" and value < rule) or (word == "maximum" and value > rule):
             return False
         if word == "multipleOf" and value % rule != 0:
             return False

@@ -254,7 +254,7 @@ def main_check(judge_make, testdata, corpus):
         path = pathlib.Path(directory) / "batches"
         # In a cross build, this is the emulator that runs the test programs.
         emulator = shlex.split(os.environ.get("PYRALOG_EMULATOR", ""))
-        made = subprocess.run([*emulator, judge_make], env={**os.environ, "JUDGE_FILE": str(path)}, stdout=subprocess.DEVNULL)
+        made = subprocess.run([*emulator, judge_make], env={**os.environ, "JUDGE_FILE": str(path)}, stdout=subprocess.DEVNULL, check=False)
         is_made = check(1, "batches are made", made.returncode == 0, f"judge_make ended with {made.returncode}")
         put_in = pathlib.Path(f"{path}.txt").read_text().splitlines()
         decoded = dump(path)
