@@ -6,14 +6,18 @@
     tools/lint.py clang-tidy   the checks in .clang-tidy, using the compile commands of the release build
     tools/lint.py analyzer     the same with the static analyzer's full path budget (several times slower)
     tools/lint.py cppcheck     cppcheck on src/
+    tools/lint.py ruff         ruff would reformat no Python file, and finds nothing with the rules in .ruff.toml
     tools/lint.py headers      each header compiles alone, and the public header also as C99 and C++
     tools/lint.py symbols      the release build has no mutable globals, stray exports or mutants
 
 clang-tidy and cppcheck are slow, so ~/.cache/pyralog/lint records the files that were clean, for all checkouts. The key covers
 the file, the project headers that it includes, the compiler flags, the linter's version and checks, and this script.
+
+Debian 12 has no package of ruff, so the first run installs it from PyPI into ~/.cache/pyralog/ruff-VERSION.
 """
 
 import contextlib
+import fcntl
 import functools
 import hashlib
 import json
@@ -38,6 +42,7 @@ CLANG_TIDY = "clang-tidy"
 CLANG_FORMAT = "clang-format"
 # Other versions lay out a few macros and casts differently, so a file that they would change is reported as skipped.
 FORMAT_VERSION = "version 14."
+RUFF_VERSION = "0.17.8"
 TIDY_NODES = 20000  # The analyzer's budget of states per function. Its default is 225,000.
 # Only gcc knows the first of these flags. The others do not change any finding, and differ between checkouts.
 FLAGS_IGNORED = ("-mstringop-strategy", "-ffile-prefix-map", "-Werror")
@@ -111,6 +116,36 @@ def check_format(tap):
                 continue
             advice = f"{output}\nrun {CLANG_FORMAT} -i on it"
             tap.case(name_of(path), advice if own_status != 0 else "")
+
+
+def install_ruff():
+    """Return the path of ruff. On first use, install it into a virtual environment that all checkouts share."""
+    environment = CACHE.with_name(f"ruff-{RUFF_VERSION}")
+    ruff = environment / "bin" / "ruff"
+    environment.parent.mkdir(parents=True, exist_ok=True)
+    with open(f"{environment}.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if ruff.exists():
+            return ruff
+
+        status, output = run([sys.executable, "-m", "venv", "--clear", environment])
+        if status == 0:
+            status, output = run([environment / "bin" / "pip", "install", "--only-binary=:all:", f"ruff=={RUFF_VERSION}"])
+        if status != 0:
+            raise build.Unavailable(f"{output}\ncannot install ruff {RUFF_VERSION} from PyPI into {environment}")
+    return ruff
+
+
+def check_ruff(tap):
+    try:
+        ruff = install_ruff()
+    except build.Unavailable as error:
+        tap.case("install ruff", str(error))
+        return
+
+    for command, repair in (("format --check", "format"), ("check", "check --fix")):
+        status, output = run([ruff, *command.split(), "--no-cache"])
+        tap.case(f"ruff {command}", f"{output}\nrun {ruff} {repair} --no-cache" if status != 0 else "")
 
 
 INCLUDE = re.compile(r'^\s*#\s*include\s*["<]([^">]+)', re.M)
@@ -395,6 +430,7 @@ CHECKS = {
     "clang-tidy": check_clang_tidy,
     "analyzer": check_analyzer,
     "cppcheck": check_cppcheck,
+    "ruff": check_ruff,
     "headers": check_headers,
     "symbols": check_symbols,
 }

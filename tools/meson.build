@@ -12,6 +12,7 @@ test('manual', python, args: [python_runner, 'manual'], depends: programs, proto
 
 test('tidy', python, args: [files('tidy.py'), '--tap'], protocol: 'tap', suite: 'lint')
 test('abi', python, args: [files('abi.py'), 'check'], protocol: 'tap', suite: 'lint')
+test('ruff', python, args: [files('lint.py'), 'ruff'], protocol: 'tap', suite: 'lint')
 foreach check : ['clang-tidy', 'cppcheck', 'format', 'headers', 'symbols']
   test(check, python, args: [files('lint.py'), check], depends: [programs, pyralog_shared, pyralog_static, sql_extension],
     protocol: 'tap', suite: 'lint')

@@ -46,6 +46,7 @@ packages_test=(
     curl iproute2 python3-dev python3-cffi python3-setuptools python3-pytest libtcmalloc-minimal4 valgrind
 )
 packages_ci=(abigail-tools ccache clang clang-format clang-tidy llvm libclang-rt-dev cppcheck spin chromium prometheus)
+packages_ci+=(ca-certificates python3-venv) # tools/lint.py installs ruff from PyPI.
 packages_clients=(ca-certificates make patch dpkg-dev python3-venv faketime)
 packages_site=(mkdocs mkdocs-material python3-pymdownx)
 packages_peers=(librocksdb-dev liblmdb-dev etcd-server redis-server)

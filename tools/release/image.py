@@ -6,7 +6,6 @@ import tempfile
 from pathlib import Path
 
 import sysroot
-
 from .target import OUTPUT, ROOT, VERSION, run, source_time
 
 # The node may write to these. Compose files for Apache's image keep their data in the last two.

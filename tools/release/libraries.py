@@ -14,7 +14,6 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import sysroot
-
 from .target import run
 
 # The package with the static library, and the license under which Pyralog uses it.

@@ -4,7 +4,6 @@
 from collections.abc import Iterator
 
 import pytest
-
 from .testing import Node, temporary_node
 
 
