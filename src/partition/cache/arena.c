@@ -282,7 +282,8 @@ bool arena_grow(struct arenas *arenas, size_t bytes)
     }
     arena->bytes = bytes;
     arena->is_unsplittable = bytes != arenas->arena_bytes;
-    /* An unsplittable arena is written to at once, so it needs no prefaulting. */
+    /* An oversized allocation is written to at once, so its pages need not be touched in
+     * advance. */
     arena->touched = arena->is_unsplittable ? 1 : 0;
     size_t units = arena->is_unsplittable ? 1 : bytes / ARENA_UNIT_BYTES;
     for (size_t index = 0; index < units; index++) {

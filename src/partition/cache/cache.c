@@ -322,7 +322,8 @@ static struct cache_chunk *oldest_evictable(const struct cache *cache)
     return container_of(list_first(&cache->evictable), struct cache_chunk, evict_link);
 }
 
-/* CCH-2: @chunk is in the eviction list while it is flushed and no batch is being built in it. */
+/* Add @chunk to the eviction list or remove it. A chunk is in that list while it is flushed and no
+ * batch is being built in it (CCH-2). */
 static void evictable_update(struct cache_chunk *chunk)
 {
     ASSERT(chunk->bytes_written <= chunk->bytes_used);
@@ -425,7 +426,8 @@ void cache_age(struct cache *cache)
 {
     struct arenas *arenas = &cache->arenas;
     cache->age++;
-    /* These are not counted as evictions, which suggest that the cache is too small. */
+    /* Dropping old chunks does not count as eviction, because that statistic is meant to show that
+     * the cache is too small. */
     while (cache->bytes >= CACHE_CHUNK_BYTES_MAX && !list_is_empty(&cache->evictable) &&
            cache->age - oldest_evictable(cache)->evictable_since > CACHE_AGE_MAX) {
         drop_oldest(cache);
@@ -436,12 +438,14 @@ void cache_age(struct cache *cache)
     if (arenas->bytes_used == 0) {
         cache->next_bytes = 0; /* Otherwise prefaulting would allocate an arena again. */
     }
-    /* A steady load reuses what was just dropped, and prefaulting keeps up to two arenas ready. */
+    /* Keep some free memory: a steady load soon reuses the chunks that were just dropped, and the
+     * prefault job prepares up to two arenas in advance. */
     uint64_t ready = arenas->bytes_used > 0 ? 2 * (uint64_t)arenas->arena_bytes : 0;
     arena_trim(arenas, MAX(arenas->bytes_used, ready));
 }
 
-/* Tell the budget how much memory @cache could give up, and return that. */
+/* Report to the memory budget how many bytes @cache could free on demand, and return that
+ * number. */
 static uint64_t charge_spare_bytes(struct cache *cache)
 {
     uint64_t bytes = cache->bytes_evictable + cache_free_bytes(cache);
@@ -457,7 +461,8 @@ void cache_follow_budget(struct cache *cache)
     if (spare < cache->charged_bytes + CACHE_CHUNK_BYTES_MAX / 4 &&
         cache->charged_bytes < spare + CACHE_CHUNK_BYTES_MAX / 4 &&
         budget_cache_bytes(cache->io, spare) >= spare) {
-        return; /* The usual case writes nothing that the shards share. */
+        /* Little has changed, so avoid updating the memory budget, which all shards share. */
+        return;
     }
     uint64_t allowed = budget_cache_bytes(cache->io, charge_spare_bytes(cache));
     if (spare > allowed) {
@@ -497,7 +502,8 @@ static size_t log_preferred_chunk_bytes(const struct cache *cache,
         most = CACHE_CHUNK_BYTES_MAX;
     }
     size_t preferred = MIN(log->chunk_bytes, most);
-    /* Each active log keeps a partly filled chunk from being evicted. */
+    /* The partly filled last chunk of each active log cannot be evicted, so keep chunks small
+     * enough that those fill at most half of the cache. */
     while (preferred / 2 >= bytes && 2 * preferred * cache->active_logs > cache->bytes_max) {
         preferred /= 2;
     }
@@ -523,7 +529,8 @@ static void log_grow_chunk_bytes(struct cache *cache,
     size_t doubled = MIN(2 * preferred, most);
     log->chunk_bytes = MAX(doubled, log->chunk_bytes);
     size_t next = log_preferred_chunk_bytes(cache, log, bytes);
-    /* A cache that is too small for arenas gets large chunks too while its limit is raised. */
+    /* Prefault only if the cache has arenas. A cache that is too small for them can still get large
+     * chunks while its limit is raised. */
     if (next >= CACHE_CHUNK_BYTES_MAX && cache->arenas.arena_bytes > 0) {
         cache->next_bytes = next;
     }
@@ -755,7 +762,8 @@ static void cursor_advance(const struct cache_chunk *chunk,
     ASSERT(cursor->position <= chunk->bytes_used);
 
     cursor_seek_index(chunk, offset, cursor);
-    /* The batches were validated when they were appended, so two fields of each are enough. */
+    /* The batches were validated when they were appended, so read only their offsets and lengths
+     * instead of parsing whole headers. */
     while (cursor->position < chunk->bytes_used) {
         const uint8_t *batch = chunk->data + cursor->position;
         int64_t offset_last =

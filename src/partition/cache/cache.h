@@ -186,11 +186,12 @@ void cache_clear(struct cache *cache, struct cache_log *log);
 /** Evict the oldest flushed chunk. Returns false if there is none. */
 bool cache_evict_one(struct cache *cache);
 
-/** Drop the chunks that have been evictable for more than CACHE_AGE_MAX calls of this function, and
- * free the arenas that the current load does not need. Less than 1 MiB of old chunks may remain. */
+/** Call once a second. Drop the chunks that have been evictable for more than CACHE_AGE_MAX calls,
+ * and free the arenas (memory regions) that the current load does not need. Less than 1 MiB of old
+ * chunks may remain. */
 void cache_age(struct cache *cache);
 
-/** Give up flushed chunks and unused arenas if the memory budget is short (io/budget.h). */
+/** If the node is short of memory (io/budget.h), evict flushed chunks and free unused memory. */
 void cache_follow_budget(struct cache *cache);
 
 /** Evict the flushed chunks of @log that start below @offset. */
@@ -201,10 +202,10 @@ void cache_evict_below(struct cache_log *log, int64_t offset);
  * cache_prefault_finish(). */
 struct arena_block *cache_prefault_start(struct cache *cache);
 
-/** Return the prefaulted @block to the cache. */
+/** Give back @block, which came from cache_prefault_start(), once its pages are faulted in. */
 void cache_prefault_finish(struct cache *cache, struct arena_block *block);
 
-/** Return the bytes that the cache's arenas hold but no chunk uses. */
+/** Return the bytes that @cache has allocated for large chunks, but that no chunk uses now. */
 static inline uint64_t cache_free_bytes(const struct cache *cache)
 {
     return arena_free_bytes(&cache->arenas);
@@ -242,8 +243,9 @@ struct bytes cache_chunk_slice(const struct cache_chunk *chunk,
                                int64_t offset_end,
                                struct cache_cursor *cursor);
 
-/** Like cache_chunk_slice() for the chunk that holds @offset, if any, without taking a reference.
- * The result is valid until the cache next changes. */
+/** Like cache_chunk_slice(), for the chunk of @log that holds @offset. The result is empty if
+ * @offset is not cached. No reference is taken, so the result is valid only until the cache next
+ * changes. */
 struct bytes cache_slice(const struct cache_log *log,
                          int64_t offset,
                          int64_t offset_end,
@@ -255,8 +257,8 @@ int64_t cache_chunk_batch_start(const struct cache_chunk *chunk,
                                 int64_t offset,
                                 struct cache_cursor *cursor);
 
-/** Return the size of the cached batches of @log from the one that holds @offset on. @cursor is as
- * for cache_chunk_batch_start(). */
+/** Return the total size of the cached batches of @log, from the batch that holds @offset to the
+ * log end. @cursor speeds up the search, as in cache_chunk_batch_start(). */
 size_t cache_bytes_from(const struct cache_log *log, int64_t offset, struct cache_cursor *cursor);
 
 /** Return the first chunk of @log with unflushed bytes, or NULL. Takes no reference. */
