@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Controls and reports for retention, compaction and scrubbing.
+ * The public functions of background maintenance: retention, compaction, and the scrub, which scans
+ * all segments for corruption.
  *
  * Threads: only the thread that owns the shard.
  */
@@ -9,7 +10,7 @@
 #include "partition/log/partition.h"
 #include "partition/shard/shard.h"
 
-/** Fill @ret_report with the scrub's statistics. */
+/** Fill @ret_report with the statistics of the scrub, the background scan for corruption. */
 void shard_scrub_report(const struct shard *shard, struct shard_scrub_report *ret_report);
 
 /** Return the error message of the latest failed compaction. */

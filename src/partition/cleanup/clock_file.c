@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Starts the expiry clock (io/expiry_clock.h) when a shard opens. Shard 0 keeps its file current.
+ * Starts and saves the expiry clock, the time by which data ages (io/expiry_clock.h). Each shard
+ * advances the clock when it opens, and shard 0 writes the clock's file.
  */
 #include <stdlib.h>
 
@@ -63,7 +64,8 @@ void shard_clock_check(struct shard *shard)
         shard_report_job(shard, NULL, "saving the expiry clock", NULL);
         return;
     }
-    shard->needs_check = true; /* The next check retries, or reports the success. */
+    /* The next check retries a save that failed, or reports that it succeeded. */
+    shard->needs_check = true;
     struct work *work = shard_work_free(shard);
     if (work) {
         work_assign(work, WORK_CLOCK_FILE, NULL);

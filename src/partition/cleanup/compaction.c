@@ -68,7 +68,8 @@ void shard_hurry_compaction(struct shard *shard)
     shard->needs_check = true;
 }
 
-/* Return the offset up to which the log is stable and at least as old as the minimum lag. */
+/* Return the offset up to which the records of @partition may be compacted: they are committed,
+ * below the last stable offset, and older than the minimum compaction lag. */
 static int64_t cleanable_end(struct partition *partition)
 {
     uint64_t lag_ms = partition->options.compaction.min_compaction_lag_ms;
@@ -91,7 +92,8 @@ static int64_t cleanable_end(struct partition *partition)
     return segment_retention_start(partition->segments, &lag);
 }
 
-/* Return the offset up to which the log is cleanable and covered by a durable checkpoint. */
+/* Return the offset up to which @partition can be compacted now: cleanable_end(), but no further
+ * than the segment in which crash recovery would start. */
 static int64_t compaction_limit(struct partition *partition)
 {
     int64_t end = cleanable_end(partition);
@@ -114,7 +116,8 @@ static bool has_passed(struct partition *partition, int64_t since_ms, uint64_t s
     return false;
 }
 
-/* Return whether the segments up to @limit are dirty enough, or old enough, to be compacted. */
+/* Return whether the segments up to @limit hold enough uncompacted data, or old enough data, to be
+ * compacted. */
 static bool compaction_is_worth_it(struct partition *partition, int64_t limit)
 {
     const struct pyr_compaction *settings = &partition->options.compaction;
@@ -240,7 +243,8 @@ static void compaction_adopt(struct partition *partition, struct segment_compact
     cleaner->logs[cleaner->running++] = partition;
 }
 
-/* Start to rewrite the segment whose damage has been accepted (partition/log/loss_scan.h). */
+/* Start a compaction that rewrites a damaged segment without its lost records, as
+ * loss_request_drop() has requested. */
 static void drop_start(struct partition *partition)
 {
     const struct segment_compact_options options = {.offset_limit =
@@ -430,19 +434,21 @@ static void limit_active_segment(struct partition *partition, uint64_t clean_byt
     if (age_ms == 0 || (options->segment_age_ms > 0 && options->segment_age_ms < age_ms)) {
         age_ms = options->segment_age_ms;
     }
-    /* A full node must be able to rewrite a segment in a quarter of its default reserve. */
+    /* On a full disk, rewriting a segment must fit into a quarter of the space that the node keeps
+     * in reserve. */
     uint64_t bytes_max = partition->shard->disk_reserve_bytes / 4;
     if (bytes_max > 0 && bytes > bytes_max) {
         bytes = bytes_max;
     }
     if (is_hurried(partition->shard) && options->is_internal) {
-        /* The appends to this log never end. Rolling by size keeps the work of its compactions in
-         * proportion to them. */
+        /* An internal log takes appends even on a full disk. Roll it by size, so that the cost of
+         * its compactions stays proportional to the bytes appended. */
         uint64_t hurried_bytes = MAX(clean_bytes / COMPACT_SEGMENT_SHARE, HURRY_SEGMENT_BYTES);
         bytes = MIN(bytes, hurried_bytes);
     } else if (is_hurried(partition->shard)) {
-        /* Roll at each clock record, as the other replicas do, unless the segments would pile up
-         * waiting for a minimum lag. */
+        /* Disk space is short, so roll about once a second, when the log records the time. The
+         * other replicas roll at the same batches. With a minimum compaction lag, roll less often,
+         * or small segments would pile up. */
         uint64_t roll_ms = CLOCK_RECORD_INTERVAL_MS + options->compaction.min_compaction_lag_ms / 4;
         if (age_ms == 0 || age_ms > roll_ms) {
             age_ms = roll_ms;
@@ -506,7 +512,8 @@ static void compactions_check(struct shard *shard)
         uint64_t due_ns = at->compaction.due_ns;
         at->compaction.due_ns = 0;
         if (at->cleaned.drop && !at->compaction.job) {
-            at->compaction.due_ns = 1; /* Readers wait for it, so it goes first. */
+            /* Rewriting a damaged segment goes first, because readers are waiting for it. */
+            at->compaction.due_ns = 1;
             cleaner->has_waiting = true;
             continue;
         }
@@ -530,8 +537,9 @@ static void compactions_check(struct shard *shard)
     }
 }
 
-/* Return how many compactions @shard may run at once. On a small node, the buffers for the largest
- * batch take more than a third of the budget. */
+/* Return how many compactions @shard may run at once. A node with little memory runs only one,
+ * because the buffers that a compaction needs for the largest batch can take over a third of its
+ * memory budget. */
 static uint32_t compactions_max(const struct shard *shard)
 {
     uint64_t fitting =

@@ -9,13 +9,17 @@
 #include "partition/cleanup/cleanup.h"
 #include "partition/shard/internal.h"
 
-/** Let the expiry clock resume after the clock records of the recovered @shard. */
+/** Start the expiry clock, the time by which data ages (io/expiry_clock.h), after @shard has been
+ * recovered. The clock resumes no earlier than the newest time that the shard's logs have
+ * recorded. */
 void shard_clock_start(struct shard *shard);
 
-/** Start saving the expiry clock if that is due. */
+/** Start a background job that saves the expiry clock (io/expiry_clock.h) to its file, if a save is
+ * due. Only shard 0 saves the clock. */
 void shard_clock_check(struct shard *shard);
 
-/** Save the expiry clock when @shard closes. Errors are ignored. Blocks. */
+/** Save the expiry clock (io/expiry_clock.h) to its file when @shard closes. Errors are ignored.
+ * Blocks. */
 void shard_clock_stop(struct shard *shard);
 
 /** Apply retention if a check is due, and start removing expired segments. */
@@ -24,8 +28,9 @@ void shard_retention_step(struct shard *shard);
 /** Convert an age or byte @limit to a signed value, saturating at INT64_MAX. */
 int64_t retention_limit(uint64_t limit);
 
-/** Return @limit_ms plus a margin, because a record's age counts from the clock record before
- * it. */
+/** Return the age limit @limit_ms plus CLOCK_RECORD_INTERVAL_MS, or 0 if there is no limit. A log
+ * records the time only at that interval, so a record can seem that much older than it is. The
+ * margin keeps it from expiring early. */
 int64_t retention_age_ms(uint64_t limit_ms);
 
 /** Start and advance compactions. If @is_check_due is true, also check which logs need
@@ -35,29 +40,31 @@ void shard_compaction_step(struct shard *shard, bool is_check_due);
 /** Abort the compaction of @partition, if any. No step of it may be running. */
 void compaction_stop(struct partition *partition);
 
-/** Schedule the first scrub pass, if scrubbing is enabled. */
+/** Schedule the first pass of the scrub, the background scan for corruption, if it is enabled. */
 void shard_scrub_start(struct shard *shard);
 
 /** Abort the scrub and free its memory. No scrub job may be running. */
 void shard_scrub_stop(struct shard *shard);
 
-/** Take the next step of the scrub, if it is due. */
+/** Start the next read of the scrub, the background scan for corruption, if it is due. */
 void shard_scrub_step(struct shard *shard);
 
 /** Make the scrub skip @partition, which is being removed from the shard. */
 void scrub_skip_log(struct partition *partition);
 
-/** Make the scrub continue at @position. */
+/** Set the log and the offset at which the scrub resumes, for example after a restart. */
 void scrub_set_position(struct shard *shard, struct scrub_position position);
 
 /** Make the search for expired segments skip @partition, which is being removed. */
 void retention_skip_log(const struct partition *partition);
 
-/** End any pause that the previous rate limit of compaction has imposed. */
+/** Call after the rate limit of compaction has changed. Ends any pause that the old limit
+ * caused. */
 void compaction_on_rate_change(struct shard *shard);
 
-/** End any pause that the previous rate limit of the scrub has imposed. */
+/** Call after the rate limit of the scrub has changed. Ends any pause that the old limit caused. */
 void scrub_on_rate_change(struct shard *shard);
 
-/** Start the jobs that recreate deleted or truncated files. */
+/** Start the jobs that recreate log files which were deleted or truncated while the node was
+ * running. */
 void shard_lost_files_step(struct shard *shard);

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Keeps a node running after its files were deleted or truncated. It runs the jobs of
- * segment/recreate.h for each log that has asked for them, and has the WAL check its files.
+ * Keeps a node running after some of its files were deleted or truncated from outside. For each log
+ * that has noticed such a loss, a background job recreates the files (segment/recreate.h). The
+ * WAL's files are checked periodically.
  */
 #include "partition/cleanup/cleanup.h"
 #include "partition/cleanup/internal.h"
@@ -33,12 +34,14 @@ static void recreate_apply(struct shard *shard, struct work *work)
         partition->has_restored_file = true;
     }
     if (job->has_changed && job->pinned_end > 0) {
-        shard_checkpoint_request(shard); /* Only the cache may have what has bypassed the WAL. */
+        /* Batches that bypassed the WAL were in the lost file, and may now exist only in the
+         * cache. */
+        shard_checkpoint_request(shard);
     }
     if (!job->segment) {
         partition->wants_snapshot_check = true;
     }
-    /* No removal could start during the job. */
+    /* Old segments could not be removed while this job ran, so look for them again. */
     partition->has_removal = true;
     shard->retention.has_removals = true;
     shard->progress++;
@@ -63,7 +66,8 @@ static void recreate_start(struct partition *partition)
     }
 }
 
-/* An idle shard leaves this check to the scrub. */
+/* Check that the WAL's files still exist, at most once per WAL_CHECK_NS and only after new writes.
+ * On an idle shard, the scrub does this check. */
 static void check_written_wal(struct shard *shard)
 {
     struct shard_wal_check *check = &shard->wal_check;

@@ -89,7 +89,9 @@ void progress_file_load(struct shard *shard)
     char dir[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
     struct bytes_mut body = {0};
-    deleted_restart_grace(shard); /* Recovery has listed them before the clock was known. */
+    /* Recovery listed the deleted logs before the expiry clock was started, so their times are not
+     * valid yet. */
+    deleted_restart_grace(shard);
     progress_file_dir(shard, dir);
     segment_path_join(path, dir, PROGRESS_FILE_NAME);
     int error = io_path_load(
@@ -105,7 +107,8 @@ void progress_file_load(struct shard *shard)
 
 /* -- Writing -- */
 
-/* The caller must free the result with io_free(). Returns NULL if out of memory. */
+/* Encode the contents of the progress file. The caller must free the result with io_free(). Returns
+ * NULL if out of memory. */
 static uint8_t *progress_file_encode(struct shard *shard, size_t *ret_count)
 {
     /* A log that is left out merely waits longer for its removal after a restart. */
@@ -137,7 +140,8 @@ static uint8_t *progress_file_encode(struct shard *shard, size_t *ret_count)
     return data;
 }
 
-/* Encode the file into @write. Returns false if out of memory. */
+/* Prepare @write with the contents and the directory of the progress file. Returns false if out of
+ * memory. */
 static bool progress_file_plan(struct shard *shard, struct progress_file_write *write)
 {
     ASSERT(!shard->progress_file.is_running);
@@ -153,7 +157,7 @@ static bool progress_file_plan(struct shard *shard, struct progress_file_write *
     return true;
 }
 
-/* Blocks; normally runs on the thread pool. */
+/* Replace the progress file. Blocks, and normally runs on the thread pool. */
 static void write_file(struct progress_file_write *write)
 {
     struct bytes data = {write->data, write->count};

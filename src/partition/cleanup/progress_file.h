@@ -30,16 +30,18 @@ struct shard;
 #define PROGRESS_FILE_NEW_NAME \
     "notes.new" /* Temporary name of the file while it is being written. */
 
-/** Read the file, once the shard has listed its deleted logs. Errors are ignored. Blocks. */
+/** Read the progress file, and restore the scrub position and the grace periods of deleted logs
+ * from it. The shard must have listed its deleted logs already. Errors are ignored. Blocks. */
 void progress_file_load(struct shard *shard);
 
-/** Start writing the file if that is due. */
+/** Start a background job that writes the progress file, if a write is due. */
 void shard_progress_file_step(struct shard *shard);
 
-/** Write the file when the shard closes. Errors are ignored. Blocks. */
+/** Write the progress file when the shard closes. Errors are ignored. Blocks. */
 void progress_file_save(struct shard *shard);
 
-/** Durably remove the file (NTE-1). Blocks. Any thread may call this, but not during a write. */
+/** Durably remove the progress file (NTE-1). Blocks. Any thread may call this, but not while the
+ * file is being written. */
 MUST_CHECK enum pyr_err progress_file_remove(const struct shard *shard, struct pyr_error *reterr);
 
 /** Record that progress_file_remove() has succeeded. */

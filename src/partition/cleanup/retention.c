@@ -62,7 +62,8 @@ int64_t retention_age_ms(uint64_t limit_ms)
     return age_ms > 0 && has_space ? age_ms + CLOCK_RECORD_INTERVAL_MS : age_ms;
 }
 
-/* Return the limit for the data on this disk, given the @total and the @local setting. */
+/* Return the retention limit for the data on this disk. @total is the topic's limit, and @local is
+ * the separate limit that a tiered topic may have for local data. 0 means no limit. */
 static uint64_t local_limit(const struct partition *partition, uint64_t total, uint64_t local)
 {
     if (!partition->options.is_tiered || local == 0) {
@@ -93,7 +94,8 @@ static bool has_only_clock_records(const struct partition *partition, int64_t of
            offset >= partition->clock.idle_start;
 }
 
-/* Return the time that a clock record must reach to expire or roll a segment, or INT64_MAX. */
+/* Return the time at which a segment of @partition expires or must roll, or INT64_MAX if none will.
+ * That happens only once the log has recorded this time in a clock record (log/clock.c). */
 static int64_t next_expiry_ms(const struct partition *partition)
 {
     const struct partition_options *options = &partition->options;
@@ -106,12 +108,12 @@ static int64_t next_expiry_ms(const struct partition *partition)
         return INT64_MAX;
     }
     const struct segment_retention retention = local_retention(partition);
-    /* Time does not help an oldest segment that waits for its upload. */
+    /* If the oldest segment is not uploaded yet, it cannot be deleted however old it gets. */
     bool awaits_upload =
         options->is_tiered && segment_log_segment_of(partition->segments, retention.offset_limit) <=
                                   partition->offset_start;
     if (retention.age_max_ms > 0 && (!awaits_upload || partition->clock.newest_ms == 0)) {
-        /* A log without a clock record needs one now. */
+        /* A log that has never recorded the time must do so now, or its data cannot age. */
         wanted_ms =
             partition->clock.newest_ms == 0
                 ? 0
@@ -127,7 +129,8 @@ static int64_t next_expiry_ms(const struct partition *partition)
     return may_roll ? MIN(roll_ms, wanted_ms) : wanted_ms;
 }
 
-/* Append a clock record to an idle log if that would expire or roll a segment. */
+/* Segments age only by the times recorded in the log. So record the current time in an idle log, if
+ * that would expire or roll a segment. */
 static void retention_advance_clock(struct partition *partition)
 {
     int64_t wanted_ms = next_expiry_ms(partition);
@@ -238,8 +241,9 @@ static struct work *removal_slot(struct shard *shard)
     return shard_work_free(shard);
 }
 
-/* Continue the pass over all logs that starts their segment removals. The pass pauses while no job
- * is free, so that a shard with thousands of logs does not scan them in every step. */
+/* Go through the logs of @shard and start removing their expired segments, continuing where the
+ * last call stopped. The pass pauses while no job is free, so that a shard with thousands of logs
+ * does not scan them in every step. */
 static void removals_start(struct shard *shard)
 {
     if (!shard->retention.removal_next && shard->retention.has_removals) {

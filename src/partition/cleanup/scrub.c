@@ -107,8 +107,8 @@ static void save_position(struct shard *shard)
         shard, (struct scrub_position){shard->scrub.partition->id, shard->scrub.inner.offset});
 }
 
-/* Start scrubbing the current log at @offset. Its replica meanwhile checks the files that it keeps
- * twice. */
+/* Start scrubbing the current log at @offset. Also ask its replica to check the files of which it
+ * keeps two copies: the snapshot and any mirrored segments. */
 static void scrub_enter_log(struct shard *shard, int64_t offset)
 {
     struct partition *partition = shard->scrub.partition;
@@ -209,11 +209,13 @@ static void scrub_record_error(struct partition *partition,
     partition_report_scrub_damage(partition, scrub->inner.segment, scrub->inner.offset_corrupt);
 }
 
-/* Return the time from the start of a step that read @bytes in @duration_ns to that of the next. */
+/* Return the time between the starts of the last scrub step and the next one, so that the scrub
+ * keeps to its rate limit. The last step read @bytes and took @duration_ns. */
 static uint64_t step_period_ns(const struct shard *shard, uint64_t bytes, uint64_t duration_ns)
 {
     uint64_t rate = shard->options.scrub_bytes_per_s;
-    /* Opening many small files has a cost too. */
+    /* Count at least SCRUB_COST_BYTES_MIN per step, because opening many small files has a cost
+     * too. */
     uint64_t by_bytes_ns = MAX(bytes, SCRUB_COST_BYTES_MIN) * NS_PER_S / rate;
     uint64_t by_time_ns = duration_ns * (SCRUB_FULL_TIME_BYTES_PER_S / rate);
 

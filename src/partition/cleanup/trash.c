@@ -220,7 +220,7 @@ void deleted_set_expired(struct shard *shard, struct deleted *deleted)
     shard->deleted_soonest = NULL;
 }
 
-/* Return the time on the expiry clock from which @deleted may be removed. */
+/* Return the earliest time (by io/expiry_clock.h) at which the files of @deleted may be removed. */
 static int64_t deleted_due_ms(const struct shard *shard, const struct deleted *deleted)
 {
     if (deleted->is_expired) {
@@ -285,7 +285,8 @@ static enum pyr_err remove_entry(struct io *io,
     return err_check_errno(reterr, error == ENOENT ? 0 : error, "cannot remove '%s'", path);
 }
 
-/* Rewrite partition.metadata in @path, if the deleted.state there is that of the replica @id. */
+/* Rebuild the damaged file partition.metadata in the deleted log's directory @path from the file
+ * deleted.state there, provided that it belongs to the replicated log @id. */
 static void deleted_repair_metadata(struct io *io, const char *path, const struct log_id *id)
 {
     struct bytes_mut body = {NULL, 0};
@@ -390,7 +391,8 @@ static int remove_files(struct io *io, const char *path)
     return error;
 }
 
-/* Make the log impossible to restore, remove its quarantine, and list its other files. */
+/* Begin to remove a deleted log's directory: remove deleted.state, so that the log can no longer be
+ * restored, then remove the quarantine subdirectory, and list the remaining files. */
 static enum pyr_err clear_begin(struct deleted_clear *clear, struct pyr_error *reterr)
 {
     char inner[PATH_BYTES_MAX];
@@ -404,8 +406,8 @@ static enum pyr_err clear_begin(struct deleted_clear *clear, struct pyr_error *r
     return io_dir_list(clear->io, clear->path, &clear->entries, reterr);
 }
 
-/* Free about @step_bytes of the listed files, except partition.metadata. Return 0 or an errno
- * value. */
+/* Remove about @step_bytes of the files in clear->entries, but keep partition.metadata. A large
+ * file is shrunk over several calls. Return 0 or an errno value. */
 static int clear_files(struct deleted_clear *clear, int64_t step_bytes)
 {
     if (clear->shrinking) {
@@ -437,7 +439,8 @@ static bool clear_has_files(const struct deleted_clear *clear)
     return clear->shrinking || clear->entry_next < clear->entries.count;
 }
 
-/* Remove more of the directory of a deleted log, in an order that a crash can interrupt. */
+/* Remove about @step_bytes more of a deleted log's directory. The files go in an order that is safe
+ * if a crash interrupts the removal. */
 static enum pyr_err clear_step(struct deleted_clear *clear,
                                int64_t step_bytes,
                                struct pyr_error *reterr)

@@ -102,16 +102,17 @@ struct deleted *deleted_add(struct shard *shard, const char *name, const struct 
  * directory must not be in the middle of being removed from disk. */
 void deleted_remove(struct shard *shard, struct deleted *deleted);
 
-/** Let the grace periods of all deleted logs start now. */
+/** Restart the grace period, during which a deleted log can be restored, for all deleted logs. */
 void deleted_restart_grace(struct shard *shard);
 
-/** Record that the log @id was deleted at @since_ms. Returns false if it is not a deleted log. */
+/** Record that the log @id was deleted at @since_ms. Returns false if @shard has no such deleted
+ * log. */
 bool deleted_set_time(struct shard *shard, const struct log_id *id, int64_t since_ms);
 
 /** Set whether @deleted is being restored, which postpones its removal. */
 void deleted_set_restoring(struct shard *shard, struct deleted *deleted, bool is_restoring);
 
-/** End the grace period of @deleted. */
+/** End the grace period of the deleted log @deleted early, so that its files may be removed now. */
 void deleted_set_expired(struct shard *shard, struct deleted *deleted);
 
 /** Free all entries for deleted logs. */
