@@ -56,7 +56,8 @@ static bool has_kept_ends(const struct log_state *state)
     return state->tombstones_end > 0 || state->markers_end > 0;
 }
 
-/* Return the size of the epochs, and of the boundaries that follow them. */
+/* Return the encoded size of the log's leader epochs, and of the segment boundaries that follow
+ * them in a checkpoint entry. */
 static size_t history_bytes(const struct log_state *state)
 {
     if (!state->has_boundaries) {
@@ -116,7 +117,8 @@ static uint32_t row_flags(const struct log_state *state)
            (state->is_inline ? ROW_FLAG_INLINE : 0);
 }
 
-/* Write the fields that the row's flags announce, and return their end. */
+/* Write the optional fields of a checkpoint entry, whose presence its flags indicate. Return the
+ * position after them. */
 static uint8_t *put_optional_fields(uint8_t *cursor, const struct log_state *state)
 {
     if (state->retaining_to > 0) {

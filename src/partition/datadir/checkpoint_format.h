@@ -137,13 +137,13 @@ struct log_state {
     struct bytes cached;
 };
 
-/** Return the encoded size of @state. */
+/** Return the size of @state when it is encoded as one log's entry in a checkpoint. */
 size_t checkpoint_entry_bytes(const struct log_state *state);
 
-/** Return the size of the body's header. */
+/** Return the size of the header that precedes the per-log entries of a checkpoint. */
 size_t checkpoint_header_bytes(void);
 
-/** Encode the header for @count entries at @data. */
+/** Write the header of a checkpoint with @count per-log entries to @data. */
 void checkpoint_header_encode(uint8_t *data, uint32_t count);
 
 /** Encode @state as a checkpoint entry at @data, and return the entry's size. The last
@@ -151,16 +151,19 @@ void checkpoint_header_encode(uint8_t *data, uint32_t count);
  * batches. */
 size_t checkpoint_entry_encode(uint8_t *data, const struct log_state *state);
 
-/** Decode the header of @body. Errors: PYR_ERR_CORRUPT, PYR_ERR_VERSION. */
+/** Decode the header of the checkpoint @body, and store the number of per-log entries in
+ * *@ret_count. Errors: PYR_ERR_CORRUPT, PYR_ERR_VERSION. */
 MUST_CHECK enum pyr_err checkpoint_header_decode(struct bytes body,
                                                  uint32_t *ret_count,
                                                  struct pyr_error *reterr);
 
-/** Decode the entry at *@position and advance *@position past it. The result points into @body. */
+/** Decode one log's entry at *@position of the checkpoint @body, and advance *@position past it.
+ * *@ret_state points into @body. */
 MUST_CHECK enum pyr_err checkpoint_entry_decode(struct bytes body,
                                                 size_t *position,
                                                 struct log_state *ret_state,
                                                 struct pyr_error *reterr);
 
-/** Return epoch number @index of the decoded @state, which must have `has_boundaries`. */
+/** Return row @index of the leader epoch history in @state. @state must come from
+ * checkpoint_entry_decode(), and have `has_boundaries` set. */
 struct segment_epoch checkpoint_entry_epoch(const struct log_state *state, uint32_t index);

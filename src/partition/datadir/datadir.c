@@ -366,8 +366,9 @@ static enum pyr_err open_locked(struct dir *dir,
     return expiry_clock_load(dir->io, dir->path, options->is_read_only, reterr);
 }
 
-/* Check FLD-6. Every version of pyralog.node has its number at the same position, and ends with a
- * checksum. A damaged file is left for the node to report, so that offline tools still work. */
+/* Fail if the directory belongs to a node whose formats are too old (FLD-6). Every version of
+ * pyralog.node has its version number at the same position, and ends with a checksum. A damaged
+ * file is not an error here, so that offline tools still work; the node reports it later. */
 static enum pyr_err check_node_version(const struct dir *dir, struct pyr_error *reterr)
 {
     enum { VERSION_POSITION = 4, VERSION_END = 6, CHECKSUM_BYTES = 4 };

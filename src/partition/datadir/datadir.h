@@ -74,8 +74,8 @@ struct dir_options {
 };
 
 /**
- * Open or create the data directory and lock it, waiting up to a second on @loop. The caller must
- * close it with dir_close(). Blocks.
+ * Open or create the data directory and lock it. If another process holds the lock, wait for up to
+ * a second on @loop. The caller must close the directory with dir_close(). Blocks.
  *
  * Errors: PYR_ERR_LOCKED (with the holder's process id), PYR_ERR_FOREIGN, PYR_ERR_VERSION,
  * PYR_ERR_CORRUPT (damaged marker file), PYR_ERR_NOT_FOUND, PYR_ERR_UNSUPPORTED (more than
@@ -106,7 +106,8 @@ void dir_path(const struct dir *dir, const char *name, char *ret_path);
  * is a number in the directory's name that is raised whenever the shard count changes. */
 void dir_wal_path(const struct dir *dir, uint32_t wal_generation, uint32_t index, char *ret_path);
 
-/** Return the shard key of the log @name. Its shard is the key modulo the shard count. */
+/** Return the hash of the log name @name that selects the log's shard: the shard's index is this
+ * value modulo the shard count. */
 uint32_t dir_shard_key(const char *name);
 
 /** Return the shard, out of @shards, that owns the directory entry @name, or 0 if @name is not a
@@ -119,8 +120,9 @@ MUST_CHECK enum pyr_err dir_quarantine(struct dir *dir, const char *name, struct
 /* Storage ids and log ids are written as this many lowercase hex digits. */
 enum { DIR_ID_DIGITS = 2 * DIR_STORAGE_ID_BYTES };
 
-/** Write the digits of @id and a NUL to @ret_text. */
+/** Write the storage id or log id @id to @ret_text, as DIR_ID_DIGITS hex digits and a NUL. */
 void dir_id_format(const uint8_t *id, char *ret_text);
 
-/** Parse @text, which may be NULL. Returns false if it is not an id. */
+/** Parse the hex digits in @text as a storage id or log id. Returns false if @text is NULL or
+ * invalid. */
 bool dir_id_parse(const char *text, uint8_t *ret_id);
