@@ -40,7 +40,8 @@ enum pyr_err partition_reserve(struct partition *partition,
                        shard->disk_full_reason);
     }
 
-    /* A clock record would split an open run, so it waits for the next one. */
+    /* Do not record the time while the log has batches that wait to be written together (runs.h),
+     * because the clock record would split that group. A later append records it. */
     if (clock_is_due(partition) && partition->run.bytes == 0) {
         enum pyr_err err = clock_append_record(partition, reterr);
         if (err != PYR_OK) {
@@ -109,7 +110,8 @@ struct wal_entry append_entry(const struct partition *partition,
                               .commit_lag = append_commit_lag(partition, first->base_offset)};
     int64_t internal_count = partition->cached.internal_count + batch_internal_count(batches.data);
     entry.end = (struct wal_log_end){offset_end, first->epoch, (uint16_t)internal_count};
-    /* One bad sector must not bring back a removed permission or an aborted transaction. */
+    /* Write the entry twice if this is the only copy of an internal topic or of an abort marker.
+     * Otherwise one bad sector could bring back a removed permission or an aborted transaction. */
     entry.is_doubled =
         segment_log_is_only_copy(partition->segments) &&
         (partition_holds_node_state(partition) || aborted_offset_first(batches) >= 0);
@@ -134,7 +136,8 @@ enum pyr_err append_to_wal(struct partition *partition,
     }
     if (err == PYR_ERR_UNSUPPORTED && first->bytes == batches.count) {
         struct wal_need need = append_durability(partition, entry.epoch, since_ns);
-        if (batch_is_transactional(first)) { /* Its response waits for fsync under any policy. */
+        /* The response to a transactional batch waits for fsync under any sync policy. */
+        if (batch_is_transactional(first)) {
             need = (struct wal_need){.kind = WAL_NEED_DURABLE_NOW};
         }
         err = partition_wal_append(partition, &entry, need, reterr);

@@ -80,10 +80,11 @@ enum pyr_err partition_check_leader_batches(const struct partition *partition,
     return PYR_OK;
 }
 
-/* Return the size of the leading @batches that can share a WAL entry with the @first, and store
- * their end in *@ret_offset_end. They must be committed, because a truncation inside the run would
- * rewrite a block that is the only copy of earlier batches. The run ends before an internal batch,
- * which may roll the segment. */
+/* Find the leading @batches that can be written directly to the segment as one run, with a single
+ * WAL entry. @first is the header of the first batch. Return their size, and store their end offset
+ * in *@ret_offset_end. They must be committed, because a truncation inside the run would rewrite a
+ * block that is the only copy of earlier batches. The run ends before an internal batch, which may
+ * roll the segment. */
 static size_t run_bytes(const struct partition *partition,
                         struct bytes batches,
                         const struct batch_header *first,
@@ -118,7 +119,8 @@ static void commit_batch(struct partition *partition,
     if (!cache_is_reserved(&partition->cached)) {
         struct bytes_mut next;
         enum pyr_err err = cache_reserve(cache, &partition->cached, header->bytes, &next);
-        ASSERT(err == PYR_OK && next.data == data); /* The whole run was reserved. */
+        /* The caller has reserved space for all batches. */
+        ASSERT(err == PYR_OK && next.data == data);
     }
     const struct bytes batch = {data, header->bytes};
     if (batch_is_control(header) && clock_read(batch, header, &clock_ms)) {
@@ -165,8 +167,9 @@ static enum pyr_err append_batches(struct partition *partition,
     return PYR_OK;
 }
 
-/* Try to append a run of the leading @batches so that it bypasses the WAL. Returns its size, or 0
- * if nothing was appended. */
+/* On a follower that is catching up, try to append several of the leading @batches at once,
+ * directly to the segment instead of through the WAL. Returns their size, or 0 if nothing was
+ * appended. */
 static size_t append_run(struct partition *partition, struct bytes batches, uint64_t since_ns)
 {
     struct batch_header first;

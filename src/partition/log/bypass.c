@@ -41,7 +41,8 @@ static bool has_recovery_point(struct partition *partition, size_t bytes)
     return false;
 }
 
-/* Return the last @count bytes that have a WAL entry. They must be unflushed and in one chunk. */
+/* Return the last @count bytes of the cached batches that already have a WAL entry. Those bytes
+ * must be unflushed and in one cache chunk. */
 static struct bytes cached_tail(const struct partition *partition, size_t count)
 {
     const struct cache_chunk *chunk = partition->cached.last;
@@ -109,7 +110,9 @@ enum pyr_err bypass_append(struct partition *partition,
 
 /* -- Reading back -- */
 
-/* Assemble the batches of @entry in @data. Blocks that are missing or unreadable stay zero. */
+/* Reassemble in @data the batches that bypassed the WAL with @entry: the partial blocks at both
+ * ends come from @entry, and the whole blocks from the segment in @dir. Blocks that are missing or
+ * unreadable stay zero. */
 static enum pyr_err assemble(struct io *io,
                              const char *dir,
                              const struct wal_entry *entry,

@@ -30,18 +30,22 @@
 
 struct partition;
 
-/** Add the batches of the append @entry, which end at @offset_end and follow the log end in the
- * cache, to the WAL so that they bypass it. @entry has them in one piece, in parts[0]. Returns
- * PYR_ERR_UNSUPPORTED if they must be appended as usual; other errors are those of wal_append(). */
+/** Append the batches of the WAL entry @entry so that they bypass the WAL: their whole disk blocks
+ * are written to the segment, and the WAL gets only a reference and the partial blocks. The batches
+ * must be in entry.parts[0], start at the log end, and end at @offset_end. Returns
+ * PYR_ERR_UNSUPPORTED if the caller must write them to the WAL as usual; other errors are those of
+ * wal_append(). */
 MUST_CHECK enum pyr_err bypass_append(struct partition *partition,
                                       struct wal_entry entry,
                                       int64_t offset_end,
                                       struct pyr_error *reterr);
 
-/** Return whether @bytes of batches are worth a call of bypass_append(). */
+/** Return whether batches with a total size of @bytes may be written directly to their segment
+ * instead of the WAL, so that the caller should try bypass_append(). */
 bool bypass_is_eligible(const struct partition *partition, size_t bytes);
 
-/** Return the position in the active segment of the batch in the next WAL entry. */
+/** Return the byte position in the active segment at which the batch of the log's next WAL entry
+ * will be stored. */
 int64_t bypass_position(const struct partition *partition);
 
 /* The batches of an indirect WAL entry. */
@@ -52,8 +56,9 @@ struct bypass_read {
     bool is_complete;     /* No batch is missing. */
 };
 
-/** Read the batches of the indirect @entry that start at or after @offset, from the log directory
- * @dir. Missing batches are not an error, because a later entry may truncate them. Blocks. */
+/** Read back batches that bypassed the WAL. @entry is the WAL entry that refers to them, and @dir
+ * is the log's directory. Batches that start before @offset are skipped. Missing batches are not an
+ * error, because a later WAL entry may truncate them. Blocks. */
 MUST_CHECK enum pyr_err bypass_read(struct io *io,
                                     const char *dir,
                                     const struct wal_entry *entry,
@@ -61,7 +66,7 @@ MUST_CHECK enum pyr_err bypass_read(struct io *io,
                                     struct bypass_read *ret_read,
                                     struct pyr_error *reterr);
 
-/** Sync the segment with @segment_base of @partition, if it exists. Blocks. */
+/** Fsync the segment of @partition whose base offset is @segment_base, if it exists. Blocks. */
 MUST_CHECK enum pyr_err bypass_sync(const struct partition *partition,
                                     int64_t segment_base,
                                     struct pyr_error *reterr);

@@ -48,7 +48,8 @@ void clock_start(struct partition *partition)
 {
     ASSERT(partition->clock.newest_ms >= 0);
 
-    /* Recognize a log without data to expire. Missing one only costs an extra clock record. */
+    /* Detect a log that ends with a segment which holds only a clock record, and so has no data to
+     * expire. Failing to detect that only costs one more clock record. */
     struct segment_end end = segment_log_end(partition->segments);
     if (partition->clock.idle_end == 0 && partition->clock.newest_ms > 0 &&
         end.offset == partition->offset_end && is_single_clock_record(partition, &end)) {
@@ -170,7 +171,8 @@ void clock_on_truncate(struct partition *partition)
     ASSERT(partition->is_replicated);
     ASSERT(partition->flush.clock_written_ms <= partition->clock.newest_ms);
 
-    /* At worst, forgetting the idle range costs one more clock record. */
+    /* Forget the range of offsets without user data if the truncation has cut it. At worst, that
+     * costs one more clock record. */
     if (partition->clock.idle_end > partition->offset_end) {
         partition->clock.idle_start = 0;
         partition->clock.idle_end = 0;

@@ -11,63 +11,74 @@
 #include "partition/shard/internal.h"
 #include "replication/message.h"
 
-/** Return the distance from the commit offset to @offset, as a WAL entry stores it. */
+/** Return how far the commit offset of @partition lags behind @offset, encoded for the `commit_lag`
+ * field of a WAL entry. Returns 0 for an unreplicated log. */
 uint32_t append_commit_lag(const struct partition *partition, int64_t offset);
 
-/** Start computing the previous log end from the checkpoint's @state; see lost_tail.c. Returns
- * false if out of memory. */
+/** Call when recovery has to drop the damaged end of @partition. Starts to compute where the log
+ * ended before the damage (see lost_tail.c), beginning with the log end in its checkpoint entry
+ * @state. Returns false if out of memory. */
 bool lost_tail_start(struct partition *partition, const struct log_state *state);
 
-/** Apply a replayed batch to the previous log end. */
+/** During WAL replay, extend the log end from before the damage (lost_tail.c) by a batch of @epoch
+ * that covers @offset to @offset_end. */
 void lost_tail_on_append(struct partition *partition,
                          int32_t epoch,
                          int64_t offset,
                          int64_t offset_end);
 
-/** Apply a truncation at @offset to the previous log end. */
+/** Account for a truncation at @offset in the log end from before the damage (lost_tail.c). During
+ * WAL replay that end is lowered; after replay it is forgotten. */
 void lost_tail_on_truncate(struct partition *partition, int64_t offset);
 
-/** Apply a reset to @position to the previous log end. */
+/** During WAL replay, set the log end from before the damage (lost_tail.c) to @position, at which
+ * the log was emptied and restarted. */
 void lost_tail_on_reset(struct partition *partition, struct quorum_position position);
 
 /** Compute, after WAL replay, where @partition ended before its damaged segment was dropped. */
 void lost_tail_finish(struct partition *partition);
 
-/** Record that @partition has lost WAL entries, and has reached at most @lost_end before. */
+/** Record that @partition has lost WAL entries, so that its former log end is unknown. @lost_end is
+ * an upper bound on that end. */
 void lost_tail_set_unknown(struct partition *partition, struct consensus_lost_end lost_end);
 
-/** Return the highest end that lost_tail_set_unknown() has recorded. */
+/** Return the upper bound on the former log end of @partition: the highest that was passed to
+ * lost_tail_set_unknown(). */
 struct consensus_lost_end lost_tail_bound(const struct partition *partition);
 
 /** Return whether @partition has lost WAL entries, and does not know where its log ended. */
 bool lost_tail_is_unknown(const struct partition *partition);
 
-/** Stop waiting for the log to reach its previous end. */
+/** Forget where @partition ended before it lost data, so that its replica no longer has to catch up
+ * to that offset. */
 void lost_tail_forget(struct partition *partition);
 
-/** Free the tracking state. */
+/** Free the memory that lost_tail_start() has allocated, if any. */
 void lost_tail_free(struct partition *partition);
 
 /** Write the first WAL entry of a new replicated log, so that recovery finds the log. */
 MUST_CHECK enum pyr_err promise_write_initial(struct partition *partition,
                                               struct pyr_error *reterr);
 
-/** Return the WAL durability requirement for a batch of @epoch that arrived at @since_ns (0 means
- * now). The first batch of an epoch in a replicated log is synced at once, because nothing commits
- * until then and the leader could lose its leadership meanwhile. */
+/** Return how soon the WAL must write or sync a batch of @epoch that arrived at @since_ns (0 means
+ * now). This follows from the log's sync policy. As an exception, the first batch of an epoch in a
+ * replicated log is synced at once, because nothing commits until then and the leader could lose
+ * its leadership meanwhile. */
 struct wal_need append_durability(const struct partition *partition,
                                   int32_t epoch,
                                   uint64_t since_ns);
 
-/** Return the WAL entry that holds @batches, which start with @first and end at @offset_end. */
+/** Build the WAL entry for appending @batches. @first is the header of the first batch, and
+ * @offset_end is the log end after the last one. */
 struct wal_entry append_entry(const struct partition *partition,
                               struct bytes batches,
                               const struct batch_header *first,
                               int64_t offset_end);
 
-/** Add one WAL entry for @batches, which arrived at @since_ns (0 means now), start with the header
- * @first and end at @offset_end. Several batches can share an entry only if they bypass the WAL;
- * otherwise the result is PYR_ERR_UNSUPPORTED. Other errors are those of wal_append(). */
+/** Add one WAL entry for @batches. @first is the header of the first batch, @offset_end is the log
+ * end after the last one, and @since_ns is when they arrived (0 means now). Several batches can
+ * share an entry only if they are written directly to the segment (bypass.h); otherwise the result
+ * is PYR_ERR_UNSUPPORTED. Other errors are those of wal_append(). */
 MUST_CHECK enum pyr_err append_to_wal(struct partition *partition,
                                       struct bytes batches,
                                       const struct batch_header *first,
@@ -75,8 +86,9 @@ MUST_CHECK enum pyr_err append_to_wal(struct partition *partition,
                                       uint64_t since_ns,
                                       struct pyr_error *reterr);
 
-/** Add a promise, truncation or reset to the WAL and the pending queue. @offset_end is the log end
- * after it. An error changes nothing. */
+/** Add @entry, which records a new promised epoch, a truncation or a reset, to the WAL and to the
+ * shard's queue of unsynced entries. @offset_end is the log end after the entry. An error changes
+ * nothing. */
 MUST_CHECK enum pyr_err append_state_entry(struct partition *partition,
                                            struct wal_entry *entry,
                                            int64_t offset_end,
@@ -90,13 +102,16 @@ MUST_CHECK enum pyr_err reset_replay(struct partition *partition,
                                      const struct wal_entry *entry,
                                      struct pyr_error *reterr);
 
-/** Prepare the log, which is being opened, for writing clock records. */
+/** Call while @partition is being opened. Detects whether its last segment holds nothing but a
+ * clock record (see clock.c), so that retention does not keep rolling and deleting an idle log. */
 void clock_start(struct partition *partition);
 
-/** Return whether the log needs clock records, and its newest is over a second old. */
+/** Return whether @partition must record the current time before its next append: the log keeps
+ * such clock records (see clock.c), and its newest one is over a second old. */
 bool clock_is_due(struct partition *partition);
 
-/** Append a clock record. No cache space may be reserved. Fails like partition_append(). */
+/** Record the current time in @partition by appending a clock record (see clock.c). No cache space
+ * may be reserved for the log. Errors are those of partition_append(). */
 MUST_CHECK enum pyr_err clock_append_record(struct partition *partition, struct pyr_error *reterr);
 
 /** Mark the control batch just appended at @offset as having no user data, so that retention does
@@ -107,28 +122,31 @@ void clock_note_idle(struct partition *partition, int64_t offset);
 /** Advance the log's clock to @clock_ms, a time that the leader recorded in the log. */
 void clock_follow(struct partition *partition, int64_t clock_ms);
 
-/** Set the clock back to the newest clock record that a truncation has left. */
+/** After a truncation, set the log's clock back to the newest time that the remaining batches
+ * record. */
 void clock_on_truncate(struct partition *partition);
 
-/** Set the clock back to @clock_ms, the newest clock record. It can be ahead after recovery has
- * dropped a damaged segment. */
+/** Set the log's clock back to @clock_ms, the newest time that its batches record. The clock can be
+ * ahead of the batches after recovery has dropped a damaged segment. */
 void clock_rewind(struct partition *partition, int64_t clock_ms);
 
-/** Set the clock of a log that was just emptied. */
+/** Set the clock of @partition, which was just emptied, to @clock_ms. */
 void clock_reset(struct partition *partition, int64_t clock_ms);
 
-/** Record an attempt to start a compaction up to @limit. */
+/** Update the compaction progress of @partition after an attempt to start a compaction up to the
+ * offset @limit. @err is the result of the attempt, and @has_work says whether a compaction has
+ * started. */
 void cleaned_on_start(struct partition *partition, int64_t limit, enum pyr_err err, bool has_work);
 
-/** Record a compaction that has completed or failed. */
+/** Update the compaction progress of @partition after a compaction has ended with @err. */
 void cleaned_on_end(struct partition *partition,
                     const struct segment_compact_report *report,
                     enum pyr_err err);
 
-/** Let a compaction that failed on damaged data run again. */
+/** Call after damage in @partition was repaired, so that a failed compaction is retried at once. */
 void cleaned_on_repair(struct partition *partition);
 
-/** Record that the log was emptied. */
+/** Forget which keyless records compaction may drop or has dropped, because the log was emptied. */
 void cleaned_on_reset(struct partition *partition);
 
 /** Set the compaction progress after segments were replaced or dropped. */

@@ -8,9 +8,9 @@ enum { SCAN_READ_BYTES = 256 * KIB };
 
 /* -- Scanning -- */
 
-/* A segment_source_fn. The shard goes on writing to its WAL, and may even recycle the files.
- * That is harmless, because a segment takes back only batches that reproduce its hashes
- * (SEG-15). */
+/* Return the copy of the batch at @offset from the WAL (a segment_source_fn). The shard goes on
+ * writing to its WAL, and may even recycle the files. That is harmless, because a batch is restored
+ * to a segment only if it matches the hashes in the segment's index (SEG-15). */
 static struct bytes find_in_wal(void *ctx, int64_t offset)
 {
     return wal_cursor_find(ctx, offset);
@@ -25,7 +25,7 @@ struct scan_job {
     uint64_t bytes;
 };
 
-/* Advance over the intact batches that come next. */
+/* Advance the scan over the intact batches at its current offset. */
 static enum pyr_err pass_batches(struct scan_job *job, struct pyr_error *reterr)
 {
     struct loss_scan *scan = job->scan;
@@ -41,7 +41,8 @@ static enum pyr_err pass_batches(struct scan_job *job, struct pyr_error *reterr)
     return PYR_OK;
 }
 
-/* Restore the gap that comes next, or else count it. */
+/* Handle the damaged batches at the scan's current offset: restore them from the WAL if possible,
+ * and otherwise count them as lost and skip them. */
 static enum pyr_err pass_gap(struct scan_job *job, struct pyr_error *reterr)
 {
     struct loss_scan *scan = job->scan;
@@ -123,8 +124,8 @@ void loss_scan_end(struct partition *partition, struct loss_scan *scan)
 
 struct record_offset loss_compacted_end(const struct partition *partition, int64_t offset)
 {
-    /* Copied segments count as compacted through their first offset, even if compaction never ran
-     * (compaction_marks_accept). */
+    /* The first offset of segments that were copied from a peer counts as compacted even if
+     * compaction never ran (see compaction_marks_accept). Hence the `+ 1` below. */
     int64_t base =
         MAX(segment_log_segment_of(partition->segments, offset), partition->offset_start);
     if (base + 1 >= partition->cleaned.end) {

@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Finds out which records a damaged segment has lost, and rewrites the segment without its gaps.
- * This is for damage that no other replica can repair, in a partition or an embedded log.
+ * Finds out which records a damaged segment has lost, and rewrites the segment without its gaps,
+ * the runs of damaged batches (segment/gap.h). This is for damage that no other replica can repair,
+ * in a partition or an embedded log.
  *
- * The WAL's files keep their batches until they are overwritten. The scan writes those back into
- * the segment, so it counts only the gaps (segment/gap.h) of which no copy is left.
+ * Old WAL files keep their batches until they are overwritten. The scan copies any damaged batches
+ * that it finds there back into the segment, so it counts as lost only those that have no copy.
  *
  *   loss_scan_begin -> loss_scan_run ... until loss_scan_is_done -> loss_scan_end
  *   loss_prepare_drop until true -> loss_request_drop -> wait for `is_done`
@@ -40,15 +41,16 @@ struct loss_drop {
     struct pyr_error error;
 };
 
-/** Prepare @scan for the whole segment of @partition that has the raw @offset. This closes the
- * segment to appends, so that its last block can be rewritten too. Returns PYR_ERR_BUSY while that
- * is not possible, and PYR_ERR_OUT_OF_RANGE if there is no such segment. */
+/** Prepare @scan to search for lost records in the segment of @partition that contains the raw
+ * @offset. This closes the segment to appends, so that its last block can be rewritten too. Returns
+ * PYR_ERR_BUSY while the segment cannot be closed, and PYR_ERR_OUT_OF_RANGE if there is no such
+ * segment. */
 MUST_CHECK enum pyr_err loss_scan_begin(struct partition *partition,
                                         int64_t offset,
                                         struct loss_scan *scan,
                                         struct pyr_error *reterr);
 
-/** Scan about @bytes more. Blocks, and may run on any thread. */
+/** Continue @scan over about @bytes of its segment. Blocks, and may run on any thread. */
 MUST_CHECK enum pyr_err loss_scan_run(struct loss_scan *scan,
                                       uint64_t bytes,
                                       struct pyr_error *reterr);
@@ -63,22 +65,27 @@ static inline bool loss_scan_is_done(const struct loss_scan *scan)
 void loss_scan_end(struct partition *partition, struct loss_scan *scan);
 
 /**
- * If the segment of @partition that has the raw @offset is compacted, return the end of the last
- * compacted segment. Otherwise return 0.
+ * If the segment of @partition that contains the raw @offset is compacted, return the end of the
+ * last compacted segment. Otherwise return 0.
  *
- * Compaction never looks at the keys below that end again. A record from a backup that one of those
- * keys has replaced would therefore stay forever, and outlive its tombstone.
+ * A repair from a backup needs this offset. Compaction never examines the keys below it again. If
+ * the repair restored a record that a later record below this offset has superseded, the restored
+ * record would stay forever, even after its tombstone is gone.
  */
 struct record_offset loss_compacted_end(const struct partition *partition, int64_t offset);
 
-/** Return whether a checkpoint covers the closed segment of @partition that ends at @end, as its
- * rewrite requires. If not, work toward that. A replica must append a batch after @end itself. */
+/** Return whether the damaged segment of @partition that ends at offset @end may be rewritten. That
+ * requires a durable checkpoint whose recovery point is in a later segment. If there is none, roll
+ * the log or request a checkpoint, and return false. A replicated log rolls only once the caller
+ * has appended a batch after @end. */
 bool loss_prepare_drop(struct partition *partition, int64_t end);
 
-/** Start @drop, which must stay valid until it is done. NULL withdraws the request. */
+/** Ask compaction to rewrite a damaged segment without its lost records, as @drop describes. @drop
+ * must stay valid until drop->is_done is set. A NULL @drop withdraws the request. */
 void loss_request_drop(struct partition *partition, struct loss_drop *drop);
 
-/** End the request of @partition, if it has one, with @report and @error, which may be NULL. */
+/** Complete the pending loss_request_drop() of @partition, if any, with the compaction's @report.
+ * @error is NULL if the rewrite has succeeded. */
 void loss_on_drop(struct partition *partition,
                   const struct segment_compact_report *report,
                   const struct pyr_error *error);

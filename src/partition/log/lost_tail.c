@@ -79,7 +79,8 @@ void lost_tail_on_truncate(struct partition *partition, int64_t offset)
     ASSERT(partition->is_replicated);
     ASSERT(offset >= 0);
 
-    /* A truncation comes from an elected leader, which has all committed data. */
+    /* After replay, a truncation comes from an elected leader. That leader has all committed data,
+     * so this replica no longer needs to reach its old log end. */
     if (!partition->lost_tail) {
         lost_tail_forget(partition);
     } else if (offset > 0 && offset < partition->lost_tail->epochs.offset_end) {

@@ -9,7 +9,8 @@ struct target {
     bool is_record_offset;
 };
 
-/* Return whether the raw @offset, after @internal_count internal entries, is not past @target. */
+/* Return whether a position in the log is at or before @target. The position is the raw @offset,
+ * and @internal_count internal entries precede it. */
 static bool is_reached(struct target target, int64_t offset, int64_t internal_count)
 {
     return offset - (target.is_record_offset ? internal_count : 0) <= target.offset;

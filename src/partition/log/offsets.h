@@ -40,7 +40,8 @@ struct record_bounds {
 struct record_bounds partition_record_bounds(const struct partition *partition);
 
 /**
- * Return the record offset at the raw @offset, without reading from disk.
+ * Convert the raw @offset, which also counts internal entries, to the offset that users see. Does
+ * not read from disk.
  *
  * The result is exact if @offset is at a segment boundary, at the start of a recent leader epoch,
  * or in the write cache (which holds everything from the high watermark on). Elsewhere it may be
@@ -49,8 +50,8 @@ struct record_bounds partition_record_bounds(const struct partition *partition);
 struct record_offset partition_record_offset(const struct partition *partition, int64_t offset);
 
 /**
- * Return a raw offset from which a reader finds the record at @record_offset, which must be within
- * partition_record_bounds().
+ * Convert @record_offset, an offset that users see, to a raw offset (which also counts internal
+ * entries) at which a reader can start. @record_offset must be within partition_record_bounds().
  *
  * The result is the raw offset of that record if it is in the write cache. Otherwise the result is
  * in the record's segment, at or before the record.

@@ -37,11 +37,13 @@
 #include "partition/log/offsets.h"
 #include "partition/shard/shard.h"
 
-/** Return the time of the expiry clock, or the newest time stored in the log if that is later. */
+/** Return the current time for retention and expiry (io/expiry_clock.h), or the newest time stored
+ * in the log if that is later. */
 int64_t partition_now_ms(struct partition *partition);
 
-/** Record the time of all further appends, even if the log's options do not need that. The expiry
- * clock can then resume from there after a crash. */
+/** Make @partition record the time of all further appends, even if its options do not require that.
+ * After a crash, the clock for retention and expiry (io/expiry_clock.h) can then resume from the
+ * last recorded time. */
 void partition_require_clock(struct partition *partition);
 
 /* -- Append -- */
@@ -58,7 +60,7 @@ MUST_CHECK enum pyr_err partition_reserve(struct partition *partition,
                                           struct bytes_mut *ret_space,
                                           struct pyr_error *reterr);
 
-/** Cancel the reservation. */
+/** Release the space that partition_reserve() has reserved, without appending a batch. */
 void partition_unreserve(struct partition *partition);
 
 /**
@@ -160,9 +162,9 @@ MUST_CHECK enum pyr_err partition_reset(struct partition *partition,
 
 struct segment_install;
 
-/** Switch @partition to the segment files that @install has copied and made durable. If they extend
- * past the partition's commit offset, they replace the whole log, as in partition_reset(). Call
- * this after segment_install_apply(). */
+/** Switch @partition to the segment files that @install has copied from other replicas and made
+ * durable. If they extend past the partition's commit offset, they replace the whole log, as in
+ * partition_reset(). Call this after segment_install_apply(). */
 void partition_install(struct partition *partition, const struct segment_install *install);
 
 /* -- Read -- */
@@ -243,11 +245,13 @@ struct bytes partition_cached_batches(const struct partition *partition, int64_t
 
 struct abort_search;
 
-/** Add the abort markers in the write cache to @search, and leave it only the part of the log that
- * is not cached. */
+/** Search the write cache of @partition for transaction abort markers, and add them to @search.
+ * Also lower search->offset_end to the start of the cache, so that only the segments remain to be
+ * searched. */
 void partition_search_cached_aborts(const struct partition *partition, struct abort_search *search);
 
-/** Count a lookup of @offset in the write cache that found @bytes, or 0 for a miss. */
+/** Update the cache statistics after a lookup of @offset in the write cache. @bytes is the size of
+ * the data found, or 0 for a miss. */
 void partition_count_lookup(const struct partition *partition,
                             bool is_for_follower,
                             int64_t offset,
@@ -265,7 +269,8 @@ MUST_CHECK enum pyr_err partition_view_continue(struct partition *partition,
                                                 struct partition_view *ret_view,
                                                 struct pyr_error *reterr);
 
-/** Like partition_view_continue(), for a reader that may miss transaction markers. */
+/** Like partition_view_continue(), for a consumer. It fails only if the reader may have missed a
+ * tombstone, and not if compaction has removed only transaction markers. */
 MUST_CHECK enum pyr_err partition_view_consume(struct partition *partition,
                                                int64_t offset,
                                                int64_t *cleaned_to,

@@ -83,7 +83,8 @@ enum pyr_err partition_view_acquire(struct partition *partition,
         *ret_view = (struct partition_view){.offset_end = offset_end};
         return PYR_OK;
     }
-    /* HOL-2: from the cache, a lost batch would look like an empty one. */
+    /* Read a placeholder for lost records only from a segment, where the read reports the loss.
+     * From the cache, it would look like an empty batch (HOL-2). */
     bool may_meet_gap =
         offset < partition->cached_gap_end && partition->cached_gap_end <= offset_end;
     if (may_meet_gap && offset >= partition->offset_written) {
@@ -146,7 +147,8 @@ bool compaction_marks_accept(struct compaction_marks marks, int64_t offset, int6
     return true;
 }
 
-/* Release @view and fail if its reader may miss a tombstone or, if it @needs_markers, a marker. */
+/* Check that the reader of @view cannot have missed a tombstone that compaction has removed, nor a
+ * transaction marker if @needs_markers. Otherwise release @view and return PYR_ERR_OUT_OF_RANGE. */
 static enum pyr_err view_check_purged(struct partition *partition,
                                       struct partition_view *view,
                                       int64_t offset,

@@ -92,8 +92,9 @@ enum pyr_err log_reader_read(struct log_reader *reader,
     return read_bounded(reader, view, want, SIZE_MAX, reterr);
 }
 
-/* Return whether @read can tell in advance that it would wait for the disk. Opening the file,
- * touching a mapped page and direct I/O cannot. */
+/* Return whether @read can be tried without blocking, so that it reports a page cache miss instead
+ * of waiting for the disk. That is impossible if it has to open the file, uses direct I/O, or reads
+ * an unguarded memory mapping. */
 static bool can_miss(const struct log_read *read)
 {
     const struct segment_view *view = &read->view;
@@ -101,7 +102,8 @@ static bool can_miss(const struct log_read *read)
            (!view->handle->log_map || view->guard);
 }
 
-/* Try @read from its beginning, on the shard's thread if @is_inline. */
+/* Make one attempt at @read, from its beginning. @is_inline says that this runs on the shard's
+ * thread, where only small reads are allowed. */
 static void attempt(struct log_read *read, bool is_inline)
 {
     size_t buffer_bytes_max = is_inline ? INLINE_BYTES_MAX : SIZE_MAX;
@@ -121,7 +123,8 @@ static bool attempt_inline(struct log_read *read)
         return false;
     }
     attempt(read, true);
-    /* Dropping pages blocks, so a job repeats the few small reads after which that is due. */
+    /* If this read must also evict the pages behind it from the page cache, report a failure, so
+     * that a background job repeats it. Evicting pages blocks, but is rarely due. */
     return read->err == PYR_OK &&
            !(read->want.drops_behind && drop_behind_is_due(&read->view, &read->reader.run));
 }
@@ -133,7 +136,7 @@ static void read_job_run(struct io_job *job)
     attempt(read, false);
     bool is_damaged = read->err == PYR_ERR_CORRUPT || read->err == PYR_ERR_IO;
     if (is_damaged && read->view.passes_gaps && !read->miss.file && can_miss(read)) {
-        read->may_block = true; /* Only a blocking read gets around damage. */
+        read->may_block = true; /* Only a blocking read can skip damaged batches. */
         attempt(read, false);
     }
 }
@@ -173,7 +176,8 @@ void log_read_start(struct log_read *read, struct io_loop *loop)
 
     const struct io_miss *miss = &read->miss;
     read->loop = loop;
-    /* The same miss again means that the file system cannot read without blocking. */
+    /* If the range that was just loaded is reported as missing again, the file system does not
+     * support reads that fail instead of blocking. */
     bool is_same_miss =
         miss->file && miss->file == read->load.file && miss->position == read->load.position;
     if (is_same_miss) {
@@ -203,7 +207,8 @@ bool log_read_try_inline(struct log_read *read)
 {
     bool is_done = attempt_inline(read);
     if (!is_done) {
-        log_reader_deinit(&read->reader); /* The read may wait in a queue. */
+        /* Free the buffer, because the caller may now queue the read for a while. */
+        log_reader_deinit(&read->reader);
     }
     return is_done;
 }

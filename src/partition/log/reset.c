@@ -122,7 +122,8 @@ void partition_install(struct partition *partition, const struct segment_install
     const struct digest_entry *end = &manifest->end;
     ASSERT(manifest->purged_to <= manifest->cleaned_to);
 
-    partition->has_removal = true; /* No removal could start during the switch. */
+    /* Old segments could not be removed during the switch, so look for them again. */
+    partition->has_removal = true;
     cleaned_on_install(partition, manifest->cleaned_to, manifest->purged_to,
                        manifest->tombstones_purged_to);
     checkpoint_on_install(partition);

@@ -13,7 +13,7 @@ static bool can_join_run(const struct partition *partition, const struct batch_h
 {
     const struct shard *shard = partition->shard;
 
-    /* An embedded log has no replica, and combines its appends by itself. */
+    /* A log of an embedded store is not replicated, and the store already combines its appends. */
     if (!partition->is_replicated || !segment_log_is_only_copy(partition->segments)) { /* PAR-15 */
         return false;
     }
@@ -40,7 +40,8 @@ bool open_run_add(struct partition *partition, const struct batch_header *header
     struct open_run *run = &partition->run;
     bool is_open = run->bytes > 0;
 
-    /* A log of tiny batches would rarely reach the length that is worth the wait. */
+    /* Do not start a run with a tiny batch. A run of such batches would rarely get long enough to
+     * be worth the wait. */
     bool is_tiny = header->bytes < partition->shard->options.bypass_bytes / RUN_OPEN_SHARE;
     if ((is_tiny && !is_open) || !can_join_run(partition, header)) {
         return false;
@@ -64,7 +65,8 @@ bool open_run_add(struct partition *partition, const struct batch_header *header
 
 /* -- Closing -- */
 
-/* Return the first batches of the open run that are adjacent in the cache. */
+/* Return the first batches of the log's open run, as far as they are contiguous in one cache
+ * chunk. */
 static struct bytes first_part(const struct partition *partition)
 {
     const struct cache_chunk *chunk = partition->cached.last;
@@ -140,7 +142,8 @@ enum pyr_err open_run_close(struct partition *partition, struct pyr_error *reter
     return PYR_OK;
 }
 
-/* Close as many runs as the WAL takes. The completion of its I/O leads to the next attempt. */
+/* Add the open runs of all logs to the WAL, until it has no more space. The next completed WAL
+ * write triggers another attempt. */
 static void close_runs(struct shard *shard)
 {
     struct shard_runs *runs = &shard->runs;
@@ -179,7 +182,8 @@ static void start_waiting(struct shard *shard)
 
     runs->state = RUNS_WAITING;
     runs->deadline_ns = now_ns + MIN(duration_ns / 2, RUN_WAIT_NS_MAX);
-    /* Producers send about as much as they have had acknowledged. */
+    /* Expect the producers to send about as much new data as the completed write has
+     * acknowledged. */
     runs->expected_bytes = runs->bytes + runs->written_bytes - runs->written_bytes / 6;
 }
 
@@ -206,7 +210,7 @@ void runs_step(struct shard *shard)
         start_waiting(shard);
     }
     if (runs->state == RUNS_WAITING && runs->count == 0 && runs->has_candidate) {
-        runs->state = RUNS_IDLE; /* That batch came after the deadline. */
+        runs->state = RUNS_IDLE; /* A batch has arrived after the deadline, so stop waiting. */
     }
     if (runs->state == RUNS_WAITING && runs->count > 0 && are_runs_due(shard)) {
         runs->state = RUNS_CLOSING;

@@ -28,19 +28,21 @@ struct batch_header;
 struct partition;
 struct shard;
 
-/** Add the batch with @header, which the caller is about to append, to the run of @partition.
- * Returns false if the batch must go to the WAL now. */
+/** Try to postpone the WAL entry of the batch with @header, which the caller is about to append.
+ * The batch then joins the log's run, a group of small batches that are written together. Returns
+ * false if the caller must add the batch to the WAL now. */
 bool open_run_add(struct partition *partition, const struct batch_header *header);
 
-/** Add the open run of @partition, if any, to the WAL. Errors are those of wal_append(), and leave
- * the rest of the run open. */
+/** Add the postponed batches of @partition (its open run), if any, to the WAL. Errors are those of
+ * wal_append(); the batches that were not added then stay in the run. */
 MUST_CHECK enum pyr_err open_run_close(struct partition *partition, struct pyr_error *reterr);
 
-/** Close the runs of @shard that are due. */
+/** Add the postponed batches of the logs of @shard to the WAL, if they have waited long enough. */
 void runs_step(struct shard *shard);
 
-/** Like runs_step(), and let runs open if wal_kick() has just left the disk busy. */
+/** Call after wal_kick(). Does the same as runs_step(). Also, if a large WAL write is now in
+ * progress, starts to postpone new batches until that write completes. */
 void runs_on_kick(struct shard *shard);
 
-/** Close all runs of @shard as soon as the WAL takes them. */
+/** Add the postponed batches of all logs of @shard to the WAL as soon as it has space for them. */
 void runs_hurry(struct shard *shard);

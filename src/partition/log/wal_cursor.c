@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "partition/log/wal_cursor.h"
 
-/* Return the next entry of any log in @ret_entry, or false at the end. */
+/* Read the next WAL entry, of whichever log, into @ret_entry. Return false at the end of the
+ * WAL. */
 static bool read_next_entry(struct wal_cursor *cursor, struct wal_inspect_entry *ret_entry)
 {
     while (!cursor->is_in_flush || !wal_inspect_entry(cursor->inspect, ret_entry)) {
@@ -9,7 +10,8 @@ static bool read_next_entry(struct wal_cursor *cursor, struct wal_inspect_entry 
         if (wal_inspect_next_lost(cursor->inspect, &header, &cursor->error) != PYR_OK || !header) {
             return false;
         }
-        /* A flush of an earlier run is left over from a torn write. */
+        /* Skip a WAL write (flush) with a lower run number than its predecessors. It is stale data
+         * that a torn write has left behind. */
         cursor->is_in_flush = header->run >= cursor->run;
         cursor->run = MAX(header->run, cursor->run);
     }

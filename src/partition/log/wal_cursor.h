@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Reads the appends of one log from all that the WAL's files still hold, oldest first. They include
- * duplicates and batches that were truncated later, and their CRCs are not verified.
+ * Iterates over the append entries of one log that are still in the WAL's files, oldest first, even
+ * those that a checkpoint has made obsolete. The entries may include duplicates and batches that
+ * were truncated later, and the batches' CRCs are not verified.
  *
- * Threads: any one; blocks.
+ * Threads: any one thread at a time. The functions block.
  */
 #pragma once
 
@@ -26,7 +27,8 @@ struct wal_cursor {
 /** Advance @cursor to the next append, or return false if there is none. */
 bool wal_cursor_next(struct wal_cursor *cursor);
 
-/** Advance @cursor to the raw @offset, and return the batch that starts there, or no bytes. */
+/** Advance @cursor to the raw @offset, and return the batch that starts there. The result is empty
+ * if the WAL has no such batch. */
 struct bytes wal_cursor_find(struct wal_cursor *cursor, int64_t offset);
 
 /** Release what @cursor holds. If it is used again, it starts over. */
