@@ -25,8 +25,9 @@ bool holes_is_only_copy(const struct partition *partition)
 
 /* -- Batches that are intact in the segments -- */
 
-/* Return whether the intact batch with @header may be in its segment because it bypassed the WAL.
- * It then got there before its entry was durable. Otherwise only a flush can have written it. */
+/* Return whether the intact batch with @header may have been written directly to its segment,
+ * bypassing the WAL. Such a batch can be in the segment although it never became durable. Any other
+ * batch was written by a flush, so it was durable or committed. */
 static bool may_have_bypassed(const struct partition *partition, const struct batch_header *header)
 {
     uint64_t bypass_bytes = partition->shard->options.bypass_bytes;
@@ -36,7 +37,8 @@ static bool may_have_bypassed(const struct partition *partition, const struct ba
     return bypass_bytes > 0 && (header->bytes >= bypass_bytes || may_be_in_run);
 }
 
-/* Append the batch at @position of @file, which has @header, if it is intact. */
+/* Read the batch with @header at @position of the segment @file, and append it to @partition if it
+ * is intact. */
 static enum pyr_err adopt_batch(struct partition *partition,
                                 struct io_file *file,
                                 int64_t position,
@@ -71,13 +73,16 @@ static bool continues_log(const struct partition *partition, const struct segmen
     if (header->epoch == partition->epoch_last || holes_is_only_copy(partition)) {
         return true;
     }
-    /* A lost entry may have replaced the uncommitted batches. A bypass may be left over from
-     * truncated ones, but the first batch of an epoch is too small for that. */
+    /* The batch starts a new epoch, which is safe only if the log is certain up to its end: a lost
+     * WAL entry may have replaced the uncommitted batches. The batch must also be small, as the
+     * first batch of an epoch is. A large one may have bypassed the WAL and been truncated
+     * since. */
     int64_t certain_end = MAX(partition->offset_committed, partition->holes.matched_end);
     return certain_end == partition->offset_end && header->bytes < BLOCK_BYTES;
 }
 
-/* Append the batches of @file from @position on that continue @partition and lie before @end. */
+/* Append to @partition those batches of the segment @file that continue the log and lie before
+ * @end. The search starts at @position. */
 static enum pyr_err adopt_file(struct partition *partition,
                                struct io_file *file,
                                int64_t position,
@@ -126,13 +131,15 @@ static int64_t find_segment(const struct io_entries *entries, int64_t offset)
     return found;
 }
 
-/* Return where to start looking for the next batch of @partition in the segment at @base. */
+/* Return the byte position, in the segment with base offset @base, at which to start looking for
+ * the next batch of @partition. */
 static int64_t search_start(const struct partition *partition, int64_t base)
 {
     const struct segment_end synced = segment_log_synced(partition->segments);
 
-    /* Unless a hole has changed its batches, the only copy has been replayed byte for byte. Passing
-     * over them again would read all that the WAL holds a second time. */
+    /* For a log without other replicas, replay has reproduced the segment byte for byte, unless WAL
+     * damage has changed the batches. Start after the replayed batches then, so that they are not
+     * all read a second time. */
     bool is_exact = holes_is_only_copy(partition) && !partition->holes.is_patched;
     if (is_exact && base == segment_log_end(partition->segments).segment) {
         return bypass_position(partition);
@@ -140,8 +147,9 @@ static int64_t search_start(const struct partition *partition, int64_t base)
     return base == synced.segment ? synced.bytes : 0;
 }
 
-/* Adopt batches from the segment at @base. Opening the log has renamed the segments that start past
- * the recovery point, but has not removed them yet. */
+/* Append to @partition the batches before @end that continue it in the segment with base offset
+ * @base. Opening the log has renamed the segments that start past the recovery point, but has not
+ * removed them yet, so try both names. */
 static enum pyr_err adopt_segment(struct partition *partition,
                                   const char *dir,
                                   int64_t base,
@@ -181,8 +189,9 @@ static enum pyr_err adopt_flushed(struct partition *partition,
     }
     partition->holes.matched_end = 0;
     partition->holes.flushed_end = 0;
-    /* A bypass writes the start of its first batch only at the start of a block, or if it directly
-     * follows another bypass. */
+    /* A write that bypasses the WAL covers whole disk blocks. It therefore includes the header of
+     * its first batch only if that batch starts at a block boundary, or directly follows another
+     * such write. */
     if (bypass_position(partition) % BLOCK_BYTES == 0) {
         partition->holes.may_precede_run = true;
     }
@@ -214,7 +223,7 @@ static enum pyr_err append_lost_batch(struct partition *partition,
     partition->holes.is_patched = true;
     if (partition->damage_offset < 0) {
         partition->damage_offset =
-            lost.offset; /* The loss is reported without waiting for a read. */
+            lost.offset; /* Report the loss now, without waiting for a read to find it. */
     }
     partition->epoch = MAX(lost.epoch, partition->epoch);
     return recovery_append(partition, (struct bytes){data, sizeof data}, reterr);
@@ -231,7 +240,8 @@ static enum pyr_err append_lost_range(struct partition *partition,
                               .timestamp_max = -1,
                               .offset_count = 1};
 
-    /* The order within the gap is unknown. Only the counts matter for later record offsets. */
+    /* The order of internal entries and records in the lost range is unknown, so put the internal
+     * entries first. Later record offsets depend only on their number. */
     while (partition->offset_end < end->offset &&
            (uint16_t)partition->cached.internal_count != end->internal_count) {
         TRY(append_lost_batch(partition, lost, reterr));
@@ -267,7 +277,9 @@ static enum pyr_err adopt_all_flushed(struct partition *partition, struct pyr_er
     return PYR_OK;
 }
 
-/* Settle the only copy of a log, whose last entries may have been in a hole of @hole_bytes. */
+/* Decide where @partition ends, if it has no other replica and its last WAL entries may have been
+ * in a damaged range of @hole_bytes. The log keeps all batches in its segments, and then skips
+ * @hole_bytes offsets, so that no offset is used twice. */
 static enum pyr_err settle_unknown_end(struct partition *partition,
                                        uint64_t hole_bytes,
                                        struct pyr_error *reterr)
@@ -276,8 +288,9 @@ static enum pyr_err settle_unknown_end(struct partition *partition,
 
     TRY(adopt_all_flushed(partition, reterr));
     if (partition_holds_node_state(partition)) {
-        /* The segments have all metadata (FLU-1). The coordinators can go on from an earlier
-         * state, and a gap would take them out of service. */
+        /* An internal topic skips no offsets. The cluster metadata is complete in its segments
+         * (FLU-1). The group and transaction coordinators can continue from an earlier state, but
+         * could not serve with lost offsets in their logs. */
         partition->holes.may_lack_changes = !partition->is_metadata;
         return PYR_OK;
     }
@@ -297,13 +310,15 @@ static void drop_uncommitted(struct partition *partition)
     partition->is_bypass_missing = false;
 }
 
-/* By Raft's log matching, a log that ends earlier in the same epoch is a prefix of the other. */
+/* Return whether @partition is a prefix of the log that ended at @end. By Raft's log matching
+ * property, it is if it ends in the same epoch and no later. */
 static bool leads_up_to(const struct partition *partition, const struct wal_log_end *end)
 {
     return partition->offset_end <= end->offset && partition->epoch_last == end->epoch;
 }
 
-/* Like adopt_flushed(), and commit the batches that only a flush can have written (PAR-9). */
+/* Extend @partition toward @end with the batches in its segment files. Mark the batches that a
+ * flush wrote as committed, because only committed batches are flushed (PAR-9). */
 static enum pyr_err adopt_committed(struct partition *partition,
                                     const struct wal_log_end *end,
                                     struct pyr_error *reterr)
@@ -319,7 +334,9 @@ static enum pyr_err adopt_committed(struct partition *partition,
     return PYR_OK;
 }
 
-/* A lost entry may have truncated the uncommitted batches, so @end must confirm them. */
+/* Continue the log of a replica with peers after lost WAL entries, at the end of which the log
+ * ended at @end. A lost entry may have truncated the uncommitted batches, so keep those only if
+ * they are a prefix of the log up to @end. */
 static enum pyr_err bridge_replica(struct partition *partition,
                                    const struct wal_log_end *end,
                                    struct pyr_error *reterr)
@@ -340,8 +357,9 @@ static enum pyr_err bridge_replica(struct partition *partition,
     return PYR_OK;
 }
 
-/* Keep what the segments hold, because the peers may have lost it too, and bound the rest. The log
- * may have had up to @margin offsets that no entry mentions. */
+/* Finish the recovery of a replica with peers that has lost WAL entries. Keep the batches in its
+ * segments, because the peers may have lost them too. Then record an upper bound on its former log
+ * end, which may have been up to @margin offsets past the last one known. */
 static enum pyr_err settle_replica(struct partition *partition,
                                    uint64_t margin,
                                    struct pyr_error *reterr)
@@ -404,7 +422,9 @@ enum pyr_err holes_bridge(struct partition *partition,
         return bridge_replica(partition, &end, reterr);
     }
     partition->is_bypass_missing = false;
-    holes->is_patched = true; /* An interrupted recovery may have flushed lost batches. */
+    /* Mark the log as changed even if the segments have all batches: an interrupted recovery may
+     * have flushed placeholders for lost records. */
+    holes->is_patched = true;
     TRY(adopt_flushed(partition, &end, reterr));
     return holes_append_lost(partition, &end, reterr);
 }
@@ -453,7 +473,8 @@ static enum pyr_err settle_log(struct partition *partition,
         partition->is_replicated = partition->shard->dir->is_node;
     }
     if (!holes_is_only_copy(partition)) {
-        if (holes->is_patched) { /* HOL-2: it got its peers after the hole. */
+        /* HOL-2: the log got its peers only after the damaged part of the WAL. */
+        if (holes->is_patched) {
             drop_uncommitted(partition);
         }
         if (is_end_unknown || holes->is_patched) {
@@ -480,8 +501,8 @@ static enum pyr_err settle_log(struct partition *partition,
     return PYR_OK;
 }
 
-/* Put the metadata that replay has appended back into synced segments (FLU-1). Opening the logs has
- * cut those back to the checkpoint. */
+/* Flush and sync the cluster metadata that WAL replay has appended (FLU-1). It was in synced
+ * segments before, but opening the logs has truncated those to the checkpoint. */
 static enum pyr_err sync_metadata(struct shard *shard, struct pyr_error *reterr)
 {
     for (struct partition *at = shard->partitions; at; at = at->next) {

@@ -33,8 +33,10 @@ static void report_add(struct shard_report *report, const struct segment_report 
     report->quarantined += found->quarantined;
 }
 
-/* Return whether the .log at the recovery point must keep a last block that differs from the copy
- * in @state. It was then repaired from a peer after the checkpoint, or reconstructed. */
+/* The last block of the segment at the recovery point differs from the checkpoint's copy in @state.
+ * Return whether the segment's version is the valid one, because the segment was repaired from a
+ * peer, compacted or reconstructed after the checkpoint. @is_whole says that the block could be
+ * read completely. */
 static bool tail_is_newer(struct io *io,
                           const char *dir,
                           const struct log_state *state,
@@ -110,8 +112,9 @@ static bool is_only_copy(const struct shard *shard, const struct log_state *stat
     return state->is_only_copy || !state->is_replicated || shard->dir->is_only_node;
 }
 
-/* Add to @claim what recovery needs to rebuild lost files. The caller must free *@ret_epochs.
- * Returns false if out of memory. */
+/* Copy the segment boundaries and leader epochs from the checkpoint entry @state to @claim.
+ * Recovery needs them to rebuild lost segment files. The caller must free *@ret_epochs. Returns
+ * false if out of memory. */
 static bool add_boundaries(struct io *io,
                            const struct log_state *state,
                            struct recovery_point *claim,
@@ -143,7 +146,8 @@ static bool add_boundaries(struct io *io,
     return true;
 }
 
-/* The `next` of struct segment_copies, for a struct wal_cursor. */
+/* Return the log's next intact batch from the WAL, or an empty one at the end. This is the `next`
+ * callback of struct segment_copies, and @ctx is a struct wal_cursor. */
 static enum pyr_err next_wal_copy(void *ctx,
                                   struct intact_batch *ret_batch,
                                   struct pyr_error *reterr)
@@ -430,8 +434,9 @@ static enum pyr_err install_recover(struct log_load *load, bool *ret_is_found)
     return PYR_OK;
 }
 
-/* An inline log may have got its directory since it was last saved. If so, open it like any other
- * log. It stays inline if a crash interrupted the creation of the directory. */
+/* The log of @load had no directory when its state was last saved. If it has got one since, clear
+ * is_inline, so that it is opened like any other log. The flag stays set if a crash interrupted the
+ * creation of the directory. */
 static enum pyr_err inline_recover(struct log_load *load)
 {
     struct io *io = load->shard->io;
@@ -469,7 +474,8 @@ static bool dir_recreate(const struct log_load *load)
         io_stat(io, dir, &stat) != ENOENT) {
         return false;
     }
-    /* Without all of the cluster metadata, the node could serve nothing. The start then fails. */
+    /* Do not recreate the only copy of the cluster metadata unless the WAL has all of it. The node
+     * could serve nothing with a part of it, so let startup fail instead. */
     if (strcmp(load->state.name, "__meta-0") == 0 && is_only_copy(load->shard, &load->state) &&
         !wal_has_whole_log(load)) {
         return false;
@@ -496,7 +502,8 @@ static bool metadata_repair(const struct log_load *load)
     return segment_log_repair_metadata(io, dir, &metadata);
 }
 
-/* Restore a damaged copy of a replica's snapshot, and return whether there was one. */
+/* A replica stores its snapshot twice. If one copy is damaged, restore it from the other and return
+ * true. */
 static bool snapshot_repair(const struct log_load *load)
 {
     char dir[PATH_BYTES_MAX];
@@ -506,7 +513,8 @@ static bool snapshot_repair(const struct log_load *load)
            state_file_repair(load->shard->io, dir, SNAPSHOT_FILE_NAME) == STATE_FILE_REPAIRED;
 }
 
-/* Restore the damaged segments of a mirrored log. Set *@ret_has_copies if the log was mirrored. */
+/* If the log keeps a second local copy of its segments, restore its damaged segments from that
+ * copy. *@ret_has_copies says whether the log has such a copy. */
 static enum pyr_err mirror_recover(struct partition *partition,
                                    struct log_load *load,
                                    bool *ret_has_copies)
@@ -537,7 +545,8 @@ static enum pyr_err mirror_recover(struct partition *partition,
     return PYR_OK;
 }
 
-/* Take over the configuration batch of the checkpoint entry, unless the log no longer has it. */
+/* Keep the checkpoint's copy of the log's newest membership configuration batch, unless the log now
+ * ends before that batch. */
 static enum pyr_err load_flushed_config(struct partition *partition, struct log_load *load)
 {
     struct batch_iter iter = {.rest = load->state.config_batch};
@@ -573,8 +582,8 @@ static void partition_free(struct partition *partition)
     io_free(io, partition);
 }
 
-/* Open the segments of @partition. If missing ones cannot be replaced with lost segments, a replica
- * with peers leaves out all segments from there on. */
+/* Open the segments of @partition. A missing segment is normally replaced with a placeholder. If
+ * that is impossible, a replica with peers drops the missing segment and all later ones. */
 static enum pyr_err load_segments(struct partition *partition, struct log_load *load)
 {
     const struct log_state *state = &load->state;
@@ -653,7 +662,8 @@ static enum pyr_err load_partition(struct log_load *load)
         partition_free(partition);
         return err;
     }
-    /* A flush may come before the replica opens and decides whether the log is mirrored. */
+    /* Resume writing the second copy of the segments now. A flush may run before the replica opens
+     * and decides whether that copy is still needed. */
     if (has_copies || (partition->offset_end == 0 && mirror_covers_log(state->name))) {
         segment_mirror_resume(partition->segments);
     }
@@ -682,7 +692,8 @@ void log_load_run(struct log_load *load)
     }
     char dir[PATH_BYTES_MAX];
     dir_path(load->shard->dir, load->state.name, dir);
-    /* Once an unreadable index is replaced, recovery may meet a bad sector in its .log too. */
+    /* Try twice: after an unreadable index has been replaced, recovery may also find a bad sector
+     * in the segment's .log file. */
     for (int turn = 0; turn < 2 && load->err == PYR_ERR_IO; turn++) {
         if (!segment_salvage(load->shard->io, dir, load->state.segment_base)) {
             return;
@@ -724,7 +735,8 @@ void log_load_start(struct log_load *load)
     ASSERT(!load->is_running);
 
     load->is_running = true;
-    /* A log without files needs no fsync, and must not wait behind those of other logs. */
+    /* A log without a directory needs no fsync, so its job must not wait behind the fsyncs of other
+     * logs. */
     load->job = (struct io_job){.run = load_job_run,
                                 .done = load_job_done,
                                 .ctx = load,

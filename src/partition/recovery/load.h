@@ -69,7 +69,8 @@ MUST_CHECK enum pyr_err log_load_now(struct shard *shard,
                                      struct partition **ret_partition,
                                      struct pyr_error *reterr);
 
-/** Do the blocking part of @load. Safe on any thread (PAR-7). */
+/** Open the files of the log that @load describes, and store the result in @load. Blocks. Safe on
+ * any thread (PAR-7). */
 void log_load_run(struct log_load *load);
 
 /** Start @load on the thread pool. Its `shard`, `state` and optional `prepare` fields must be set,
@@ -79,8 +80,8 @@ void log_load_start(struct log_load *load);
 /** Free the resources of @load, which must not be running. */
 void log_load_deinit(struct log_load *load);
 
-/** Add the log that @load opened to the shard, and its statistics to @report. Errors are those of
- * log_load_now(). */
+/** Add the log that @load has opened to the shard, and add its recovery statistics to @report.
+ * Errors are those of log_load_now(). */
 MUST_CHECK enum pyr_err log_load_add_to_shard(struct log_load *load,
                                               struct shard_report *report,
                                               struct pyr_error *reterr);

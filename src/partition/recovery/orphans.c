@@ -96,7 +96,9 @@ static bool orphan_inspect(struct log_load *load)
     return err == PYR_OK && !orphan->has_state && !orphan->has_segments;
 }
 
-/* Quarantine an invalid or duplicate orphan, and add an empty one. The others come later. */
+/* Handle a log directory that the checkpoint does not list, after orphan_inspect(). Quarantine it
+ * if it is invalid or has another log's id, and add it to the shard if it is empty. Later steps of
+ * recovery handle all other cases. */
 static enum pyr_err orphan_on_loaded(struct log_load *load,
                                      struct shard_report *report,
                                      struct pyr_error *reterr)

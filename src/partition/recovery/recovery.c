@@ -266,7 +266,9 @@ static enum pyr_err recover_log(struct shard *shard,
         bool needs_dir = (*ret_partition)->is_metadata; /* FLU-1 */
         return needs_dir ? recover_lost_dir(*ret_partition, reterr) : PYR_OK;
     }
-    if (entry->follows_hole) { /* The hole had the name of this inline log. */
+    /* The damaged part of the WAL held the name of this log, which has no directory. Skip its
+     * entries. */
+    if (entry->follows_hole) {
         return PYR_OK;
     }
     char text[2 * LOG_ID_BYTES + 1];
@@ -312,8 +314,8 @@ static enum pyr_err report_gap(const struct partition *partition,
                    partition->name, offset, partition->offset_end);
 }
 
-/* Call bypass_read() for @entry. If a segment was reassembled up to the recovery point, its later
- * batches are only in the old file, in quarantine/. */
+/* Read back the batches that bypassed the WAL with @entry. If recovery has rebuilt their segment,
+ * the new file ends at the recovery point, so also look in the old file in quarantine/. */
 static enum pyr_err read_bypassed(const struct partition *partition,
                                   const struct wal_entry *entry,
                                   struct bypass_read *ret_read,
@@ -337,13 +339,14 @@ static enum pyr_err read_bypassed(const struct partition *partition,
     }
     io_free(io, ret_read->memory);
     *ret_read = old;
-    ret_read->position = -1; /* The batches are not in place. */
+    ret_read->position = -1; /* The batches are not in the current segment file. */
     return PYR_OK;
 }
 
-/* Replay the batches of an @entry that bypassed the WAL. In a replica with peers, they are missing
- * if a later entry truncates them and other batches have taken their place, so that is damage only
- * at the end of replay. */
+/* Replay the batches of an @entry that bypassed the WAL, by reading them from their segment. In a
+ * replica with peers, they may be missing legitimately: a later entry may have truncated them, and
+ * other batches overwritten them. Missing batches therefore count as damage only if the end of
+ * replay shows no such truncation. */
 static enum pyr_err recover_indirect(struct partition *partition,
                                      const struct wal_entry *entry,
                                      struct shard_report *report,
@@ -374,7 +377,9 @@ static enum pyr_err recover_indirect(struct partition *partition,
         segment_bypass_add(partition->segments, ref->position,
                            (size_t)(read.position - ref->position) + read.batches.count);
     }
-    /* After a lost batch, which is shorter than the original, the batches must move. */
+    /* A log without other replicas takes the batches even if they now belong at another file
+     * position. That happens after a placeholder for lost records, which is shorter than the
+     * original batch. */
     bool is_only_copy = holes_is_only_copy(partition);
     struct batch_iter iter = {.rest = read.batches};
     while (err == PYR_OK && (is_in_place || is_only_copy) && batch_iter_next(&iter)) {
@@ -399,7 +404,8 @@ static enum pyr_err recover_indirect(struct partition *partition,
     return holes_append_lost(partition, &end, reterr);
 }
 
-/* Note what @entry says even if it leaves the log's batches unchanged. */
+/* Apply the parts of the WAL @entry that do not change the log's batches: statistics, the clock,
+ * the peers' acknowledgements, and the log end from before any damage. */
 static void note_entry(struct partition *partition,
                        const struct wal_entry *entry,
                        struct shard_report *report)
@@ -480,7 +486,8 @@ static enum pyr_err apply_entry(struct partition *partition,
     return PYR_OK;
 }
 
-/* Make up for the entries of @partition that a hole before @entry has swallowed, if any. */
+/* Check whether WAL entries of @partition were lost in a damaged range before @entry, and if so
+ * bring the log up to @entry with holes_bridge(). */
 static enum pyr_err recover_missed_entries(struct partition *partition,
                                            const struct wal_replay_entry *entry,
                                            struct pyr_error *reterr)
@@ -495,7 +502,7 @@ static enum pyr_err recover_missed_entries(struct partition *partition,
         partition->entry_number = previous;
         holes->has_gap = true;
     }
-    /* The peers that could have supplied the missing batches were removed. */
+    /* The log is missing batches and no longer has peers that could supply them. */
     bool has_lost_peers =
         (holes->needs_peers || partition->is_bypass_missing) && holes_is_only_copy(partition);
     if (holes->has_gap || has_lost_peers) {
@@ -597,14 +604,15 @@ static enum pyr_err recover_wal(struct shard *shard,
         TRY(err);
         TRY(wal_replay_next(shard->wal, &entry, reterr));
     }
-    /* The process may have died after it wrote the last blocks, but before they were durable. */
+    /* Sync the segment of the last batch that bypassed the WAL. The process may have died after it
+     * wrote that batch, but before the batch was durable. */
     const struct partition *last = logs_find(shard, &indirect.log);
     if (last) {
         TRY(bypass_sync(last, indirect.segment.segment_base, reterr));
     }
     struct wal_replay_report found;
     wal_replay_report(shard->wal, &found);
-    shard->position_end = MIN(found.position, shard->position_end); /* After a torn entry. */
+    shard->position_end = MIN(found.position, shard->position_end); /* Exclude a torn last entry. */
     report->bytes_scanned += found.bytes_scanned;
     report->bytes_truncated += found.bytes_truncated;
     report->was_clean = found.was_clean;

@@ -13,7 +13,8 @@ MUST_CHECK enum pyr_err recovery_run(struct shard *shard,
                                      struct shard_report *report,
                                      struct pyr_error *reterr);
 
-/** Append the replayed @batch, which continues @partition, to the write cache. Blocks. */
+/** Append @batch, which recovery has found and which must start at the end of @partition, to the
+ * write cache. Blocks. */
 MUST_CHECK enum pyr_err recovery_append(struct partition *partition,
                                         struct bytes batch,
                                         struct pyr_error *reterr);
@@ -39,7 +40,8 @@ MUST_CHECK enum pyr_err orphans_add(struct shard *shard,
                                     struct partition **ret_partition,
                                     struct pyr_error *reterr);
 
-/** Add the remaining orphans like orphans_add(), because a hole may have held their entries. */
+/** Call orphans_add() for each log directory that neither the checkpoint nor the replayed WAL
+ * mentions. This is for a damaged WAL, whose lost part may have held the entries of those logs. */
 MUST_CHECK enum pyr_err orphans_add_rest(struct shard *shard,
                                          struct shard_report *report,
                                          struct pyr_error *reterr);

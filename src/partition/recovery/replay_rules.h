@@ -33,6 +33,7 @@ enum replay_action {
     REPLAY_CONFLICT,     /* The entry would remove records of an unreplicated log. */
 };
 
-/** Return what the caller must do for @entry. Also update the flags and the commit offset of @log,
- * and its end for REPLAY_TRUNCATE. */
+/** Decide how replaying the WAL @entry changes @log, and return the action that the caller must
+ * carry out. Also update the flags and the commit offset in @log and, for REPLAY_TRUNCATE, its end
+ * offset. */
 enum replay_action replay_decide(struct replay_log *log, const struct wal_entry *entry);
