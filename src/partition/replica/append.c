@@ -53,7 +53,8 @@ static struct replica_proposal batch_before(const struct replica *replica, int64
     if (offset_end == 0) {
         return (struct replica_proposal){0};
     }
-    /* The epoch table lacks only a clock record that this leader has just appended. */
+    /* The leader epoch cache may not cover the batch yet. The batch is then a clock record that
+     * this leader has just appended, so it has the current epoch. */
     bool is_told = offset_end <= epochs->offset_end;
     return (struct replica_proposal){.epoch = is_told ? epochs_before(epochs, offset_end)
                                                       : replica->partition->epoch,
@@ -88,7 +89,7 @@ static struct replica_response response_of(const struct replica *replica,
                                         .depends_on = batch_before(replica, producer->offset_end),
                                         .epoch = replica->consensus.promised_epoch,
                                         .validated_ns = replica_now_ns(replica)};
-    /* A batch with no known epoch is deleted or forgotten, and therefore committed. */
+    /* If the batch's epoch is no longer known, the batch is so old that it must be committed. */
     if (response.depends_on.epoch == EPOCH_NONE) {
         response.depends_on = (struct replica_proposal){0};
     }

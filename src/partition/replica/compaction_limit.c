@@ -31,8 +31,9 @@ enum {
     QUERIES_PER_RETENTION = 4,
 };
 
-/* A follower sends no messages while it waits for its disk or copies from another peer, and during
- * a switch to copied segments it does not even confirm heartbeats. So ask about its node too. */
+/* Return whether the follower @peer is probably alive. Its recent messages are not enough to tell:
+ * it sends none while it waits for its disk or copies from another peer, and it does not even
+ * confirm heartbeats while it switches to copied segments. So also ask whether its node is up. */
 static bool is_follower_up(const struct replica *replica, int32_t peer)
 {
     const struct replica_options *options = &replica->options;

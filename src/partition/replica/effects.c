@@ -231,8 +231,9 @@ void effects_commit(struct replica *replica, int32_t number, int32_t epoch, int6
         int64_t end = partition->offset_end;
         enum pyr_err err = partition_commit_to(partition, MIN(committed, end), NULL);
         ASSERT(err == PYR_OK);
-        /* These batches can now reach the segments, which forget old epochs. The state machine
-         * relies on everything before the epochs that it knows being committed. */
+        /* These batches can now be flushed to the segments, which list only recent epochs. Tell the
+         * state machine of the commit, because it assumes that all batches older than its known
+         * epochs are committed. */
         consensus_note_committed(consensus, partition->offset_committed);
         /* Remember the leader's commit offset. It may cover batches that are still waiting to be
          * appended here, and the leader does not send it again while the log is idle. */
@@ -262,9 +263,9 @@ static bool force_cache_space(struct replica *replica, enum pyr_err err)
     return !is_open && uncommitted_grow_cache(partition, header.bytes);
 }
 
-/* Save the core's effects from @index onward, with a copy of @batches, to retry when there is
- * space. If the copy cannot be allocated the replica fails, because the state machine has already
- * accepted the message. */
+/* Save the actions that the consensus state machine has requested, from @index onward, with a copy
+ * of @batches, to retry when there is space. If the copy cannot be allocated the replica fails,
+ * because the state machine has already accepted the message. */
 static void effects_defer(struct replica *replica, uint32_t index, struct bytes batches)
 {
     struct consensus *consensus = &replica->consensus;

@@ -20,13 +20,14 @@
  * range that may lack such a tombstone is rejected (CMP-1). If no replica can supply an acceptable
  * range, the copy starts over.
  *
- * Likewise, a replica that has dropped a gap lacks the markers that were in it, and has settled
- * their transactions instead (loss.c). Its rewritten ranges must therefore not follow another
- * replica's transactional batches (LOS-2).
+ * Likewise, a replica that has dropped damaged batches lacks the transaction markers among them,
+ * and has rewritten the batches of those transactions instead (loss.c). Its rewritten ranges must
+ * therefore not follow transactional batches that were copied from another replica (LOS-2).
  *
- * A lost segment (segment/reconstruct.h) may stand for many segments, so its copy is split where
- * the source's segments end. Batches that every replica lacks become a lost batch in that copy,
- * which leaves only the shared part of the damage to loss.c.
+ * A placeholder for lost segment files (segment/reconstruct.h) may stand for many segments, so its
+ * replacement is split where the source's segments end. Batches that every replica lacks are
+ * replaced with a placeholder batch. loss.c then has to handle only the damage that all replicas
+ * share.
  *
  * Invariants:
  *   CMP-2  a replica neither acknowledges nor votes with copied segments before they are durable
@@ -95,7 +96,8 @@ struct replica_install {
 
 /* -- Jobs -- */
 
-/* A table's snapshot may refer to records that the source has dropped as lost. */
+/* Remove the snapshot of the key-value table that is backed by this log, if there is one. It may
+ * refer to records that the source of the copy has dropped as lost. */
 static enum pyr_err remove_table_snapshot(const struct replica_install *install)
 {
     char path[PATH_BYTES_MAX];
@@ -230,7 +232,8 @@ static void install_destroy(struct replica *replica)
     replica->partition->shard->needs_check = true;
 }
 
-/* Prepare to stage the segments of @manifest. Returns false if out of memory. */
+/* Prepare to copy the segments that @manifest lists into temporary files. Returns false if out of
+ * memory. */
 static bool staging_init(struct replica_install *install, const struct segment_manifest *manifest)
 {
     bool has_memory =
@@ -377,7 +380,8 @@ static void request_retry(struct replica_install *install)
     }
 }
 
-/* Return whether the response @msg may lack the marker of a transaction that is staged. */
+/* Return whether the compacted batches in the response @msg may lack the marker of a transaction
+ * whose batches were already copied from another replica. */
 static bool may_lack_staged_marker(const struct replica_install *install,
                                    const struct peer_msg *msg)
 {
@@ -402,7 +406,8 @@ static void note_txn_source(struct replica_install *install, const struct peer_m
     }
 }
 
-/* Return whether @install repairs a log that has a lost segment at @offset. */
+/* Return whether @install is a repair, and the local segment at @offset is only a placeholder for
+ * lost files. */
 static bool repairs_lost_segment(const struct replica_install *install, int64_t offset)
 {
     const struct segment_log *segments = install->replica->partition->segments;
@@ -505,7 +510,8 @@ void install_on_batches(struct replica *replica, const struct peer_msg *msg)
 
 /* -- Catching up -- */
 
-/* Return whether the log can reach the committed position @end only by a reset. */
+/* Return whether the local log does not contain the committed position @end, so that it has to be
+ * replaced with the leader's segments. */
 static bool log_lacks(const struct replica *replica, const struct digest_entry *end)
 {
     const struct consensus *consensus = &replica->consensus;
@@ -547,7 +553,9 @@ bool install_on_offer(struct replica *replica, struct peer_msg *msg)
                          partition_require_dir(replica->partition, NULL) == PYR_OK;
         install = may_start ? install_create(replica, INSTALL_STARTING) : NULL;
         if (install) {
-            checkpoint_await(install); /* INL-1: the segments bypass the WAL. */
+            /* INL-1: the copied segments are not in the WAL, so a checkpoint must first record that
+             * the log has a directory. */
+            checkpoint_await(install);
             install->leader = msg->envelope.from;
             install->is_canceled = !staging_init(install, &offered);
         }
@@ -595,8 +603,9 @@ static enum pyr_err switch_run(struct io_task *task, struct pyr_error *reterr)
     return segment_install_rename(install->io, install->dir, &install->files.manifest, reterr);
 }
 
-/* The old files are gone, so the log switches even if the replica has stopped meanwhile. After an
- * error, recovery finishes the switch at the next start. */
+/* Switch the open log to the copied segments, after switch_run() has renamed them. The old files
+ * are gone, so this happens even if the replica has stopped meanwhile. After an error, recovery
+ * finishes the switch at the next start. */
 static void switch_done(struct io_task *task)
 {
     struct replica_install *install = task->job.ctx;
@@ -647,7 +656,7 @@ enum pyr_err install_apply(struct replica *replica, struct pyr_error *reterr)
 
 /* -- Stepping -- */
 
-/* Return whether the staged segments of a repair may replace the damaged ones now. */
+/* Return whether the segments that a repair has copied may replace the damaged ones now. */
 static bool repair_may_commit(struct replica_install *install)
 {
     struct replica *replica = install->replica;
@@ -658,7 +667,7 @@ static bool repair_may_commit(struct replica_install *install)
     return has_snapshot && replica->partition->shard->checkpoint.count >= install->checkpoints;
 }
 
-/* Return whether the log still needs the segments that @install is staging. */
+/* Return whether the log still needs the segments that @install is copying. */
 static bool is_needed(const struct replica_install *install)
 {
     const struct replica *replica = install->replica;
@@ -680,7 +689,8 @@ static void copy_begin(struct replica_install *install)
     }
 }
 
-/* The log has not switched to the new segments yet, so the copy can still be abandoned. */
+/* Take the next step in copying the segments. The log has not switched to them yet, so the copy can
+ * still be abandoned. @is_due says that install->due_ns has passed. */
 static void staging_step(struct replica_install *install, bool is_due)
 {
     struct replica *replica = install->replica;
@@ -708,7 +718,8 @@ static void staging_step(struct replica_install *install, bool is_due)
     }
 }
 
-/* The switch has begun on disk and cannot be abandoned, so a job that failed is retried. */
+/* Take the next step in switching to the copied segments. The switch has begun on disk and cannot
+ * be abandoned, so a job that failed is retried once @is_due. */
 static void switching_step(struct replica_install *install, bool is_due)
 {
     struct replica *replica = install->replica;
@@ -740,7 +751,8 @@ void install_step(struct replica *replica)
 {
     if (!replica->install && replica->partition->has_install_file &&
         install_create(replica, INSTALL_APPLIED)) {
-        checkpoint_await(replica->install); /* Recovery has finished an install. */
+        /* Recovery has switched to copied segments. Their cleanup must wait for a checkpoint. */
+        checkpoint_await(replica->install);
     }
     struct replica_install *install = replica->install;
     if (!install || install->is_running) {

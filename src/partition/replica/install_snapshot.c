@@ -104,7 +104,8 @@ static enum pyr_err reset_to_empty(struct replica *replica,
 {
     struct partition *partition = replica->partition;
 
-    /* This comes first, so that no snapshot of the old state is saved during the write. */
+    /* Discard the old state first, so that no snapshot of it is saved while the leader's snapshot
+     * is being written. */
     replica_snapshot_await(replica, info->position);
     enum pyr_err err = replica_snapshot_write(replica, snapshot, reterr);
     if (err == PYR_ERR_IO) { /* As for any write that the disk fails, the node must restart. */

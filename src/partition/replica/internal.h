@@ -209,16 +209,19 @@ struct replica {
 
 /* -- replica.c -- */
 
-/** Pass @event to the core and carry out the actions that it requests. */
+/** Pass @event to the consensus state machine, and carry out the actions that it requests. */
 void replica_dispatch(struct replica *replica, struct consensus_event event);
 
-/** Like replica_dispatch(), for the message @msg and its batches. */
+/** Pass the peer message @msg and its batches to the consensus state machine, and carry out the
+ * actions that it requests. */
 void replica_dispatch_message(struct replica *replica, const struct peer_msg *msg);
 
-/** Report the leader's log end and the newest configuration to the core. */
+/** Tell the consensus state machine about the leader's new appends and the newest membership
+ * configuration, if it does not know them yet. */
 void replica_sync_core(struct replica *replica);
 
-/** Schedule @replica and notify its owner, after the core has handled an event. */
+/** Call after the consensus state machine has handled an event. Schedules a step of @replica, and
+ * calls options.changed if its status has changed. */
 void replica_after_event(struct replica *replica);
 
 /** Mark @replica as failed with @error. It permanently stops taking part in replication. */
@@ -229,10 +232,12 @@ void replica_fail(struct replica *replica, const struct pyr_error *error);
 /** Schedule @replica, which waits for cache or WAL space, to try again. */
 void replica_schedule_retry(struct replica *replica);
 
-/** Pass newly received heartbeats to the core, unless effects are deferred. */
+/** Ask the node for the latest heartbeat times, and pass newer ones to the consensus state machine.
+ * Does nothing while the state machine cannot accept events. */
 void replica_poll_heartbeats(struct replica *replica);
 
-/** Call options.changed if struct replica_observed has changed since the last call. */
+/** Call options.changed if the replica's role, offsets or health (struct replica_observed) have
+ * changed since the last call. */
 void replica_notify_owner(struct replica *replica);
 
 /** Return the monotonic time. */
@@ -241,28 +246,30 @@ static inline uint64_t replica_now_ns(const struct replica *replica)
     return io_now_mono_ns(replica->partition->shard->io);
 }
 
-/** Return whether @heard_ns, when a peer was heard or 0, is within SILENT_TIMEOUTS of now. */
+/** Return whether a peer's last message, which arrived at @heard_ns, is less than SILENT_TIMEOUTS
+ * election timeouts old. @heard_ns is 0 if there was no message. */
 static inline bool replica_is_recent(const struct replica *replica, uint64_t heard_ns)
 {
     return heard_ns > 0 &&
            replica_now_ns(replica) < heard_ns + SILENT_TIMEOUTS * replica->consensus.timeout_ns;
 }
 
-/** Return whether effects are deferred, because they wait for cache or WAL space. */
+/** Return whether actions that the consensus state machine has requested (effects) are waiting for
+ * cache or WAL space. */
 static inline bool replica_has_deferred(const struct replica *replica)
 {
     return replica->deferred_count > 0;
 }
 
-/** Return whether the first deferred effect is an append. */
+/** Return whether the first action that is waiting for cache or WAL space is an append. */
 static inline bool replica_has_deferred_append(const struct replica *replica)
 {
     return replica_has_deferred(replica) &&
            replica->deferred[replica->deferred_first].kind == CONSENSUS_EFFECT_APPEND;
 }
 
-/** Return whether the core can accept an event now. If not, callers drop events that are safe to
- * lose, such as heartbeats. */
+/** Return whether the consensus state machine can accept an event now. If not, callers drop events
+ * that are safe to lose, such as heartbeats. */
 static inline bool replica_accepts_events(const struct replica *replica)
 {
     return replica->failure.code == PYR_OK && !replica_has_deferred(replica) &&
@@ -271,33 +278,39 @@ static inline bool replica_accepts_events(const struct replica *replica)
 
 /* -- timeout_queue.c -- */
 
-/** Return whether @replica has a turn, waits for one, or has yet to succeed with its last one. */
+/** Return whether @replica is involved in the shard's queue for acting on consensus timeouts
+ * (timeout_queue.c): it holds a turn, waits for one, or its last turn has not succeeded yet. */
 static inline bool replica_has_turn(const struct replica *replica)
 {
     return replica->turn.state != TURN_NONE || replica->turn.is_retry;
 }
 
-/** Return whether @replica, which is not waiting for a turn, may act on its expired consensus
- * timeout now. Otherwise it starts to wait, and is stepped when its turn comes. */
+/** Ask for permission (a turn) to act on the expired consensus timeout of @replica; a shard limits
+ * how many replicas do so at once. If this returns false, the replica is queued, and is stepped
+ * when its turn comes. @replica must not be queued already. */
 bool turn_take(struct replica *replica, uint64_t now_ns);
 
-/** Call at the end of a step, to release a turn that @replica no longer needs. @is_asleep says that
- * the replica is idle and has extended its timer. */
+/** Call at the end of a step of @replica. Releases its turn, the permission to act on a consensus
+ * timeout, if it no longer needs it. @is_asleep says that the replica is idle and has extended its
+ * timer. */
 void turn_update(struct replica *replica, bool is_asleep);
 
-/** Pass the turn of @replica, if it has one, to the next replica, or stop waiting for one. */
+/** Take @replica out of the queue for acting on consensus timeouts. If it holds a turn, the next
+ * waiting replica gets that turn. */
 void turn_release(struct replica *replica);
 
 /* -- peer_acks.c -- */
 
-/** Store a copy of the encoded @peer_acks in @partition. */
+/** Store in @partition a copy of @peer_acks, the encoded log positions that its peers have
+ * acknowledged. */
 void peer_acks_store(struct partition *partition, struct bytes peer_acks);
 
 /** Copy the log positions that peers have acknowledged to @replica into its struct partition, to be
  * saved in the WAL and the checkpoint. */
 void peer_acks_collect(struct replica *replica);
 
-/** Give the core the positions that peers had acknowledged before the last restart. */
+/** Give the consensus state machine the log positions that peers had acknowledged before the last
+ * restart. */
 void peer_acks_restore(struct replica *replica);
 
 /* -- epoch_cache.c -- */
@@ -309,25 +322,28 @@ uint32_t replica_epochs_count(const struct partition *partition);
  * committed and deleted. */
 struct quorum_position replica_first_position(const struct partition *partition);
 
-/** Fill @table with the epochs of @partition. Its capacity must be replica_epochs_count(). */
+/** Fill @table with the leader epochs of @partition. @table must have space for
+ * replica_epochs_count() entries. */
 void replica_epochs_fill(const struct partition *partition, struct epoch_table *table);
 
-/** Make space for the epochs that one consensus step can add, first by dropping those of deleted
- * records. If memory is short, the replica takes no part in a new epoch until a later call. */
+/** Make space in the leader epoch cache for the epochs that one consensus step can add. This first
+ * drops the epochs of deleted records, and then enlarges the cache if necessary. If memory is
+ * short, the replica cannot enter a new epoch until a later call succeeds. */
 void replica_epochs_grow(struct replica *replica);
 
-/** Forget the epochs that the segments have forgotten, and note where their compacted part ends. */
+/** Update the consensus state machine after the segments have changed: drop the old leader epochs
+ * that the segments no longer list, and record where the compacted segments end. */
 void replica_epochs_follow_segments(struct replica *replica);
 
-/** Make space in the epoch table for the @count epochs of new segments. Returns false if out of
- * memory. */
+/** Make space in the leader epoch cache for the @count epochs of segments that were copied from
+ * peers. Returns false if out of memory. */
 bool replica_epochs_reserve(struct replica *replica, uint32_t count);
 
 /* -- reconfigure.c -- */
 
-/** Return whether the synced segments hold a newer configuration than the batches applied so far,
- * even if they are damaged, and if so store the newest one in @ret_row (MBS-3). config_open()
- * adopts it if the state was built without its batch. */
+/** Check whether damage made the replica miss a membership configuration when it applied its log.
+ * The checkpoint keeps a copy of the newest configuration in the synced segments (MBS-3). If that
+ * copy is newer than all applied configurations, store it in @ret_row and return true. */
 bool config_find_skipped(const struct replica *replica, struct config_history_row *ret_row);
 
 /** Start using the configuration that was read from the log at startup. If corruption made it
@@ -341,7 +357,8 @@ MUST_CHECK enum pyr_err config_admit(struct replica *replica,
                                      struct bytes batches,
                                      struct pyr_error *reterr);
 
-/** Return whether the log has a configuration not yet passed to the core. */
+/** Return whether the log has a membership configuration that the consensus state machine does not
+ * know yet, and can accept now. */
 static inline bool config_has_changed(const struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;
@@ -352,38 +369,44 @@ static inline bool config_has_changed(const struct replica *replica)
     return has_changed && !replica_has_deferred(replica) && consensus->role != CONSENSUS_STOPPED;
 }
 
-/** Return the event that passes the newest configuration to the core, and mark the configuration as
- * passed. */
+/** Return the event that passes the newest membership configuration to the consensus state machine,
+ * and mark the configuration as passed. */
 struct consensus_event config_event(struct replica *replica);
 
-/** Complete the current reconfiguration by appending its final configuration. If that fails, the
- * core asks again. */
+/** End joint consensus by appending the new membership configuration on its own. If the append
+ * fails, the consensus state machine requests it again later. */
 void config_finish_change(struct replica *replica);
 
-/** Allocate what adopting the configuration @row needs. Returns PYR_ERR_BUSY if out of memory. */
+/** Allocate the memory that @replica needs to adopt the membership configuration @row, so that
+ * adopting it cannot fail. Returns PYR_ERR_BUSY if out of memory. */
 MUST_CHECK enum pyr_err config_reserve(struct replica *replica,
                                        const struct config_history_row *row,
                                        struct pyr_error *reterr);
 
 /* -- effects.c -- */
 
-/** Carry out the effects of the last step, and defer those that find no space. */
+/** Carry out, in order, the actions that the last step of the consensus state machine has
+ * requested. @batches are those of the message that it handled. If an action lacks cache or WAL
+ * space, that action and all later ones are saved for effects_resume(). */
 void effects_run(struct replica *replica, struct bytes batches);
 
-/** Retry the deferred effects. */
+/** Retry the consensus actions that are waiting for cache or WAL space. */
 void effects_resume(struct replica *replica);
 
-/** Apply @committed from a heartbeat of peer @number, the leader of @epoch, while an append is
- * deferred. That frees the space for the append. */
+/** Advance the commit offset toward @committed while an append is waiting for cache or WAL space.
+ * @committed comes from a heartbeat of peer @number, the leader of @epoch. Committed batches can be
+ * flushed, which frees space for the append. */
 void effects_commit(struct replica *replica, int32_t number, int32_t epoch, int64_t committed);
 
-/** Return when to abandon the first deferred effect if it is an append, or else UINT64_MAX. */
+/** Return when to give up on an append that is waiting for cache or WAL space, or UINT64_MAX if no
+ * append is waiting. */
 uint64_t effects_deadline_ns(const struct replica *replica);
 
-/** Drop the rest of a deferred APPEND message. The batches already appended stay. */
+/** Give up on an APPEND message that is waiting for cache or WAL space, if there is one. The
+ * batches that were already appended stay, and the leader resends the rest. */
 void effects_abandon_append(struct replica *replica);
 
-/** Discard the deferred effects. */
+/** Discard the consensus actions that are waiting for cache or WAL space. */
 void effects_drop(struct replica *replica);
 
 /** Send @message with @batches to @to, which need not be a known peer. */
@@ -394,23 +417,24 @@ void replica_send_to(struct replica *replica,
 
 /* -- replicator.c -- */
 
-/** Queue the batches that the core asks for in @effect. They are sent to the follower at the end of
- * this event loop iteration. */
+/** Queue the batches that the consensus state machine asks for in @effect. They are sent to the
+ * follower at the end of this event loop iteration. */
 void replicator_queue(struct replica *replica, const struct replica_effect *effect);
 
-/** Send pending batches to one follower and tell the core. Returns false if nothing is pending. */
+/** Send queued batches to the followers that may receive them now, and report that to the consensus
+ * state machine. Returns false if there was nothing to report. Call this until it returns false. */
 bool replicator_send(struct replica *replica);
 
 /** Sample the leader's commit latency. The shard uses the samples to throttle sends to followers
  * that are catching up. */
 void replicator_sample_latency(struct replica *replica);
 
-/** Return when the learner on @node that has just been sent @bytes may get more, or 0 if it has no
- * limit. */
+/** Apply the copy rate limit of the learner on @node, which has just been sent @bytes. Return the
+ * time at which it may be sent more, or 0 if its rate is unlimited. */
 uint64_t replicator_next_copy_ns(const struct replica *replica, struct node_id node, size_t bytes);
 
-/** Return when the pause until @due_ns of the replica on @node ends if the rates become @rates
- * now. */
+/** The copy rate limits are changing to @rates, while the replica on @node is paused until @due_ns
+ * by its old limit. Return the new end of that pause, which is earlier if the limit has risen. */
 uint64_t replicator_rescale_ns(const struct replica *replica,
                                struct node_id node,
                                uint64_t due_ns,
@@ -427,16 +451,20 @@ void replicator_free_orphaned_reads(struct replica *replica);
 
 /* -- observers.c -- */
 
-/** Return whether @replica is a leader that serves @id as an observer. */
+/** Return whether @replica is the leader, and @id is an observer: a replica that follows the log
+ * without being a voter or a learner. */
 bool observer_is_served(const struct replica *replica, const struct replica_id *id);
 
-/** Send the observer @to what it needs to continue at @next, at most the commit offset. */
+/** Send the observer (non-member replica) @to the committed batches from offset @next on, or a
+ * snapshot if they were deleted. @next must not exceed the commit offset. */
 void observer_send(struct replica *replica, const struct replica_id *to, int64_t next);
 
-/** Send the batches that @read has fetched for an observer. */
+/** Send the batches that the finished segment @read has fetched for an observer (a non-member
+ * replica). */
 void observer_on_read(struct replica *replica, struct peer_read *read);
 
-/** Handle the APPEND response @msg of an observer. */
+/** Handle @msg, an APPEND response from an observer (a non-member replica), by sending it the next
+ * batches that it needs. */
 void observer_on_response(struct replica *replica, const struct peer_msg *msg);
 
 /* -- read_index.c -- */
@@ -458,17 +486,20 @@ MUST_CHECK enum pyr_err quarantine_tail(struct replica *replica,
  * acks before fsync or unclean elections, the offset that a write quorum holds. */
 int64_t propose_acknowledged_end(const struct replica *replica);
 
-/** Like consensus_quorum_buffered_offset(), but cheap if nothing is acknowledged before fsync. */
+/** Return the offset up to which a write quorum holds the log in memory, or QUORUM_END_UNKNOWN if
+ * this replica has no uncommitted writes that it may acknowledge before fsync. */
 static inline int64_t relaxed_ack_quorum_end(const struct consensus *consensus)
 {
     return consensus->buffered > consensus->committed ? consensus_quorum_buffered_offset(consensus)
                                                       : QUORUM_END_UNKNOWN;
 }
 
-/** Have the next checkpoint record whether @replica uses relaxed acknowledgements. */
+/** Make the next checkpoint record whether @replica may acknowledge writes before fsync.
+ * @is_stopping announces a clean shutdown, which clears that flag. */
 void relaxed_ack_update(struct replica *replica, bool is_stopping);
 
-/** Tell the core which relaxed acknowledgements it may send. Returns false if none are new. */
+/** If the sync policy allows acknowledgements before fsync, tell the consensus state machine how
+ * much of the log this replica holds in memory. Returns false if there is nothing new to report. */
 bool relaxed_ack_report(struct replica *replica);
 
 /** Return PYR_OK if this replica accepts appends. */
@@ -494,40 +525,45 @@ MUST_CHECK enum pyr_err propose_new_control(struct replica *replica,
 
 /* -- producer_memory.c -- */
 
-/** Return whether the leader has memory for the producer state of the valid @batch. */
+/** Return whether the memory budget lets the leader store the producer state for @batch, which has
+ * passed validation. */
 bool replica_admit_batch(struct replica *replica, const struct batch_sequence *batch);
 
-/** Like replica_admit_batch(), for a marker of producer @id. A marker that ends an open transaction
- * is always admitted. @account names the owner of the transaction, and is changed if another
- * account has to pay. */
+/** Return whether the memory budget lets the leader store a transaction marker of producer @id. The
+ * marker of a known producer is always admitted. *@account is the memory account (io/budget.h) of
+ * the transaction's owner; if it cannot pay, it is replaced with a shared account. */
 bool replica_admit_marker(struct replica *replica, int64_t id, uint64_t *account);
 
-/** If @replica leads, append the expiry records that are due. @replica may be NULL. */
+/** On the leader, append the control batches that make all replicas forget idle producers, if any
+ * are due. Does nothing if @replica is NULL or does not lead. */
 void replica_expire_producers(struct replica *replica);
 
-/** Return the time on the log's clock at which replica_expire_producers() is due, or INT64_MAX. */
+/** Return when replica_expire_producers() must run next, as a time of partition_now_ms(), or
+ * INT64_MAX if it need not run. */
 int64_t replica_producers_due_ms(const struct replica *replica);
 
 /* -- log_start.c -- */
 
-/** Return whether @replica, which may be NULL, is the leader and can append a batch of its own
- * now. */
+/** Return whether @replica is the leader and can append a control batch now. Returns false if
+ * @replica is NULL. */
 bool replica_can_propose(const struct replica *replica);
 
 /** Return how far toward @wanted the leader may advance the log start now, or 0 if not at all. */
 int64_t replica_start_limit(struct replica *replica, int64_t wanted);
 
-/** Advance the local log start offset to the committed one, once a snapshot covers the records to
- * be deleted. */
+/** Advance the local log start offset to the one that the leader has proposed and committed. This
+ * waits until a saved snapshot covers the records to be deleted. */
 void replica_start_step(struct replica *replica);
 
 /* -- install_snapshot.c -- */
 
-/** Handle @msg, a query for the progress of compaction or its response. */
+/** Handle @msg, in which a peer either asks how far this replica has compacted its log, or answers
+ * that question. */
 void compaction_on_progress(struct replica *replica, const struct peer_msg *msg);
 
-/** Send @to the install-snapshot @message, with the state as of the commit offset. @copy_ns is when
- * @to last asked for compacted batches, or 0. */
+/** Send the INSTALL_SNAPSHOT @message to @to, with a snapshot of the replica's state as of the
+ * commit offset. @copy_ns is when @to last asked for compacted batches, or 0; nothing is sent while
+ * @to is busy copying them. */
 void install_snapshot_send(struct replica *replica,
                            const struct replica_id *to,
                            uint64_t copy_ns,
@@ -549,8 +585,8 @@ MUST_CHECK enum pyr_err install_snapshot_apply(struct replica *replica,
 /* -- install_segments.c -- */
 
 /** Start or continue copying the segments that the INSTALL_SNAPSHOT message @msg lists. Returns
- * true once the copy is complete and @msg may be passed to the core. In that case, the position in
- * @msg is set to the end of the copied segments. */
+ * true once the copy is complete and @msg may be passed to the consensus state machine. In that
+ * case, the position in @msg is set to the end of the copied segments. */
 bool install_on_offer(struct replica *replica, struct peer_msg *msg);
 
 /** Start repairing a damaged segment by copying from other replicas. The copy replaces the log from
@@ -559,7 +595,8 @@ bool install_on_offer(struct replica *replica, struct peer_msg *msg);
  * cannot start now. */
 bool install_start_repair(struct replica *replica, int32_t source);
 
-/** Write the batches in the response @msg to the staged segments. */
+/** Handle @msg, a peer's response to a request for batches, by writing the batches to the new
+ * segments that are being copied. */
 void install_on_batches(struct replica *replica, const struct peer_msg *msg);
 
 /** Start a background job that saves @snapshot and durably records that the log must switch to the
@@ -573,13 +610,16 @@ MUST_CHECK enum pyr_err install_apply(struct replica *replica, struct pyr_error 
 /** Return whether segments copied from peers are being written or committed. */
 bool install_is_copying(const struct replica *replica);
 
-/** Return whether an install may be durable, although the open log has not switched yet. */
+/** Return whether the switch to segments copied from peers has begun on disk, but is not complete
+ * in the open log yet. */
 bool install_is_committing(const struct replica *replica);
 
-/** Advance the install, if there is one. */
+/** Take the next step in copying segments from peers and switching to them, if a copy is in
+ * progress. */
 void install_step(struct replica *replica);
 
-/** Shorten the pause before the next request, because the copy rates become @rates. */
+/** The copy rate limits are changing to @rates. If the limit of this replica rises, shorten the
+ * pause before its next request for segment data. */
 void install_on_rate_change(struct replica *replica, const struct copy_rates *rates);
 
 /** Return when install_step() is next due. */
@@ -590,24 +630,30 @@ uint64_t install_due_ns(const struct replica *replica);
  * block. */
 void install_free(struct replica *replica);
 
-/** Call off a switch to copied segments that has not renamed them yet, because @replica stops. */
+/** Call when @replica stops. Cancels a pending switch to segments copied from peers, unless the
+ * renaming of the files has begun. */
 void install_stop(struct replica *replica);
 
 /* -- damage_queue.c -- */
 
-/** Have the suspected damage at @offset examined. The caller must schedule @replica. */
+/** Queue the suspected damage at log @offset for examination and repair. The caller must schedule
+ * @replica. */
 void damage_queue_add(struct replica *replica, int64_t offset);
 
-/** Record that no replica can supply the batch at @offset, the first such one of its segment. */
+/** Record that the damaged batch at @offset cannot be repaired from any replica. It must be the
+ * first such batch of its segment. */
 void damage_queue_add_gap(struct replica *replica, int64_t offset);
 
-/** Leave the current damage until @replica knows its configuration. */
+/** Set aside the damage that @replica is repairing, until the replica has read its membership
+ * configuration. */
 void damage_queue_postpone(struct replica *replica);
 
-/** Choose the next damage, because the current one is gone or is marked on its segment. */
+/** Select the next damaged offset for @replica to repair. Call this once the current damage is
+ * repaired, or has been recorded on its segment for later. */
 void damage_queue_next(struct replica *replica);
 
-/** Choose the next damage, if there is any and @replica is not handling one. */
+/** If @replica is not repairing anything and more damage is queued, select the next damaged
+ * offset. */
 void damage_queue_step(struct replica *replica);
 
 /* -- repair.c -- */
@@ -634,16 +680,18 @@ void repair_on_intact_segment(struct replica *replica,
  * corruption in that range no longer needs repair. */
 void repair_on_install(struct replica *replica, int64_t offset_end);
 
-/** Count a repair that has failed, and tell the replica's owner. */
+/** Count a failed repair, schedule a retry, and call options.changed. */
 void repair_record_failure(struct replica *replica);
 
-/** End the repair, because the damaged segment has been rewritten without its gaps. */
+/** Record a successful repair, because the damaged segment has been rewritten without its damaged
+ * batches. */
 void repair_on_rewrite(struct replica *replica);
 
 /** Handle a peer's response with the batches for a damaged range. */
 void repair_on_response(struct replica *replica, const struct peer_msg *msg);
 
-/** Advance the repair of this replica, and the reads for its peers. */
+/** Take the next step in repairing this replica's damaged data, and answer the repair requests of
+ * peers whose reads have finished. */
 void repair_step(struct replica *replica);
 
 /** Return when repair_step() is next due. */
@@ -654,8 +702,9 @@ void repair_free(struct replica *replica);
 
 /* -- repair_source.c -- */
 
-/** Queue a read of the range from @offset to @offset_end, to answer @to with @message. The caller
- * must start it. Returns NULL if @to has a read already, or no read is possible now. */
+/** Prepare a segment read of @offset to @offset_end for the peer @to, which will get the batches in
+ * @message. The caller must start the read with peer_read_start(). Returns NULL if a read for @to
+ * is already in progress, or if no read is possible now. */
 struct peer_read *repair_source_add(struct replica *replica,
                                     const struct replica_id *to,
                                     const struct consensus_message *message,
@@ -670,22 +719,28 @@ void repair_source_step(struct replica *replica);
 
 /* -- loss.c -- */
 
-/** Take over the damage at @offset, which a scan has confirmed and no peer can repair. */
+/** Start to handle the damage at @offset as a loss of records, because a scan has confirmed it and
+ * no peer can repair it. */
 void loss_on_damage(struct replica *replica, int64_t offset);
 
-/** Return whether the current loss begins at @offset, and its measurement still holds. */
+/** Return whether @replica is already handling a loss of records at @offset, and its count of the
+ * lost records is still valid. */
 bool loss_is_measured(const struct replica *replica, int64_t offset);
 
-/** Return whether a loss is being measured or dropped. No repair may run meanwhile. */
+/** Return whether @replica is counting lost records or removing them from their segment. No repair
+ * may run meanwhile. */
 bool loss_is_busy(const struct replica *replica);
 
-/** Continue to measure or to drop the loss of @replica, if it has one. */
+/** Take the next step in handling damage that no replica can repair, if there is any: count the
+ * lost records, or rewrite their segment. */
 void loss_step(struct replica *replica);
 
-/** Return whether a loss of records has been accepted, and its gaps are not being dropped yet. */
+/** Return whether dropping at least one lost record has been approved, and the rewrite of the
+ * damaged segment has not started yet. */
 bool loss_is_accepted(const struct replica *replica);
 
-/** Fail with PYR_ERR_CORRUPT if the last transaction of @producer_id may have ended in a gap. */
+/** Fail with PYR_ERR_CORRUPT if the outcome of the last transaction of @producer_id is unknown,
+ * because its marker may be among the damaged batches. */
 MUST_CHECK enum pyr_err loss_check_producer(const struct replica *replica,
                                             int64_t producer_id,
                                             struct pyr_error *reterr);
@@ -693,7 +748,8 @@ MUST_CHECK enum pyr_err loss_check_producer(const struct replica *replica,
 /** Return when loss_step() must run next, or UINT64_MAX. */
 uint64_t loss_due_ns(const struct replica *replica);
 
-/** Forget the loss of @replica, if it has one. Its job must have ended. */
+/** Free the state for handling lost records, if @replica has any. Its background job must have
+ * ended. */
 void loss_free(struct replica *replica);
 
 /* -- snapshot.c -- */
@@ -702,7 +758,8 @@ void loss_free(struct replica *replica);
  * deleted or compacted. */
 int64_t replica_replay_start(const struct replica *replica);
 
-/** Return whether a durable snapshot covers @offset. If not, start writing one if possible. */
+/** Return whether the saved snapshot of the replica's state covers the log up to @offset. If not,
+ * start writing a new snapshot if possible. */
 bool replica_snapshot_covers(struct replica *replica, int64_t offset);
 
 /** Record that the snapshot on disk is at @position, beyond the end of the local log. The
@@ -710,19 +767,21 @@ bool replica_snapshot_covers(struct replica *replica, int64_t offset);
 void replica_snapshot_await(struct replica *replica, struct quorum_position position);
 
 /** Rebuild the state derived from the log (such as producer sequences), from the snapshot or the
- * log start. Returns false while a read is in progress; call again then. On failure the state is
- * unknown and state_failure holds the reason. */
+ * log start. Returns false while a disk read is in progress; the caller must then call again later.
+ * On failure the state is unknown and state_failure holds the reason. */
 bool replica_state_build(struct replica *replica);
 
-/** Abandon the build of the state, if there is one. Waits for a read that is in progress. */
+/** Cancel a replica_state_build() that is in progress, if any. Waits for its current disk read. */
 void replica_state_cancel_build(struct replica *replica);
 
-/** Encode the known state of @replica with partition_state_encode(). */
+/** Encode a snapshot of the state that @replica derives from its log; see partition_state_encode().
+ * The state must be loaded (state.is_known). */
 uint8_t *replica_snapshot_encode(const struct replica *replica,
                                  bool is_for_peer,
                                  size_t *ret_count);
 
-/** Replace the snapshot file with a peer's @snapshot. Works like file_write_poll(). */
+/** Start or continue replacing the local snapshot file with @snapshot, which came from a peer. The
+ * results are those of file_write_poll(). */
 MUST_CHECK enum pyr_err replica_snapshot_write(struct replica *replica,
                                                struct bytes snapshot,
                                                struct pyr_error *reterr);

@@ -195,15 +195,16 @@ int64_t replica_extent_age_ms(const struct replica *replica, const struct segmen
     return extent->since_ms > 0 ? MAX(age_ms, 0) : 0;
 }
 
-/* Tell the core when the first offset on disk advances. That offset can lag behind the log start
- * offset, because old records are deleted a whole segment at a time, and only once the next segment
- * is on disk. */
+/* Tell the consensus state machine when the first offset on disk advances. That offset can lag
+ * behind the log start offset, because old records are deleted a whole segment at a time, and only
+ * once the next segment is on disk. */
 static void report_first_offset(struct replica *replica)
 {
     const struct partition *partition = replica->partition;
     struct consensus *consensus = &replica->consensus;
     ASSERT(partition->offset_start <= partition->offset_committed);
-    /* The core's log start is ahead only while a reset of the log is deferred. */
+    /* The consensus state machine can have a log start beyond the commit offset only while a reset
+     * of the log is waiting for space. */
     ASSERT(replica_has_deferred(replica) ||
            consensus->log_start.end <= partition->offset_committed);
 
@@ -235,8 +236,9 @@ void replica_start_step(struct replica *replica)
     if (!replica->state.is_known || replica_has_deferred(replica)) {
         return;
     }
-    /* If a trim covers the whole active segment, roll before the trim's own control batch is
-     * flushed, which would keep the segment alive. */
+    /* If the new log start offset covers the whole active segment, roll the segment now. Otherwise
+     * the control batch that sets this offset would be flushed to that segment and prevent its
+     * deletion. */
     if (replica->state.conditions.start >= partition->offset_written &&
         segment_log_end(partition->segments).bytes >= ROLL_BYTES_MIN) {
         segment_log_roll_soon(partition->segments);

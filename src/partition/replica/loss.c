@@ -2,8 +2,9 @@
 /*
  * Handles damage that cannot be repaired, because no replica has an intact copy.
  *
- * The damaged batches stay where they are. Reads pass around them (segment/gap.h), and repair.c
- * keeps checking whether they are readable again. The loss goes through these states:
+ * The damaged batches stay where they are. A run of such batches is called a gap, and reads can
+ * skip it (segment/gap.h). repair.c keeps checking whether they are readable again. The loss goes
+ * through these states:
  *
  *   CLOSING    the damaged segment is closed to appends
  *   MEASURING  jobs restore what the WAL still has, and count the rest (log/loss_scan.h)
@@ -13,25 +14,29 @@
  *   ACCEPTED   a snapshot and a checkpoint are made to cover the segment
  *   DROPPING   compaction rewrites the segment without its gaps (cleanup/compaction.c)
  *
- * A loss of no records is accepted at once. Only internal entries are damaged then, or there was a
- * copy in the WAL, the object store or the page cache. Nothing here survives a restart: the damage
- * is then found again, unless the new segment is already in place.
+ * Normally an operator must accept a loss. If no record is lost, it is accepted at once. That is
+ * the case if only internal entries are damaged, or if the WAL, the object store or the page cache
+ * had a copy. These states do not survive a restart: the damage is then found again, unless the new
+ * segment is already in place.
  *
  * Every replica measures its own loss, but only the leader rewrites a segment. The repairs of the
  * followers then find that the leader has compacted the range, and copy its segments.
  *
  * A gap may hold the marker of a transaction. If the producer state knows that the transaction has
- * ended, compaction settles its batches (segment/lost_markers.h). But if the state was built around
- * the gap, and no later marker tells, the transaction seems open. It stays so, which keeps readers
- * from it, until the gap is repaired or the loss is accepted. In the second case it is aborted.
+ * ended, compaction applies the outcome to its batches (segment/lost_markers.h). But if the state
+ * was rebuilt from the damaged log, and no later marker reveals the outcome, the transaction seems
+ * open. It stays open, so that read-committed consumers stop before it, until the gap is repaired
+ * or the loss is accepted. Accepting the loss aborts the transaction.
  *
  * Invariants:
  *   LOS-1  a segment is rewritten only if that drops no more records than were accepted
  *   LOS-2  the marker of an aborted transaction is never dropped while its batches remain
  *   LOS-3  while a transaction may have ended in a gap, its producer appends nothing, because the
- *          next transaction would merge with it. No snapshot is saved, which would hide the doubt.
- *   LOS-4  a compacted segment takes only copies that were compacted as far as the log is. The
- *          sender does that, because only its backup may still have the purged tombstones.
+ *          next transaction would merge with it. No snapshot is saved, because it would record the
+ *          transaction as certainly open.
+ *   LOS-4  batches from a backup are restored to a compacted segment only if they were compacted as
+ *          far as the log is. The sender compacts them, because only its backup may still have the
+ *          tombstones that the log has purged.
  */
 #include <inttypes.h>
 
@@ -108,7 +113,8 @@ bool loss_is_measured(const struct replica *replica, int64_t offset)
            loss->scan.start.value == replica->partition->record_start.value;
 }
 
-/* Report the loss, and let the repair examine any other damage while it waits for a decision. */
+/* Report the measured loss to the node. While it waits for an operator's decision, move on to any
+ * other damage in the log. */
 static void announce_loss(struct replica *replica)
 {
     struct replica_loss *loss = replica->loss;
@@ -120,13 +126,15 @@ static void announce_loss(struct replica *replica)
     marks->loss = *found;
     bool is_margin = found->margin_count > 0 && found->margin_count == found->record_count;
     if (is_margin && replica->damage_queue.check == LOG_CHECK_WANTED) {
-        /* A lost WAL gives every log a margin, and is no reason to read the whole disk. */
+        /* The lost offsets are only those that recovery skipped as a precaution after WAL damage.
+         * That affects every log, and is no reason to scan all segments. */
         replica->damage_queue.check = LOG_CHECK_NONE;
     } else if (!is_margin && replica->damage_queue.check != LOG_CHECK_STARTED) {
         replica_check_log(replica);
     }
     repair_record_failure(replica);
-    if (loss->state == LOSS_FOUND) { /* The replica's owner may have accepted the loss. */
+    /* The report calls back into the node, which may already have accepted the loss. */
+    if (loss->state == LOSS_FOUND) {
         damage_queue_next(replica);
     }
 }
@@ -152,7 +160,8 @@ void loss_on_damage(struct replica *replica, int64_t offset)
     replica_schedule(replica);
 }
 
-/* Permit the rewrite of the segment, which may drop @record_count records. */
+/* Allow the damaged segment to be rewritten, at the cost of dropping up to @record_count
+ * records. */
 static void accept_records(struct replica_loss *loss, int64_t record_count)
 {
     loss->drop =
@@ -209,7 +218,8 @@ static void measure_step(struct replica *replica)
     }
 }
 
-/* Trim the lost records that have been uploaded, so that they are read from the object store. */
+/* If lost records have been uploaded, advance the local log start past them, so that they are read
+ * from the object store. Report any loss that remains. */
 static void evict_step(struct replica *replica)
 {
     struct replica_loss *loss = replica->loss;
@@ -217,7 +227,7 @@ static void evict_step(struct replica *replica)
     const struct partition *partition = replica->partition;
 
     if (partition->record_start.value > loss->scan.start.value) {
-        loss->state = LOSS_CLOSING; /* Measure what is left. */
+        loss->state = LOSS_CLOSING; /* The log start has moved, so count the lost records again. */
         return;
     }
     if (partition->options.is_tiered && !replica->state.is_known) {
@@ -340,7 +350,8 @@ static void finish_storing(struct replica_loss *loss)
     loss->state = LOSS_FOUND;
 }
 
-/* Check that @part may be used for the loss of @replica, which waits for a decision. */
+/* Check that @part, a set of batches from a backup, may be used to restore the lost records of
+ * @replica. */
 static enum pyr_err check_fill_part(const struct replica *replica,
                                     const struct fill_part *part,
                                     struct pyr_error *reterr)
@@ -349,7 +360,8 @@ static enum pyr_err check_fill_part(const struct replica *replica,
     const struct partition *partition = replica->partition;
     const struct record_offset compacted_end = replica_loss_compacted_end(replica);
 
-    /* LOS-2. Compaction has removed the aborted batches only as far as it has got. */
+    /* LOS-2: the damage may include an abort marker, and compaction has removed aborted batches
+     * only below cleaned.end. Batches above that offset still need their marker. */
     bool may_drop_needed_marker = compacted_end.value > 0 &&
                                   loss->scan.offset_end > partition->cleaned.end &&
                                   loss->scan.found.abort_count > 0;
@@ -442,8 +454,8 @@ enum pyr_err loss_check_producer(const struct replica *replica,
     return PYR_OK;
 }
 
-/* Abort the transactions that seem open, but may have ended in a gap. If the log takes no marker
- * now, the next step tries again. */
+/* Abort the transactions that seem open, but whose markers may be among the damaged batches. If an
+ * abort marker cannot be appended now, the next step tries again. */
 static void abort_unmarked_transactions(struct replica *replica)
 {
     const struct producers *producers = &replica->state.producers;
@@ -463,8 +475,8 @@ static void abort_unmarked_transactions(struct replica *replica)
     }
 }
 
-/* Work toward the end of every transaction that begins below @end. Return whether they have all
- * ended, with their markers in a segment or in a gap. */
+/* Abort the transactions whose markers may be lost. Return whether every transaction that begins
+ * below the offset @end has ended, and the log has been flushed past its marker. */
 static bool end_transactions(struct replica *replica, int64_t end)
 {
     struct replica_loss *loss = replica->loss;
@@ -480,7 +492,7 @@ static bool end_transactions(struct replica *replica, int64_t end)
 
 /* -- Dropping -- */
 
-/* Leave the current loss for later, and have the repair examine the damage at @offset. */
+/* Set the current loss aside, and start a repair of the damage at @offset instead. */
 static void turn_to_damage(struct replica *replica, int64_t offset)
 {
     loss_free(replica);
@@ -489,8 +501,9 @@ static void turn_to_damage(struct replica *replica, int64_t offset)
     replica_schedule(replica);
 }
 
-/* Handle a loss of no records, while a transaction may have ended in the gap at @offset. No
- * snapshot can cover the segment until that is resolved (LOS-3). */
+/* Call when the current damage affects no records, but the damaged batches at @offset may hold a
+ * transaction marker. No snapshot can be saved until that is resolved (LOS-3), and the rewrite
+ * needs one. So handle the damage at @offset first. */
 static void turn_to_gap(struct replica *replica, int64_t offset)
 {
     const struct segment_log *segments = replica->partition->segments;
@@ -500,14 +513,15 @@ static void turn_to_gap(struct replica *replica, int64_t offset)
         turn_to_damage(replica, offset);
         return;
     }
-    /* That gap is readable again, so the state must be built again. */
+    /* @offset is in the segment that has lost no records, so it is readable again. Rebuild the
+     * producer state from it. */
     loss_free(replica);
     partition_state_clear(&replica->state);
     replica->state_retry_ns = 0;
 }
 
-/* Make a newer segment follow the damaged one, which ends at @end. The batch that does so also
- * records the loss in the log. */
+/* If the damaged segment, which ends at @end, is the last one, append a control batch so that the
+ * log rolls to a new segment. The batch also records the loss in the log. */
 static void append_gap_record(struct replica *replica, int64_t end)
 {
     const struct replica_loss *loss = replica->loss;
@@ -522,8 +536,8 @@ static void append_gap_record(struct replica *replica, int64_t end)
     }
 }
 
-/* Work toward the conditions under which compaction may rewrite the damaged segment, and return
- * whether they hold. */
+/* Return whether compaction may rewrite the damaged segment now. If not, start whatever is missing:
+ * a newer segment, a checkpoint, the end of the open transactions, or a snapshot. */
 static bool prepare_drop(struct replica *replica)
 {
     int64_t end = replica->loss->scan.offset_end;
@@ -589,7 +603,8 @@ bool replica_may_drop_loss(const struct replica *replica)
            segment_log_is_only_copy(replica->partition->segments);
 }
 
-/* Return whether the segment was deleted or repaired, or its rewrite is up to another replica. */
+/* Return whether @replica can forget its loss, because the damaged segment was deleted or repaired,
+ * or because another replica is responsible for rewriting it. */
 static bool is_loss_obsolete(const struct replica *replica)
 {
     const struct replica_loss *loss = replica->loss;

@@ -17,7 +17,8 @@ enum pyr_err lost_batch_append(struct replica *replica, struct pyr_error *reterr
         return PYR_OK;
     }
     if (partition_holds_node_state(partition)) {
-        /* The cluster can go on from an earlier state, but could not serve with a gap. */
+        /* An internal topic gets no placeholder. The cluster can continue from an earlier state of
+         * it, but could not serve with lost offsets in its log. */
         replica->counts.lost_ends++;
         return PYR_OK;
     }

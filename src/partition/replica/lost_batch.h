@@ -1,19 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Turns the offsets that a write quorum has lost (replication/quorum_loss.c) into ordinary damage.
+ * Handles records that may have been committed, but that a write quorum has lost
+ * (replication/quorum_loss.c).
  *
- * The new leader appends a lost batch for them, which is replicated like any other batch. Once it
- * is in the segments, it is damage that all replicas share, and loss.c takes over.
+ * The new leader appends a lost batch: a placeholder without records that takes up their offsets.
+ * It is replicated like any other batch. Once it is in the segments, it counts as damage that no
+ * replica can repair, which loss.c handles.
  */
 #pragma once
 
 #include "partition/replica/replica.h"
 
-/** Before a new leader starts its epoch, skip the gap that its voters have named, if any. Errors
- * are those of partition_append(), and the call may be repeated. */
+/** Call before a new leader appends the first batch of its epoch. If the voters have reported lost
+ * records past the log end, append a placeholder batch that takes up their offsets. Errors are
+ * those of partition_append(), and the call may be repeated. */
 MUST_CHECK enum pyr_err lost_batch_append(struct replica *replica, struct pyr_error *reterr);
 
-/** Move a committed lost batch to the segments, and report it as damage. */
+/** Once a placeholder batch for lost records is committed, flush it to the segments and report its
+ * offsets as damaged. */
 void lost_batch_step(struct replica *replica);
 
 /** Return when lost_batch_step() must run next, or UINT64_MAX. */

@@ -59,7 +59,7 @@ static void mirror_check_done(struct io_job *job)
     if (replica->damage < 0) {
         mirror->has_checked_damage = false;
     }
-    /* No removal could start during the job. */
+    /* Old segments could not be removed while this job ran, so look for them again. */
     partition->has_removal = true;
     partition->shard->retention.has_removals = true;
     mirror->check = NULL;

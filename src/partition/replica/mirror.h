@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Mirrors the segments of the logs that hold a node's own state, for as long as such a log has only
- * one voter (segment/mirror.h). These logs are small, and losing a record of theirs could bring
- * back a removed permission or an aborted transaction.
+ * Keeps a second local copy (a mirror) of each segment of the internal topics, such as the cluster
+ * metadata, for as long as their log has only one voter (segment/mirror.h). These logs are small,
+ * and losing one of their records could bring back a removed permission or an aborted transaction.
  *
- * Both copies are checked when the replica opens, in each pass of the scrub, and before any other
- * repair of damage that a read has found. In any other log, a check follows each attempt at a
- * repair, and rebuilds the segment's damaged indexes.
+ * Both copies are checked when the replica opens, in each pass of the scrub, and when a read has
+ * found damage, before any other kind of repair is tried. In a log without a mirror, the same check
+ * runs after each repair attempt, and only rebuilds the segment's damaged indexes.
  *
  * Threads: the shard's thread; jobs run on the thread pool.
  */
@@ -23,16 +23,19 @@ struct replica_mirror {
     bool has_checked_damage;    /* A check was requested for the replica's `damage`. */
 };
 
-/** Return whether the log @name holds a node's own state. Thread-safe. */
+/** Return whether the log @name belongs to an internal topic whose segments are stored twice while
+ * it has only one voter. Thread-safe. */
 bool mirror_covers_log(const char *name);
 
-/** Turn mirroring on or off as the configuration requires, and start the next job that is due. */
+/** Keep a second local copy of the segments if the log is an internal one with a single voter, and
+ * stop doing so otherwise. Also start the next check of the segment files, if one is due. */
 void mirror_step(struct replica *replica);
 
 /** Return when mirror_step() must run next, or UINT64_MAX. */
 uint64_t mirror_due_ns(const struct replica *replica);
 
-/** Return whether the repair of the replica's `damage` must wait for a check, which may make it
- * unnecessary. If so, the caller must ask again later. A check that keeps failing delays the repair
- * for good, so that no loss is accepted while a copy may exist. */
+/** Return whether the repair of replica->damage must wait until the segment has been compared with
+ * its second local copy, which may fix the damage. If so, the caller must ask again later. If that
+ * comparison keeps failing, the repair waits forever, so that no records are given up while a copy
+ * may exist. */
 bool mirror_delays_repair(struct replica *replica);

@@ -83,14 +83,16 @@ void observer_on_response(struct replica *replica, const struct peer_msg *msg)
         return;
     }
     if (response->outcome == CONSENSUS_OUTCOME_UNKNOWN) {
-        /* A voter that has missed its removal still confirms heartbeats, and asks only so. */
+        /* The sender may be a former voter that does not know of its removal. It still confirms
+         * heartbeats, so this response is the only sign that it is behind. */
         observer_send(replica, &msg->envelope.from, consensus->committed);
     } else if (response->outcome == CONSENSUS_OUTCOME_MATCHED && response->durable >= 0 &&
                response->durable < consensus->committed) {
         observer_send(replica, &msg->envelope.from, response->durable);
     } else if (response->outcome == CONSENSUS_OUTCOME_DIVERGED && response->position > 0 &&
                response->position <= consensus->committed && response->epoch_end.end >= 0) {
-        /* Nothing lies before the log start that could be probed; ask for a snapshot instead. */
+        /* The leader cannot probe before its log start. In that case, use an offset below the log
+         * start, so that the observer is sent a snapshot. */
         int64_t next = response->position > consensus->log_start.end
                            ? consensus_next_probe_offset(consensus, response)
                            : response->position - 1;

@@ -61,7 +61,9 @@ bool peer_read_finish_append(struct peer_read *read, struct bytes *ret_batches)
         return true;
     }
 
-    /* A follower whose log conflicts with this one can name an offset inside a batch. */
+    /* The message has no epochs, because the leader epoch cache no longer covers these offsets.
+     * Take them from the batches. If the follower's log conflicts with this one, the requested
+     * offset may lie inside a batch; then send only a probe. */
     const struct batch_header first = batch_header_of(run->data);
     bool is_inside_batch = first.base_offset < append->before.end;
     bool is_probe = append->offset_end == append->before.end || is_inside_batch;

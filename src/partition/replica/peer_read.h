@@ -25,8 +25,8 @@ struct peer_read {
     bool is_done;
 };
 
-/** Prepare a read of about @bytes_max from @offset up to @offset_end. Returns NULL if no segment
- * holds @offset or memory is short. */
+/** Prepare a segment read for a peer, of about @bytes_max from @offset up to @offset_end. @message
+ * will carry the batches. Returns NULL if no segment holds @offset or memory is short. */
 struct peer_read *peer_read_create(struct replica *replica,
                                    const struct consensus_message *message,
                                    int64_t offset,
@@ -36,8 +36,9 @@ struct peer_read *peer_read_create(struct replica *replica,
 /** Start @read. It must not be freed until is_done is set. */
 void peer_read_start(struct peer_read *read);
 
-/** Fit the APPEND read->message to what the finished @read has found, including any epochs that the
- * consensus state machine has forgotten. Get its batches, of which a probe has none. Returns false
+/** Complete the APPEND message read->message after @read has finished. This sets its end offset,
+ * and also its epochs if the consensus state machine no longer knew them. *@ret_batches receives
+ * the batches to send; it is empty if the message only probes where the logs match. Returns false
  * if nothing can be sent. */
 MUST_CHECK bool peer_read_finish_append(struct peer_read *read, struct bytes *ret_batches);
 

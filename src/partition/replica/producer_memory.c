@@ -3,14 +3,15 @@
  * Keeps a log's producers within the memory budget (io/budget.h).
  *
  * Only the leader decides, and it writes its decisions to the log, so that all replicas hold the
- * same producers and charge the same accounts. An account record names the account that pays for
- * new producers from then on. An expiry record removes the idle producers of one account.
+ * same producers and charge the same accounts. An account (io/budget.h) tracks the memory of one
+ * user. One kind of control batch names the account that pays for new producers from then on.
+ * Another kind removes the idle producers of one account.
  *
  * A producer normally expires after PRODUCER_EXPIRY_MS. If its account is close to its share of the
  * budget, it expires after PRODUCER_RETRY_MS. The largest account reaches its share first. If that
- * does not free enough, the leader refuses the account's new producers (PRD-10). The charge for a
- * replica includes a few producers, which are never refused: even a full account must be able to
- * delete the keys of its tables.
+ * does not free enough, the leader refuses the account's new producers (PRD-10). The fixed memory
+ * charge for a replica covers a few producers, which are never refused: even a user without free
+ * memory must be able to write tombstones to its key-value tables.
  */
 #include "base/time_units.h"
 #include "io/budget.h"
@@ -41,8 +42,10 @@ enum pyr_err replica_set_producer_account(struct replica *replica,
     return propose_new_control(replica, &control, &proposal, reterr);
 }
 
-/* After a refusal, the producer's second batch may still be in flight. If that one were admitted,
- * the retry of the first would look like an old duplicate, and its records would be lost. */
+/* Return whether the memory account @account may add a producer whose first batch has @sequence.
+ * After a refusal, producers that do not start at sequence 0 are refused for a while too, because
+ * the refused producer's second batch may still be in flight. If that batch were admitted, the
+ * retry of the first would look like an old duplicate, and its records would be lost. */
 static bool admit_new_producer(struct replica *replica, uint64_t account, int32_t sequence)
 {
     uint64_t now_ns = replica_now_ns(replica);
@@ -73,19 +76,22 @@ bool replica_admit_batch(struct replica *replica, const struct batch_sequence *b
         producers->table.producer_count == 1) {
         return true;
     }
-    /* Growth needs a bound too, because a producer can reach 16 times its first size. */
+    /* The producer needs more memory to remember this batch. Limit that too, because a producer's
+     * state can grow to 16 times its initial size. */
     return budget_excess(io, account, MEMORY_PRODUCERS) <= budget_margin_bytes(io) &&
            budget_admits_margin(io, ACCOUNT_NODE, MEMORY_PRODUCERS, PRODUCER_BYTES_MAX);
 }
 
-/* Return whether the shared account can take another producer that its owner cannot pay for. */
+/* Return whether the shared memory account, ACCOUNT_PRODUCERS, can pay for one more producer whose
+ * own account cannot. */
 static bool admit_to_shared_account(struct io *io)
 {
     return budget_admits_margin(io, ACCOUNT_PRODUCERS, MEMORY_PRODUCERS, PRODUCER_BYTES_MAX);
 }
 
-/* The log must remember even a producer that wrote nothing here, to reject its late batches (PRD-7)
- * and repeated markers (PRD-8). A full account must still be able to end such a transaction. */
+/* The log must remember the marker even of a producer that wrote nothing to it, in order to reject
+ * late batches (PRD-7) and repeated markers (PRD-8). If the owner's account is out of memory, the
+ * shared account pays, so that the transaction can still end. */
 bool replica_admit_marker(struct replica *replica, int64_t id, uint64_t *account)
 {
     struct io *io = replica->state.io;
@@ -109,8 +115,9 @@ static bool is_short_of_memory(struct io *io, uint64_t account)
            (account == ACCOUNT_PRODUCERS && !admit_to_shared_account(io));
 }
 
-/* Return the time below which the producers of the account of @oldest expire at @now_ms, or 0 if
- * none does. Waiting until the oldest is overdue lets one record remove many. */
+/* Decide which producers of one memory account expire at @now_ms. @oldest is the account's longest
+ * idle producer. Return the time before which their last write must lie, or 0 if none expires. This
+ * waits until @oldest is well overdue, so that one control batch removes many producers. */
 static int64_t expiry_limit_ms(struct io *io, const struct producer_row *oldest, int64_t now_ms)
 {
     int64_t idle_ms = now_ms - producer_stamp_ms(oldest);
@@ -121,8 +128,8 @@ static int64_t expiry_limit_ms(struct io *io, const struct producer_row *oldest,
     return idle_ms > PRODUCER_EXPIRY_MS + PRODUCER_RETRY_MS ? now_ms - PRODUCER_EXPIRY_MS : 0;
 }
 
-/* Lower @limit_ms so that it covers not much more than PRODUCER_EXPIRY_STEP producers, starting
- * with the one at @index. */
+/* Lower the expiry time @limit_ms so that it expires not many more than PRODUCER_EXPIRY_STEP
+ * producers. @index is the longest idle one. */
 static int64_t cap_expiry_ms(const struct producer_table *table, uint32_t index, int64_t limit_ms)
 {
     for (uint32_t count = 1; index != 0; count++, index = producer_table_newer(table, index)) {
@@ -134,11 +141,12 @@ static int64_t cap_expiry_ms(const struct producer_table *table, uint32_t index,
     return limit_ms;
 }
 
-/* Append an expiry record for each account that needs one, and return when to check again. */
+/* Append a control batch that expires idle producers for each memory account that has any. Return
+ * when to check again. */
 static int64_t expire_accounts(struct replica *replica, int64_t now_ms)
 {
     const struct producer_table *table = &replica->state.producers.table;
-    /* The logs of a shard check at the same time, so that an idle shard seldom wakes. */
+    /* Round the time of the next check, so that all logs of an idle shard need only one wakeup. */
     int64_t soon_ms = now_ms - (now_ms % PRODUCER_CHECK_MS) + PRODUCER_CHECK_MS;
     int64_t due_ms = now_ms + PRODUCER_RETRY_MS;
     uint32_t next = producer_table_next_account(table, 0);

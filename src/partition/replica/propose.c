@@ -126,7 +126,8 @@ enum pyr_err propose_control(struct replica *replica,
     if (err != PYR_OK && replica->has_reserved) {
         memcpy(space, held, sizeof held);
     }
-    partition_cut_interval_short(partition); /* A control batch takes effect when it commits. */
+    /* Sync soon, because a control batch takes effect only when it commits. */
+    partition_cut_interval_short(partition);
     return err;
 }
 
@@ -142,8 +143,8 @@ enum pyr_err propose_new_control(struct replica *replica,
     return err;
 }
 
-/* Return whether @proposal is in the log. The core may not know yet about appends made in this
- * event loop iteration. */
+/* Return whether @proposal is in the log. The consensus state machine may not know yet about
+ * appends made in this event loop iteration. */
 static bool is_in_log(const struct replica *replica, const struct replica_proposal *proposal)
 {
     const struct consensus *consensus = &replica->consensus;
@@ -231,7 +232,8 @@ enum pyr_err replica_receipt(const struct replica *replica,
     return PYR_OK;
 }
 
-/* Return how many voters of @half have the log up to @offset_end: on disk, if @needs_sync. */
+/* Return how many voters of @half have the log up to @offset_end. @half is the old or the new voter
+ * set of a joint configuration, or the only set. If @needs_sync, only synced data counts. */
 static int32_t count_copies(const struct consensus *consensus,
                             const struct quorum_half *half,
                             int64_t offset_end,

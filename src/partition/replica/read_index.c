@@ -19,8 +19,8 @@ enum { ASK_ALL_PERIOD = 32 };
 
 ASSERT_STATIC(QUORUM_MEMBERS_MAX <= 32, "a set of voters fits in 32 bits");
 
-/* Return whether every commit that the core knows of has been applied to the local log's commit
- * offset. */
+/* Return whether every commit that the consensus state machine knows of has been applied to the
+ * local log's commit offset. */
 static bool log_is_caught_up(const struct replica *replica)
 {
     return replica->partition->offset_committed >= replica->consensus.committed;

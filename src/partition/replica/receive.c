@@ -90,18 +90,22 @@ static bool msg_needs_step(const struct replica *replica,
     if (!replica_accepts_events(replica) || replica_has_turn(replica) || has_leadership_changed) {
         return true;
     }
-    if (consensus->role == CONSENSUS_LEADER) { /* The replicator schedules its own sends. */
+    /* A successful APPEND response that commits nothing needs no step. If it lets the leader send
+     * more batches, replicator_queue() schedules the step. */
+    if (consensus->role == CONSENSUS_LEADER) {
         return message->kind != CONSENSUS_APPEND_RESPONSE ||
                message->as.response.outcome != CONSENSUS_OUTCOME_MATCHED ||
                partition->offset_committed != before->committed;
     }
-    /* The fsync of the new batches has started, and its completion schedules a step. */
+    /* A follower that has just appended batches needs no step now: their fsync has started, and its
+     * completion schedules one. */
     return partition->options.policy != PARTITION_POLICY_ALWAYS ||
            partition->offset_end <= before->end ||
            partition->offset_durable == partition->offset_end;
 }
 
-/* Pass the valid @msg to the core, unless it comes from an observer. */
+/* Pass the validated @msg to the consensus state machine. A response from an observer (a non-member
+ * replica) goes to observers.c instead. */
 static enum pyr_err msg_dispatch(struct replica *replica,
                                  const struct peer_msg *msg,
                                  struct pyr_error *reterr)
@@ -111,8 +115,8 @@ static enum pyr_err msg_dispatch(struct replica *replica,
         observer_on_response(replica, msg);
         return PYR_OK;
     }
-    /* Once the core has accepted batches, the replica must be able to keep a copy until the cache
-     * has space for them. The leader sends a dropped message again. */
+    /* Once the consensus state machine has accepted batches, the replica must be able to keep a
+     * copy until the cache has space for them. The leader sends a dropped message again. */
     if (msg->batches.count > 0 &&
         !io_alloc_fits(replica->partition->shard->io, msg->batches.count)) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "log '%s': out of memory for a leader's batches",

@@ -379,7 +379,8 @@ static bool same_learners(const struct quorum_config *left, const struct quorum_
            same_members(left->learners, right->learners, left->learner_count);
 }
 
-/* Return the slot of the last learner of @config that is not a voter of @wanted, or -1. */
+/* Return the index of the last learner of @config that will not become a voter in @wanted, or
+ * -1. */
 static int32_t find_permanent_learner(const struct quorum_config *config,
                                       const struct quorum_config *wanted)
 {
@@ -401,7 +402,8 @@ static bool learner_add(struct quorum_config *config,
         config->learners[config->learner_count++] = *voter;
         return true;
     }
-    /* No slot is free. Take that of a permanent learner, which returns with @wanted. */
+    /* No slot is free. Replace a learner that will not become a voter; the final configuration,
+     * @wanted, adds it back. */
     int32_t slot = find_permanent_learner(config, wanted);
     if (slot < 0) {
         return false;

@@ -196,7 +196,7 @@ void partition_check_read(struct partition *partition, struct log_read *read)
     partition_report_damage(partition, MAX(offset, base));
 }
 
-/* Make the confirmed damage at @offset survive a restart. */
+/* Request a checkpoint that records the damage at @offset, so that it survives a restart. */
 static void remember_damage(struct partition *partition, int64_t offset)
 {
     if (partition->damage_offset != offset || !partition->is_damage_saved) {
@@ -304,7 +304,7 @@ static void repair_give_up(struct replica *replica)
          * rewrite. Roll the segment, so that the next repair can rewrite that block. */
         (void)segment_log_close_at(replica->partition->segments, repair->offset);
     }
-    loss_free(replica); /* A copy may exist after all. */
+    loss_free(replica); /* Forget any loss: a peer may have a copy after all. */
     bool is_replaced = repair->must_replace && !replica->is_config_unknown &&
                        install_start_repair(replica, repair->compacted_peer);
     replica->has_repair_failed = !is_replaced && repair->state != REPAIR_FINDING;
@@ -349,7 +349,7 @@ static void repair_leave_damage(struct replica *replica, int64_t offset)
     }
 }
 
-/* End the repair, because its scan finds no more damage. */
+/* End the repair, because its scan has found no more damage. */
 static void repair_finish(struct replica *replica)
 {
     const struct replica_repair *repair = replica->repair;
@@ -363,7 +363,7 @@ static void repair_finish(struct replica *replica)
     if (marks && repair->check_end > 0) {
         *marks = (struct segment_damage){0};
     } else if (marks && marks->has_gaps) {
-        marks->needs_check = true; /* The first gap is gone, but there may be others. */
+        marks->needs_check = true; /* The first damage is gone, but there may be more. */
     }
     repair_release_buffers(replica);
     damage_queue_next(replica);
@@ -403,7 +403,7 @@ static void repair_seek(struct replica *replica, int64_t offset)
     }
 }
 
-/* Go through the whole segment that holds the current damage. */
+/* Scan and repair the whole segment that contains replica->damage. */
 static void repair_check_segment(struct replica *replica)
 {
     struct replica_repair *repair = replica->repair;
@@ -420,7 +420,7 @@ static void repair_check_segment(struct replica *replica)
     repair_seek(replica, base);
 }
 
-/* Continue after the damaged range, of which every replica lacks the same batch. */
+/* Skip the current damaged range, which cannot be repaired: every replica lacks a batch of it. */
 static void repair_pass_gap(struct replica *replica)
 {
     struct replica_repair *repair = replica->repair;
@@ -522,7 +522,7 @@ static enum segment_repair_end repair_end_of(const struct replica *replica,
     return is_repair_quiescent(replica) ? SEGMENT_REPAIR_END_PAUSED : SEGMENT_REPAIR_END_GROWS;
 }
 
-/* Have mirror.c rebuild the index files around @offset, if they are damaged. */
+/* Ask mirror.c to check the index files around @offset, and to rebuild any damaged ones. */
 static void request_index_check(struct segment_log *segments, int64_t offset)
 {
     if (!segment_mirror_is_wanted(segments)) {
@@ -540,8 +540,8 @@ static void repair_on_seek_done(struct replica *replica)
     repair->offset = repair->scrub.offset_corrupt;
     bool is_found =
         (err == PYR_ERR_CORRUPT || err == PYR_ERR_IO) && repair->offset < repair->scrub.offset;
-    /* The range that was just rewritten is still damaged, so the repair has failed. The next
-     * attempt may not lose its write, but a sector that is still unreadable does not heal. */
+    /* The range that was just rewritten is still damaged. A lost write is worth another attempt,
+     * but a sector that is still unreadable will not heal, so the segment must then be replaced. */
     if (is_found && repair->offset < repair->repaired_end) {
         repair_give_up_after(replica, err == PYR_ERR_IO ? err : PYR_OK);
         return;
@@ -585,7 +585,7 @@ static void repair_on_seek_done(struct replica *replica)
     repair_start_job(repair, REPAIR_FINDING);
 }
 
-/* Return the index of @id among the holders of @repair, or their count if it is none of them. */
+/* Return the index of the replica @id in repair->holders, or holder_count if it is not there. */
 static uint32_t find_holder(const struct replica_repair *repair, const struct replica_id *id)
 {
     uint32_t index = 0;
@@ -596,8 +596,8 @@ static uint32_t find_holder(const struct replica_repair *repair, const struct re
     return index;
 }
 
-/* List the replicas to ask. If the configuration is unknown, consensus has only the original
- * members, and the checkpoint may know newer ones (MBS-3). */
+/* List the replicas to ask. If the membership configuration is unreadable, the consensus state
+ * machine has only the initial members, so prefer those that the checkpoint stores (MBS-3). */
 static void list_holders(struct replica_repair *repair)
 {
     const struct replica *replica = repair->replica;
@@ -618,8 +618,8 @@ static void list_holders(struct replica_repair *repair)
     }
 }
 
-/* Without a configuration, the known peers may no longer be voters. The replica then also asks its
- * presumed leader, and a node that its host names. */
+/* Return how many requests a repair may send. If the configuration is unreadable, the known peers
+ * may no longer be voters, so the presumed leader and options.other_node() are asked too. */
 static uint32_t requests_max(const struct replica *replica)
 {
     uint32_t others = replica->options.other_node ? 2 : 1;
@@ -744,7 +744,7 @@ static void repair_on_find_done(struct replica *replica)
     struct replica_repair *repair = replica->repair;
 
     size_t bytes = repair->place.after.position - repair->place.before.position;
-    /* Without hashes, the requests only find out whether any replica has the range. */
+    /* If the index has no hashes, the requests only probe whether any replica has the range. */
     bool is_probe = repair->err == PYR_OK && lacks_hashes(repair);
     int64_t start = replica->partition->offset_start;
     if (is_probe && start < repair->place.after.offset) { /* Peers may have deleted the rest. */
@@ -783,7 +783,7 @@ static void repair_on_write_done(struct replica *replica)
     repair_seek(replica, repair->place.before.offset);
 }
 
-/* No replica has a snapshot to offer. If files are lost, build the state without them. */
+/* No replica has a snapshot to offer. If log files were lost, rebuild the state without them. */
 static void repair_forgo_snapshot(struct replica *replica)
 {
     const struct replica_repair *repair = replica->repair;
@@ -908,7 +908,7 @@ static void send_damage_notices(struct replica *replica)
     }
 }
 
-/* Handle the bad sectors that appends to segments and syncs have met. */
+/* Handle the bad sectors and restored files that background jobs have reported for the log. */
 static void take_flush_signals(struct replica *replica)
 {
     struct partition *partition = replica->partition;

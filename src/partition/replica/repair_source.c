@@ -41,8 +41,8 @@ static void repair_respond(struct replica *replica,
     }
 }
 
-/* If @to needs the batches of its @request to learn its configuration, send a snapshot instead and
- * return true. */
+/* If the replica @to sent its repair @request because damage has made its membership configuration
+ * unreadable, answer with a snapshot, which contains the configuration, and return true. */
 static bool send_snapshot_for_config(struct replica *replica,
                                      const struct replica_id *to,
                                      const struct consensus_message *request)
@@ -111,8 +111,9 @@ void repair_on_request(struct replica *replica, const struct peer_msg *msg)
     if (offers_snapshot && send_snapshot_for_config(replica, from, &msg->message)) {
         return;
     }
-    /* This replica commits nothing during its rollback check, which may be waiting for the
-     * requester. The requester asks again once it has its configuration. */
+    /* While this replica checks with its peers whether it has lost writes, it commits nothing, and
+     * it may be waiting for the requester's answer. So report uncommitted batches as missing
+     * instead of letting the requester wait. It asks again once it has its configuration. */
     bool awaits_requester = replica->consensus.rollback.is_checking &&
                             replica->consensus.rollback.has_unknown_loss &&
                             msg->message.config_end == QUORUM_END_UNKNOWN;
@@ -150,8 +151,9 @@ static void repair_send_response(struct replica *replica, const struct peer_read
 
     bool is_damaged = read->log.err == PYR_ERR_CORRUPT && !segment_view_is_stale(&read->log.view);
     if (is_damaged) {
-        /* This replica's state may date from before the damage, and so be more complete than one
-         * that the requester could build around a gap. */
+        /* Send a snapshot if the requester can use one. This replica may have built its state
+         * before the damage occurred, so it may be more complete than any that the requester could
+         * rebuild. */
         (void)send_snapshot_for_config(replica, &read->to, &read->message);
         response->is_missing = true;
         response->boundary = (struct consensus_boundary){.offset = run->gap_end,
@@ -189,8 +191,9 @@ static bool source_is_ready(struct replica *replica, struct peer_read *read)
     bool is_damaged = read->log.err == PYR_ERR_CORRUPT || read->log.err == PYR_ERR_IO;
     if (!read->message.as.repair.is_copy) {
         if (is_damaged && !read->log.view.passes_gaps) {
-            /* The first batches may be intact. A read next to a gap cannot verify the running hash,
-             * but a repair in place does that itself. */
+            /* Read again, skipping the damage, because the first batches may be intact. Such a read
+             * cannot verify the segment's running hash, but the requester verifies the batches
+             * against its own index. */
             read->log.view.passes_gaps = true;
             read->is_done = false;
             peer_read_start(read);
@@ -202,7 +205,8 @@ static bool source_is_ready(struct replica *replica, struct peer_read *read)
          * requester may be unable to get that batch elsewhere, because the other replicas may be
          * damaged near this offset too. */
         read->log.want.bytes_max = 1;
-        /* Batches next to a gap are checked less, so they are copied only as a last resort. */
+        /* Batches next to damage cannot be verified against the segment's running hash, so allow
+         * reading them only as a last resort. */
         if (replica->has_repair_failed || segment_is_reconstructed(&read->log.view.info)) {
             read->log.view.passes_gaps = true;
         }

@@ -64,7 +64,8 @@ static bool is_quiescent(const struct replica *replica)
             contact_ns[peer] = consensus->confirmed_ns[peer];
         }
     }
-    /* The leader's deadline is a fraction of a timeout after its last check. */
+    /* The voters that are up must also have formed a quorum at the leader's last check. That check
+     * was a fraction of a timeout before the leader's current deadline. */
     return is_quiescent &&
            quorum_last_contact_ns(&consensus->set, contact_ns) + consensus->timeout_ns >=
                consensus_deadline_ns(consensus);
@@ -83,7 +84,8 @@ static uint64_t deadline_of(const struct replica *replica, bool is_asleep)
     ASSERT(replica->failure.code == PYR_OK);
     ASSERT(!replica->is_stopping);
 
-    /* Timeouts are not processed meanwhile, so waking up for them would be a busy loop. */
+    /* Consensus timeouts are not processed while actions wait for cache or WAL space, so waking up
+     * for them would be a busy loop. */
     if (replica_has_deferred(replica)) {
         return effects_deadline_ns(replica);
     }
@@ -112,7 +114,8 @@ static uint64_t deadline_of(const struct replica *replica, bool is_asleep)
 static void timer_set(struct replica *replica)
 {
     struct io_loop *loop = replica->partition->shard->loop;
-    /* Sleeping only postpones the timeout, which changes nothing if the timer fires before it. */
+    /* An idle replica only postpones its consensus timeout. If the timer is already set to fire
+     * before that timeout, skip the costly check for idleness. */
     bool fires_first = replica->timer.is_started &&
                        replica->timer.deadline_ns <= consensus_deadline_ns(&replica->consensus);
     bool is_asleep = (replica_has_turn(replica) || !fires_first) && may_sleep(replica);
@@ -289,7 +292,8 @@ enum pyr_err replica_open(struct partition *partition,
     enum pyr_err err = replica_open_start(partition, options, &replica, reterr);
     if (replica) {
         bool is_read = replica_open_poll(replica);
-        ASSERT(is_read); /* The caller is not a serving shard. */
+        /* Loading blocks until it is done, except on a shard that is serving requests. */
+        ASSERT(is_read);
         err = replica_open_finish(replica, reterr);
     }
     if (err != PYR_OK) {
@@ -373,7 +377,7 @@ void replica_fail(struct replica *replica, const struct pyr_error *error)
 
 /* -- Steps -- */
 
-/* Return whether this leader has appends not yet reported to the core. */
+/* Return whether this leader has appends that the consensus state machine does not know of yet. */
 static inline bool is_ahead(const struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;
@@ -382,7 +386,7 @@ static inline bool is_ahead(const struct replica *replica)
            consensus->epochs.offset_end != replica->partition->offset_end;
 }
 
-/* Pass @event to the core and carry out the actions that it requests. */
+/* Pass @event to the consensus state machine, and carry out the actions that it requests. */
 static void core_step(struct replica *replica, struct consensus_event *event, struct bytes batches)
 {
     ASSERT(!replica_has_deferred(replica) || event->kind == CONSENSUS_EVENT_DURABLE);
@@ -464,8 +468,8 @@ void replica_dispatch_message(struct replica *replica, const struct peer_msg *ms
     dispatch(replica, event, msg->batches);
 }
 
-/* Tell the core that more of the log, or a newer promised epoch, is durable. Returns false if there
- * is nothing to report. */
+/* Tell the consensus state machine that more of the log, or a newer promised epoch, is durable.
+ * Returns false if there is nothing to report. */
 static bool report_durable(struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;
@@ -474,8 +478,8 @@ static bool report_durable(struct replica *replica)
     ASSERT(promise <= consensus->promised_epoch);
     ASSERT(durable <= replica->partition->offset_end);
 
-    /* Cap the durable offset at the log end that the core knows: it must learn of an append before
-     * learning that it is durable. */
+    /* Cap the durable offset at the log end that the consensus state machine knows: it must learn
+     * of an append before learning that it is durable. */
     durable = MIN(durable, consensus->epochs.offset_end);
     bool has_event = durable > consensus->durable || promise > consensus->promised_epoch_durable;
     if (!has_event) {
@@ -492,7 +496,8 @@ static bool report_durable(struct replica *replica)
     return true;
 }
 
-/* Report new local appends and configurations to the core. Returns false if there are none. */
+/* Report new local appends and configurations to the consensus state machine. Returns false if
+ * there are none. */
 static bool report_appended(struct replica *replica)
 {
     if (!needs_sync(replica)) {
@@ -502,12 +507,14 @@ static bool report_appended(struct replica *replica)
     return true;
 }
 
-/* Return whether the log is new, and another voter may only be too busy to have won the first
- * election yet. A second candidate could depose it right after it wins. That voter is the latest
- * candidate or, if there has been none, the preferred leader (the first voter). */
+/* Return whether this follower should postpone campaigning in a new log, because another voter is
+ * probably just slow to win the first election. A second candidate could depose that voter right
+ * after it wins. The voter in question is the latest candidate or, if there has been none, the
+ * preferred leader (the first voter). */
 static bool awaits_first_leader(const struct replica *replica, uint64_t now_ns)
 {
-    /* A stall can delay each step: opening the log, the pre-vote, the vote, the first append. */
+    /* A busy node can be late at each step of the first election: opening the log, the pre-vote,
+     * the vote, and the first append. */
     enum { ELECTION_STEPS = 4 };
     const struct consensus *consensus = &replica->consensus;
     bool has_candidate = replica->candidate.node.value != 0;
@@ -534,7 +541,7 @@ static bool report_time(struct replica *replica)
     if (now_ns < deadline_ns || replica->turn.state == TURN_WAITING) {
         return false;
     }
-    /* Heartbeats that the core has not seen yet may postpone its timeout. */
+    /* Heartbeats that the consensus state machine has not seen yet may postpone its timeout. */
     replica_poll_heartbeats(replica);
     if (now_ns < consensus_deadline_ns(&replica->consensus) || replica->failure.code != PYR_OK) {
         return true;
@@ -562,7 +569,7 @@ void replica_after_event(struct replica *replica)
     replica_notify_owner(replica);
 }
 
-/* Pass the next pending event to the core. Returns false if there is none. */
+/* Pass the next pending event to the consensus state machine. Returns false if there is none. */
 static bool report_next(struct replica *replica)
 {
     if (!replica_has_deferred(replica) && report_appended(replica)) {

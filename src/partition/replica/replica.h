@@ -152,34 +152,39 @@ struct replica_counts {
 };
 
 /** Start a replica on @partition, which must be open as replicated and stay open. The caller must
- * free it with replica_close(). Errors: PYR_ERR_INVALID (invalid configuration),
- * PYR_ERR_NO_MEMORY. Blocks; a serving shard uses the next three functions instead. */
+ * free it with replica_close(). Errors: PYR_ERR_INVALID (invalid configuration), PYR_ERR_NO_MEMORY.
+ * Blocks. A shard that is serving requests must call replica_open_start(), replica_open_poll() and
+ * replica_open_finish() instead. */
 MUST_CHECK enum pyr_err replica_open(struct partition *partition,
                                      const struct replica_options *options,
                                      struct replica **ret_replica,
                                      struct pyr_error *reterr);
 
-/** Allocate a replica that does not run yet. The caller must free it with replica_close(). */
+/** Begin to open a replica without blocking; continue with replica_open_poll(). The caller must
+ * free the replica with replica_close(). */
 MUST_CHECK enum pyr_err replica_open_start(struct partition *partition,
                                            const struct replica_options *options,
                                            struct replica **ret_replica,
                                            struct pyr_error *reterr);
 
-/** If @replica, which does not run yet, is new, make it campaign only for epochs above @epoch. The
- * replicas of a log need not agree on @epoch, because a candidate may always skip epochs. */
+/** If @replica is newly created, make it campaign only for epochs above @epoch. Call this before
+ * replica_open_finish(). The replicas of a log need not agree on @epoch, because a candidate may
+ * always skip epochs. */
 void replica_set_epoch_floor(struct replica *replica, int32_t epoch);
 
-/** Read the snapshot and the log of @replica. Call this until it returns true. */
+/** Continue to load the state of the opening @replica from its snapshot and its log. Call this
+ * until it returns true. */
 bool replica_open_poll(struct replica *replica);
 
-/** Return the most memory that @replica takes for reading its log while it opens. */
+/** Return an upper bound on the memory that the opening @replica needs to read its log. */
 uint64_t replica_open_read_bytes(const struct replica *replica);
 
 /** Start running @replica, after replica_open_poll() has returned true. */
 MUST_CHECK enum pyr_err replica_open_finish(struct replica *replica, struct pyr_error *reterr);
 
-/** Free @replica, which must be NULL, not run yet, or satisfy replica_is_idle(). Its log stays
- * open. Without a prior replica_stop() nothing is saved, as in a crash. */
+/** Free @replica, which may be NULL. A replica that has finished opening must have no background
+ * jobs (replica_is_idle()). Its log stays open. Without a prior replica_stop() nothing is saved, as
+ * in a crash. */
 void replica_close(struct replica *replica);
 
 /** Begin a clean shutdown of @replica. It starts no new reads, and may save a snapshot of the state
@@ -192,7 +197,8 @@ bool replica_is_idle(const struct replica *replica);
 /** Return PYR_OK, or the error that made @replica fail. */
 enum pyr_err replica_health(const struct replica *replica, struct pyr_error *reterr);
 
-/** Return PYR_OK if @replica is a leader that takes writes, or else the error that they get. */
+/** Return PYR_OK if @replica is a leader that accepts writes. Otherwise return the error with which
+ * a write would fail. */
 MUST_CHECK enum pyr_err replica_check_serving(const struct replica *replica,
                                               struct pyr_error *reterr);
 
@@ -290,14 +296,16 @@ MUST_CHECK enum pyr_err replica_delete_before(struct replica *replica,
                                               struct replica_proposal *ret_proposal,
                                               struct pyr_error *reterr);
 
-/** Like replica_delete_before(), for a record offset. */
+/** Like replica_delete_before(), but @record_offset is an offset as users see it, which does not
+ * count internal entries. */
 MUST_CHECK enum pyr_err replica_delete_records(struct replica *replica,
                                                struct record_offset record_offset,
                                                struct replica_proposal *ret_proposal,
                                                struct pyr_error *reterr);
 
-/** Delete the segments below the leader's log @start offset. This is for a follower that has no
- * space for the records that precede the control batch with that offset. */
+/** On a follower, delete the segments below @start, the leader's log start offset. A follower
+ * normally learns that offset from a control batch in the log, but one whose disk is full may be
+ * unable to replicate the log as far as that batch. */
 void replica_follow_start(struct replica *replica, int64_t start);
 
 /* How far an append has been replicated. */
@@ -309,9 +317,10 @@ struct replica_receipt {
     uint32_t replicas_durable; /* Voters that have the append on stable storage. */
 };
 
-/** Return whether @replica leads and knows that @count voters, or all if there are fewer, have the
- * log up to @offset_end, as durably as its sync policy requires. During a membership change, this
- * must hold for both the old and the new voters. */
+/** Return whether @replica is the leader and knows that at least @count voters have the log up to
+ * @offset_end. If there are fewer than @count voters, all of them must have it. With sync policy
+ * `always`, only synced data counts. During a membership change, this must hold for both the old
+ * and the new voters. */
 bool replica_has_copies(const struct replica *replica, int64_t offset_end, int32_t count);
 
 /** Call options.changed once replica_has_copies() is true for @offset_end and @count. This replaces
@@ -396,9 +405,9 @@ struct replica_response {
     uint64_t validated_ns;
 };
 
-/** Make @account (io/budget.h) pay for the producer @id if its next batch finds it without an
- * account. Call this right before replica_reserve(), whose errors it shares. @id may be
- * PRODUCER_NO_ID. */
+/** Choose the memory account (io/budget.h) that pays for the state of producer @id: if the producer
+ * has none yet, its next batch assigns it to @account. Call this right before replica_reserve();
+ * the errors are the same. @id may be PRODUCER_NO_ID. */
 MUST_CHECK enum pyr_err replica_set_producer_account(struct replica *replica,
                                                      int64_t id,
                                                      uint64_t account,
@@ -421,9 +430,9 @@ MUST_CHECK enum pyr_err replica_append_if(struct replica *replica,
                                           struct replica_response *ret_response,
                                           struct pyr_error *reterr);
 
-/** Check the producer of @batch before the batch is built. If the result in *@ret_response is
- * REPLICA_APPENDED, the batch is valid, and the other fields are not set. Errors are those
- * of replica_append_if(). */
+/** Validate the producer id, epoch and sequence numbers in @batch before the caller builds the
+ * batch. If they are valid, ret_response->result is REPLICA_APPENDED and the other fields are not
+ * set, but nothing is appended. Errors are those of replica_append_if(). */
 MUST_CHECK enum pyr_err replica_check_producer(struct replica *replica,
                                                const struct batch_sequence *batch,
                                                struct replica_response *ret_response,
@@ -475,8 +484,9 @@ bool replica_leads(const struct replica *replica, int32_t *ret_epoch);
  * that leader's heartbeats on its behalf. */
 bool replica_follows(const struct replica *replica, const struct replica_id *leader, int32_t epoch);
 
-/** Report that @by, whose promised epoch is @epoch, has not confirmed a heartbeat. If @by is an
- * observer, this leader starts to bring it up to date. */
+/** Report that the replica @by, whose promised epoch is @epoch, has not confirmed a heartbeat. If
+ * @epoch is newer than this leader's, the leader steps down. Otherwise, if @by is an observer (a
+ * non-member replica), the leader starts to bring it up to date. */
 void replica_on_heartbeat_rejected(struct replica *replica,
                                    const struct replica_id *by,
                                    int32_t epoch);
@@ -498,7 +508,8 @@ void replica_on_heartbeat_confirmed(struct replica *replica,
 /** Transfer leadership to @to once it has caught up. */
 void replica_transfer_leadership(struct replica *replica, const struct replica_id *to);
 
-/** Like replica_transfer_leadership(), for a @reason other than a request. */
+/** Transfer leadership to @to, like replica_transfer_leadership(), and record @reason as the
+ * cause. */
 void replica_step_down(struct replica *replica,
                        const struct replica_id *to,
                        enum consensus_step_down reason);
@@ -535,8 +546,8 @@ void replica_config(const struct replica *replica, struct replica_config *ret_co
  * makes it unreadable. */
 bool replica_has_config(const struct replica *replica, const struct quorum_config *wanted);
 
-/** Limit the rates at which replicas that do not vote yet copy the log. A
- * limit is exceeded if that replica would otherwise not gain on the leader (PAC-2). */
+/** Limit the rates at which learners copy the log. A learner is sent more than its limit if it
+ * would otherwise never catch up with the leader (PAC-2). */
 void replica_set_copy_rates(struct replica *replica, const struct copy_rates *rates);
 
 /** Return whether @replica leads and is replicating to a lagging learner. Unresponsive learners,
@@ -587,8 +598,9 @@ MUST_CHECK enum pyr_err replica_read_start(struct replica *replica,
                                            struct replica_read *read,
                                            struct pyr_error *reterr);
 
-/** Return the state of @read, and resend any overdue request. After QUORUM_READ_DONE the log may be
- * read up to its commit offset. */
+/** Return the state of the quorum read @read, and resend its requests if the responses are overdue.
+ * Once the state is QUORUM_READ_DONE, reading the local log up to its commit offset is
+ * linearizable. */
 enum quorum_read_state replica_read_step(struct replica *replica, struct replica_read *read);
 
 /** Finish or cancel @read. */
@@ -596,7 +608,7 @@ void replica_read_end(struct replica *replica, struct replica_read *read);
 
 /* -- Accessors -- */
 
-/** Return the core of @replica, for tests. The node uses status.h. */
+/** Return the consensus state machine of @replica, for tests. The node uses status.h instead. */
 const struct consensus *replica_consensus(const struct replica *replica);
 
 /** Return the state that @replica has derived from its log. */
@@ -610,9 +622,10 @@ const struct replica_counts *replica_counts(const struct replica *replica);
  * because a result below @wanted makes the shard check for compaction work again soon. */
 int64_t replica_compaction_limit(struct replica *replica, int64_t wanted);
 
-/** Return the offset, at most @wanted, below which tombstones may begin their retention time of
- * @retention_ms; 0 if @replica is NULL. Asks the peers that are not known to have compacted that
- * far, and lowers *@wake_ns to the time of the next query. */
+/** Return the offset, at most @wanted, up to which all replicas have compacted the log; 0 if
+ * @replica is NULL. Only tombstones below it may begin their retention time of @retention_ms
+ * (CMP-5). This also queries the peers that are not known to have compacted up to @wanted, and
+ * lowers *@wake_ns to the time of the next query. */
 int64_t replica_purge_limit(struct replica *replica,
                             int64_t wanted,
                             uint64_t retention_ms,
@@ -622,39 +635,51 @@ int64_t replica_purge_limit(struct replica *replica,
  * fetches the damaged batches again from other replicas. */
 void partition_report_damage(struct partition *partition, int64_t offset);
 
-/** Like partition_report_damage(), for the scrub. @offset is -1 if all of @segment is suspect. */
+/** Like partition_report_damage(), for damage that the background scan (the scrub) has found in the
+ * segment with base offset @segment. @offset is -1 if the whole segment is suspect. */
 void partition_report_scrub_damage(struct partition *partition, int64_t segment, int64_t offset);
 
 /** Start to scan all segments of @replica for damage. */
 void replica_check_log(struct replica *replica);
 
-/** Return what is known about the losses in the whole log of @replica. */
+/** Return a summary of the known, unrepaired damage in all segments of @replica. */
 struct segment_damage_summary replica_damage(const struct replica *replica);
 
-/** Return the lost records of the segment that can be accepted or filled next, or NULL. */
+/** Describe the records of one damaged segment that no replica can repair. An operator can give
+ * them up (replica_accept_loss()) or restore them from a backup (replica_fill_loss()). Returns NULL
+ * if no such loss has been measured. */
 const struct segment_loss *replica_loss(const struct replica *replica);
 
-/** Return whether @replica is the one that drops or fills gaps: the leader, or the only one. */
+/** Return whether @replica may rewrite a segment to drop or restore lost records. Only the leader
+ * may, or a replica that has no peers. */
 bool replica_may_drop_loss(const struct replica *replica);
 
-/** Check that the loss of @replica can be accepted. Errors: PYR_ERR_NOT_FOUND if no damage is
- * known, PYR_ERR_BUSY while it is being examined, PYR_ERR_UNSUPPORTED, and PYR_ERR_CORRUPT if
- * the last attempt has failed. */
+/** Check that @replica has lost records that an operator can give up now. Errors: PYR_ERR_NOT_FOUND
+ * if no damage is known, PYR_ERR_BUSY while the damage is being examined, PYR_ERR_UNSUPPORTED if
+ * another replica may still have the records, and PYR_ERR_CORRUPT if the last attempt to count or
+ * drop them has failed. */
 MUST_CHECK enum pyr_err replica_check_loss(const struct replica *replica, struct pyr_error *reterr);
 
-/** Start to drop the records of replica_loss(), unless that has begun. Errors as above. */
+/** Give up the lost records that replica_loss() describes, and start to rewrite their segment
+ * without them. Does nothing if that has already begun. Errors are those of
+ * replica_check_loss(). */
 MUST_CHECK enum pyr_err replica_accept_loss(struct replica *replica, struct pyr_error *reterr);
 
-/** Return whether accepting the loss of @replica may abort transactions. */
+/** Return whether giving up the lost records of @replica may abort transactions, because their
+ * markers may be among those records. */
 bool replica_loss_may_abort(const struct replica *replica);
 
-/** Return when the log last dropped damaged records, by the expiry clock, or 0. */
+/** Return when the log last dropped damaged records, as a time of io/expiry_clock.h, or 0 if it
+ * never has. */
 int64_t replica_last_loss_ms(const struct replica *replica);
 
-/** Return the offsets of replica_loss(), or NULL unless it waits to be accepted or filled. */
+/** Return the offset ranges of the lost records that replica_loss() describes. Returns NULL unless
+ * that loss is waiting for an operator's decision. */
 const struct segment_loss_ranges *replica_loss_ranges(const struct replica *replica);
 
-/** Return loss_compacted_end() for the segment of replica_loss(), which must exist. */
+/** If the damaged segment that replica_loss() describes is compacted, return the end of the log's
+ * compacted segments, and otherwise 0; see loss_compacted_end(). replica_loss() must not be
+ * NULL. */
 struct record_offset replica_loss_compacted_end(const struct replica *replica);
 
 /* Some of the batches from a backup that fill the gaps of one segment. */
@@ -667,8 +692,9 @@ struct fill_part {
     struct record_offset compacted_end;
 };
 
-/** Take @part and, if it is the last, start to replace the records of replica_loss(). The errors
- * are those above, PYR_ERR_INVALID and PYR_ERR_NO_MEMORY. */
+/** Restore the lost records that replica_loss() describes from a backup, whose batches arrive in
+ * parts. Stores @part and, if it is the last one, starts to rewrite the damaged segment. The errors
+ * are those of replica_check_loss(), PYR_ERR_INVALID and PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err replica_fill_loss(struct replica *replica,
                                           const struct fill_part *part,
                                           struct pyr_error *reterr);

@@ -65,8 +65,8 @@ uint64_t replicator_next_copy_ns(const struct replica *replica, struct node_id n
     return rate > 0 ? replica_now_ns(replica) + bytes * NS_PER_S / rate : 0;
 }
 
-/* Return @bytes_max, or less if that would exceed a second's worth of the copy rate of the learner
- * @number. A message still has at least one batch. */
+/* Return the size limit of the next message to peer @number: @bytes_max or, for a learner with a
+ * copy rate limit, at most one second's worth of data. A message always has at least one batch. */
 static size_t message_bytes_max(const struct replica *replica, int32_t number, size_t bytes_max)
 {
     if (number < replica->consensus.set.member_count) {
@@ -128,7 +128,9 @@ static void charge_throttle(struct replica *replica,
     struct node_id node = consensus_peer(&replica->consensus, number)->node;
     uint64_t next_ns = is_learner ? replicator_next_copy_ns(replica, node, bytes) : 0;
     if (next_ns > 0 && stream->debt.paid == 0) {
-        stream->debt.paid = INT64_MAX; /* An initial debt would exempt the first messages. */
+        /* A follower starts with an allowance of messages that are not throttled (throttle.c). A
+         * learner with a rate limit must not get that allowance. */
+        stream->debt.paid = INT64_MAX;
     }
     throttle_debt_pay(&stream->debt, sent->offset_end - sent->before.end, partition->offset_end);
     if (!throttle_debt_is_due(&stream->debt, partition->offset_end) &&
@@ -165,8 +167,8 @@ uint64_t replicator_due_ns(const struct replica *replica)
 
 /* -- Sending -- */
 
-/* Note that batches up to @offset_end were sent to peer @number, for a later report to the core.
- * @bytes may be 0. */
+/* Note that batches up to @offset_end were sent to peer @number, for a later report to the
+ * consensus state machine. @bytes may be 0. */
 static void record_sent(struct replica *replica,
                         int32_t number,
                         const struct consensus_message *message,
@@ -201,7 +203,8 @@ static void send_batches(struct replica *replica,
     record_sent(replica, number, &message, offset_end, batches.count);
 }
 
-/* Send from the cache. Returns false if the offset is not cached. */
+/* Send the batches that @message asks for to peer @number from the write cache. Returns false if
+ * they are not cached. */
 static bool send_from_cache(struct replica *replica,
                             int32_t number,
                             const struct consensus_message *message)
@@ -413,8 +416,8 @@ void replicator_queue(struct replica *replica, const struct replica_effect *effe
     }
 }
 
-/* Advance replication to peer @number. Returns whether a send must be reported to the core
- * (CONSENSUS_EVENT_SENT). */
+/* Advance replication to peer @number. Returns whether a send must be reported to the consensus
+ * state machine (CONSENSUS_EVENT_SENT). */
 static bool stream_poll(struct replica *replica, int32_t number)
 {
     struct follower_stream *stream = &replica->streams[number];
@@ -435,7 +438,8 @@ static bool stream_poll(struct replica *replica, int32_t number)
     return stream->is_sent;
 }
 
-/* Add peer @number to the event @sent, unless it was sent other batches than the first peer. */
+/* Add peer @number to the event @sent, which reports one range of batches as sent to several
+ * followers. If the peer was sent another range, it is left for the next event. */
 static void sent_join(struct replica *replica, int32_t number, struct consensus_event *sent)
 {
     struct follower_stream *stream = &replica->streams[number];

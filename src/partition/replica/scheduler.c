@@ -86,9 +86,10 @@ void shard_replicas_step(struct shard *shard)
 
 /* -- Status reported to the owner -- */
 
-/* Return whether @replica cannot take heartbeats only because an append waits for cache or WAL
- * space, and can look up their times afterward (MEM-5). Its node then keeps confirming them:
- * otherwise slow disks would make the leader step down, although no other could do better. */
+/* Return whether the node may keep confirming heartbeats on behalf of @replica, although an append
+ * of the replica is waiting for cache or WAL space. That is safe if the replica can look up the
+ * heartbeat times afterward (MEM-5). Without confirmations, slow disks would make the leader step
+ * down, although no other leader could do better. */
 static bool catches_up_on_heartbeats(const struct replica *replica)
 {
     return replica->options.last_heartbeat_ns && replica->failure.code == PYR_OK &&
@@ -244,7 +245,8 @@ bool replica_on_heartbeat(struct replica *replica,
     return replica_follows(replica, from, epoch);
 }
 
-/* Pass @event, which is about @peer and safe to lose, to the core if it can take it now. */
+/* Pass @event, which concerns @peer, to the consensus state machine. The event is dropped if the
+ * peer is unknown or the state machine cannot accept events now. */
 static void dispatch_for_peer(struct replica *replica,
                               const struct replica_id *peer,
                               struct consensus_event event)
@@ -274,8 +276,9 @@ void replica_on_heartbeat_rejected(struct replica *replica,
     bool is_observer = observer_is_served(replica, by);
 
     if (epoch > replica->consensus.promised_epoch) {
-        /* A higher epoch deposes the leader. An observer that has promised one, as a former voter,
-         * could never follow this leader; it has no peer index, so borrow that of a voter. */
+        /* A higher epoch deposes the leader. That must also hold for an observer, which may have
+         * promised the epoch as a former voter and could otherwise never follow this leader. An
+         * observer has no peer index, so report the epoch in the name of the first voter. */
         const struct replica_id voter = is_observer ? *consensus_peer(&replica->consensus, 0) : *by;
         replica_on_heartbeat_confirmed(replica, &voter, epoch, 0);
     } else if (is_observer) {
@@ -322,7 +325,7 @@ static bool has_lease(const struct replica *replica)
 
 bool replica_lease_holds(struct replica *replica)
 {
-    if (has_lease(replica)) { /* Newer heartbeats could only extend it. */
+    if (has_lease(replica)) { /* Newer heartbeats could only extend the lease. */
         return true;
     }
     replica_poll_heartbeats(replica);

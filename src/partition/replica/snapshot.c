@@ -121,7 +121,9 @@ static bool has_lost_beginning(const struct replica *replica)
     return has_no_other_source && is_start_lost;
 }
 
-/* Start at the log start offset, with only what the checkpoint knows about the batches before. */
+/* Initialize the replica's state at the log start offset without a snapshot. Of the earlier
+ * batches, the state reflects only what the checkpoint stores: the record offset and the tier
+ * mark. */
 static void start_from_checkpoint(struct replica *replica)
 {
     const struct partition *partition = replica->partition;
@@ -134,8 +136,9 @@ static void start_from_checkpoint(struct replica *replica)
     state->bytes_since_snapshot = INT64_MAX; /* Save a new snapshot at once. */
 }
 
-/* Start from the snapshot if the log contains its position, or else from offset 0 if the log can be
- * replayed from there. Failing both, wait until the log reaches the snapshot. */
+/* Initialize the replica's state from the snapshot @data, if the log contains the snapshot's
+ * position. Otherwise start with an empty state at offset 0, if the log can be replayed from there.
+ * Failing both, wait until the log has caught up to the snapshot. */
 static enum pyr_err snapshot_load(struct replica *replica, struct bytes data)
 {
     struct partition *partition = replica->partition;
@@ -255,8 +258,8 @@ static enum pyr_err apply_log(struct replica *replica, int64_t offset)
     return PYR_OK;
 }
 
-/* Continue after @gap, which no replica can repair. Clients that only write must not wait for an
- * operator to accept the loss (loss.c). */
+/* Continue to rebuild the state after @gap, a range of damaged batches that no replica can repair.
+ * Otherwise producers would have to wait until an operator accepts the loss (loss.c). */
 static enum pyr_err skip_gap(struct replica *replica, const struct segment_gap *gap)
 {
     if (!segment_damage_has_gaps(replica->partition->segments, gap->offset)) {
@@ -267,7 +270,8 @@ static enum pyr_err skip_gap(struct replica *replica, const struct segment_gap *
     return apply_log(replica, gap->offset_end);
 }
 
-/* Continue the build with the snapshot or the batches that have been read. */
+/* Continue to rebuild the replica's state with the snapshot or the batches that the last background
+ * read has returned. */
 static enum pyr_err build_continue(struct replica *replica)
 {
     struct state_build *build = replica->build;
@@ -308,7 +312,8 @@ void replica_state_cancel_build(struct replica *replica)
     }
 }
 
-/* Start a build, unless one is in progress and still matches the log. */
+/* Start to rebuild the replica's state, unless a rebuild is in progress and still matches the
+ * log. */
 static enum pyr_err build_start(struct replica *replica)
 {
     struct state_build *build = replica->build;
@@ -357,7 +362,7 @@ bool replica_state_build(struct replica *replica)
     enum pyr_err err = build_start(replica);
     while (err == PYR_OK && !replica->state.is_known) {
         if (replica->build->task.is_running) {
-            replica->state_retry_ns = UINT64_MAX; /* Until on_snapshot_read(). */
+            replica->state_retry_ns = UINT64_MAX; /* on_snapshot_read() resets this time. */
             return false;
         }
         err = build_continue(replica);
@@ -397,7 +402,8 @@ void replica_snapshot_await(struct replica *replica, struct quorum_position posi
     }
 }
 
-/* Return whether the log has reached the snapshot that it waits for, if any. */
+/* Return false if the saved snapshot is ahead of the log, and the log has not caught up to it
+ * yet. */
 static bool has_reached_snapshot(const struct replica *replica)
 {
     return replica->snapshot_awaited.end == 0 ||
@@ -486,8 +492,9 @@ static void save_submit(struct replica *replica, struct snapshot_write *save)
     io_job_start(partition->shard->loop, &save->job);
 }
 
-/* Check the saved snapshot for the scrub. The job takes the place of a save, so that the two never
- * run together. Nothing else writes the snapshot while the state is known. */
+/* Start a job that verifies the two copies of the saved snapshot, as the scrub has requested. The
+ * job occupies replica->saving, so that no save runs at the same time. Nothing else writes the
+ * snapshot file while the state is loaded. */
 static void start_snapshot_check(struct replica *replica)
 {
     struct partition *partition = replica->partition;
@@ -640,8 +647,9 @@ void replica_state_save(struct replica *replica)
     bool has_new_transactions =
         MIN(state->transactional_end, state->conditions.committed) > replica->snapshot_offset;
     uint64_t bytes = MAX(save_bytes(replica) / STATE_SAVE_CHECKPOINT_SHARE, 1);
-    /* If each replica loses another closed segment, none could build the whole state.
-     * Compaction saves its own snapshots of closed segments (CMP-4). */
+    /* Save a snapshot after each roll. Otherwise, if every replica lost a different closed segment,
+     * none of them could rebuild the whole state. Compacted logs need not do this, because
+     * compaction saves snapshots anyway (CMP-4). */
     const struct segment_log *segments = replica->partition->segments;
     bool saves_each_segment = !segment_log_is_only_copy(segments) &&
                               !replica->partition->options.is_compacted &&

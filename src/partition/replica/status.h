@@ -102,7 +102,8 @@ __attribute__((always_inline)) static inline struct replica_status replica_statu
                                    .last_sync = &partition->last_sync};
 }
 
-/** Return peer @index of @replica. */
+/** Return the id and replication progress of the voter or learner with @index, which must be below
+ * replica_status().peer_count. */
 struct replica_peer replica_peer(const struct replica *replica, int32_t index);
 
 /** Return whether peer @index of @replica has said that it has damaged data to repair. */
@@ -111,17 +112,18 @@ bool replica_peer_is_damaged(const struct replica *replica, int32_t index);
 /** Return whether @replica has damaged data that is not yet repaired. */
 bool replica_is_damaged(const struct replica *replica);
 
-/** Return whether @replica, the only copy of a coordinator's log, may have lost its last changes
- * with the WAL before this start. */
+/** Return whether @replica holds an internal topic, such as the group offsets, and may have lost
+ * its latest records because of WAL damage that no other replica could make up for. */
 bool replica_may_lack_changes(const struct replica *replica);
 
-/** Return `is_recovering` of replica_elections(), at a lower cost. */
+/** Return whether @replica is recovering writes that it may have lost in a crash. This equals
+ * replica_elections().is_recovering, but is cheaper. */
 bool replica_is_recovering(const struct replica *replica);
 
 /** Return the state of the elections of @replica. */
 struct replica_elections replica_elections(const struct replica *replica);
 
-/** Return the space that the log of @replica takes. */
+/** Return how much space the log of @replica takes in segments, and how much is not flushed yet. */
 struct replica_storage replica_storage(const struct replica *replica);
 
 /** Return the end offset of the last segment that compaction has rewritten, or 0. */

@@ -69,7 +69,8 @@ struct record_offset replica_local_start(const struct replica *replica)
                              conditions_record_start(&replica->state.conditions));
 }
 
-/* Return where the local log will start once all of its batches are committed. */
+/* Return the first offset that the replicas will keep on their disks once all batches of the log
+ * are committed. */
 static int64_t proposed_start(const struct replica *replica)
 {
     return MAX(replica->partition->record_start.value,
@@ -94,7 +95,8 @@ enum pyr_err replica_tier_start_phase(struct replica *replica, uint32_t phase)
                                    .end = proposed_start(replica),
                                    .timestamp_max = -1,
                                    .evicted_ms = -1};
-    /* Trimmed records must not reappear. */
+    /* Wait until the local log has dropped the records that the old mark has deleted. Otherwise
+     * they would become readable again. */
     return replica->partition->record_start.value < old->start
                ? PYR_ERR_BUSY
                : replica_tier_propose(replica, &mark, &proposal, NULL);
@@ -113,7 +115,8 @@ enum pyr_err replica_trim(struct replica *replica,
     if (tier_mode_of(mark.phase) != TIER_ON ||
         offset.value > partition_record_bounds(partition).committed.value) {
         return replica_delete_records(replica, offset, ret_proposal,
-                                      reterr); /* Checks the range. */
+                                      /* This call also rejects an offset that is out of range. */
+                                      reterr);
     }
     if (offset.value <= mark.start) {
         *ret_proposal = (struct replica_proposal){0};
@@ -130,7 +133,8 @@ int64_t replica_deletion_limit(const struct replica *replica)
     if (!mark || mark->phase != partition_state_newest_mark(&replica->state)->phase) {
         return 0;
     }
-    /* The setting and the mark each protect the data, because either may arrive first. */
+    /* Delete nothing that is not uploaded if either the topic's setting or the tier mark says that
+     * the log is tiered. When tiering is turned on, either of them may reach this replica first. */
     if (tier_mode_of(mark->phase) != TIER_ON) {
         return partition->options.is_tiered ? 0 : partition->offset_committed;
     }
@@ -151,7 +155,8 @@ enum pyr_err replica_tier_delete_local(struct replica *replica, bool is_space_lo
 
     if (is_space_low && tier_mode_of(mark->phase) == TIER_ON) {
         int64_t limit = replica_deletion_limit(replica);
-        /* Deleting up to the commit offset rolls the active segment; see log_start.c. */
+        /* Delete only whole segments, unless everything is uploaded and the active segment is large
+         * enough to roll. Deleting up to the commit offset then rolls it; see log_start.c. */
         if (limit < partition->offset_committed ||
             segment_log_end(partition->segments).bytes < ROLL_BYTES_MIN) {
             limit = segment_log_segment_of(partition->segments, limit);

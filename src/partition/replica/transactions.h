@@ -35,12 +35,13 @@ struct open_transactions {
 struct open_transactions replica_open_transactions(const struct replica *replica);
 
 /**
- * Append @marker, unless the log already has it. The log fills in `first` and `stable`. If the
- * log does not know the producer yet, @account pays for it. That may be 0 if it is unknown.
+ * Append the transaction @marker, unless the log already has it. The marker's fields `first` and
+ * `stable` are filled in here. If the log does not know the producer yet, the memory account
+ * @account (io/budget.h) pays for its state; pass 0 if the account is unknown.
  *
- * The result is REPLICA_APPENDED, REPLICA_REPEATED or REPLICA_FULL. A marker without a number may
- * also get REPLICA_FENCED or REPLICA_OLD, if its producer or coordinator epoch is out of date.
- * Errors are those of replica_raise_token().
+ * The result is REPLICA_APPENDED, REPLICA_REPEATED or REPLICA_FULL. A marker without a transaction
+ * number may also get REPLICA_FENCED or REPLICA_OLD, if its producer or coordinator epoch is out of
+ * date. Errors are those of replica_raise_token().
  */
 MUST_CHECK enum pyr_err replica_append_marker(struct replica *replica,
                                               const struct marker *marker,
