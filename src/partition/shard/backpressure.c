@@ -25,7 +25,8 @@
 #include "io/budget.h"
 #include "partition/shard/internal.h"
 
-/* Give @partition the turn to catch up. Return false if a log with a lower id has it. */
+/* Make @partition the one log of the shard that may add uncommitted batches of earlier epochs.
+ * Return false if a log with a lower id holds that turn. */
 static bool claim_catch_up_turn(struct partition *partition)
 {
     struct shard *shard = partition->shard;
@@ -52,9 +53,9 @@ void uncommitted_release_turn(struct partition *partition)
     }
 }
 
-/* Return how much of the cache of @shard may be uncommitted. After a failover, any replica may have
- * to hold all that its leader left uncommitted, so a leader keeps to what the smallest node has in
- * its default cache. */
+/* Return how many bytes of the write cache of @shard may hold uncommitted batches. After a
+ * failover, any replica may have to hold all batches that its leader left uncommitted. A leader
+ * therefore bases its limit on the default cache size of the node with the least memory. */
 static uint64_t uncommitted_share(const struct shard *shard, bool is_leader)
 {
     uint64_t bytes = shard->cache.bytes_max;

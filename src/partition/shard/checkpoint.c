@@ -51,7 +51,8 @@ void checkpoint_on_missed_bypass(struct partition *partition, size_t bytes)
         checkpoint->is_urgent = true;
         return;
     }
-    /* Wait until the second writes have cost as much as the fsyncs of a checkpoint will. */
+    /* These bytes are written twice, to the WAL and to the segment. Request a checkpoint once the
+     * extra writes have cost as much as the checkpoint's fsyncs will. */
     uint64_t fsync_count = 2 * (uint64_t)shard->cache.active_logs + CHECKPOINT_OWN_FSYNCS;
     checkpoint->bypass_missed_bytes += bytes;
     if (checkpoint->bypass_missed_bytes >= fsync_count * FSYNC_COST_BYTES) {
@@ -103,7 +104,8 @@ void checkpoint_set_relaxed_ack(struct partition *partition, bool is_wanted)
     shard_checkpoint_request(partition->shard);
 }
 
-/* Return the time between checkpoints that keeps the rate of their fsyncs bounded. */
+/* Return the minimum time between checkpoints that are not urgent. It grows with the number of logs
+ * that need an fsync, which bounds the rate of those fsyncs. */
 static uint64_t paced_interval_ns(const struct shard *shard)
 {
     uint64_t count = 0;
@@ -115,7 +117,8 @@ static uint64_t paced_interval_ns(const struct shard *shard)
     return MIN(count / CHECKPOINT_LOGS_PER_S * NS_PER_S, CHECKPOINT_INTERVAL_NS_MAX);
 }
 
-/* Return whether the request of checkpoint_request_paced() has waited long enough. */
+/* Return whether a checkpoint that was requested with checkpoint_request_paced() should start
+ * now. */
 static bool paced_request_is_due(struct shard *shard)
 {
     struct shard_checkpoint *checkpoint = &shard->checkpoint;
@@ -124,7 +127,9 @@ static bool paced_request_is_due(struct shard *shard)
         now_ns < MAX(shard->hurry_until_ns, shard->cleaner.hurry_end_ns)) {
         return true;
     }
-    if (now_ns >= checkpoint->paced_ns) { /* Counting the logs in every step would be slow. */
+    /* Recompute the start time only when it has come, because counting the logs in every step would
+     * be slow. */
+    if (now_ns >= checkpoint->paced_ns) {
         checkpoint->paced_ns = checkpoint->start_ns + paced_interval_ns(shard);
     }
     return now_ns >= checkpoint->paced_ns;
@@ -211,8 +216,9 @@ static bool log_is_ready(const struct partition *partition)
            partition->offset_written >= sync_target(partition);
 }
 
-/* Let the replica of @partition save its state, and return whether it has finished. The checkpoint
- * does not depend on the result, because it must also be possible on a full disk. */
+/* Make the replica of @partition save a snapshot of its state for the running checkpoint, and
+ * return whether the attempt has finished. A failure is ignored, because a checkpoint must also be
+ * possible on a full disk. */
 static bool poll_snapshot(struct partition *partition)
 {
     struct partition_checkpoint *checkpoint = &partition->checkpoint;
@@ -309,7 +315,8 @@ size_t checkpoint_entry_write(const struct partition *partition,
     return bytes;
 }
 
-/* Return the log's previous end (log/lost_tail.c), or zero once the segments reach it again. */
+/* Return where @partition ended before it lost data (log/lost_tail.c), for its checkpoint entry.
+ * Returns zero once the synced segments, which end at @end, have reached that position again. */
 static struct quorum_position entry_previous_end(const struct partition *partition,
                                                  const struct segment_end *end)
 {
@@ -340,7 +347,8 @@ int64_t checkpoint_purge_offset(const struct partition *partition)
     return MAX(line, partition->checkpoint.written.purge);
 }
 
-/* Return how many offsets just below checkpoint_purge_offset() must keep their tombstones. */
+/* Return the length of the offset range just below checkpoint_purge_offset() in which compaction
+ * may remove transaction markers, but not tombstones. */
 static int64_t purge_marker_span(const struct partition *partition)
 {
     int64_t span = checkpoint_purge_offset(partition) - partition->cleaned.tombstone_purge_wanted;
@@ -405,7 +413,8 @@ void checkpoint_entry_fill(const struct partition *partition, struct log_state *
         segment_log_boundary(partition->segments, segment_log_cleaned_end(partition->segments));
     bool has_state = partition->state && partition->state->is_known;
     state->tier_mark = has_state ? partition->state->tier.committed : partition->tier_mark;
-    /* Only a replica finds out when damage is gone. */
+    /* Save the damaged offset only for a replicated log. An unreplicated log has no repair that
+     * would ever clear it. */
     state->damage_offset = partition->is_replicated ? partition->damage_offset : -1;
     state->loss_ms = partition->loss_ms;
 }

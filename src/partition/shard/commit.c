@@ -202,7 +202,9 @@ void commit_write_entry(struct partition *partition)
         list_remove(&partition->commit_link);
     }
     if (partition->run.bytes > 0) {
-        return; /* PAR-14: the run's entry will record the commit offset. */
+        /* PAR-14: the log has batches that wait for their WAL entry, and that entry will record the
+         * commit offset. */
+        return;
     }
     if (partition->replica) {
         partition->hooks->collect_peer_acks(partition->replica);
@@ -221,7 +223,8 @@ void commit_write_entry(struct partition *partition)
     }
     struct wal_need need = {WAL_NEED_DURABLE_BY, io_now_mono_ns(shard->io) + wait_ns};
     if (flush_is_immediate(partition)) {
-        /* Recovery keeps in the segments only what it knows to be committed. */
+        /* Sync at once, because recovery keeps only those batches in the segments that it knows to
+         * be committed. */
         need = (struct wal_need){.kind = WAL_NEED_DURABLE_NOW};
     }
     /* A failure does no harm: a later entry records the commit offset. */

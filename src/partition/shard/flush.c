@@ -7,16 +7,17 @@
  * checkpoint. Flushed data stays cached for readers until it is evicted.
  *
  * The WAL has made the data durable already, so a shard with many dirty logs defers their flushes
- * beyond buffer_time_ns. Its file work then follows the bytes, and not the number of logs.
+ * beyond buffer_time_ns. The number of writes then depends on the bytes appended, and not on the
+ * number of logs.
  *
  * On a full disk the data stays in the cache and the WAL, appends are rejected, and a timer retries
  * the flush. The same timer retries it if memory or file descriptors have run out. An
  * unreadable block at the end of a file is rewritten (SEG-19), and a node recreates deleted files
  * (SEG-22). Any other I/O error fails the shard (SEG-6).
  *
- * A gap in a node's metadata could bring back a removed permission, so no operator may accept one.
- * The only copy of such a log is therefore flushed and synced at once, and recovery finds its
- * batches in the segments if the WAL is lost (recovery/holes.h).
+ * Losing records of a node's metadata could bring back a removed permission, so an operator may not
+ * accept such a loss. A metadata log without other replicas is therefore flushed and synced at
+ * once, and recovery finds its batches in the segments if the WAL is lost (recovery/holes.h).
  *
  * Invariants:
  *   FLU-1  A change to the only copy of a node's metadata is acknowledged only when it is in a
@@ -52,7 +53,8 @@ struct partition *dirty_first(const struct shard *shard)
     return LIST_FRONT(&shard->flush.dirty, struct partition, flush.link);
 }
 
-/* Return how much longer than the buffer time a log may stay dirty, if the cache has the space. */
+/* Return how much longer than options.buffer_time_ns a log's flush may be delayed, provided that
+ * the cache has space. The delay grows with the number of logs that have data to flush. */
 static uint64_t deferral_ns(const struct shard *shard)
 {
     uint64_t buffer_ns = shard->options.buffer_time_ns;
@@ -71,8 +73,8 @@ uint64_t flush_deferred_bytes(const struct shard *shard)
     return MIN(shard->flush.bytes, bytes_max);
 }
 
-/* Return when the dirty @partition is due for its age. If the dirty logs hold more than may be
- * deferred, the oldest ones go first, until the rest fits. */
+/* Return when the unflushed data of @partition is old enough to be flushed. While the shard has too
+ * much unflushed data, the extra delay of deferral_ns() does not apply. */
 static uint64_t flush_due_ns(const struct partition *partition)
 {
     const struct shard *shard = partition->shard;
@@ -122,7 +124,8 @@ int64_t flush_acknowledgeable_end(const struct partition *partition)
     if (!flush_is_immediate(partition)) {
         return INT64_MAX;
     }
-    /* The operator may have to delete a topic before any flush can succeed. */
+    /* Do not wait for a flush that is impossible now. On a full disk, the operator may have to
+     * delete a topic, which changes the metadata, before any flush can succeed. */
     if (cannot_flush(partition->shard) || partition->is_inline) {
         return INT64_MAX;
     }
@@ -161,7 +164,7 @@ static void dirty_link(struct partition *partition, bool is_front)
     }
 }
 
-/* Update the count of the bytes that @partition has ready for a flush. */
+/* Recompute how many bytes of @partition are ready to be flushed, and update the shard's totals. */
 static void count_ready_bytes(struct partition *partition)
 {
     struct shard *shard = partition->shard;
@@ -222,7 +225,8 @@ static int64_t write_end(const struct partition *partition)
         end = MIN(partition->offset_durable, end);
         end = MIN(partition->offset_durable_before, end);
     }
-    /* If the newest batches wait for the next flush, another bypass can write their last block. */
+    /* Leave the newest batches for the next flush if they bypassed the WAL. The next batch that
+     * bypasses the WAL can then write the disk block that it shares with them. */
     size_t logged_bytes = partition->cached.bytes_unwritten - partition->run.bytes;
     if (partition->offset_durable_before > partition->offset_written &&
         segment_bypass_ends_after(partition->segments, logged_bytes)) {
@@ -295,8 +299,8 @@ static void parts_acquire(struct partition *partition, size_t bytes_max, struct 
     ASSERT(parts->count > 0);
 }
 
-/* Return the time of the first batch in @parts. The append takes the times of later batches from
- * the clock records among them. */
+/* Return the log's clock as of the first batch in @parts. The segment write takes the times of
+ * later batches from the clock records among them. */
 static int64_t parts_clock(const struct partition *partition, const struct work_parts *parts)
 {
     if (!partition->is_replicated) {
@@ -412,7 +416,7 @@ static void append_apply(struct shard *shard, struct work *work)
     count_ready_bytes(partition);
     uncommitted_shrink_cache(shard);
     partition->offset_written = segment_log_end(partition->segments).offset;
-    /* If the job wrote nothing, its clock record goes into the next segment. */
+    /* If the job wrote nothing, the segments have not recorded its time yet. */
     if (bytes > 0) {
         partition->flush.clock_written_ms = work->as.append.clock_ms;
     }
@@ -486,7 +490,8 @@ static bool has_unsynced_roll(const struct partition *partition)
                segment_log_end(partition->segments).segment;
 }
 
-/* Roll @partition if it is idle and unreplicated, and if that @is_due. */
+/* If @partition is unreplicated and has nothing to flush, roll its active segment if @is_due.
+ * Otherwise sync an earlier roll, if that is still needed. */
 static void roll_if_idle(struct partition *partition, bool is_due)
 {
     struct work *work = shard_work_free(partition->shard);
@@ -510,7 +515,8 @@ void flush_roll_idle(struct partition *partition)
 {
     int64_t base = 0;
     bool is_old = segment_roll_due_ms(partition->segments, &base) <= partition->clock.newest_ms;
-    /* A segment from before the first clock record takes its age from the next one, so roll. */
+    /* A segment that was written before the log first recorded the time has no age. It takes its
+     * age from the next segment, so roll. */
     bool lacks_age = partition->clock.newest_ms > 0 &&
                      segment_log_clock(partition->segments) == 0 &&
                      segment_log_end(partition->segments).bytes > 0;
@@ -530,7 +536,8 @@ static void sync_apply(struct shard *shard, struct work *work)
     struct pyr_error error;
     enum pyr_err err = segment_sync_apply(partition->segments, &work->as.sync, &error);
     if (!flush_check_result(partition, err, &error)) {
-        /* Unless the shard has failed, no fsync has, so a checkpoint can retry the sync. */
+        /* If the fsync itself had failed, the shard would have failed. Any other error is
+         * temporary, so let a checkpoint retry the sync. */
         shard_checkpoint_request(shard);
         return;
     }
@@ -691,7 +698,7 @@ uint32_t flush_backlog(const struct shard *shard, uint64_t now_ns)
     uint64_t buffer_ns = shard->options.buffer_time_ns;
     uint64_t deferral = deferral_ns(shard);
     uint64_t due_ns = first ? first->flush.since_ns + buffer_ns + deferral : IO_TIME_NEVER;
-    /* With a short buffer time, a flush that is due must not wait. */
+    /* If options.buffer_time_ns is short, the disk scheduler must not delay a flush that is due. */
     uint64_t spread_ns = (buffer_ns < DISK_WAIT_NS_MAX ? 0 : FLUSH_SPREAD_NS) + deferral;
     uint32_t by_age = 0;
     if (now_ns >= due_ns) {
@@ -815,7 +822,8 @@ static void flush_finish(struct shard *shard, struct work *work)
     struct partition *partition = work->partition;
     /* A finished job may be followed by an fsync or a preallocation for the same log. Skip this
      * after a scrub, which only checks data, and after a preallocation, which would be retried in a
-     * loop if it failed. So would a sync that has lacked memory or file descriptors. */
+     * loop if it failed. For the same reason, skip it while memory or file descriptors are
+     * lacking. */
     bool is_followed = work->kind != WORK_PREPARE && work->kind != WORK_SCRUB;
     flush_apply(work);
     if (is_followed && shard->failure.code == PYR_OK && shard->flush.shortage_count == 0) {
@@ -865,7 +873,8 @@ void shard_flush_step(struct shard *shard)
         return;
     }
 
-    /* Under a steady load on many logs, the list never becomes empty. */
+    /* A flush request is complete once all logs that had unflushed data at that time are flushed.
+     * Do not wait for an empty list, which may never occur under a steady load on many logs. */
     const struct partition_flush *first = &dirty_first(shard)->flush;
     if (!first->is_large && first->since_ns > shard->flush.requested_ns) {
         shard->flush.is_requested = false;

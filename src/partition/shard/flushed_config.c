@@ -29,8 +29,8 @@ static void free_configs(struct io *io, struct flushed_config **list)
     }
 }
 
-/* Return false if the replica knows that no configuration awaits a flush. That spares nearly all
- * flushes the search. */
+/* Return false if the replica of @partition knows that no membership configuration is among the
+ * unflushed batches. Nearly all flushes can then skip the search for one. */
 static bool may_have_unflushed_config(const struct partition *partition)
 {
     const struct config_history *membership =

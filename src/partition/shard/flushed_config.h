@@ -4,8 +4,9 @@
  * into each checkpoint. Batches after the recovery point are in the WAL or the checkpoint anyway.
  * Damage to a segment therefore never makes a replica fall back to an older configuration.
  *
- * The flush collects the batches, because it also runs while no replica is open. A log that is
- * reset forgets them: the snapshot that the reset has saved, twice, then holds the configuration.
+ * The code that flushes the cache to segments collects these batches, because flushes also run
+ * while no replica is open. A log that is reset from a leader's snapshot forgets them. The
+ * snapshot, which is saved in two copies, then holds the configuration.
  *
  * Invariants:
  *   MBS-3  the newest configuration batch below a log's recovery point is also in the checkpoint
@@ -20,9 +21,9 @@
 
 struct partition;
 
-/** Keep the configuration batches among @batches, which are about to be written to the segments of
- * @partition or were in its checkpoint. Repeated batches are ignored. Returns false if out of
- * memory. */
+/** Copy any membership configuration batches among @batches, so that checkpoints can store the
+ * newest one. @batches are about to be written to the segments of @partition, or come from its
+ * checkpoint entry. Batches that were copied before are ignored. Returns false if out of memory. */
 MUST_CHECK bool flushed_config_add(struct partition *partition, struct bytes batches);
 
 /** Return the newest configuration batch in the synced segments of @partition. It is empty if there
@@ -32,5 +33,5 @@ struct bytes flushed_config_synced(const struct partition *partition);
 /** Forget and free all configuration batches of @partition. */
 void flushed_config_clear(struct partition *partition);
 
-/** Return the number of batches that are kept for @partition. Each is one allocation. */
+/** Return how many copies of configuration batches @partition holds. Each is one allocation. */
 size_t flushed_config_count(const struct partition *partition);

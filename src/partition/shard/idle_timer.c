@@ -13,7 +13,8 @@
  *      an append is not checkpointed        -> an hour after that append
  *      none of these                        -> never
  *
- * The one-minute cap exists because the expiry clock counts a suspend, and the timer does not.
+ * The timer waits at most a minute, because it stops while the machine is suspended, but data keeps
+ * aging.
  */
 #include "base/assert.h"
 #include "partition/shard/internal.h"

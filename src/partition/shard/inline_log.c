@@ -156,7 +156,8 @@ enum pyr_err inline_create_now(struct partition *partition, struct pyr_error *re
 enum pyr_err partition_require_dir(struct partition *partition, struct pyr_error *reterr)
 {
     inline_request_dir(partition);
-    if (list_is_linked(&partition->inline_link)) { /* The caller must not wait for the others. */
+    /* The caller is waiting, so create this directory before those of other logs. */
+    if (list_is_linked(&partition->inline_link)) {
         list_remove(&partition->inline_link);
         list_push_front(&partition->shard->inline_logs.creations, &partition->inline_link);
     }
@@ -207,7 +208,8 @@ int64_t inline_end_ms(const struct partition *partition)
     return first_ms < INT64_MAX / 2 ? first_ms + (int64_t)options->segment_age_ms : 0;
 }
 
-/* Request directories for a few inline logs, so that their part of the cache can be flushed. */
+/* Request directories for a few of the logs that have none, so that their cached batches can be
+ * flushed and evicted. */
 static void free_cache_space(struct shard *shard)
 {
     uint32_t count = shard->inline_logs.count > 0 ? 0 : SHARD_JOBS_MAX;

@@ -13,8 +13,8 @@
  *
  * Invariants:
  *   INL-1  A log is opened without a directory only if the checkpoint says that it is inline, or
- *          from its first WAL entry. The checkpoint and the WAL then hold all of its batches, or
- *          else a reset, which shows that a directory was lost.
+ *          from its first WAL entry. The checkpoint and the WAL then hold all of its batches. If
+ *          the WAL holds a reset of the log instead, the log had a directory, which was lost.
  *
  * Threads: the shard's thread. See docs/internals/decisions/0052-inline-logs.md.
  */
@@ -24,14 +24,14 @@
 
 struct wal_entry;
 
-/** Return whether the new log @name with @options should start inline, provided that no
- * directory has its name. */
+/** Return whether the new log @name with @options should start inline, which means without a
+ * directory. The caller must still check that no directory with that name exists. */
 bool inline_is_allowed(const struct shard *shard,
                        const char *name,
                        const struct partition_options *options);
 
-/** Return whether @entry is the first WAL entry of a replica, and has its name. If so, set
- * *@ret_state to the state of an inline log before that entry. */
+/** Return whether @entry is the first WAL entry of a replica, which holds the log's name. If so,
+ * set *@ret_state to that of an empty log without a directory, on which replay can build. */
 bool inline_entry_decode(const struct wal_entry *entry, struct log_state *ret_state);
 
 /** Durably create the directory of the log that @state names. If @may_exist, accept a directory
@@ -41,15 +41,17 @@ MUST_CHECK enum pyr_err log_create_dir(const struct shard *shard,
                                        bool may_exist,
                                        struct pyr_error *reterr);
 
-/** Call log_create_dir() for the inline @partition, which stays inline. Blocks; any thread. */
+/** Create the directory of @partition, which has none yet. This does not change the partition's
+ * state in memory, so is_inline stays set. Blocks; safe on any thread. */
 MUST_CHECK enum pyr_err inline_create_dir(const struct partition *partition,
                                           struct pyr_error *reterr);
 
-/** Note that the inline @partition has got records. If they have no other replica, a checkpoint
- * must name the log soon. Otherwise the log would vanish with the WAL, and start again as new. */
+/** Call when records are appended to @partition, which has no directory yet. Requests a checkpoint
+ * if none lists the log. Otherwise, if the WAL were lost, a log without other replicas would vanish
+ * unnoticed and start again as a new one. */
 void inline_on_records(struct partition *partition);
 
-/** Start creating the directory of @partition, if it is inline. */
+/** Request a background job that creates the directory of @partition, if it has none yet. */
 void inline_request_dir(struct partition *partition);
 
 /** Create the directory of @partition now, if one was requested. For recovery. Blocks. */
@@ -59,12 +61,14 @@ MUST_CHECK enum pyr_err inline_create_now(struct partition *partition, struct py
 MUST_CHECK enum pyr_err partition_require_dir(struct partition *partition,
                                               struct pyr_error *reterr);
 
-/** Return the time on the log's clock at which the records of the inline @partition must be in a
- * segment, so that they can expire or be compacted, or INT64_MAX. */
+/** Return when @partition, which has no directory yet, must get one, because only records in
+ * segments can expire or be compacted. The result is a time of partition_now_ms(), or INT64_MAX for
+ * never. */
 int64_t inline_end_ms(const struct partition *partition);
 
-/** Start the directory creations that are due. */
+/** Start the background jobs that create the directories requested with inline_request_dir(). */
 void shard_inline_step(struct shard *shard);
 
-/** Record that the inline @partition was added to its shard, or removed from it. */
+/** Update the shard's count of logs without a directory, after such a log, @partition, was added to
+ * the shard (@is_added) or removed from it. */
 void inline_count_log(struct partition *partition, bool is_added);

@@ -283,18 +283,21 @@ MUST_CHECK enum pyr_err partition_wal_append(struct partition *partition,
                                              struct wal_need need,
                                              struct pyr_error *reterr);
 
-/** Return PYR_ERR_BUSY if the pending queue is full. */
+/** Return PYR_ERR_BUSY if the shard's queue of WAL entries that are not yet durable is full. */
 MUST_CHECK enum pyr_err pending_check(const struct shard *shard, struct pyr_error *reterr);
 
-/** Queue the newest WAL entry, which will make @partition durable up to @offset_end. */
+/** Add the WAL entry that was just written for @partition to the shard's queue of entries that are
+ * not yet durable. Once it is synced, the log is durable up to @offset_end. */
 void pending_push(struct partition *partition, int64_t offset_end);
 
-/** Cap the queued entries of the truncated @partition at its new end. @has_cut_bypass says that
- * batches which bypassed the WAL were removed. */
+/** Call after truncating @partition. Lowers the end offsets of its unsynced WAL entries to the new
+ * log end, so that syncing them does not mark later appends as durable. @has_cut_bypass says that
+ * the truncation removed batches which were written directly to the segment (log/bypass.h). */
 void pending_on_truncate(struct partition *partition, bool has_cut_bypass);
 
-/** Make the queued entries of @partition, whose data is being discarded, end at @durable. If
- * @is_new, the last entry records the reset itself and is left unchanged. */
+/** Call when all data of @partition is being discarded. Sets the end offsets of its unsynced WAL
+ * entries to @durable. If @is_new, the shard's last entry records the reset itself and is left
+ * unchanged. */
 void pending_on_reset(struct partition *partition, int64_t durable, bool is_new);
 
 /** Advance the durable and commit offsets for every pending append that the WAL has synced. */
@@ -303,13 +306,15 @@ void pending_pop_durable(struct shard *shard);
 /** Schedule the replica of @partition, if it has one. */
 void shard_wake_replica(const struct partition *partition);
 
-/** Return how long pending appends have waited without WAL progress. */
+/** Return how long the oldest unsynced appends have waited since the WAL last made any durable, or
+ * 0 if none is waiting. */
 uint64_t shard_waiting_ns(const struct shard *shard);
 
 /** Add @partition to the shard's list of logs with unflushed data. */
 void shard_dirty(struct shard *shard, struct partition *partition);
 
-/** Return whether the log @name holds a node's topics, users, ACLs or schemas. */
+/** Return whether @name is the log of a node's cluster metadata (topics, users and ACLs) or of its
+ * schemas. */
 bool flush_log_is_metadata(const struct shard *shard, const char *name);
 
 /** Return whether each committed batch of @partition is flushed and synced at once, so that it does
@@ -319,23 +324,27 @@ static inline bool flush_is_immediate(const struct partition *partition)
     return partition->is_metadata && segment_log_is_only_copy(partition->segments);
 }
 
-/** Return the offset up to which appends to @partition may be acknowledged, once they are
- * committed. It is INT64_MAX unless they must wait for an immediate flush (FLU-1). */
+/** Return the offset up to which committed appends to @partition may be acknowledged. This is
+ * normally INT64_MAX. For the only copy of a node's metadata, it is the end of the synced segments
+ * (FLU-1). */
 int64_t flush_acknowledgeable_end(const struct partition *partition);
 
-/** Return the first log in the dirty list, or NULL. */
+/** Return the first of the shard's logs that have unflushed data, or NULL. */
 struct partition *dirty_first(const struct shard *shard);
 
-/** Prepare for the first flush of an inline log. Returns false if out of memory. */
+/** Allocate the buffer that @partition needs for flushes, once a log that started without a
+ * directory gets one. Returns false if out of memory. */
 bool flush_allocate(struct partition *partition);
 
-/** Record that the segments of @partition were replaced, and now end at @offset and @clock_ms. */
+/** Reset the flush state of @partition, because all its segments were replaced. They now end at
+ * @offset, and the newest time that they record is @clock_ms. */
 void flush_on_reset(struct partition *partition, int64_t offset, int64_t clock_ms);
 
-/** Record that the segments below @offset were replaced. */
+/** Update the flush state of @partition, because its segments below @offset were replaced with
+ * copies from other replicas. */
 void flush_on_install(struct partition *partition, int64_t offset);
 
-/** Record that the segments hold no clock record after @clock_ms. */
+/** Lower the newest time that the segments of @partition are known to record to @clock_ms. */
 void flush_rewind_clock(struct partition *partition, int64_t clock_ms);
 
 /** Return the offset up to which @partition may be written to segment files (PAR-9). */
@@ -349,7 +358,9 @@ MUST_CHECK enum pyr_err uncommitted_check(struct partition *partition,
                                           uint64_t slack,
                                           struct pyr_error *reterr);
 
-/** End the catch-up turn of @partition, if any. It has received a batch of the current epoch. */
+/** Call when the follower @partition has received a batch of the current epoch. When the cache is
+ * short of space, only one log at a time may add batches of earlier epochs (backpressure.c). If
+ * that log is @partition, let another log take over. */
 void uncommitted_release_turn(struct partition *partition);
 
 /** Raise the cache limit to fit a batch of @bytes that @partition needs in order to commit. Returns
@@ -366,17 +377,19 @@ void uncommitted_shrink_cache(struct shard *shard);
  * needs. */
 void commit_write_entry(struct partition *partition);
 
-/** Write the commit offsets that no flush has recorded within the buffer time. */
+/** Write the commit offset of each replicated log to the WAL, if it advanced at least
+ * options.buffer_time_ns ago and no flush has recorded it since. */
 void shard_commit_step(struct shard *shard);
 
 /** Return the committed bytes that stay unflushed only to make the flushes larger. Neither the
  * limits on uncommitted data nor the disk scheduler count them. */
 uint64_t flush_deferred_bytes(const struct shard *shard);
 
-/** Flush at once all logs that are dirty now. */
+/** Make all logs that have unflushed data now due for a flush to their segments. */
 void flush_request(struct shard *shard);
 
-/** Like flush_request(), because the write cache is full. This includes inline logs. */
+/** Like flush_request(), for when the write cache is full. Logs without a directory also get one,
+ * so that their data can be flushed too. */
 void shard_flush_request(struct shard *shard);
 
 /** Request a checkpoint if @err indicates that the WAL is full. */
@@ -391,19 +404,22 @@ void shard_wake_by(struct shard *shard, struct io_timer *timer, uint64_t due_ns)
 /** Schedule the shard's first retention and compaction check. */
 void shard_idle_start(struct shard *shard);
 
-/** Return whether a maintenance check is due. If so, the caller must run it. */
+/** Return whether the periodic check for retention and compaction is due. If so, the caller must
+ * run it and then call shard_check_done(). */
 bool shard_check_begin(struct shard *shard, uint64_t now_ns);
 
-/** Wake the shard for a maintenance check as soon as one is allowed. */
+/** Wake the shard for its next retention and compaction check as soon as one is allowed. */
 void shard_check_soon(struct shard *shard);
 
-/** Record that a maintenance check finished and that the next is needed at @due_ns. */
+/** Record that a retention and compaction check has finished, and that the next is needed at
+ * @due_ns. */
 void shard_check_done(struct shard *shard, uint64_t due_ns);
 
 /** Schedule a retention and compaction check if the shard has been active since the last one. */
 void shard_idle_step(struct shard *shard);
 
-/** Return the offset below which compaction may purge once the next checkpoint is durable. */
+/** Return the offset below which compaction may remove tombstones and transaction markers, once the
+ * next checkpoint has durably recorded that offset. */
 int64_t checkpoint_purge_offset(const struct partition *partition);
 
 /** Fill @state with the checkpoint entry of @partition, which must have been flushed as far as the
@@ -417,13 +433,17 @@ size_t checkpoint_entry_write(const struct partition *partition,
                               const struct log_state *state,
                               uint8_t *data);
 
-/** Make the next checkpoint entry of @partition cover the log as it is now. */
+/** Set the current end of @partition, and its last WAL entry, as the point that the checkpoint must
+ * cover. */
 void checkpoint_cover(struct partition *partition);
 
-/** Record that install.state durably allows the purges that `cleaned` describes. */
+/** Call after switching to segments that were copied from peers. Marks the offsets below which they
+ * lack tombstones and markers (partition->cleaned) as durable without a checkpoint, because the
+ * file install.state has recorded them. */
 void checkpoint_on_install(struct partition *partition);
 
-/** Set or clear the relaxed acknowledgement flag in the next checkpoint. */
+/** Request a checkpoint that sets or clears the log's flag for "may have acknowledged writes before
+ * fsync". */
 void checkpoint_set_relaxed_ack(struct partition *partition, bool is_wanted);
 
 /** Fail the shard permanently because of @error. */
@@ -439,20 +459,23 @@ void shard_disk_has_space(struct shard *shard);
 /** Start the writes to segments that are due. */
 void shard_flush_step(struct shard *shard);
 
-/** Return the backlog of segment flushes, for the disk scheduler. */
+/** Return how far behind the flushes to segments are, from 0 to BACKLOG_FULL. The disk scheduler
+ * gives them more of the disk's time as this rises. */
 uint32_t flush_backlog(const struct shard *shard, uint64_t now_ns);
 
-/** Plan a flush of @partition in the unused @work. Returns false if none can start now. */
+/** Set up the free job slot @work to write the cached batches of @partition to its segments.
+ * Returns false if no such write can start now. */
 bool flush_plan_append(struct partition *partition, struct work *work);
 
-/** Plan a sync of @partition in the unused @work. Returns false if none can start now. */
+/** Set up the free job slot @work to fsync the segments of @partition. Returns false if no such
+ * sync is needed or can start now. */
 bool flush_plan_sync(struct partition *partition, struct work *work);
 
 /** Roll the idle, unreplicated @partition if its active segment is too old. A replicated log rolls
  * when its leader's next clock record is flushed. */
 void flush_roll_idle(struct partition *partition);
 
-/** Like flush_roll_idle(), whatever the age of the segment. */
+/** Roll the idle, unreplicated @partition to a new segment, whatever the age of the active one. */
 void flush_roll_now(struct partition *partition);
 
 /** Apply the result of the finished background job @work, and mark @work as free for reuse. */
@@ -474,7 +497,8 @@ MUST_CHECK enum pyr_err flush_sync_now(struct shard *shard,
                                        struct partition *partition,
                                        struct pyr_error *reterr);
 
-/** During recovery, sync all logs and pass their checkpoint to wal_renew(). Blocks. */
+/** During recovery, flush and sync all logs, and start the WAL over with a checkpoint of them
+ * (wal_renew()). Blocks. */
 MUST_CHECK enum pyr_err checkpoint_renew_wal(struct shard *shard, struct pyr_error *reterr);
 
 /** Return whether @partition belongs to one of a node's internal topics. */
@@ -483,24 +507,28 @@ static inline bool partition_holds_node_state(const struct partition *partition)
     return partition->shard->dir->is_node && strncmp(partition->name, "__", 2) == 0;
 }
 
-/** Fill in the fields of @entry that every entry of @partition has, except its number. */
+/** Fill in the fields of the WAL @entry that describe @partition, such as the log id and the log
+ * end. This does not set the entry's number. */
 void partition_describe_entry(const struct partition *partition, struct wal_entry *entry);
 
-/** Return whether a job that writes the segments of @partition has succeeded with @err. If not,
- * delay the next such job or fail the shard, as @error requires. */
+/** Handle the result @err of a job that wrote the segments of @partition, and return whether it is
+ * PYR_OK. A full disk or a lack of memory pauses further jobs, and most other errors fail the shard
+ * with @error. */
 bool flush_check_result(struct partition *partition,
                         enum pyr_err err,
                         const struct pyr_error *error);
 
-/** Note that the segment of @partition at @base was replaced with a lost segment. */
+/** Update the flush state of @partition, because the files of its segment at @base were lost and
+ * have been replaced with a placeholder. */
 void flush_on_lost_segment(struct partition *partition, int64_t base);
 
 /** Start the next flush or sync that @partition needs to be synced up to @offset. Returns false if
  * none could start. */
 bool flush_advance(struct partition *partition, int64_t offset);
 
-/** Return whether the segments of @partition are synced up to the committed @offset, or cannot be
- * written at all. If neither, work toward that; the caller asks again soon. */
+/** Return whether the segments of @partition are synced up to the committed @offset. Also returns
+ * true if no segment can be written, as on a full disk. Otherwise this starts the next flush or
+ * sync, and the caller must ask again soon. */
 bool flush_hasten_sync(struct partition *partition, int64_t offset);
 
 /** Write the cached batches of @partition to segments now, without running the event loop. */
@@ -511,14 +539,17 @@ MUST_CHECK enum pyr_err flush_now(struct shard *shard,
 /** Advance the current checkpoint, or start one if it is due. */
 void shard_checkpoint_step(struct shard *shard);
 
-/** Request a checkpoint that nothing waits for. If many logs need a sync, it starts later, and its
- * I/O is spread over time. */
+/** Request a checkpoint that is not urgent. If many logs need a sync, it starts later, and its I/O
+ * is spread over time. */
 void checkpoint_request_paced(struct shard *shard);
 
-/** Record that @bytes of @partition went through the WAL only for lack of a checkpoint (PAR-12). */
+/** Record that @bytes of @partition could have been written directly to the active segment, but
+ * went through the WAL because no checkpoint has reached that segment yet (PAR-12). Requests a
+ * checkpoint once enough such bytes have added up. */
 void checkpoint_on_missed_bypass(struct partition *partition, size_t bytes);
 
-/** Return the backlog of the running checkpoint, for the disk scheduler. */
+/** Return how far behind the running checkpoint is, from 0 to BACKLOG_FULL. The disk scheduler
+ * gives it more of the disk's time as this rises. */
 uint32_t checkpoint_backlog(const struct shard *shard, uint64_t now_ns);
 
 /** Return the log with @id, or NULL. */
@@ -544,7 +575,8 @@ void partition_commit_appended(struct partition *partition,
 /** Drop the cached batches from @offset on. None of them may be flushed or being flushed. */
 void partition_commit_truncated(struct partition *partition, int64_t offset);
 
-/** Drop all cached batches and continue at @end, where the segments now end. */
+/** After a reset of @partition, drop all its cached batches, and move its log end and commit offset
+ * to @end, where the segments now end. @durable becomes its durable offset. */
 void partition_commit_reset(struct partition *partition,
                             struct quorum_position end,
                             int64_t durable);

@@ -22,7 +22,9 @@ static void work_tail_read(struct work *work)
     if (sync->err != PYR_OK || work->tail_bytes == 0) {
         return;
     }
-    if (sync->is_mirrored && sync->count > 0) { /* A damaged file must not fail the sync. */
+    /* Take the block from memory. The log has a second copy of its segments, so one damaged file
+     * must not fail the sync. */
+    if (sync->is_mirrored && sync->count > 0) {
         memcpy(work->tail, sync->tail, work->tail_bytes);
         return;
     }
@@ -111,7 +113,8 @@ static uint64_t step_cost_bytes(const struct work *work, bool is_first)
     if (work->step == SEGMENT_STEP_IO) {
         bool is_buffered =
             transfer->kind == IO_OP_WRITE && transfer->file != work->as.append.direct;
-        /* The earlier part of a writeback's range is usually clean. */
+        /* Count at most one step's worth of a writeback: earlier steps have usually written the
+         * start of its range already. */
         size_t step_bytes = work->as.append.data.step_bytes;
         size_t bytes = step_bytes > 0 ? MIN(transfer->count, step_bytes) : transfer->count;
         return is_buffered ? 0 : bytes;
@@ -146,8 +149,9 @@ static bool is_urgent(const struct shard *shard)
     return shard->is_stopping || shard->is_disk_full || shard->is_space_low;
 }
 
-/* Return how far behind the background work of @shard is. A job holds a slot while it waits, so it
- * must also hurry for the jobs that need one. */
+/* Return how far behind the flushes, checkpoints and compactions of @shard are, from 0 to
+ * BACKLOG_FULL. This speeds up all jobs, because a job that the disk scheduler delays holds a slot
+ * that a more urgent job may need. */
 static uint32_t shared_backlog(const struct shard *shard, uint64_t now_ns)
 {
     if (now_ns < shard->hurry_until_ns || is_urgent(shard)) {
@@ -164,7 +168,8 @@ static uint32_t shared_backlog(const struct shard *shard, uint64_t now_ns)
     return backlog;
 }
 
-/* Return how far behind @work itself is. */
+/* Return how far behind the job @work is, regardless of the shard's other jobs, from 0 to
+ * BACKLOG_FULL. */
 static uint32_t own_backlog(const struct work *work, uint64_t now_ns)
 {
     const struct shard *shard = work->shard;
@@ -177,7 +182,8 @@ static uint32_t own_backlog(const struct work *work, uint64_t now_ns)
     if (log && log->offset_end < log->offset_awaited) {
         return BACKLOG_FULL;
     }
-    if (log && flush_acknowledgeable_end(log) < log->offset_committed) { /* A client waits. */
+    /* A client's acknowledgement waits for this flush. */
+    if (log && flush_acknowledgeable_end(log) < log->offset_committed) {
         return BACKLOG_FULL;
     }
     if (log && work->kind == WORK_COMPACT) {
@@ -216,7 +222,8 @@ static void step_start(struct io_timer *timer)
     }
 }
 
-/* Limit how much the coming steps of an append or a compaction give the device at once. */
+/* Set how many bytes each of the next steps of a flush or a compaction may write or read at
+ * once. */
 static void set_step_bytes(struct work *work)
 {
     uint64_t write_bytes = disk_scheduler_step_bytes(&work->shard->dir->scheduler);
@@ -282,7 +289,7 @@ void shard_hurry_works(struct shard *shard)
 
 static void work_transfer_complete(struct io_transfer *transfer)
 {
-    struct work *work = transfer->ctx; /* The step overwrites the transfer. */
+    struct work *work = transfer->ctx; /* work_step() below reuses @transfer. */
     struct shard *shard = work->shard;
 
     if (work->kind == WORK_APPEND && work->is_paced && transfer->error == 0) {

@@ -122,27 +122,31 @@ struct work {
     } as;
 };
 
-/** Plan the unused @work as a job of @kind for @partition, or for the shard if that is NULL. */
+/** Assign the free job slot @work to a job of @kind for @partition. @partition is NULL for a job
+ * that concerns the whole shard. */
 void work_assign(struct work *work, enum work_kind kind, struct partition *partition);
 
-/** Mark the finished @work as unused. */
+/** Free the job slot @work, whose job has finished. */
 void work_release(struct work *work);
 
-/** Start the planned @work as a job of @shard. */
+/** Start the background job that has been set up in the slot @work of @shard. */
 void work_start(struct work *work, struct shard *shard);
 
-/** Stop pacing the jobs of @shard for a moment, because a caller is polling for their end. */
+/** Let the background jobs of @shard run at full speed for a moment, because a caller is waiting
+ * for them to finish. */
 void shard_hurry(struct shard *shard);
 
-/** Start the waiting steps whose backlog has become full. */
+/** Start at once the job steps that the disk scheduler has delayed, if their work has fallen too
+ * far behind. */
 void shard_hurry_works(struct shard *shard);
 
-/** Run the planned @work on the calling thread, for recovery and shutdown. Blocks. */
+/** Run the job that has been set up in @work on the calling thread, for recovery and shutdown.
+ * Blocks. */
 void work_run_now(struct work *work);
 
-/** Tell the owner of @shard that @job, a string constant, has failed with the message @error, or
- * has succeeded if that is NULL. Every job that is retried must report both. @partition may be
- * NULL. */
+/** Report the result of a background job to the callback options.on_job. @job is a string constant
+ * that names the job. @error is the error message, or NULL on success. A job that is retried must
+ * report its success too. @partition is NULL for a job that concerns the whole shard. */
 void shard_report_job(struct shard *shard,
                       const struct partition *partition,
                       const char *job,

@@ -8,7 +8,8 @@
 #include "replication/epoch_cache.h"
 #include "segment/tail.h"
 
-/* Return the part of @usage that the fixed charge for a replica does not include. */
+/* Return the memory in @usage that must be charged to the topic's owner, beyond what the fixed
+ * charge for each replica already covers. */
 static uint64_t chargeable_bytes(const struct segment_usage *usage)
 {
     uint64_t table_bytes = usage->table_bytes + (usage->epoch_count * sizeof(struct epoch_row));
@@ -25,7 +26,7 @@ static void charge_segments(struct partition *partition, const struct segment_us
     struct shard *shard = partition->shard;
     uint64_t bytes = chargeable_bytes(usage);
 
-    /* Recovery loads a log before its owner is known. */
+    /* The account can change too, because recovery loads a log before its owner is known. */
     if (bytes != memory->charged_bytes || partition->options.account != memory->account) {
         budget_charge(shard->io, partition->options.account, MEMORY_SEGMENTS, (int64_t)bytes);
         budget_charge(shard->io, memory->account, MEMORY_SEGMENTS, -(int64_t)memory->charged_bytes);
@@ -105,7 +106,8 @@ enum pyr_err segment_memory_admit_gaps(const struct partition *partition,
                                        int64_t offset_end,
                                        struct pyr_error *reterr)
 {
-    /* A segment spans at most INT32_MAX offsets, and may end after half of that. */
+    /* Estimate the number of new segments. A segment spans at most INT32_MAX offsets, but may have
+     * to end after half as many. */
     int64_t span = offset_end - segment_log_end(partition->segments).segment;
     uint64_t roll_count = 2 * (uint64_t)(span / INT32_MAX);
     uint64_t bytes = roll_count * sizeof(struct segment);

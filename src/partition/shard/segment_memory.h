@@ -2,10 +2,11 @@
 /*
  * Keeps the segments of a log within the memory budget (io/budget.h), without refusing producers.
  *
- * Each replica charges its segments to the topic's owner. The owner is short of memory once its
- * segments take as much as it has left, so the other half remains for its producers and groups.
- * Its logs then defer their rolls: the active segment grows as if segment.bytes and segment.ms were
- * not set. Each replica decides for itself, because replicas need not roll at the same offsets.
+ * Each replica charges the memory for its segments to the account of the topic's owner. Segments
+ * may use at most half of what the owner has available, so that the other half remains for
+ * producers and groups. Beyond that, the owner's logs defer their rolls: the active segment grows
+ * as if segment.bytes and segment.ms were not set. Each replica decides for itself, because
+ * replicas need not roll at the same offsets.
  *
  * Retention and compaction work only on segments that have rolled. So a log may always have
  * SEGMENTS_GUARANTEED segments that are not compacted, and rolls again once older ones are gone.
@@ -19,18 +20,21 @@
 
 #include "partition/shard/shard.h"
 
-/** Make @partition roll at @limits, as far as its owner's memory allows. */
+/** Set the size and the age at which @partition rolls its active segment. A roll may come later if
+ * the topic's owner is short of memory. */
 void segment_memory_set_limits(struct partition *partition, struct roll_limits limits);
 
-/** Charge the current segments of @partition, and decide whether it defers its next roll. Call this
- * after the segments have changed, and periodically. */
+/** Charge the memory for the segments of @partition to the topic's owner, and decide whether the
+ * log must defer its next roll to save memory. Call this after the segments have changed, and
+ * periodically. */
 void segment_memory_update(struct partition *partition);
 
-/** Check that @partition may take a restored batch that ends at @offset_end. Its offsets may have
- * gaps, which force rolls that cannot be deferred. Fails with PYR_ERR_TOO_LARGE. */
+/** Check that the topic's owner has the memory to append a batch from a backup that ends at
+ * @offset_end. Such a batch may skip so many offsets that the log must start new segments. Fails
+ * with PYR_ERR_TOO_LARGE. */
 MUST_CHECK enum pyr_err segment_memory_admit_gaps(const struct partition *partition,
                                                   int64_t offset_end,
                                                   struct pyr_error *reterr);
 
-/** Release the charge of @partition. */
+/** Give the memory that was charged for the segments of @partition back to the budget. */
 void segment_memory_release(struct partition *partition);

@@ -85,7 +85,8 @@ void pending_push(struct partition *partition, int64_t offset_end)
     partition->pending_count++;
     shard->pending_count++;
     partition->position_end = shard->position_end;
-    /* Under sync policy `os` nothing else requests a sync before appends would have to wait. */
+    /* Sync when the queue is half full. Under sync policy `os`, nothing else would do so before the
+     * queue fills up and blocks appends. */
     if (shard->pending_count == SHARD_PENDING_MAX / 2) {
         (void)wal_sync(shard->wal);
     }
@@ -167,7 +168,8 @@ void pending_pop_durable(struct shard *shard)
         shard->progress++;
     }
     if (shard->pending_count == 0) {
-        shard->pending_first = 0; /* Most pages of the ring are then never touched. */
+        /* Restart at the first slot, so that most pages of the ring are never touched. */
+        shard->pending_first = 0;
     }
     if (shard->pending_count < count) {
         shard->pending_since_ns = io_now_mono_ns(shard->io);
@@ -281,7 +283,8 @@ void shard_set_space(struct shard *shard,
                      uint64_t spare_bytes,
                      bool is_low)
 {
-    /* A busy log preallocates up to three steps. */
+    /* Limit the size of a preallocation step, so that preallocation takes only a small part of the
+     * spare space. A busy log preallocates up to three steps ahead. */
     enum { STEP_SHARE = 16, BUSY_LOGS_MAX = 32 };
 
     uint64_t logs = (uint64_t)(shard->partition_count + 1) * shard->dir->shards;

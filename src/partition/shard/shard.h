@@ -108,7 +108,8 @@ struct shard_scrub_report {
     char first[320];  /* The first damage or error: log, file, position, offset; empty if none. */
 };
 
-/** Return the bytes that @shard has appended to its WAL or written past it, since it was opened. */
+/** Return the bytes that @shard has written since it was opened, to its WAL or, for batches that
+ * bypass the WAL, directly to segments. */
 uint64_t shard_written_bytes(const struct shard *shard);
 
 /** Drop old, flushed data from the write cache; see cache_age(). */
@@ -125,8 +126,8 @@ uint32_t shard_partitions_deleted(const struct shard *shard);
  * well keep batching. */
 bool shard_can_flush(const struct shard *shard);
 
-/** Start the next sync now if @partition has a long sync interval, because a request waits for its
- * batches to commit. */
+/** Call when a request waits for batches of @partition to commit. If the log has a long sync
+ * interval, start the next WAL sync now instead of at the end of the interval. */
 void partition_cut_interval_short(const struct partition *partition);
 
 /** Return a counter that increases whenever space is freed or an offset advances. A blocked caller
@@ -147,12 +148,14 @@ const struct partition *shard_partition_first(const struct shard *shard);
  * segments. */
 enum pyr_err shard_space(const struct shard *shard, struct pyr_error *reterr);
 
-/** Return the disk space that the appends to @shard take. */
+/** Return how many bytes were appended to @shard and flushed to segments, and whether its disk is
+ * full. */
 struct shard_disk_use shard_disk_use(const struct shard *shard);
 
-/** Scale segments to a disk of @total_bytes that keeps @reserve_bytes free (both 0 if unknown), and
- * preallocation to the @spare_bytes that all shards together may still use. While @is_low is set,
- * the shard frees space eagerly. */
+/** Tell @shard about its disk. The disk's size @total_bytes and its reserve @reserve_bytes, which
+ * the node keeps free, limit the size of segments; both are 0 if unknown. @spare_bytes, the space
+ * that all shards together may still use, limits preallocation. While @is_low is set, the shard
+ * frees space eagerly. */
 void shard_set_space(struct shard *shard,
                      uint64_t total_bytes,
                      uint64_t reserve_bytes,

@@ -53,8 +53,9 @@ static bool is_catching_up(const struct throttle *throttle, uint64_t now_ns)
     return throttle->scheduled_ns > 0 && now_ns < throttle->scheduled_ns + QUIET_NS;
 }
 
-/* Return the pause after a commit that took @spent_ns. A very slow commit counts as several slow
- * ones, because only some commits are timed. */
+/* Return the new delay between sends to lagging followers, after a commit that took @spent_ns. A
+ * fast commit shortens the delay by @steps steps. A very slow commit counts as several slow ones,
+ * because only some commits are timed. */
 static uint64_t next_pause(const struct throttle *throttle, uint64_t spent_ns, uint64_t steps)
 {
     uint64_t late_ns = throttle->baseline_ns + throttle->baseline_ns / 4;
