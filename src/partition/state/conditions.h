@@ -122,10 +122,11 @@ struct condition_batch {
 /** Apply @batch, the next batch of the log. */
 void conditions_append(struct conditions *conditions, const struct condition_batch *batch);
 
-/** Return the committed log start offset, or 0 if it cannot be determined. */
+/** Return the log start offset that the committed control batches have set, or 0 if it cannot be
+ * determined. */
 int64_t conditions_start(const struct conditions *conditions);
 
-/** Return the committed log start as a record offset. */
+/** Like conditions_start(), but return the offset as users see it, without internal entries. */
 struct record_offset conditions_record_start(const struct conditions *conditions);
 
 /** Advance the commit offset to @offset_end. Changes below it can no longer be truncated, so drop

@@ -113,7 +113,8 @@ static struct cell_charge charge_of(const struct producer_cell *cell)
                                 .bytes = (int64_t)bytes};
 }
 
-/* A producer that keeps writing soon stops changing its charge, and then takes no lock. */
+/* Update the memory budget for a cell whose charge changes from @before to @after. The charge of a
+ * producer that keeps writing soon stops changing, and the budget then takes no lock. */
 static void change_charge(struct io *io, struct cell_charge before, struct cell_charge after)
 {
     if (before.account == after.account && before.use == after.use) {
@@ -124,7 +125,8 @@ static void change_charge(struct io *io, struct cell_charge before, struct cell_
     }
 }
 
-/* Release the detail and the charge of @cell. */
+/* Free the extra allocation (struct producer_detail) of @cell, and give the cell's memory back to
+ * the budget. */
 static void release_cell(struct io *io, const struct producer_cell *cell)
 {
     change_charge(io, charge_of(cell), (struct cell_charge){0});
@@ -153,7 +155,8 @@ static uint32_t *bucket_of(const struct producer_table *table, uint64_t key)
     return &cell_at(table, index < table->cell_count ? index : parent_bucket(index))->bucket;
 }
 
-/* Return the index of the head or of the producer that has @key, or 0. */
+/* Return the index of the cell with @key, or 0. If @wants_head, @key is an account, and the cell is
+ * the head of its queue. Otherwise @key is a producer id. */
 static uint32_t find_cell(const struct producer_table *table, uint64_t key, bool wants_head)
 {
     uint32_t index = table->cell_count > 0 ? *bucket_of(table, key) : 0;
@@ -286,7 +289,8 @@ static bool add_page(struct producer_table *table)
     return table->pages[count] != NULL;
 }
 
-/* Add a cell that is in no list and is not charged yet. Return 0 if out of memory. */
+/* Add a cell to the table, without linking it into a queue or charging its memory. Return its
+ * index, or 0 if out of memory. */
 static uint32_t add_cell(struct producer_table *table, int64_t id, uint64_t account)
 {
     uint32_t index = table->cell_count;
@@ -345,7 +349,8 @@ void producer_table_clear(struct producer_table *table)
 
 /* -- Queues -- */
 
-/* Create the head of the queue of @row if it is missing. Return false if out of memory. */
+/* Set *@ret_head to the head cell of the queue in which the producer @row belongs, and create that
+ * cell if it is missing. Return false if out of memory. */
 static bool ensure_head(struct producer_table *table,
                         const struct producer_row *row,
                         uint32_t *ret_head)
@@ -545,7 +550,8 @@ struct producer_entry producer_table_entry(const struct producer_table *table,
     return entry_of(cell_at(table, index), slot);
 }
 
-/* Return whether @row, whose only batch may be @entry, needs no detail. */
+/* Return whether the producer @row, with the batch @entry, fits into a cell alone, without a struct
+ * producer_detail. */
 static bool fits_cell(const struct producer_row *row, const struct producer_entry *entry)
 {
     if (!entry || row->count != 1 || row->next_slot != 1 || row->txn.is_used) {
@@ -561,7 +567,8 @@ static bool fits_cell(const struct producer_row *row, const struct producer_entr
     return has_implied_values && is_in_range;
 }
 
-/* Return the detail of @cell, with at least @needed slots, or NULL if out of memory. */
+/* Return the struct producer_detail of @cell, after allocating or enlarging it so that it holds at
+ * least @needed batches. Returns NULL if out of memory. */
 static struct producer_detail *ensure_detail(struct io *io,
                                              struct producer_cell *cell,
                                              uint8_t needed)
@@ -624,8 +631,9 @@ static bool store_row(struct io *io,
     return true;
 }
 
-/* Move the producer at @index, which was in a queue of @old_account or in none, behind @older_id in
- * the queue of @head. */
+/* Move the producer at @index into the queue with the head cell @head, behind the producer
+ * @older_id. If that leaves the queue of its previous account, @old_account, empty, drop that
+ * queue. */
 static void move_in_queues(struct producer_table *table,
                            uint32_t index,
                            uint64_t old_account,

@@ -83,18 +83,22 @@ void producer_table_clear(struct producer_table *table);
 /** Return the index of producer @id, or 0. */
 uint32_t producer_table_find(const struct producer_table *table, int64_t id);
 
-/** Return the producer at @index, which is 0 or below `cell_count`. Not every index has one. */
+/** Return the producer at @index, which must be 0 or below `cell_count`. If there is no producer at
+ * that index, the result has the id PRODUCER_NO_ID. */
 struct producer_row producer_table_row(const struct producer_table *table, uint32_t index);
 
-/** Return the number of slots that the producer at @index can use without more memory. */
+/** Return how many recent batches the table can store for the producer at @index without allocating
+ * more memory. */
 uint8_t producer_table_slot_count(const struct producer_table *table, uint32_t index);
 
-/** Return the batch in @slot of the producer at @index. An unused slot is zeroed. */
+/** Return the recent batch that the producer at @index has stored in @slot of its ring. The result
+ * is zeroed if the slot is unused. */
 struct producer_entry producer_table_entry(const struct producer_table *table,
                                            uint32_t index,
                                            uint8_t slot);
 
-/** Return the slot of the @position-th oldest batch of @row. */
+/** Return the slot, in the ring of recent batches of the producer @row, of its @position-th oldest
+ * batch. */
 static inline uint8_t producer_slot(const struct producer_row *row, int position)
 {
     ASSERT(position >= 0 && position < row->count);
@@ -104,21 +108,23 @@ static inline uint8_t producer_slot(const struct producer_row *row, int position
 
 /* -- Queues -- */
 
-/** Return the producer with the oldest open transaction, or 0. */
+/** Return the index of the producer with the oldest open transaction, or 0. */
 uint32_t producer_table_oldest_open(const struct producer_table *table);
 
-/** Return the first producer in the queue of @account, or 0. */
+/** Return the index of the producer of the memory account @account that has been idle the longest,
+ * or 0. Producers with an open transaction do not count. */
 uint32_t producer_table_oldest(const struct producer_table *table, uint64_t account);
 
-/** Return the producer that follows the one at @index in its queue, or 0. */
+/** Return the index of the next newer producer in the same queue as the one at @index, or 0. */
 uint32_t producer_table_newer(const struct producer_table *table, uint32_t index);
 
 /** Return the id of the producer that precedes the one at @index in its queue, or
  * PRODUCER_NO_ID. */
 int64_t producer_table_older_id(const struct producer_table *table, uint32_t index);
 
-/** Return the first producer of the next account. @index is the previous result, or 0 to begin.
- * Returns 0 after the last account. */
+/** Iterate over the memory accounts that have producers: return the index of the next account's
+ * longest idle producer. @index is the previous result, or 0 to begin. Returns 0 after the last
+ * account. */
 uint32_t producer_table_next_account(const struct producer_table *table, uint32_t index);
 
 /** Restore the order of all queues after producers were added out of order. Takes O(n log n) time
@@ -131,8 +137,9 @@ void producer_table_sort(struct producer_table *table);
 #define PRODUCER_AFTER_ALL INT64_C(-2)
 
 /**
- * Add or replace the producer @row. Unless @entry is NULL, also store it in @slot. The producer is
- * placed behind @older_id in its queue, or at the front if that is PRODUCER_NO_ID.
+ * Add or replace the producer @row. Unless @entry is NULL, also store that batch in @slot of the
+ * producer's ring of recent batches. The producer is placed behind the producer @older_id in its
+ * queue. PRODUCER_NO_ID selects the front of the queue, and PRODUCER_AFTER_ALL the end.
  *
  * Returns false if out of memory. The caller must then clear the table.
  */

@@ -20,7 +20,8 @@ struct producer_row producers_oldest_open(const struct producers *producers)
     return producer_table_row(&producers->table, producer_table_oldest_open(&producers->table));
 }
 
-/* Return the @position-th oldest batch of @row, which is at @index. */
+/* Return the @position-th oldest of the recent batches of the producer @row, which is at @index of
+ * the table. */
 static struct producer_entry entry_at(const struct producers *producers,
                                       uint32_t index,
                                       const struct producer_row *row,
@@ -98,7 +99,9 @@ static struct producer_response check_unknown(const struct producers *producers,
     if (batch->is_strict && (may_repeat || may_overtake)) { /* PRD-5, PRD-6 */
         return (struct producer_response){.result = PRODUCER_UNKNOWN};
     }
-    /* The producer's first batch may have failed only because the coordinator was unavailable. */
+    /* A new transactional producer must start at sequence 0. Otherwise its first batch is missing,
+     * perhaps only because the coordinator was unavailable, and the producer will retry that
+     * batch. */
     const struct producer_txns *txns = &producers->header.txns;
     bool may_be_forgotten = txns->is_used && batch->id <= txns->forgotten_id;
     if (batch->is_transactional && batch->sequence_first != 0 && !may_be_forgotten) {
@@ -131,7 +134,8 @@ static struct producer_response check_known(const struct producers *producers,
     }
     uint32_t behind = ((uint32_t)next - (uint32_t)batch->sequence_first) & SEQUENCE_MASK;
     ASSERT(behind > 0);
-    /* PRODUCER_OLD counts as success, but a transaction must not commit without this batch. */
+    /* A client treats PRODUCER_OLD as success. Report a gap for a transactional batch instead,
+     * because its transaction must not commit without it. */
     bool is_old = behind <= SEQUENCES_BEHIND_MAX && !batch->is_transactional;
     return (struct producer_response){.result = is_old ? PRODUCER_OLD : PRODUCER_GAP,
                                       .offset_end = newest.offset_end};
@@ -149,7 +153,8 @@ static struct producer_response check_sequence(const struct producers *producers
     if (batch->epoch >= row->epoch && batch->sequence_first == 0) {
         return (struct producer_response){.result = PRODUCER_ACCEPTED};
     }
-    /* A leader's own marker for a producer that it did not know says nothing about sequences. */
+    /* The log has only a marker for this epoch. If no coordinator sent that marker, the leader
+     * wrote it for a producer that it did not know, so treat the producer as unknown. */
     if (batch->is_transactional && batch->epoch == row->epoch && row->txn.coordinator_epoch < 0) {
         return check_unknown(producers, batch);
     }
@@ -174,7 +179,8 @@ static enum producer_result check_txn(const struct producer_row *row,
     if (has_ended && !MUTANT(txn_void_ignored)) { /* PRD-7 */
         return PRODUCER_WRONG_TXN;
     }
-    /* That marker was truncated or forgotten, so the transaction would be taken for a stale one. */
+    /* The marker of an earlier transaction of this producer is missing, because it was truncated or
+     * forgotten. A transaction that began now would be mistaken for that earlier one. */
     if (batch->txn_dropped_number > row->txn.number) {
         return PRODUCER_WRONG_TXN;
     }
@@ -313,8 +319,9 @@ static struct producer_undo *begin_batch(struct producers *producers, int64_t of
     return undo;
 }
 
-/* Like begin_batch(), for a batch or marker of the producer @id, which is at @index or is new.
- * Return the producer's row, advanced to that batch. */
+/* Like begin_batch(), for a batch or a marker of the producer @id. @index is the producer's index
+ * in the table, or 0 if it is new. Return the producer's state, updated with the epoch, the time
+ * and the end offset of the batch. */
 static struct producer_row begin_write(struct producers *producers,
                                        uint32_t index,
                                        int64_t id,
@@ -413,8 +420,9 @@ bool producers_append(struct producers *producers, const struct batch_sequence *
     return producer_table_put(&producers->table, &row, &entry, slot, older_id);
 }
 
-/* Close the transactions that seem open, but lie below the last stable offset @stable of a marker.
- * They have ended in a gap. */
+/* Close the transactions that seem open, but lie below @stable, the last stable offset that a later
+ * marker has recorded. Their own markers were among damaged batches. Returns false if out of
+ * memory. */
 static bool close_ended_in_gap(struct producers *producers, int64_t stable)
 {
     struct producer_table *table = &producers->table;
@@ -456,7 +464,9 @@ bool producers_apply_marker(struct producers *producers,
     if (!producer_table_put(&producers->table, &row, NULL, 0, PRODUCER_AFTER_ALL)) {
         return false;
     }
-    bool is_committed = offset_end <= producers->committed; /* No undo record could reopen them. */
+    /* Close other producers' transactions only for a committed marker, because a truncation could
+     * not reopen them. */
+    bool is_committed = offset_end <= producers->committed;
     if (producers->gap_end > 0 && is_committed &&
         !close_ended_in_gap(producers, marker->stable.raw)) {
         return false;
@@ -492,7 +502,8 @@ void producers_note_forgotten(struct producers_header *header, const struct prod
     }
 }
 
-/* Open transactions are not in the queue of their account (PRD-9). */
+/* Forget the producers of the memory account @account that last wrote before @limit_ms. Producers
+ * with an open transaction are not in the account's queue, so they stay (PRD-9). */
 static void expire_account(struct producers *producers, uint64_t account, int64_t limit_ms)
 {
     struct producer_table *table = &producers->table;
@@ -598,7 +609,8 @@ static bool header_equal(const struct producers_header *left, const struct produ
            left->txns.oldest.raw == right->txns.oldest.raw;
 }
 
-/* Return whether @right has the producer that is at @index of @left, if there is one. */
+/* Return whether the producer at @index of @left has the same state in @right. Also returns true if
+ * there is no producer at @index. */
 static bool has_same_row(const struct producers *left,
                          uint32_t index,
                          const struct producers *right)

@@ -153,30 +153,33 @@ struct producers {
     int64_t gap_end;
 };
 
-/** Return whether the producer of @row seems to have an open transaction, but that may have ended
- * in a gap. */
+/** Return whether the producer @row seems to have an open transaction, but the marker that ended it
+ * may have been among damaged batches that were skipped. */
 static inline bool producers_may_lack_marker(const struct producers *producers,
                                              const struct producer_row *row)
 {
     return row->txn.is_open && row->txn.first.raw < producers->gap_end;
 }
 
-/** Return whether producers_may_lack_marker() holds for any producer, as of the commit offset. */
+/** Return whether any transaction that seems open at the commit offset may have ended already, with
+ * its marker among damaged batches that were skipped. */
 bool producers_may_lack_markers(const struct producers *producers);
 
-/** Convert the log's clock to the time in a producer's row. */
+/** Convert @clock_ms, a time recorded in the log, to the seconds that producer_row.stamp_s
+ * stores. */
 static inline uint32_t producer_stamp_of(int64_t clock_ms)
 {
     return clock_ms > 0 ? (uint32_t)MIN(clock_ms / 1000, (int64_t)UINT32_MAX) : 0;
 }
 
-/** Return when the producer of @row last wrote. This is up to two seconds too early. */
+/** Return when the producer @row last wrote. The result may be up to two seconds too early. */
 static inline int64_t producer_stamp_ms(const struct producer_row *row)
 {
     return (int64_t)row->stamp_s * 1000;
 }
 
-/** Return whether the next batch of the producer of @row assigns it to the log's account. */
+/** Return whether the producer @row is new or is charged to the shared memory account. Its next
+ * batch then assigns it to the account that the log names for new producers. */
 static inline bool producer_lacks_account(const struct producer_row *row)
 {
     return row->id == PRODUCER_NO_ID || row->account == ACCOUNT_PRODUCERS;
@@ -236,39 +239,47 @@ MUST_CHECK bool producers_append(struct producers *producers, const struct batch
 /** Return the state of producer @id, which has PRODUCER_NO_ID if the log does not know it. */
 struct producer_row producers_find(const struct producers *producers, int64_t id);
 
-/** Return the producer with the oldest open transaction, like producers_find(). */
+/** Return the state of the producer with the oldest open transaction. Its id is PRODUCER_NO_ID if
+ * no transaction is open. */
 struct producer_row producers_oldest_open(const struct producers *producers);
 
 /** Return the last sequence number of producer @id in its current epoch, or -1. */
 int32_t producers_last_sequence(const struct producers *producers, int64_t id);
 
-/** Decide whether @marker may be appended now. PRODUCER_OLD refers to its coordinator epoch. */
+/** Decide whether the transaction @marker may be appended now. The result PRODUCER_OLD means that
+ * the marker's coordinator epoch is out of date. */
 struct producer_response producers_check_marker(const struct producers *producers,
                                                 const struct marker *marker);
 
-/** Set `first` and `stable` of @marker, which will be the next batch and will end at @end. */
+/** Prepare the transaction @marker, which will be the log's next batch and will end at @end. Sets
+ * marker->first to the start of its transaction, and marker->stable to the last stable offset after
+ * it. */
 void producers_fill_marker(const struct producers *producers,
                            struct marker *marker,
                            struct offset_pair end);
 
-/** Apply @marker, which is now in the log and ends at @offset_end, like producers_append(). */
+/** Apply the transaction @marker, which is now in the log and ends at @offset_end. Returns false if
+ * out of memory; the caller must then rebuild the state. */
 MUST_CHECK bool producers_apply_marker(struct producers *producers,
                                        const struct marker *marker,
                                        int64_t offset_end);
 
-/** Return the transactions as of the commit offset, or NULL if the undo records do not reach it. */
+/** Return the summary of the open transactions as it was at the commit offset, or NULL if the undo
+ * records do not reach back to that offset. */
 const struct producer_txns *producers_committed_txns(const struct producers *producers);
 
 /** Apply a control batch that ends at @offset_end and sets the time used for producer expiry to
  * @stamp_ms. */
 void producers_apply_clock(struct producers *producers, int64_t stamp_ms, int64_t offset_end);
 
-/** Apply a control batch that ends at @offset_end and makes @account pay for new producers. */
+/** Apply a control batch that ends at @offset_end and charges the memory for new producers to
+ * @account (io/budget.h). */
 void producers_apply_account(struct producers *producers, uint64_t account, int64_t offset_end);
 
-/** Apply an expiry record that ends at @offset_end: forget the producers of @account that last
- * wrote before @limit_ms. Replicas may differ in whether they know a producer's account, so this
- * also covers ACCOUNT_PRODUCERS. */
+/** Apply a control batch that ends at @offset_end and expires producers: forget those of the memory
+ * account @account that last wrote before @limit_ms. This also expires the producers of the shared
+ * account, ACCOUNT_PRODUCERS, because a replica that does not know a producer's account keeps it
+ * there. */
 void producers_apply_expiry(struct producers *producers,
                             uint64_t account,
                             int64_t limit_ms,
@@ -299,13 +310,15 @@ struct producers_plan {
     int64_t omitted_end; /* Leave out the producers that have not written above this offset. */
 };
 
-/** Complete @plan. Returns false if the undo records do not reach its offset, or if the open
- * transactions alone do not fit. If that offset is below `expiry_end`, the encoding lacks the
- * producers that have expired since. */
+/** Compute the size of the encoded producer state, and which old producers to leave out so that it
+ * fits in plan->bytes_max. Returns false if the state cannot be rolled back to plan->offset, or if
+ * the open transactions alone do not fit. Expiry cannot be rolled back, so the encoding also lacks
+ * producers that have expired after plan->offset. */
 MUST_CHECK bool producers_plan_encoding(const struct producers *producers,
                                         struct producers_plan *plan);
 
-/** Encode the state into the @plan->bytes at @data. */
+/** Encode the producer state at @data, which must hold plan->bytes. @plan must come from
+ * producers_plan_encoding(). */
 void producers_encode(const struct producers *producers,
                       const struct producers_plan *plan,
                       uint8_t *data);

@@ -131,8 +131,8 @@ static bool read_history(const struct producers *producers,
     return row->id != PRODUCER_NO_ID;
 }
 
-/* Return the header as it was at @offset. Producers that were forgotten since then cannot be
- * brought back, so they count as forgotten earlier. */
+/* Return producers->header as it was at the log offset @offset. Producers that were forgotten since
+ * then cannot be brought back, so the result counts them as already forgotten. */
 static struct producers_header header_at(const struct producers *producers, int64_t offset)
 {
     const struct producer_undo *undo = producers_undo_after(producers, offset);
@@ -149,7 +149,8 @@ static struct producers_header header_at(const struct producers *producers, int6
     return header;
 }
 
-/* Write the producers that @plan selects to @data, or only count them if that is NULL. */
+/* Encode the producers that @plan selects at @data. If @data is NULL, only compute their number and
+ * encoded size. */
 static struct row_writer write_rows(const struct producers *producers,
                                     const struct producers_plan *plan,
                                     uint8_t *data)
@@ -181,8 +182,9 @@ bool producers_plan_encoding(const struct producers *producers, struct producers
     if (plan->offset < producers->undo_start) {
         return false;
     }
-    /* Nearly always the first try omits nothing and fits. Otherwise bisect, and stop as soon as
-     * most of the space is used, because each try visits every producer. */
+    /* Search for the lowest `omitted_end` with which the encoding fits. Nearly always the first
+     * try, which omits nothing, fits. Otherwise bisect, and stop as soon as most of the space is
+     * used, because each try visits every producer. */
     plan->omitted_end = 0;
     do {
         const struct row_writer counted = write_rows(producers, plan, NULL);
@@ -230,7 +232,8 @@ struct row_reader {
     struct previous_groups previous;
 };
 
-/* Read the next group into *@previous, and return its fields. */
+/* Decode the next group of numbers, which are stored as differences from *@previous. Update
+ * *@previous, and return its fields. */
 static const uint64_t *read_group(struct row_reader *reader, struct field_group *previous)
 {
     for (size_t index = 0; index < GROUP_FIELDS; index++) {
@@ -245,7 +248,8 @@ static const uint64_t *read_group(struct row_reader *reader, struct field_group 
     return previous->fields;
 }
 
-/* Check that no number in @fields was out of range for the struct that gives @decoded. */
+/* Mark @reader as corrupt unless @decoded equals @fields. @decoded was read back from the struct
+ * that @fields were stored in, so they differ if a number did not fit its member. */
 static void check_group(struct row_reader *reader,
                         const uint64_t *fields,
                         struct field_group decoded)

@@ -20,8 +20,9 @@ static inline int32_t sequence_after(int32_t sequence, int32_t count)
 /** Return the undo record of the first batch that ends above @offset, or NULL. */
 const struct producer_undo *producers_undo_after(const struct producers *producers, int64_t offset);
 
-/** Add @row to the summary in @header of the producers that the log has forgotten. */
+/** Update the summary of forgotten producers in @header, because the log is forgetting the producer
+ * @row. */
 void producers_note_forgotten(struct producers_header *header, const struct producer_row *row);
 
-/** Copy the oldest open transaction from the table to the header. */
+/** Recompute producers->header.txns.oldest, the start of the oldest open transaction. */
 void producers_update_oldest(struct producers *producers);

@@ -111,7 +111,8 @@ uint8_t *partition_state_encode(const struct partition_state *state,
     return data;
 }
 
-/* The tier mark is present if the other parts leave space for it. */
+/* Return the size of the tier mark in the snapshot @data, or 0 if it has none. No flag says so: the
+ * mark is present if the snapshot is longer than its other parts. */
 static size_t tier_bytes(struct bytes data)
 {
     size_t other_bytes =

@@ -83,22 +83,23 @@ struct partition_state {
     struct tier_marks tier;
 };
 
-/** Initialize @state as unknown. */
+/** Initialize @state as not loaded (is_known is false). */
 void partition_state_init(struct partition_state *state, struct io *io);
 
-/** Free the memory of @state and mark it unknown. Accepts a zeroed struct. */
+/** Free the memory of @state and mark it as not loaded. Accepts a zeroed struct. */
 void partition_state_clear(struct partition_state *state);
 
 /** Reset @state to empty, to apply the log from @offset_start. Nothing below @committed will be
  * truncated. */
 void partition_state_start(struct partition_state *state, int64_t offset_start, int64_t committed);
 
-/** Return whether @header belongs to an idempotent producer, and if so fill in @ret_batch. */
+/** Return whether the batch with @header comes from an idempotent producer, and if so fill in
+ * @ret_batch. */
 bool partition_state_parse_producer(const struct batch_header *header,
                                     struct batch_sequence *ret_batch);
 
-/** Make space for the undo records of one more batch. On PYR_ERR_NO_MEMORY the state is
- * unchanged. */
+/** Allocate the memory that @state needs to undo one more batch on a truncation. On
+ * PYR_ERR_NO_MEMORY the state is unchanged. */
 MUST_CHECK enum pyr_err partition_state_reserve(struct partition_state *state);
 
 /** Update @state with @batch, whose @header has its final offsets. If memory runs out, @state is
@@ -107,10 +108,10 @@ void partition_state_append(struct partition_state *state,
                             struct bytes batch,
                             const struct batch_header *header);
 
-/** Continue at the committed @offset_end, because the batches before it are lost. The log has
- * @internal_count internal entries below that offset. The state keeps what those batches would have
- * changed: a producer may get a sequence gap, and a transaction stays open until its next
- * marker. */
+/** Advance @state to the committed @offset_end without applying the batches in between, because
+ * they are lost. The log has @internal_count internal entries below that offset. The effects of the
+ * lost batches are missing from the state: a producer may get a sequence gap, and a transaction
+ * stays open until its next marker. */
 void partition_state_skip(struct partition_state *state,
                           int64_t offset_end,
                           int64_t internal_count);
@@ -122,7 +123,8 @@ void partition_state_truncate(struct partition_state *state, int64_t offset);
 /** Advance the commit offset to @offset. */
 void partition_state_commit(struct partition_state *state, int64_t offset);
 
-/** Return the last tier mark in the log, committed or not. It is zeroed if there is none. */
+/** Return the log's last tier mark (record/tier_mark.h), committed or not. It is zeroed if there is
+ * none. */
 const struct tier_mark *partition_state_newest_mark(const struct partition_state *state);
 
 /** Return whether both states are equal. */
