@@ -16,8 +16,8 @@ void shard_collect_stats(const struct shard *shard,
 /** Set the offsets and sizes in @replica to those of @partition. */
 void partition_collect_log(const struct partition *partition, struct reported_replica *replica);
 
-/** Add a row with the name and digest of @partition to @rows, and add it to their summary.
- * Return the row, or NULL if out of memory. */
+/** Add a row with the name and the running hash (digest) of @partition to @rows, and add the log's
+ * size to rows->summary. Return the new row, or NULL if out of memory. */
 struct stats_partition *partition_collect_stats(const struct partition *partition,
                                                 struct stats_rows *rows);
 

@@ -75,7 +75,8 @@ static void move_done(struct io_task *task)
     }
 }
 
-/* Add a move for the log @name to the shard. Returns NULL if out of memory. */
+/* Allocate the state for deleting or restoring the log @name, and add it to shard->moves. Returns
+ * NULL if out of memory. */
 static struct log_move *move_create(struct shard *shard, const char *name, const struct log_id *id)
 {
     struct log_move *move = io_alloc(shard->io, sizeof *move, _Alignof(struct log_move));
@@ -117,7 +118,8 @@ void shard_moves_stop(struct shard *shard)
     }
 }
 
-/* Return PYR_ERR_BUSY while the shard is writing a file that lists its logs. */
+/* Check that a log may be deleted or restored now. Returns PYR_ERR_BUSY while the shard is writing
+ * a checkpoint or its progress file, because both list its logs. */
 static enum pyr_err check_can_move(const struct shard *shard, struct pyr_error *reterr)
 {
     TRY(shard_health(shard, reterr));
@@ -224,7 +226,9 @@ static enum pyr_err delete_start(struct partition *partition, struct pyr_error *
     TRY(delete_quiesce(partition, reterr));
     compaction_stop(partition);
     if (list_is_linked(&partition->commit_link)) {
-        list_remove(&partition->commit_link); /* No WAL entry may follow the saved state. */
+        /* Cancel the pending write of the commit offset: no WAL entry may follow the state that is
+         * saved in deleted.state. */
+        list_remove(&partition->commit_link);
     }
     checkpoint_cover(partition);
     struct bytes_mut state = deleted_state_encode(partition);
@@ -256,7 +260,8 @@ static enum pyr_err delete_step(struct partition *partition, struct pyr_error *r
         }
         return err;
     }
-    /* The directory is in the trash, so the deletion can only be delayed from here on. */
+    /* The directory has been renamed, so the deletion can no longer fail. It can only be
+     * delayed. */
     bool can_finish = check_can_move(shard, NULL) == PYR_OK;
     struct deleted *deleted =
         can_finish ? deleted_add(shard, partition->name, &partition->id) : NULL;

@@ -46,8 +46,8 @@ static void shard_free(struct shard *shard)
     io_free(shard->io, shard);
 }
 
-/* Return the size of a WAL's write buffers, of which all shards together get about a thirtieth of
- * the memory budget, or 0 for the default. */
+/* Return the size of each write buffer of a shard's WAL, or 0 to use the default size. The buffers
+ * of all shards together may take about a thirtieth of the memory budget. */
 static uint32_t wal_flush_bytes(struct io_loop *loop, const struct dir *dir)
 {
     uint64_t bytes = budget_fraction(io_loop_io(loop), FRACTION_WAL_BUFFERS) / MAX(dir->shards, 1) /
@@ -130,7 +130,9 @@ static enum pyr_err shard_start(struct shard *shard,
     }
     TRY(recovery_run(shard, report, reterr));
     for (struct partition *at = shard->partitions; at; at = at->next) {
-        segment_memory_update(at); /* The node pays for the segments until their log is opened. */
+        /* Charge the segments' memory to the node for now; the topic's owner is known only once the
+         * log is opened. */
+        segment_memory_update(at);
     }
     shard->files.recreates_files = shard->dir->is_node;
     return wal_start(shard->wal, reterr);

@@ -15,8 +15,8 @@ struct deleted;
 struct log_load;
 struct wal;
 
-/** Add one shard's recovery @report to the total @sum. Start with was_clean set in @sum, or the
- * total reports an unclean shutdown. */
+/** Add one shard's recovery @report to the total @sum. The caller must initialize sum->was_clean to
+ * true; otherwise the total always reports an unclean shutdown. */
 void shard_report_add(struct shard_report *sum, const struct shard_report *report);
 
 /**
@@ -79,8 +79,8 @@ void shard_partition_release(struct partition *partition);
 
 /**
  * Delete the log @name by durably renaming its directory. Open handles get PYR_ERR_NOT_FOUND from
- * then on. The files are removed after a grace period (partition/cleanup/trash.h). Blocks
- * unless the shard is serving (io/turn.h).
+ * then on. The files are removed after a grace period (partition/cleanup/trash.h). Blocks, except
+ * on a shard that is serving requests (io/turn.h), where the file operations run in the background.
  *
  * On PYR_ERR_BUSY, run the event loop and retry; the log rejects appends and reads meanwhile. After
  * any other error, such as PYR_ERR_NOT_FOUND, nothing has changed.
@@ -90,8 +90,8 @@ MUST_CHECK enum pyr_err shard_partition_delete(struct shard *shard,
                                                struct pyr_error *reterr);
 
 /**
- * Restore the deleted log with @name and @id. @id may be NULL if the name is unambiguous. Blocks
- * unless the shard is serving.
+ * Restore the deleted log with @name and @id. @id may be NULL if the name is unambiguous. Blocks,
+ * except on a shard that is serving requests, where the file operations run in the background.
  *
  * Returns PYR_ERR_EXISTS if the name has been reused, PYR_ERR_NOT_FOUND, PYR_ERR_CONDITION if
  * several logs match, or PYR_ERR_BUSY (run the event loop and retry).
@@ -101,8 +101,8 @@ MUST_CHECK enum pyr_err shard_partition_restore(struct shard *shard,
                                                 const struct log_id *id,
                                                 struct pyr_error *reterr);
 
-/** Wait for the disk work of unfinished deletions and restores, and abandon them. The next startup
- * finds their directories as it would after a crash. */
+/** Abandon the log deletions and restores that are in progress, after waiting for their running
+ * file operations. The next startup handles their directories as it would after a crash. */
 void shard_moves_stop(struct shard *shard);
 
 /** Return the head of the list of deleted logs (partition/cleanup/trash.h), or NULL. Valid until
@@ -139,11 +139,12 @@ MUST_CHECK enum pyr_err shard_wal_open(struct io_loop *loop,
  */
 MUST_CHECK enum pyr_err shard_save(struct shard *shard, struct pyr_error *reterr);
 
-/** Have a new log checkpointed, so that its partition.metadata can be repaired. Return true, once,
- * if opening the log made such a repair. */
+/** Call after opening @partition. If no checkpoint lists the log yet, request one, because a
+ * damaged partition.metadata file can be rebuilt only from a checkpoint. Return whether that file
+ * was rebuilt when the log was loaded; later calls return false. */
 bool partition_protect_metadata(struct partition *partition);
 
-/** Change the two rate limits of struct shard_options. */
+/** Change the rate limits of compaction and of the scrub (the background scan for corruption). */
 void shard_set_rates(struct shard *shard,
                      uint64_t compaction_bytes_per_s,
                      uint64_t scrub_bytes_per_s);

@@ -136,7 +136,8 @@ enum pyr_err shard_create_log_start(struct shard *shard,
     *creation = (struct log_load){.shard = shard, .state = state, .prepare = create_log_job};
     if (state.is_inline) {
         creation->prepare = create_inline_log_job;
-        shard->creating_inline_count++; /* Reserves the log's share of the cache. */
+        /* Count the log now, because logs without a directory may fill only a part of the cache. */
+        shard->creating_inline_count++;
     } else {
         shard->creating_count++;
     }

@@ -205,7 +205,8 @@ void reshard_remove_old_wals(struct dir *dir)
     }
     io_entries_free(dir->io, &entries);
     if (has_removed) {
-        /* Harmless: if a crash brings an old WAL back, the next startup removes it again. */
+        /* A failed sync is harmless: if a crash brings an old WAL back, the next startup removes it
+         * again. */
         (void)!io_sync_dir(dir->io, path);
     }
 }
@@ -310,7 +311,8 @@ static void tables_free(struct reshard *reshard)
     io_free(reshard->io, reshard->tables);
 }
 
-/* Steps 1 and 2 in reshard.h. */
+/* Collect the checkpoint entries of all logs, and remove the WALs of earlier attempts (steps 1 and
+ * 2 in reshard.h). */
 static enum pyr_err reshard_prepare(struct reshard *reshard,
                                     struct shard_report *report,
                                     struct pyr_error *reterr)
@@ -327,7 +329,8 @@ static enum pyr_err reshard_prepare(struct reshard *reshard,
     return choose_wal_generation(reshard, reterr);
 }
 
-/* Steps 1 to 4. */
+/* Create the WALs for the new shard count, and switch the data directory to them (steps 1 to 4 in
+ * reshard.h). */
 static enum pyr_err switch_wals(struct reshard *reshard,
                                 struct shard_report *report,
                                 struct pyr_error *reterr)
@@ -379,8 +382,8 @@ enum pyr_err reshard_run(struct io_loop *loop,
     /* Preallocate as little as possible. The old shards take no more appends, and a new file in
      * each of their WALs could use up the disk. */
     reshard.options.spare_bytes = 1;
-    /* The new WALs are written before the old ones are removed, and the disk may be full. A node
-     * allocates its ballast again later. */
+    /* The new WALs are written before the old ones are removed, and the disk may be full. So
+     * release the disk space that the ballast file reserves; the node allocates it again later. */
     if (ballast_bytes(dir) > 0) {
         ballast_resize(dir, 0);
     }
