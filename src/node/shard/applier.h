@@ -37,6 +37,6 @@ struct applier {
  * segment read. The partition is woken when that read completes. */
 void applier_step(struct applier *applier);
 
-/** Log @error and pause for APPLIER_RETRY_NS, so that a failing disk, or a record that `apply`
- * cannot get past, is not retried in a tight loop. */
+/** Log @error and pause the applier for APPLIER_RETRY_NS. The pause keeps it from retrying in a
+ * tight loop when the disk fails, or when the state machine cannot apply a record. */
 void applier_fail(struct applier *applier, const struct pyr_error *error);

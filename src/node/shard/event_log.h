@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A shard's log messages. The server or the simulator receives them through broker_env.log_event.
- * The server drops frequent lines of one event, and counts them in `lines_suppressed`.
+ * If the same event is logged too often, the server drops lines and counts them in
+ * `lines_suppressed`.
  */
 #pragma once
 
@@ -22,8 +23,9 @@ void broker_log_warning(struct broker_shard *broker, const char *event, const ch
 void broker_log_failure(struct broker_shard *broker, const char *event, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
-/** Like broker_log, for damage that lasts until an operator acts. The caller reports it to health,
- * because only the caller knows which partition it concerns and when it ends. */
+/** Like broker_log, but for an error that lasts until an operator acts. This does not affect the
+ * node's health status (health.h). The caller must update that status, because only the caller
+ * knows which partition the error concerns and when it ends. */
 void broker_log_error(struct broker_shard *broker, const char *event, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 

@@ -57,7 +57,8 @@ void health_record_failure(struct broker_shard *broker,
     uint64_t retry_ns = series ? 3 * (broker->now_ns - series->last_ns) : JOB_RETRY_NS;
 
     if (!series && health->count == HEALTH_SERIES_MAX) {
-        return; /* The other series soon either end or become problems. */
+        /* The table is full. Each series in it will soon either end or be reported as a problem. */
+        return;
     }
     if (!series) {
         series = &health->series[health->count++];
@@ -101,7 +102,9 @@ void health_record_success(struct broker_shard *broker,
     }
     if (series->kind != FAILURE_REFUSAL || broker->now_ns >= series->last_ns + RECOVERED_NS) {
         *series = broker->health.series[--broker->health.count];
-    } else { /* This may have been the refused client, which then has no reason to come back. */
+    } else {
+        /* The success may have come from the refused client, so stop waiting for that client to
+         * retry. */
         series->awaits_retry = false;
         series->pause_ns = 0;
         series->expiry_ns = series->last_ns + QUIET_NS;
@@ -116,7 +119,9 @@ static bool has_ended(struct broker_shard *broker, const struct failure_series *
     if (!hosted && !log_id_equal(&series->log, &health_no_log)) {
         return true;
     }
-    if (series->kind == FAILURE_TASK) { /* It lasts if the latest check has renewed it. */
+    if (series->kind == FAILURE_TASK) {
+        /* Each health check records the tasks that still fail, so the series has ended if the
+         * latest check did not. */
         return series->last_ns + NS_PER_S < broker->health.check_ns;
     }
     if (hosted && is_of_requests(series) && hosted->last_leader > 0 &&
@@ -188,7 +193,8 @@ void health_on_task(struct broker_shard *broker,
     }
 }
 
-/* All shards share the count, so only one of them reports it. */
+/* Report a failure if the node has run out of file descriptors since the last check. All shards
+ * share that count, so only shard 0 reports it. */
 static void check_open_files(struct broker_shard *broker)
 {
     static const char message[] =
@@ -208,7 +214,8 @@ void health_on_no_memory(struct broker_shard *broker)
     const struct budget_totals totals = budget_read(broker->io);
     uint64_t excess_max = budget_fraction(broker->io, FRACTION_STATE_EXCESS) + (8 * MIB);
 
-    /* This is well above the ceiling for state, and above what a table may take beyond that. */
+    /* Give up only if the node's state is well above its limit. The margin is larger than the
+     * amount by which a table may exceed the limit. */
     if (totals.state_bytes > budget_state_ceiling(totals.bytes_max) + excess_max) {
         broker->health.excess_state_bytes = totals.state_bytes;
     }
@@ -227,8 +234,9 @@ enum pyr_err health_check_state(const struct broker_shard *broker, struct pyr_er
                    budget_limit(broker->io) / MIB, ((2 * bytes) + BUDGET_BYTES_MIN) / MIB);
 }
 
-/* Allocations fail only if refusing new work was not enough, as after a restart with a smaller
- * budget. The messages of the work that fails cannot know that. */
+/* Report a failure that names the memory budget if any allocation has failed since the last check.
+ * The code whose allocation failed cannot know that the budget is the cause. Allocations fail only
+ * if refusing new work was not enough, as after a restart with a smaller budget. */
 static void check_memory(struct broker_shard *broker)
 {
     uint64_t failures = io_failed_allocations(broker->io);
@@ -266,7 +274,8 @@ void health_end_check(struct broker_shard *broker)
     }
     check_open_files(broker);
     check_memory(broker);
-    /* Without current metadata, the Kafka front end rejects requests before they are operations. */
+    /* Report stale metadata here. While it is stale, the Kafka front end rejects requests before
+     * they become operations, so no failed operation would reveal the problem. */
     const struct metadata_view *view = service_metadata(broker);
     bool is_stale = broker->manager && view->controller.value != 0 && !view->is_current;
     const char *reason = view->not_ready ? view->not_ready : "the node is behind the controller";

@@ -4,14 +4,15 @@
  *
  * The shard tracks a series of failures for each pair of partition and activity, such as "produce"
  * or "compaction". A series that has lasted three seconds is a problem, which the node's status
- * lists with the text of its last error. A series ends with a success, or when the failures stop.
- * A client may be refused only once a minute, so a series of refusals outlasts such pauses. It is a
- * problem for somewhat longer than its longest pause.
+ * lists with the text of its last error. A series ends with a success, or when the failures stop. A
+ * client whose requests are refused may retry as rarely as once a minute, so a series of refusals
+ * is remembered across such pauses. After the last refusal, it counts as a problem for somewhat
+ * longer than its longest pause so far.
  *
- * Failures come from four places: operations that fail or stall through the server's fault, tasks,
- * the results of background jobs, and code that reports only its failures, usually by calling
- * broker_log_failure. The server adds the requests that it refuses or leaves unread, which never
- * become operations.
+ * Failures come from four places: client operations that fail or stall through the node's fault,
+ * tasks (feature/task.h), the results of background jobs, and code that reports only its failures,
+ * usually by calling broker_log_failure. The server also reports the requests that it refuses or
+ * leaves unread, because those never become operations.
  *
  * Threads: the shard's thread. Memory: fixed, so that a lack of memory can be reported too.
  */
@@ -65,7 +66,8 @@ struct health {
     struct failure_series series[HEALTH_SERIES_MAX];
 };
 
-/** Start or extend the series of @log and @activity, a string constant, with the message @error. */
+/** Record that @activity, a string constant such as "produce", has failed on the partition @log
+ * with the message @error. This starts a series of failures or extends the current one. */
 void health_record_failure(struct broker_shard *broker,
                            const struct log_id *log,
                            const char *activity,
@@ -73,76 +75,91 @@ void health_record_failure(struct broker_shard *broker,
                            enum problem_cause cause,
                            const char *error);
 
-/** Like health_record_failure, for a refused request whose success would be recorded too. */
+/** Like health_record_failure, for a refused request. The series is remembered across long pauses
+ * between the client's retries, so the caller must also report successes with
+ * health_record_success. */
 void health_record_refusal(struct broker_shard *broker,
                            const struct log_id *log,
                            const char *activity,
                            enum problem_cause cause,
                            const char *error);
 
-/** Record a success of @activity on @log, which usually ends its series. */
+/** Record a success of @activity on the partition @log. This usually ends the activity's series of
+ * failures. */
 void health_record_success(struct broker_shard *broker,
                            const struct log_id *log,
                            const char *activity);
 
-/** Record that the damage in @log could not be repaired. A loss counts as a problem at once. */
+/** Record that corrupt data in @log could not be repaired. If @cause is CAUSE_LOSS, records are
+ * lost, and the node reports a problem at once instead of after HEALTH_PROBLEM_NS. */
 void health_on_damage(struct broker_shard *broker,
                       const struct log_id *log,
                       enum problem_cause cause,
                       const char *error);
 
-/** Record that the task for @activity has been failing since @since_ns, last with @error. The
- * series ends at the first check that does not repeat this call. */
+/** Record that the task for @activity has been failing since @since_ns, and that its latest error
+ * is @error. The caller must repeat this call at every health check (health_begin_check) while the
+ * task is failing. Otherwise the failure is forgotten. */
 void health_on_task(struct broker_shard *broker,
                     const struct log_id *log,
                     const char *activity,
                     const char *error,
                     uint64_t since_ns);
 
-/** Record that the server cannot take a request of the kind @activity, a string constant. */
+/** Record that the server has refused a request with the message @error. @activity is a string
+ * constant that names the kind of request. */
 void health_on_refusal(struct broker_shard *broker, const char *activity, const char *error);
 
-/** Record that the background @job, a string constant, has failed with the message @error, or has
- * succeeded if that is NULL. @ctx is the struct broker_shard. @log may be NULL. */
+/** Record the outcome of the background job named @job, a string constant. @error is the error
+ * message, or NULL if the job has succeeded. @ctx is the struct broker_shard. @log is the job's
+ * partition, or NULL if it has none. */
 void health_on_job(void *ctx, const struct log_id *log, const char *job, const char *error);
 
 /** Record that the background @activity, a string constant, has failed with the message @error. The
- * series ends when the failures stop. Work that also learns of its success uses health_on_job. */
+ * failure is forgotten a few seconds after the last call. A caller that can also report success
+ * should use health_on_job instead. */
 void health_on_failure(struct broker_shard *broker,
                        const char *activity,
                        enum problem_cause cause,
                        const char *error);
 
-/** List the warning @kind, a string constant that `pyralog why` knows, with @text until a few
- * seconds after @until_ns. */
+/** Show a warning with @text in the node's status until a few seconds after @until_ns. @kind is a
+ * string constant by which the command `pyralog why` recognizes the warning. */
 void health_warn(struct broker_shard *broker,
                  const char *kind,
                  const char *text,
                  uint64_t until_ns);
 
-/** Like health_warn, for a task that is failing. The warning ends soon after the calls do. */
+/** Like health_warn, for a task that is failing. The caller must keep repeating the call, because
+ * the warning disappears about two seconds after the last one. */
 void health_warn_of_task(struct broker_shard *broker, const char *kind, const char *text);
 
-/** Report that an allocation has failed, or is about to. If the node has far more state than its
- * budget admits, no retry can help, and health_check_state() fails from then on. */
+/** Report that an allocation has failed, or is about to. If the node's long-lived state is far
+ * larger than its memory budget allows, no retry can help. In that case health_check_state() fails
+ * from then on, and the node exits. */
 void health_on_no_memory(struct broker_shard *broker);
 
-/** Fail with PYR_ERR_NO_MEMORY if the node must exit because its state does not fit. */
+/** Fail with PYR_ERR_NO_MEMORY if the node must exit because its long-lived state does not fit into
+ * its memory budget; see health_on_no_memory(). */
 MUST_CHECK enum pyr_err health_check_state(const struct broker_shard *broker,
                                            struct pyr_error *reterr);
 
-/** Return true once a second. The caller then reports the tasks that are failing, and calls
- * health_end_check. */
+/** Return whether the periodic health check is due, which it is once a second. If so, the caller
+ * must report the tasks that are failing, and then call health_end_check. */
 bool health_begin_check(struct broker_shard *broker);
 
-/** Forget the failures that have stopped, and check the node's open files and metadata. */
+/** Finish the periodic health check. Forget the failures that have stopped, and check whether the
+ * node has run out of file descriptors or memory, or has stale cluster metadata. */
 void health_end_check(struct broker_shard *broker);
 
-/** Return the last error of the failing @activity, which concerns no partition, or NULL. */
+/** Return the last error message of @activity, or NULL if it is not failing. This finds only
+ * activities that were reported without a partition. */
 const char *health_last_error(struct broker_shard *broker, const char *activity);
 
-/** Return the number of problems with requests if @of_requests, or else with background work. */
+/** Return how many series of failures have lasted long enough to count as problems. Count the
+ * failures of client requests if @of_requests, and otherwise those of background work. */
 uint32_t health_problem_count(const struct broker_shard *broker, bool of_requests);
 
-/** Write the array "problems" into the open object of @json. */
+/** Add the member "problems" to the JSON object that @json is writing. It is an array of the
+ * shard's current problems and warnings. */
 void health_put_json(struct broker_shard *broker, struct json *json);

@@ -75,13 +75,15 @@ void hosted_unblock(struct broker_shard *broker)
     broker->hosted_table.unblock_count++;
 }
 
-/* Return a number that changes with every event for which blocked partitions wait. */
+/* Return a counter that increases whenever a resource for which blocked partitions wait may have
+ * become available. */
 static uint64_t event_count(const struct broker_shard *broker)
 {
     return broker->hosted_table.unblock_count + shard_progress(broker->shard);
 }
 
-/* Return the first blocked partition, unless its last poll was after event number @count. */
+/* Return the partition that has been blocked longest, provided that event_count(), now @count, has
+ * increased since its last poll. Otherwise return NULL. */
 static struct hosted_partition *first_unblocked(const struct broker_shard *broker, uint64_t count)
 {
     struct hosted_partition *first =
@@ -95,7 +97,9 @@ bool hosted_has_work(const struct broker_shard *broker)
     return broker->hosted_table.active || first_unblocked(broker, event_count(broker));
 }
 
-/* Call @poll for @hosted, which is in no list. Return whether @hosted is blocked afterward. */
+/* Call @poll for @hosted, which is neither in the active nor in the blocked list. If it must wait
+ * for a shared resource, add it to the blocked list and return true. @count is the current
+ * event_count(). */
 static bool poll_or_block(struct hosted_partition *hosted,
                           bool (*poll)(struct hosted_partition *hosted),
                           uint64_t count)
@@ -111,8 +115,9 @@ static bool poll_or_block(struct hosted_partition *hosted,
 
 void hosted_poll_active(struct broker_shard *broker, bool (*poll)(struct hosted_partition *hosted))
 {
-    /* In an overloaded shard, thousands of partitions wait for the same space. After this many have
-     * found none, further attempts would only slow down the work that frees it. */
+    /* Stop polling blocked partitions after this many have stayed blocked. In an overloaded shard,
+     * thousands of partitions wait for the same space, and further attempts would only slow down
+     * the work that frees it. */
     enum { FAILURES_MAX = 32 };
 
     uint64_t count = event_count(broker);
@@ -268,7 +273,7 @@ struct node_id hosted_leader(const struct hosted_partition *hosted)
 
 int32_t hosted_leader_epoch(const struct hosted_partition *hosted)
 {
-    /* The promised epoch also rises in elections that nobody wins. Report it
+    /* The promised epoch (Raft's currentTerm) also rises in elections that nobody wins. Report it
      * only while there is a leader, or a client could wait for a leader that never existed. */
     const struct replica_status status = replica_status(hosted->replica);
     bool has_leader = status.role == CONSENSUS_LEADER || status.leader;

@@ -4,11 +4,12 @@
  *
  * A hosted partition combines a log, its replica, and the requests parked on it: appends waiting
  * for cache space or commit, and fetches waiting for records. Any event marks the partition active,
- * and each step polls only the active partitions.
+ * and each event loop iteration polls only the active partitions.
  *
  * A partition is blocked if it waits for something that the whole shard shares: space in the cache
- * or the WAL, memory for fetch results, the validator, or a response to a heartbeat. The blocked
- * partitions form a queue, and are polled again only after one of these has become available.
+ * or the WAL, memory for fetch results, the job that validates batches, or a response to a
+ * heartbeat. The blocked partitions form a queue, and are polled again only after one of these has
+ * become available.
  */
 #pragma once
 
@@ -47,7 +48,8 @@ struct hosted_table {
     uint64_t unblock_count; /* Calls of hosted_unblock. */
 };
 
-/* A shard's reads of segments that did not complete inline; see hosted_read. */
+/* The segment reads of a shard that could not complete at once, and so need the job pool; see
+ * hosted_read. */
 struct segment_reads {
     uint32_t count; /* Reads that run on the job pool or wait for it. A fetch adds its own jobs. */
     uint32_t job_count;        /* Reads that run on the job pool. */
@@ -61,15 +63,17 @@ struct hosted_partition *hosted_find(const struct broker_shard *broker, const st
 /** Add @hosted, which has just opened, to the partitions of its shard. */
 void hosted_add(struct hosted_partition *hosted);
 
-/** Remove @hosted, which has no pins, from the partitions of its shard. It is not polled again. */
+/** Remove @hosted from the partitions of its shard, so that it is not polled again. It must not be
+ * pinned (hosted_pin). */
 void hosted_remove(struct hosted_partition *hosted);
 
 /** Call @poll for each partition that has been woken, and for blocked partitions that may be able
  * to proceed. A partition is blocked if @poll returns true. */
 void hosted_poll_active(struct broker_shard *broker, bool (*poll)(struct hosted_partition *hosted));
 
-/** Report an event for which the blocked partitions of @broker may wait. Those that shard_progress
- * counts need no call. Each round of heartbeats is one, for memory that other shards have freed. */
+/** Report that a shared resource may have become available, so that the blocked partitions of
+ * @broker are polled again. Storage events that shard_progress() counts need no call. Each round of
+ * heartbeats also calls this, to pick up memory that other shards have freed. */
 void hosted_unblock(struct broker_shard *broker);
 
 /** Return whether hosted_poll_active would poll any partition. */
@@ -81,7 +85,7 @@ void hosted_pin(struct hosted_partition *hosted);
 /** Release a pin. If @hosted is closing, a later event loop iteration frees it. */
 void hosted_unpin(struct hosted_partition *hosted);
 
-/** Return the write quorum of the latest configuration. */
+/** Return the write quorum in the latest membership configuration of @hosted. */
 int32_t hosted_write_quorum(const struct hosted_partition *hosted);
 
 /** Schedule the local replica @hosted to be polled in this event loop iteration or the next. */
@@ -98,14 +102,15 @@ MUST_CHECK enum pyr_err hosted_read(struct hosted_partition *hosted,
                                     hosted_read_fn done,
                                     struct pyr_error *reterr);
 
-/** Fire @timer soon after @due_ns, unless it is set to fire earlier. */
+/** Make @timer fire soon after @due_ns, unless it is already set to fire earlier. */
 void broker_wake_at(struct broker_shard *broker, struct timer *timer, uint64_t due_ns);
 
 /** Poll @hosted soon after @due_ns at the latest; UINT64_MAX means never. Only the earliest time is
  * kept, so each poll must ask again for the times that it still needs. */
 void hosted_wake_at(struct hosted_partition *hosted, uint64_t due_ns);
 
-/** Reserve space, copy @batch there, and call replica_append_if(). */
+/** Copy @batch into the write cache of @hosted, and append it if the conditions in @request hold;
+ * see replica_append_if(). */
 MUST_CHECK enum pyr_err hosted_append_if(struct hosted_partition *hosted,
                                          struct bytes_mut batch,
                                          const struct replica_request *request,
@@ -132,9 +137,9 @@ struct node_id hosted_leader(const struct hosted_partition *hosted);
 /** Return the epoch of the current leader or, if there is none, the last epoch in the log. */
 int32_t hosted_leader_epoch(const struct hosted_partition *hosted);
 
-/** Return when @op must stop waiting on the local replica @hosted. If the replica knows no leader,
- * @op gives up before its own deadline, because this node may be cut off while the other nodes have
- * elected a leader. */
+/** Return the time at which @op must stop waiting on the local replica @hosted. This is normally
+ * the deadline of @op. It is earlier if the replica knows no leader, because this node may be cut
+ * off while the other nodes have elected one. */
 uint64_t hosted_deadline_ns(const struct hosted_partition *hosted, const struct op *op);
 
 /** Return whether @hosted is its log's only voter and is still waiting for the cluster metadata to

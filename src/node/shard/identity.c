@@ -89,7 +89,8 @@ static size_t identity_encode(const struct identity *identity, uint8_t *ret_file
     return body + CRC_BYTES;
 }
 
-/* A missing identity file is an error if the directory has a metadata log. */
+/* Check that @dir, which has no identity file, is really new. Fail if it contains a metadata log,
+ * because the identity file must then have been lost. */
 static enum pyr_err blank_check(const struct dir *dir, struct pyr_error *reterr)
 {
     char path[PATH_BYTES_MAX];
@@ -105,7 +106,8 @@ static enum pyr_err blank_check(const struct dir *dir, struct pyr_error *reterr)
     return PYR_OK;
 }
 
-/* Decode the copy of the file at @path into @ctx, which is a struct identity. */
+/* Validate @file, the contents of the copy of the identity file at @path, and decode it into @ctx,
+ * which is a struct identity. */
 static enum pyr_err identity_check_copy(void *ctx,
                                         struct bytes file,
                                         const char *path,
@@ -176,8 +178,9 @@ enum pyr_err identity_save_poll(struct file_write **slot,
     return file_write_poll(slot, &options, (struct bytes){data, bytes}, reterr);
 }
 
-/* Return whether no node has ever been added. An added node can hold replicas before it is a voter
- * of the metadata log, which is what `has_peers` records. */
+/* Return whether @dir lacks the file that lists added nodes, which means that no node was ever
+ * added to the cluster. Checking `has_peers` is not enough: it covers only voters of the metadata
+ * log, and an added node can hold replicas before it becomes one. */
 static bool lacks_peers_file(const struct dir *dir)
 {
     char path[PATH_BYTES_MAX];

@@ -70,7 +70,8 @@ MUST_CHECK enum pyr_err identity_save(const struct dir *dir,
 
 struct file_write;
 
-/** Save @identity without blocking a serving shard. Works like file_write_poll(). */
+/** Like identity_save(), but write the file in the background, so that the shard keeps serving
+ * requests. Call this repeatedly with the same @slot, as described for file_write_poll(). */
 MUST_CHECK enum pyr_err identity_save_poll(struct file_write **slot,
                                            struct io_loop *loop,
                                            const struct dir *dir,

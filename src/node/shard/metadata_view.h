@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A shard's access to the metadata view; see metadata/view.h.
+ * How a shard reads the node's read-only copy of the cluster metadata (metadata/view.h).
  */
 #pragma once
 

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What the server or the simulator gives to a shard: callbacks for all its effects on the outside,
- * and the settings and state that the shards of a node share.
+ * The interface between a shard and its host, which is the server or the simulator. The host
+ * provides callbacks for everything that a shard does to the outside world, such as sending and
+ * logging. It also provides the settings and state that the shards of a node share.
  */
 #pragma once
 
@@ -22,7 +23,7 @@ struct view_publisher;
 
 enum { FEATURES_MAX = 8 };
 
-/* The features of a node, in order. A zeroed list is empty. */
+/* The features (feature/feature.h) that a node runs, in order. A zeroed list is empty. */
 struct feature_list {
     const struct feature *const *rows;
     uint32_t count;
@@ -110,7 +111,8 @@ struct remote_options {
     struct bytes endpoint, region; /* As configured, for `pyralog cluster add`. */
 };
 
-/* Replaces the stored layout of one schema at a time, on another thread (schema/host/lookup.c). */
+/* The interface through which shard 0 asks another thread to compile a registered schema again and
+ * replace its stored layout. It handles one schema at a time; see schema/host/lookup.c. */
 struct schema_compiler {
     /* The schema to compile. Shard 0 sets it while it is 0, and then calls `wake`. The compiler
      * clears it when the attempt has ended, well or not. */

@@ -41,14 +41,16 @@ struct peer {
 /** Return the peer @node, or NULL if it has not sent a handshake. */
 struct peer *broker_find_peer(struct broker_shard *broker, struct node_id node);
 
-/** Return whether heartbeats are arriving within the timeout from every shard of @peer with which
- * this shard shares a log or, if there is none, whether the node is up. */
+/** Return whether @peer is alive. It is alive if heartbeats arrive in time from each of its shards
+ * that shares a log with this shard. If none of them does, it is alive if its node is known to be
+ * up (leaders_node_is_up). */
 bool peer_is_alive(const struct peer *peer);
 
 /** Return whether the connection to @node has closed and its port refuses a new one. */
 bool peer_refuses_connections(const struct broker_shard *broker, struct node_id node);
 
-/** Return whether messages of @kind are for a replica. */
+/** Return whether @kind is a replication message, such as a vote or an append, which the shard
+ * passes to the replica of a partition. */
 bool broker_is_replication(enum wire_kind kind);
 
 /** Set the sender of @message, and the protocol version for @peer, which may be NULL. */

@@ -26,8 +26,8 @@ void referrals_on_arrival(struct broker_shard *broker, struct bytes address)
     }
 }
 
-/* Add a referral to @series, and return whether that has lasted for at least @span_ns. Another
- * shard may have stored a time that is slightly after @now_ns. */
+/* Add a referral at @now_ns to @series, and return whether the series has lasted at least @span_ns.
+ * Another shard may have stored a time that is slightly after @now_ns. */
 static bool extend_referrals(struct referral_series *series, uint64_t now_ns, uint64_t span_ns)
 {
     if (series->last_ns == 0 || series->last_ns + HEALTH_PROBLEM_NS < now_ns) {

@@ -54,8 +54,8 @@ struct shard_msg {
     struct leader_report leader; /* For LEADER_CHANGED. */
 };
 
-/* A message of the kind SHARD_MSG_START_REPLICA. Only this kind pays for a copy of the topic, from
- * which the features take their settings. */
+/* A message of the kind SHARD_MSG_START_REPLICA. Only this kind carries a copy of the topic's
+ * metadata, from which the features take their settings. */
 struct start_replica_msg {
     struct shard_msg msg;
     struct cluster_topic topic;
