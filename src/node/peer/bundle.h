@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Bundles: the small appends, or the responses, that one shard sends to one shard of a peer during
- * an event loop iteration. They share a frame, and with it a header, a checksum, a buffer and a
- * place in the transport's queues. See WIRE_BUNDLE in wire/messages.def for the format.
+ * A bundle packs several small replication messages into one frame. It holds the appends, or the
+ * append responses, that one shard sends to one shard of a peer during an event loop iteration. The
+ * messages then share a header, a checksum, a buffer and a place in the transport's queues. See
+ * WIRE_BUNDLE in wire/messages.def for the format.
  *
  * The receiver handles each message as if it had arrived on its own.
  */

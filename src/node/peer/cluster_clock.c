@@ -29,7 +29,8 @@ void cluster_clock_on_peer(struct broker_shard *broker,
     }
 }
 
-/* Return the latest time that more than half of the @count @estimates have reached. */
+/* Return the latest time that more than half of the @count clock readings in @estimates have
+ * reached. */
 static int64_t majority_time_ms(const int64_t *estimates, uint32_t count)
 {
     int64_t time_ms = 0;
@@ -62,10 +63,12 @@ static void confirm_by_vote(struct broker_shard *broker, const struct cluster_pe
             estimates[count++] = peer->clock_offset_ms + (int64_t)(broker->now_ns / NS_PER_MS);
         }
     }
-    /* New nodes know nothing of the cluster's skew, so they must not outvote its members. */
+    /* A node that is joining does not know how far the cluster's expiry clock is from the wall
+     * clock, so new nodes must not outvote the members. */
     bool is_member = broker->node->identity->state == IDENTITY_FORMED;
     bool has_majority = 2 * count > node_count;
-    /* A large cluster can serve with a minority of its nodes. */
+    /* A large cluster can serve clients while only a minority of its nodes is up, so do not wait
+     * for a majority once there is a controller. */
     bool is_serving = count > 1 && service_metadata(broker)->controller.value != 0;
     if (count == node_count || (is_member && (has_majority || is_serving))) {
         expiry_clock_confirm(broker->io, majority_time_ms(estimates, count));

@@ -5,7 +5,8 @@
  */
 #include "node/peer/codec.h"
 
-/* Where one value is in a struct consensus_message and in a struct wire_message. */
+/* The byte offsets of one value in a struct consensus_message and in a struct wire_message, and its
+ * size. */
 struct field {
     size_t inner;
     size_t wire;
@@ -14,7 +15,8 @@ struct field {
 
 #define BYTES_OF(type, member) sizeof(((struct type *)NULL)->as.member)
 
-/* A row whose members differ in size divides by zero, which does not compile. */
+/* Define a struct field that maps the member @inner to the member @wire. If their sizes differ, the
+ * macro divides by zero, which does not compile. */
 #define FIELD(inner, wire)                                                                    \
     {                                                                                         \
         offsetof(struct consensus_message, as.inner), offsetof(struct wire_message, as.wire), \
@@ -86,7 +88,8 @@ static const struct field repair[] = {
     FIELD(repair.boundary.epoch, repair.boundary_epoch),
 };
 
-/* Every wire body starts with a struct wire_replica, which is all that TIMEOUT_NOW has. */
+/* The wire kind and the fields of each kind of consensus message. The fields exclude the struct
+ * wire_replica with which every wire body starts, so TIMEOUT_NOW has none. */
 static const struct layout {
     enum wire_kind kind;
     uint32_t field_count;
@@ -119,7 +122,8 @@ static enum consensus_message_kind kind_of(enum wire_kind kind)
     return CONSENSUS_MESSAGE_NONE;
 }
 
-/* Copy the fields of @layout in the direction that @to_wire gives. */
+/* Copy the fields of @layout from a struct consensus_message to a struct wire_message if @to_wire,
+ * and otherwise in the opposite direction. */
 static inline void copy_layout(const struct layout *layout,
                                bool to_wire,
                                void *to,
@@ -133,7 +137,8 @@ static inline void copy_layout(const struct layout *layout,
     }
 }
 
-/* With a constant layout, the compiler turns the loop into plain assignments. */
+/* Copy the fields of a message of @kind. The two frequent kinds have their own branches, because a
+ * constant layout lets the compiler turn the loop into plain assignments. */
 static inline void copy_fields(enum consensus_message_kind kind,
                                bool to_wire,
                                void *to,

@@ -99,8 +99,8 @@ void heartbeat_remove_peer(struct broker_shard *broker, struct peer *peer)
     peer->pair_count = 0;
 }
 
-/* Schedule the replicas that may be idle because they rely on the heartbeats of @peer: its
- * followers, and all leaders. */
+/* Schedule the local replicas that may be idle because they rely on the heartbeats of @peer: those
+ * that follow @peer, and all leaders. */
 static void wake_replicas(struct broker_shard *broker, const struct peer *peer)
 {
     for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
@@ -255,8 +255,9 @@ static void follow_update(struct hosted_partition *hosted, struct peer *peer)
     }
 }
 
-/* Record that this shard shares the log of @hosted with the shards of its other members. If
- * @updates_lists, @hosted leads, and heartbeats must also tell them its commit offset. */
+/* Mark the peer shards that host the other replicas of @hosted as needing heartbeats from this
+ * shard. If @updates_lists, which requires that @hosted leads, also update the commit offset in
+ * those heartbeats. */
 static void share_with_members(struct hosted_partition *hosted, bool updates_lists)
 {
     const struct replica_status status = replica_status(hosted->replica);
@@ -282,7 +283,8 @@ void heartbeats_update(struct hosted_partition *hosted)
     bool is_same_config = hosted->heartbeat.config_version == (uint32_t)status.config_version;
     bool is_same_leader = (leads || follows) && hosted->heartbeat.epoch == epoch;
 
-    /* Usually only the commit offset has changed, which does not concern the other nodes. */
+    /* Usually only the commit offset has changed, which concerns only the nodes with a replica of
+     * the log. */
     if (is_same_config && is_same_leader && !hosted_is_metadata(hosted)) {
         if (leads) {
             share_with_members(hosted, true);
@@ -306,7 +308,8 @@ void heartbeats_update(struct hosted_partition *hosted)
     }
 }
 
-/* Work out again with which shards of its peers this shard shares a log. */
+/* Recompute which peer shards still share a log with this shard, so that heartbeats to the others
+ * can stop. */
 static void recount_shared(struct broker_shard *broker)
 {
     broker->heartbeats.may_share_less = false;
@@ -378,7 +381,8 @@ static bool is_timed(uint32_t sender, uint64_t sequence)
     return sender == 0 && sequence % RTT_SAMPLE_PERIOD == 0;
 }
 
-/* Send @message with the next node heartbeat or, if @is_urgent, at once. */
+/* Send @message to @peer at once if @is_urgent. Otherwise queue it for the next message that
+ * combines the heartbeats of all shards. */
 static void send_to_peer(struct broker_shard *broker,
                          const struct peer *peer,
                          struct wire_message *message,
@@ -412,8 +416,9 @@ static void heartbeat_send(struct broker_shard *broker,
     send_to_peer(broker, peer, &message, is_urgent);
 }
 
-/* Respond to @heartbeat from a shard of @peer, with the logs for which this shard does not accept
- * @peer as leader. If there are none, a renewal gets a renewal in response. */
+/* Respond to @heartbeat from a shard of @peer. The response lists the logs for which this shard
+ * does not accept @peer as leader. If there are none and the heartbeat came in its short form
+ * (@is_renewal), the response is short too. */
 static void send_response(struct broker_shard *broker,
                           const struct peer *peer,
                           struct heartbeat_pair *pair,
@@ -447,7 +452,8 @@ static bool is_quiet(const struct broker_shard *broker, const struct heartbeat_p
     return broker->heartbeats.is_idle && heartbeats_out_settled_ns(&pair->out) > 0;
 }
 
-/* Of two idle nodes, the one with the higher id sends its heartbeats with its responses. */
+/* Return whether this node, when idle, sends its heartbeats to @peer together with its responses,
+ * which saves a message. Of two nodes, the one with the higher id does so. */
 static bool answers_with_heartbeat(const struct broker_shard *broker, const struct peer *peer)
 {
     return broker->node->self.node.value > peer->member.node.value;
@@ -467,7 +473,7 @@ static bool is_heartbeat_due(const struct broker_shard *broker,
     uint64_t heard_ns = heartbeats_in_last_ns(&pair->in);
     bool is_in_step = answers_with_heartbeat(broker, peer) && pair->sent_ns >= heard_ns &&
                       broker->now_ns < heard_ns + interval_ns + node->heartbeat_ns / 8;
-    /* All shards use the same moments, so that their heartbeats fit into one message. */
+    /* All shards send at the same times, so that their heartbeats fit into one message. */
     uint64_t moment_ns = broker->now_ns - (broker->now_ns - node->start_ns) % interval_ns;
     return !is_in_step && settled_ns < moment_ns;
 }
@@ -503,7 +509,8 @@ static void peer_step(struct broker_shard *broker, struct peer *peer)
     }
     peer->is_silent = is_monitored ? is_silent : !is_up;
     if (!is_monitored && is_up && broker->index > 0) {
-        peer->heard_ns = broker->now_ns; /* Shard 0 knows the exact time. */
+        /* Only shard 0 knows exactly when the peer was last heard. */
+        peer->heard_ns = broker->now_ns;
     }
     if (has_changed) {
         wake_replicas(broker, peer);
@@ -520,7 +527,7 @@ void heartbeats_step(struct broker_shard *broker)
     }
     broker->heartbeats.is_urgent = false;
     if (is_due) {
-        /* All shards use the same moments, so that their heartbeats fit into one message. */
+        /* All shards send at the same times, so that their heartbeats fit into one message. */
         uint64_t late_ns = (broker->now_ns - node->start_ns) % node->heartbeat_ns;
         broker->heartbeats.due_ns = broker->now_ns + node->heartbeat_ns - late_ns;
     }
@@ -559,9 +566,10 @@ static void notify_follower(struct broker_shard *broker,
      * tell the leader that this replica follows it only once the membership configuration in the
      * replica's own log includes the replica. */
     bool is_member = status.is_member;
-    /* That cannot happen to the metadata log, whose replicas are never deleted. An observer of that
-     * log withholds its confirmation to ask for the batches that it lacks. So does a learner, which
-     * may have become an observer without knowing it. */
+    /* The metadata log needs no such check, because its replicas are never deleted. A non-voter of
+     * that log instead withholds its confirmation while it is behind, which makes the leader send
+     * the missing batches. This includes a learner, because the leader may have removed it from the
+     * configuration without its knowledge. */
     bool may_confirm = hosted_is_metadata(hosted)
                            ? status.is_voter || led->committed <= status.committed
                            : is_member;
@@ -595,8 +603,9 @@ static void wake_unled_replicas(struct broker_shard *broker, const struct wire_h
     }
 }
 
-/* Choose the next rows to handle out of @count exceptions. They start at the new value of *@cursor,
- * and end before the returned index. */
+/* Choose which of the @count exceptions (logs whose leader the follower does not accept) to handle
+ * this time, continuing a rotation through all of them. The chosen range starts at the updated
+ * *@cursor and ends before the returned index. */
 static uint32_t next_exceptions(uint32_t *cursor, uint32_t count)
 {
     uint32_t end = *cursor > 0 && *cursor < count ? *cursor : count;
@@ -604,7 +613,8 @@ static uint32_t next_exceptions(uint32_t *cursor, uint32_t count)
     return end;
 }
 
-/* Handle @heartbeat, which is what @message stands for. */
+/* Handle @heartbeat from the peer shard of @pair. @message is the message that arrived: either the
+ * heartbeat itself or a renewal, its short form. */
 static void receive_heartbeat(struct broker_shard *broker,
                               struct heartbeat_pair *pair,
                               const struct wire_message *message,
@@ -629,7 +639,8 @@ static void receive_heartbeat(struct broker_shard *broker,
     }
     wake_unled_replicas(broker, heartbeat);
     if (heartbeat->is_full && pair->in.version != version) {
-        /* A full list does not name the logs that it has dropped. */
+        /* A full list of the logs that the peer leads does not say which ones were removed, so wake
+         * all followers of the peer. */
         wake_replicas(broker, peer);
     }
     pair_reset_timeout(broker, pair);
@@ -647,7 +658,8 @@ static void receive_heartbeat(struct broker_shard *broker,
     }
 }
 
-/* Handle @response, which is what @message stands for. */
+/* Handle the heartbeat @response from the peer shard of @pair. @message is the message that
+ * arrived: either the response itself or its short form. */
 static void receive_response(struct broker_shard *broker,
                              struct heartbeat_pair *pair,
                              const struct wire_message *message,
@@ -662,9 +674,10 @@ static void receive_response(struct broker_shard *broker,
     if (settled_ns > 0 && settled_ns <= broker->now_ns) {
         pair->response_ns = broker->now_ns - settled_ns;
     }
-    hosted_unblock(broker); /* Leases and read barriers depend on the response-> */
+    hosted_unblock(broker); /* Leases and read barriers wait for this response. */
     if (heartbeats_in_is_empty(&pair->in)) {
-        /* The peer's shard may have no reason to send heartbeats, and no follower waits for any. */
+        /* The peer shard leads nothing that this shard follows, so it may send no heartbeats of its
+         * own. Count its response as a sign of life. */
         pair_reset_timeout(broker, pair);
     }
     if (is_timed(broker->index, response->turn)) {

@@ -9,26 +9,28 @@
  * (node/peer/node_heartbeat.h). The controller also sends one as soon as a metadata change is
  * committed, because the other nodes apply the change only when they learn of that.
  *
- * A log's shard is its key modulo the node's shard count, so a shard keeps state only for the peer
- * shards whose indexes equal its own modulo the greatest common divisor of the two counts.
+ * A log lives on the shard whose index is the hash of the log's name modulo the node's shard count.
+ * Two shards of different nodes can therefore share a log only if their indexes are equal modulo
+ * the greatest common divisor of the two counts. A shard keeps state only for those peer shards.
  *
  * A heartbeat covers all logs that the sender leads and the receiver replicates
  * (node/peer/heartbeat_list.h). A replica is not notified of every heartbeat. Instead it polls this
  * module for the time of the last heartbeat or response (replica_options.heard_ns and
  * confirmed_ns).
  *
- * A silent peer may only be busy, so it gets the silence timeout, which is longer than a replica's
- * election timeout. To apply it, this module tells the follower that the last heartbeat arrived
- * later than it did. That only delays elections, so it cannot violate the leader's lease. A leader
- * whose port refuses connections gets no extra time. Even then the follower waits for the lease to
- * expire, because the refusal may come from a firewall while the leader is alive.
+ * A silent peer may only be busy, so followers wait for the silence timeout, which is longer than a
+ * replica's election timeout. To apply the longer timeout, this module tells the follower that the
+ * last heartbeat arrived later than it did. That only delays elections, so it cannot violate the
+ * leader's lease. A leader whose port refuses connections gets no extra time. Even then the
+ * follower waits for the lease to expire, because the refusal may come from a firewall while the
+ * leader is alive.
  *
  * Two optimizations keep idle nodes cheap. First, replicas poll rarely while all heartbeats are on
  * time; this module wakes them when a heartbeat is late or a leader steps down. Second, an idle
  * shard with nothing to report skips heartbeats for as long as its leases last, and sends the
- * others as renewals. One of two nodes sends its own with its responses, so that two nodes exchange
- * three messages per lease. Followers count from the last heartbeat, so this never delays an
- * election.
+ * remaining ones in a short form, called a renewal. Of two idle nodes, the one with the higher id
+ * sends its heartbeats together with its responses, so the two exchange three messages per lease.
+ * Followers count their timeout from the last heartbeat, so this never delays an election.
  *
  * Threads: the shard's thread only. Memory: one list entry per log in each direction.
  */
@@ -61,7 +63,7 @@ struct hosted_heartbeat {
     uint32_t config_version;
 };
 
-/* When a shard sends heartbeats, and to whom. */
+/* The schedule of a shard's heartbeats. */
 struct shard_heartbeats {
     uint64_t due_ns;
     bool is_urgent;    /* Send heartbeats now, in addition to those at `due_ns`. */
@@ -94,7 +96,8 @@ void heartbeat_on_request(struct broker_shard *broker, const struct wire_message
 /** Handle a heartbeat response. */
 void heartbeat_on_response(struct broker_shard *broker, const struct wire_message *message);
 
-/** Handle a renewal, which is the short form of a heartbeat or of its response. */
+/** Handle a renewal: a short heartbeat that says only that nothing has changed, or the response to
+ * one. */
 void heartbeat_on_renewal(struct broker_shard *broker, const struct wire_message *message);
 
 /** Return whether this shard has recently responded to a heartbeat from shard 0 of @peer. */
@@ -109,10 +112,11 @@ uint64_t heartbeats_heard_ns(void *ctx, const struct replica_id *leader, int32_t
  * Implements replica_options.confirmed_ns. */
 uint64_t heartbeats_confirmed_ns(void *ctx, const struct replica_id *voter, int32_t epoch);
 
-/** Return whether heartbeat monitoring will wake the hosted partition @ctx when a node that it
- * depends on goes silent or returns. Implements replica_options.is_watched. */
+/** Return whether the replica of the hosted partition @ctx may stay idle, because this module will
+ * wake it when a node that it depends on goes silent or returns. Implements
+ * replica_options.is_watched. */
 bool heartbeats_are_watched(void *ctx);
 
-/** Return whether the shard that hosts @member of the hosted partition @ctx sends no heartbeats.
- * Implements replica_options.is_down. */
+/** Return whether heartbeats have stopped arriving from the peer shard that hosts @member, a
+ * replica of the hosted partition @ctx. Implements replica_options.is_down. */
 bool heartbeats_have_stopped(void *ctx, const struct replica_id *member);

@@ -411,7 +411,8 @@ static enum pyr_err begin_exception(struct heartbeats_in *in,
     return PYR_OK;
 }
 
-/* After an error, the caller must drop the list. */
+/* Add or update @led in this node's copy of the list of logs that the peer leads. After an error,
+ * the caller must drop the list. */
 static enum pyr_err upsert_row(struct heartbeats_in *in,
                                const struct wire_leadership *led,
                                struct pyr_error *reterr)

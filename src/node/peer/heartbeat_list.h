@@ -66,7 +66,8 @@ struct heartbeats_out_row {
     bool is_led;
 };
 
-/* Fields are private. */
+/* The sender's state for heartbeats to one peer shard: the list of logs that this shard leads, and
+ * how much of it the peer has acknowledged. The fields are private. */
 struct heartbeats_out {
     struct io *io;
     uint64_t boot_id;
@@ -122,16 +123,19 @@ void heartbeats_out_build(struct heartbeats_out *out,
                           uint32_t count_max,
                           struct wire_heartbeat *ret_heartbeat);
 
-/** Return the send time of the last heartbeat that the peer has confirmed, if it has the current
- * list and no exceptions. Otherwise return 0. */
+/** Return the send time of the last heartbeat that the peer has acknowledged. Return 0 unless the
+ * peer has the current list of logs that this shard leads, and follows this shard in all of
+ * them. */
 uint64_t heartbeats_out_settled_ns(const struct heartbeats_out *out);
 
-/** Build the next heartbeat as a renewal. Return false if a whole heartbeat is needed. */
+/** Build the next heartbeat as a renewal, a short message that only repeats the previous heartbeat.
+ * Return false if a full heartbeat is needed. */
 bool heartbeats_out_renew(struct heartbeats_out *out,
                           uint64_t now_ns,
                           struct wire_renewal *ret_renewal);
 
-/** Turn the response @renewal into a whole one. Return false if it is not for the last renewal. */
+/** Expand @renewal, the peer's short response to a renewal, into the full heartbeat response that
+ * it stands for. Return false if it does not answer the last renewal that was sent. */
 bool heartbeats_out_expand(const struct heartbeats_out *out,
                            const struct wire_renewal *renewal,
                            struct wire_heartbeat_response *ret_response);
@@ -145,7 +149,8 @@ uint64_t heartbeats_out_sequence(const struct heartbeats_out *out);
 bool heartbeats_out_on_response(struct heartbeats_out *out,
                                 const struct wire_heartbeat_response *response);
 
-/** Return whether the list is empty, and the peer holds no older version of it. */
+/** Return whether heartbeats to the peer can stop: this shard leads no log that the peer
+ * replicates, and the peer knows that. */
 bool heartbeats_out_is_finished(const struct heartbeats_out *out);
 
 /** Return the send time of the last heartbeat for which the peer confirmed following @log in
@@ -163,7 +168,8 @@ struct heartbeats_in_row {
     uint32_t exception_index; /* The log's index in `exceptions`, unless it is followed. */
 };
 
-/* Fields are private. */
+/* The receiver's state for heartbeats from one peer shard: a copy of the list of logs that the peer
+ * leads. The fields are private. */
 struct heartbeats_in {
     struct io *io;
     uint64_t boot_id; /* The peer's boot id. */
@@ -206,8 +212,9 @@ MUST_CHECK enum pyr_err heartbeats_in_apply(struct heartbeats_in *in,
                                             bool *ret_is_new,
                                             struct pyr_error *reterr);
 
-/** Turn @renewal into the heartbeat that it repeats, without a send time. Return false if it must
- * be ignored. */
+/** Expand @renewal, a short message that repeats the peer's previous heartbeat, into a full
+ * heartbeat without a send time. Return false if the renewal must be ignored, because this node has
+ * not applied that previous heartbeat. */
 bool heartbeats_in_expand(const struct heartbeats_in *in,
                           const struct wire_renewal *renewal,
                           struct wire_heartbeat *ret_heartbeat);

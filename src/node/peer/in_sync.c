@@ -63,7 +63,7 @@ static uint8_t checks_left(struct hosted_partition *hosted, int32_t peer, bool i
     return is_caught_up ? LAG_CHECKS : (uint8_t)MAX(left - 1, 0);
 }
 
-/* Work out the in-sync replicas of @hosted, which leads in @epoch. */
+/* Recompute the in-sync replicas of @hosted, which leads in @epoch. */
 static void in_sync_check(struct hosted_partition *hosted, int32_t epoch, bool is_thorough)
 {
     const struct replica_status status = replica_status(hosted->replica);

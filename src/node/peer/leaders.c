@@ -13,7 +13,7 @@
 #include "node/peer/heartbeat.h"
 #include "node/peer/peer_memory.h"
 
-/* These times are in election timeouts. */
+/* The following times are multiples of the election timeout. */
 enum {
     IDLE_TIMEOUTS = 2,    /* A peer gets a message at least this often. */
     QUIET_TIMEOUTS = 16,  /* Replaces IDLE_TIMEOUTS for a quiet link; see is_empty_message_due. */
@@ -47,7 +47,7 @@ enum link_state {
     LINK_CURRENT,
 };
 
-/* The exchange with one peer. */
+/* The state of the exchange of LEADERS messages with one peer. */
 struct link {
     uint64_t boot_id;
     bool is_alive;
@@ -324,8 +324,8 @@ static void set_node_bit(uint8_t *bits, struct node_id node, bool is_set)
         (uint8_t)(is_set ? bits[node.value / 8] | mask : bits[node.value / 8] & ~mask);
 }
 
-/* Update whether the peer with @index is alive and listed. If the peer has died or restarted,
- * record that it no longer leads any partition. */
+/* Update whether the peer with @index is alive, and whether Kafka clients see it in the list of
+ * brokers. If the peer has died or restarted, record that it no longer leads any partition. */
 static void link_update(struct broker_shard *broker, uint32_t index)
 {
     const struct peer *peer = &broker->peers[index];
@@ -436,8 +436,10 @@ const uint8_t *leaders_listed_peers(const struct broker_shard *broker)
     return broker->leaders->listed_peers;
 }
 
-/* An empty message shows the peer with @index that this node is up, and that it has missed no
- * report. The first few do the latter, and the responses to its heartbeats also do the former. */
+/* Return whether it is time to send an empty LEADERS message to the peer with @index. Such a
+ * message shows that this node is up, and its sequence number lets the peer detect a lost report.
+ * After a few in a row, any loss has been detected. They then become rare, provided that this
+ * node's heartbeat responses show the peer that it is up. */
 static bool is_empty_message_due(const struct broker_shard *broker, uint32_t index)
 {
     enum { EMPTY_MESSAGES_MIN = 4 };

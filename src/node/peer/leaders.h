@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The leader table: every node learns the leader, the leader epoch and the in-sync replicas of
- * every partition, also where it holds no replica.
+ * every partition, including the partitions of which it has no replica.
  *
  * Only a partition's leader reports on it. The shard (thread) that runs the leader tells shard 0 of
  * the same node. Shard 0 updates the table and the metadata that clients are served, and sends the
  * changes of each event loop iteration to all peers in one LEADERS message. Among the reports on a
- * partition, the one with the highest epoch wins. The table is not persisted, and nothing but the
- * routing of clients and the metrics depends on it. A leader also reports its high watermark, at
- * most once a second, so that a group coordinator on any node can compute consumer lag.
+ * partition, the one with the highest epoch wins. The table is not persisted, and it is used only
+ * to direct clients to leaders and for metrics. A leader also reports its high watermark, at most
+ * once a second, so that a group coordinator on any node can compute consumer lag.
  *
  * The messages to a peer are numbered, and an idle node sends an empty one now and then, which
  * also shows that it is up. A receiver that has missed one, or has just started, asks for a full
@@ -57,7 +57,7 @@ struct in_sync {
     int64_t committed; /* The commit offset at the previous check. */
 };
 
-/* A shard's checks of the in-sync replicas of its leaders. */
+/* The schedule on which a shard checks the in-sync replicas of the partitions that it leads. */
 struct in_sync_checks {
     uint64_t due_ns;
     uint32_t check_count;
@@ -69,20 +69,22 @@ struct in_sync_checks {
  * false if out of memory. */
 bool leaders_open(struct broker_shard *broker);
 
-/** Make space in the table for one more peer than @broker has. Return false if out of memory. */
+/** Make space in the leader table for the state of one more peer. Return false if out of memory. */
 bool leaders_add_peer(struct broker_shard *broker);
 
-/** Free the table of @broker, if it has one. */
+/** Free the leader table of @broker, if it has one. */
 void leaders_close(struct broker_shard *broker);
 
-/** Track which peers are alive, and send the messages that are due. Return true if more are to
- * follow, so that the caller must poll. */
+/** Track which peers are alive, and send the LEADERS messages that are due. Return true if more
+ * messages are waiting to be sent, so that the caller must call again soon. */
 bool leaders_step(struct broker_shard *broker);
 
-/** Record @report from a shard of this node, and pass it on to the peers. */
+/** Store @report, in which a shard of this node describes its leadership of a partition, in the
+ * leader table, and pass it on to the peers. */
 void leaders_on_report(struct broker_shard *broker, const struct leader_report *report);
 
-/** Handle the untrusted LEADERS @message. */
+/** Update the leader table from a peer's LEADERS @message, which lists changes to the partitions
+ * that the peer leads. The message is untrusted input. */
 void leaders_on_message(struct broker_shard *broker, const struct wire_message *message);
 
 /** Return the latest leader, epoch and in-sync replicas announced for @log. The epoch is 0 if no
@@ -98,8 +100,9 @@ bool leaders_node_is_up(struct broker_shard *broker, const struct peer *peer);
  * clients reconnect. */
 const uint8_t *leaders_live_peers(const struct broker_shard *broker);
 
-/** Return the peers that Kafka clients are told about, in the same form. As in Kafka, a silent peer
- * stays for nine seconds, and one that announces its shutdown goes at once. */
+/** Return the nodes that Kafka clients see in the list of brokers, as EPOCH_NODES bits indexed by
+ * node id. As in Kafka, a silent peer stays listed for nine seconds, and a peer that announces its
+ * shutdown is removed at once. */
 const uint8_t *leaders_listed_peers(const struct broker_shard *broker);
 
 /* -- in_sync.c: the leader's reports -- */
@@ -121,5 +124,6 @@ uint32_t hosted_live_voters(const struct hosted_partition *hosted);
 /** Return how many voters of @hosted are up, including this node. */
 int32_t hosted_live_voter_count(const struct hosted_partition *hosted);
 
-/** Return whether this node tells the others that it is stopping, so that they unlist it. */
+/** Return whether this node is announcing its shutdown to its peers, so that they remove it from
+ * the list of brokers that Kafka clients see. */
 bool leaders_announces_stop(const struct broker_shard *broker);

@@ -6,7 +6,8 @@
 
 enum { SLOTS_FIRST = 4 };
 
-/* The value follows. An unused slot is all zeros. */
+/* The header of a slot in the hash table, which is followed by the value. An unused slot is all
+ * zeros. */
 struct log_slot {
     _Alignas(uint64_t) struct log_id log;
     bool is_used;
@@ -89,8 +90,8 @@ void log_map_remove(struct log_map *map, const struct log_id *log)
 
     uint32_t mask = map->slot_count - 1;
     uint32_t hole = probe(map, log);
-    /* A search ends at an unused slot, so each later entry whose search passes the hole moves into
-     * it. */
+    /* A search ends at the first unused slot, so the hole would hide the entries behind it. Move
+     * each such entry back into the hole. */
     for (uint32_t at = (hole + 1) & mask; slot_at(map, at)->is_used; at = (at + 1) & mask) {
         uint32_t distance = (at - home_of(map, &slot_at(map, at)->log)) & mask;
         if (distance >= ((at - hole) & mask)) {

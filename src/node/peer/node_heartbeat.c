@@ -3,7 +3,8 @@
 
 #include <stdatomic.h>
 
-/* The outbox waits for the other shards for the heartbeat interval divided by this. */
+/* After a shard has queued a heartbeat, the outbox waits for those of the other shards. The wait is
+ * the heartbeat interval divided by this number. */
 enum { WAIT_DIVISOR = 16 };
 
 struct heartbeat_part {
@@ -54,8 +55,8 @@ void node_heartbeat_add(struct broker_shard *broker,
     while (!atomic_compare_exchange_weak(list, &part->next, part)) {
         /* Another shard changed the list, and part->next now holds its new head. */
     }
-    /* A sender clears the due time before it takes the lists. So if the time is still set here,
-     * whichever shard clears it will find the part. */
+    /* The shard that sends the outbox clears the due time before it takes the lists. So if the time
+     * is still set here, that shard will find the new part. */
     uint64_t wait_ns = node->dir->shards > 1 ? node->heartbeat_ns / WAIT_DIVISOR : 0;
     uint64_t unset_ns = 0;
     if (atomic_compare_exchange_strong(&node->heartbeats->due_ns, &unset_ns,
@@ -88,7 +89,8 @@ static void free_parts(struct broker_shard *broker, struct heartbeat_part *part)
     }
 }
 
-/* Send one node heartbeat with the parts from @part on. Return the first one that did not fit. */
+/* Send one NODE_HEARTBEAT message to @to, with as many of the queued messages in the list @part as
+ * fit. Return the rest of the list. */
 static const struct heartbeat_part *send_heartbeat(struct broker_shard *broker,
                                                    struct node_id to,
                                                    const struct heartbeat_part *part)
@@ -113,7 +115,8 @@ static void send_parts(struct broker_shard *broker,
                        struct node_id to,
                        const struct heartbeat_part *part)
 {
-    /* Another shard may have seen the peer's handshake first. The parts then count as lost. */
+    /* This shard may not have seen the peer's handshake yet, although another shard has. Drop the
+     * queued heartbeats, as if the network had lost them. */
     if (!broker_find_peer(broker, to)) {
         return;
     }
@@ -148,7 +151,8 @@ void node_heartbeat_close(struct broker_shard *broker)
     }
 }
 
-/* Encode @part of the node heartbeat @outer as a frame of its own. */
+/* Encode the renewal @part, which arrived inside the NODE_HEARTBEAT message @outer, as a frame of
+ * its own in @out. */
 static enum pyr_err encode_renewal(const struct wire_message *outer,
                                    const struct wire_renewal_part *part,
                                    struct bytes_mut out,

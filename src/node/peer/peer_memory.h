@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Keeps a node from accepting more than its peers can hold (BGT-3).
+ * Keeps a node from accepting writes for which its peers lack the memory (BGT-3).
  *
- * Every LEADERS message carries its sender's memory budget, and how much of it is free for state.
- * State that this node admits is also built on the other replicas. So the receiver adds the
- * sender's free memory to its own state at that moment, and treats the sum as a ceiling. That
- * stays right while reports are late, and while the peer is down and will have to catch up.
+ * Every LEADERS message (leaders.h) carries its sender's memory budget, and how much of it is still
+ * free for long-lived state, such as the rows of tables. A write that adds state on this node adds
+ * the same state on the other replicas. The receiver therefore limits its own state to the current
+ * size plus the sender's free memory. That limit stays correct while reports are late, and while
+ * the peer is down and will have to catch up.
  *
- * The ceiling applies to all logs, including those of which the fullest node has no replica.
+ * The limit applies to all logs, including those of which the fullest node has no replica.
  *
  * Threads: shard 0, except for the functions about batches.
  */
@@ -19,15 +20,18 @@ struct cluster_peer;
 struct peer;
 struct wire_leaders;
 
-/** Put this node's memory into @body. */
+/** Write this node's memory budget, and how much of it is free for long-lived state, into the
+ * outgoing LEADERS message @body. */
 void peer_memory_describe(struct broker_shard *broker, struct wire_leaders *body);
 
-/** Record the memory of @peer from the untrusted @body. */
+/** Record the memory budget and the free memory that @peer reports in the LEADERS message @body,
+ * which is untrusted. */
 void peer_memory_on_report(struct broker_shard *broker,
                            struct peer *peer,
                            const struct wire_leaders *body);
 
-/** Tell the budget what the fullest of @nodes, the cluster by node id, can take. */
+/** Limit this node's memory budget to what all its peers can also hold, according to their latest
+ * reports. @nodes lists the cluster's nodes, indexed by id. */
 void peer_memory_apply(struct broker_shard *broker, const struct cluster_peer *nodes);
 
 /** Return the size of the largest batch that every node can hold. */
