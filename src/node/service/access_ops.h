@@ -2,10 +2,10 @@
 /*
  * Access control in the service layer: logins, authorization, quotas and the audit log.
  *
- * service_submit authorizes every operation before it leaves the shard of its session. A front end
- * needs session_check only where it answers without submitting an operation, or must refuse before
- * it reports another error. It then takes the permission from op_permission, so that wire/ops.def
- * decides for all protocols.
+ * service_submit authorizes every operation before it leaves the shard of its session. A protocol
+ * front end calls session_check itself only if it answers without submitting an operation, or if a
+ * refusal must take precedence over another error. It then takes the required permission from
+ * op_permission, so that wire/ops.def defines the permissions for all protocols.
  *
  * Invariants:
  *   ACC-1  With authentication on, no operation but OP_LOGIN runs for a session without a user.
@@ -43,7 +43,7 @@ struct quota_slot {
     _Atomic uint64_t paid_ns;
 };
 
-/* The logins of a named Kafka listener. */
+/* How clients log in on one named Kafka listener. */
 struct listener_rules {
     const char *name;
     /* The names of the listener's SASL mechanisms, ending with NULL. The list is empty if the
@@ -52,7 +52,8 @@ struct listener_rules {
     bool needs_sasl; /* A certificate does not count as a login. */
 };
 
-/* A node's settings for access control, and its use of quotas. Zero it, then set the settings. */
+/* A node's access control settings, and how much of their quotas its clients have used. Zero the
+ * struct, then fill in the settings. */
 struct access_control {
     bool is_enabled; /* Clients must log in, and ACLs apply. */
     bool has_tls;    /* Connections are encrypted, so clients may send a plain password or token. */
@@ -118,8 +119,9 @@ struct login_op {
  * empty if its listener has no SASL. */
 const char *const *session_mechanisms(const struct session *session);
 
-/** Log the new @session in as @subject, whom the client's certificate names. A SASL login may
- * replace that user later. If @subject is NULL, a listener without SASL gives ACCESS_ANONYMOUS. */
+/** Log the new @session in as the user @subject, the name in the client's TLS certificate. A SASL
+ * login may replace that user later. @subject is NULL if there is no certificate; on a listener
+ * without SASL, the user is then ACCESS_ANONYMOUS. */
 void session_set_certificate(struct session *session, const char *subject);
 
 /** Return whether authentication is off, or @session has logged in with a credential that still
@@ -135,8 +137,9 @@ void session_refuse(const struct session *session);
  * for the cluster. Thread-safe. */
 struct acl_action op_permission(enum op_kind kind, struct bytes name);
 
-/** Return whether @session may perform @action. This is for listings, so it records nothing. It
- * reads the metadata of @broker, which may be any shard that runs an operation of @session. */
+/** Return whether @session may perform @action. Use this to filter listings: unlike session_check,
+ * it writes nothing to the audit log. It reads the metadata of @broker, which may be any shard that
+ * runs an operation of @session. */
 bool session_may(const struct session *session,
                  struct broker_shard *broker,
                  struct acl_action action);
@@ -159,24 +162,26 @@ uint32_t session_operations(const struct session *session,
                             enum acl_resource resource,
                             struct bytes name);
 
-/** Return PYR_ERR_BUSY if an administrative change must not begin, because the audit log of @access
- * is too far behind. Thread-safe. */
+/** Check whether an administrative change may begin. Return PYR_ERR_BUSY if the audit log of
+ * @access has too many lines waiting to be written. Thread-safe. */
 MUST_CHECK enum pyr_err audit_admit_change(const struct access_control *access,
                                            bool is_superuser,
                                            struct pyr_error *reterr);
 
 /* -- Quotas -- */
 
-/** Apply the quotas of the Kafka client @id to @session from now on. A write is admitted before its
- * header is read, so it counts for the id in the previous request. */
+/** Apply the quotas of the Kafka client id @id to @session from now on. The quota for a write is
+ * checked before the request's header is read, so a write is charged to the client id of the
+ * previous request. */
 void session_set_client_id(struct session *session, struct bytes id);
 
 /** Count @amount against the quota of @type of @session's user. If that exceeds the quota, advance
  * session->resume_ns. */
 void session_charge(struct session *session, enum quota_type type, uint64_t amount);
 
-/** Count the new @session against the connection quota of its address. Return false, and count
- * nothing, if its turn is more than a second away. The caller must then close the connection. */
+/** Count the new @session against the quota on the connection rate of its address. If the quota
+ * would delay the connection by more than a second, count nothing and return false. The caller must
+ * then close the connection. */
 MUST_CHECK bool session_admit_connection(struct session *session);
 
 /** Return whether @session may transfer @bytes under its byte quota of @type now, and count them if
@@ -186,7 +191,8 @@ MUST_CHECK bool session_take_turn(struct session *session,
                                   uint32_t bytes,
                                   uint32_t shard_key);
 
-/** Give back the bytes for which @session is waiting. */
+/** Return to the quotas the bytes that @session has reserved with session_take_turn and is still
+ * waiting to transfer. */
 void session_cancel_turns(struct session *session);
 
 /** Return whether any user of @session's node has a quota. */

@@ -4,9 +4,10 @@
 #include "base/time_units.h"
 #include "node/internal.h"
 
-#define PATIENCE_NS (250 * NS_PER_MS) /* A client that waits less causes its own timeouts. */
+/* A timeout counts against the node's health only if the client has waited at least this long. */
+#define PATIENCE_NS (250 * NS_PER_MS)
 
-/* A check examines only this many of the oldest operations. */
+/* The check for stalled operations examines only this many of the oldest ones. */
 enum { CHECKED_OPS_MAX = 16384 };
 
 static bool is_probe(const struct op *op)
@@ -19,7 +20,7 @@ static bool is_probe(const struct op *op)
 /* Add the records and bytes of the completed @produce to @count. */
 static void count_produce(const struct produce_op *produce, struct stats_response *count)
 {
-    /* A failed condition is an ordinary result of a write to a table. */
+    /* A conditional write to a table whose condition does not hold is not a failure. */
     if (produce->op.kind != OP_PRODUCE && produce->op.status == STATUS_CONFLICT) {
         count->is_failed = false;
     }
@@ -43,7 +44,8 @@ void broker_count_op(struct broker_shard *broker, struct op *op)
         return;
     }
     /* Do not count canceled fetches that returned nothing. One Kafka request can start a fetch on
-     * each of many partitions, and cancel all but one. A watch is not a request either. */
+     * each of many partitions, and cancel all but one. A watch (see op_is_watch) is not a client's
+     * request either. */
     bool is_empty_fetch = op_is_fetch(op) && fetch->bytes == 0;
     if (is_empty_fetch && (op->is_canceled || fetch->is_watch)) {
         return;
@@ -74,7 +76,8 @@ static const struct log_id *log_of(const struct broker_shard *broker, const stru
     return op_handler_of(broker, op)->start_on ? &op->log : &health_no_log;
 }
 
-/* Return whether @op can wait, or be told to retry, although the server works. */
+/* Return whether @op may have to wait or be retried even on a healthy node, so that a delay says
+ * nothing about the node's health. */
 static bool is_delay_expected(struct broker_shard *broker, const struct op *op)
 {
     const struct op_rules *rule = op_rules_of(op);
@@ -86,7 +89,8 @@ static bool is_delay_expected(struct broker_shard *broker, const struct op *op)
     return op->is_delay_expected || is_probe(op) || lacks_replica || is_slow_by_design;
 }
 
-/* Return whether a client that this node rejects as "not the leader" has nowhere else to go. */
+/* Return whether @op was rejected as "not the leader" although this node knows no other leader to
+ * which the client could turn. */
 static bool lacks_other_leader(struct broker_shard *broker, const struct op *op)
 {
     const struct view_partition *partition =
@@ -146,10 +150,11 @@ void health_on_op(struct broker_shard *broker, const struct op *op)
     case PYR_ERR_DISK_FULL:
     case PYR_ERR_FAILED:
     case PYR_ERR_NO_MEMORY:
-        /* Damaged records are a problem of their own, which ends when their loss is accepted. */
+        /* Corrupt records are reported separately (replica/damage.c), until an operator accepts
+         * their loss. */
         is_refusal = op->status != STATUS_CORRUPT_BATCH && op->status != STATUS_RECORDS_DAMAGED;
         break;
-    default: /* The other codes say what is wrong with the request. */
+    default: /* The other codes mean that the request is at fault, not the node. */
         break;
     }
     if (is_refusal) {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Counts a shard's operations in its statistics, and reports to its health (shard/health.h) those
- * that fail or stall through the node's fault.
+ * Counts a shard's operations in its statistics. Operations that fail or stall through the node's
+ * fault are also reported to the shard's health status (shard/health.h).
  */
 #pragma once
 
@@ -10,8 +10,9 @@
 /** Record the completed @op in the statistics. */
 void broker_count_op(struct broker_shard *broker, struct op *op);
 
-/** Record the result of the completed @op. */
+/** Record the success or failure of the completed @op in the shard's health status. */
 void health_on_op(struct broker_shard *broker, const struct op *op);
 
-/** Record the operations that have been waiting too long. */
+/** Find the operations that have been waiting too long, and record them as failures in the shard's
+ * health status. */
 void health_find_stalled_ops(struct broker_shard *broker);

@@ -9,11 +9,11 @@
 #include "metadata/topics.h"
 #include "node/service/service.h"
 
-/* OP_TOPIC_CREATE, OP_TOPIC_ALTER, OP_TOPIC_DELETE and OP_TOPIC_RESTORE (metadata/topics.h), and
- * OP_REASSIGN for the partition `op.log`. Every other FORWARDABLE operation has this type too.
- * The operation completes once this node's copy of the cluster metadata shows the change
- * and any new partitions have leaders. It stops waiting for leaders when most of its timeout has
- * passed. */
+/* A request to change the cluster metadata: OP_TOPIC_CREATE, OP_TOPIC_ALTER, OP_TOPIC_DELETE,
+ * OP_TOPIC_RESTORE (metadata/topics.h), OP_REASSIGN for the partition `op.log`, or any other
+ * operation that wire/ops.def marks FORWARDABLE. The operation completes once this node's copy of
+ * the cluster metadata shows the change and any new partitions have leaders. It stops waiting for
+ * leaders when most of its timeout has passed. */
 struct topic_op {
     struct op op;
 

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Decides what a session may do, and writes the audit log. The permission that each kind of
- * operation needs is in its row of wire/ops.def. This file finds the resource, and handles the
- * node's own operations whose permission depends on their arguments. Features do that for theirs
- * in struct op_handler.
+ * operation needs is in its row of wire/ops.def. This file finds the resource to which that
+ * permission applies. It also handles the built-in operations whose permission depends on their
+ * arguments. A feature does the same for its own operations with the callbacks in struct
+ * op_handler.
  */
 #include <inttypes.h>
 
@@ -57,9 +58,10 @@ static struct acl_action client_action(const struct session *session, struct acl
     return action;
 }
 
-/* Return whether @action would show @session owners that it may not see. The records of
- * the schema registry identify their owners. So do those of the coordinators, except when they are
- * translated for Kafka's clients. */
+/* Return whether @action reads an internal topic whose records identify other users, although
+ * @session lacks the permission to describe the cluster. Such records are in the schema registry's
+ * topic and in the coordinators' topics, except when the latter are translated for Kafka
+ * clients. */
 static bool reveals_owners(const struct session *session,
                            struct broker_shard *broker,
                            struct acl_action action)
@@ -83,8 +85,8 @@ bool session_may(const struct session *session,
     if (session->is_trusted || !session->user) {
         return session->is_trusted;
     }
-    /* A node's HTTP server keeps the registry. Other writers would get around the subjects'
-     * ACLs. */
+    /* The node's own HTTP server maintains the schema registry's topic. Any other writer needs
+     * ALTER on the cluster, because writing directly would bypass the ACLs on schema subjects. */
     bool is_registry = bytes_equal(action.name, bytes_of_text(REGISTRY_TOPIC));
     bool is_node_itself = session->is_node && !session->caller;
     if (action.resource == ACL_TOPIC && is_node_itself && (is_registry || !action.name.data)) {
@@ -98,7 +100,8 @@ bool session_may(const struct session *session,
     if (reveals_owners(session, broker, action)) {
         return false;
     }
-    /* Switching protocols must not get around a denial. */
+    /* Some topics have different names in the Kafka and the native protocol. Check both names, so
+     * that a client cannot bypass a denial by switching protocols. */
     struct bytes alias = {0};
     action = client_action(session, action);
     if (action.resource == ACL_TOPIC) {
@@ -177,7 +180,9 @@ enum status session_check(const struct session *session,
     if (session_may(session, session->broker, action)) {
         return STATUS_OK;
     }
-    if (!service_metadata(session->broker)->is_current) { /* Clients do not retry a denial. */
+    if (!service_metadata(session->broker)->is_current) {
+        /* This node may not have received the ACL yet. Return BUSY, because clients do not retry a
+         * denial. */
         (void)err_set(reterr, PYR_ERR_BUSY,
                       "this node has no ACL that allows the request, but it has not caught up "
                       "with the controller");
@@ -208,7 +213,8 @@ static uint32_t operations_on(const struct session *session,
                               enum acl_resource resource,
                               struct bytes name)
 {
-    /* The operations that Kafka defines for each type of resource. */
+    /* The operations that Kafka defines for each type of resource, as one bit per enum
+     * acl_operation. */
     static const uint32_t defined[ACL_RESOURCE_END] =
         {[ACL_TOPIC] = 0xdf8, [ACL_GROUP] = 0xd48, [ACL_CLUSTER] = 0x1fa0};
     uint32_t allowed = 0;
@@ -231,7 +237,8 @@ uint32_t session_operations(const struct session *session,
 
 /* -- Work on a user's behalf -- */
 
-/* The author of a change by a client that ACLs do not limit. Any other author contains an '@'. */
+/* The author that is recorded for a change by a client to which ACLs do not apply. Any other author
+ * has the form "user@host:port", so the two cannot be confused. */
 #define AUTHOR_SUPERUSER "superuser"
 
 bool op_name_author(struct op *op, struct bytes *ret_author)
@@ -239,7 +246,8 @@ bool op_name_author(struct op *op, struct bytes *ret_author)
     char data[SESSION_NAME_BYTES];
     struct strbuf text = strbuf_of(data, sizeof data);
 
-    if (op->session->is_internal) { /* The node that forwarded @op knows the author. */
+    if (op->session->is_internal) {
+        /* Another node forwarded @op, and has already set the author. */
         return true;
     }
     if (op->session->is_trusted) {
@@ -292,8 +300,9 @@ static const struct view_topic *topic_of(const struct op *op)
     return view_topic_by_id(view, &id);
 }
 
-/* Return the name of the resource that @op addresses. It is null if @op has only the id of a
- * topic, and this node's metadata lacks that. An id takes precedence, as on the controller. */
+/* Return the name of the resource that @op addresses. The result has a NULL pointer if @op
+ * identifies a topic by an id that this node's metadata lacks. If @op has both an id and a name,
+ * the id takes precedence, as it does on the controller. */
 static struct bytes resource_name(const struct op *op)
 {
     const struct topic_op *admin = (const struct topic_op *)op;
@@ -351,9 +360,11 @@ static enum status check_alter(const struct topic_op *alter,
     const struct view_topic *topic = topic_of(op);
 
     if (action.name.count == 0) {
-        return STATUS_OK; /* No topic has an empty name, so this only asks for current metadata. */
+        /* No topic has an empty name. Such a request only waits for current metadata. */
+        return STATUS_OK;
     }
-    /* A native request may repeat the current counts. */
+    /* A native request may restate the current partition count and replication factor. That changes
+     * nothing, so it needs no extra permission. */
     const struct cluster_topic *old = alter->is_direct && topic ? &topic->topic : NULL;
     bool adds_partitions = alter->args.partition_count != 0 &&
                            (!old || alter->args.partition_count != old->partition_count);
@@ -373,8 +384,9 @@ static enum status check_alter(const struct topic_op *alter,
     return status;
 }
 
-/* Refuse at once a dead-letter topic that the user may not write to. Each dead letter is checked
- * again when it is written (SHR-7). */
+/* Check the permissions for changing a group's settings. Setting a dead-letter topic also requires
+ * permission to write to that topic. This only catches the mistake early: each dead letter is
+ * checked again when it is written (SHR-7). */
 static enum status check_group_config(const struct topic_op *alter,
                                       struct acl_action action,
                                       struct pyr_error *reterr)
@@ -398,20 +410,23 @@ static enum status check_create(const struct op *op,
 {
     const struct wire_metadata_change *args = &((const struct topic_op *)op)->args;
 
-    /* The records of an attached topic may have had any name and ACLs. */
+    /* A topic that attaches existing records in the object store could expose those of any other
+     * topic, so creating one requires ALTER on the cluster. */
     for (uint32_t index = 0; index < args->config_count; index++) {
         if (args->configs[index].value.count > 0 &&
             topic_config_find(args->configs[index].name) == TOPIC_CONFIG_TIER_SOURCE) {
             return op_check_acl(op, ON_CLUSTER(ACL_ALTER), reterr);
         }
     }
-    /* A coordinator's first client creates its topic, with fixed settings. */
+    /* Any user may create a coordinator's internal topic, because the first client that needs it
+     * does so. Its settings are fixed. */
     bool is_allowed = cluster_topic_has_coordinators(action.name) ||
                       session_may(op->session, op->origin, ON_CLUSTER(ACL_CREATE));
     return is_allowed ? STATUS_OK : op_check_acl(op, action, reterr);
 }
 
-/* Check @op, whose rules ask for @action. */
+/* Check the permissions of @op. @action is what its row in wire/ops.def requires, but the arguments
+ * of some operations call for a different or an additional permission. */
 static enum status check_arguments(const struct op *op,
                                    struct acl_action action,
                                    struct pyr_error *reterr)
@@ -440,11 +455,12 @@ static enum status check_arguments(const struct op *op,
             return STATUS_OK;
         }
         return op_check_acl(op, action, reterr);
-    case OP_FETCH: /* No record has this offset: it is how a client asks for the end offset. */
+    case OP_FETCH: /* A fetch at INT64_MAX only asks for the end offset, so DESCRIBE is enough. */
         action.operation = second.operation =
             ((const struct fetch_op *)op)->offset.value == INT64_MAX ? ACL_DESCRIBE : ACL_READ;
         break;
-    case OP_PRODUCE: /* A batch from a backup can skip offsets. */
+    /* Restoring a batch from a backup can skip offsets, so it also requires ALTER. */
+    case OP_PRODUCE:
         second.operation = ((const struct produce_op *)op)->is_restored ? ACL_ALTER : ACL_WRITE;
         break;
     default:
@@ -491,7 +507,8 @@ enum status op_authorize(const struct op *op, struct pyr_error *reterr)
         action.name = resource_name(op);
     }
     if (rule->resource != ACL_CLUSTER && !action.name.data) {
-        /* This includes the metadata log, which holds the credentials and belongs to no topic. */
+        /* The log id belongs to no known topic. This also keeps clients from reading the metadata
+         * log, which holds the credentials. */
         (void)err_set(reterr, PYR_ERR_NOT_FOUND, "this node knows no topic with that id");
         return is_topic_op(op) && !((const struct topic_op *)op)->is_direct ? STATUS_NOT_FOUND
                                                                             : STATUS_NOT_LEADER;
@@ -533,7 +550,8 @@ void access_list_start(struct broker_shard *broker, struct op *op)
     }
     op_copy_message(op, &response, true);
     if (op->results.has_failed) {
-        result->row_count = 0; /* The rows may still be those of the view. */
+        /* The copy failed, so the rows may still point into the shared metadata. */
+        result->row_count = 0;
     }
     ((struct message_op *)op)->result = response.as;
     struct wire_access *entries = bytes_unconst(result->rows);
@@ -600,7 +618,8 @@ static void put_subject(const struct op *op, struct strbuf *text)
 /* Record the changes of @op to credentials, quotas and ACLs, each followed by @note. */
 static void audit_access_changes(const struct topic_op *op, const char *note)
 {
-    /* A line for each entry of a large request would use up the allowed backlog. */
+    /* A request with more than SINGLE_LINES_MAX entries gets several entries per line. One line for
+     * each could exceed the limit on audit lines that wait to be written. */
     enum { SINGLE_LINES_MAX = 64, LINE_BYTES = 768 };
 
     char line_data[2 * PYR_ERROR_MESSAGE_MAX];
@@ -642,7 +661,8 @@ void op_audit(const struct op *op)
     if (has_failed || is_dry_run) {
         return;
     }
-    /* Any user may create a coordinator's topic, and could fill the log by repeating that. */
+    /* Do not audit the creation of a coordinator's internal topic. Any user may request it, and
+     * could flood the audit log by repeating the request. */
     if (op->kind == OP_TOPIC_CREATE && cluster_topic_has_coordinators(resource_name(op))) {
         return;
     }

@@ -54,7 +54,8 @@ void backlog_step(struct broker_shard *broker)
 {
     bool is_over = false;
 
-    if (broker->backlog.is_behind) { /* Partitions wait for the new time slice too. */
+    if (broker->backlog.is_behind) {
+        /* Partitions whose reads were cut off by the last time slice can now continue. */
         hosted_unblock(broker);
     }
     broker->backlog.is_behind = false;

@@ -25,10 +25,12 @@ struct backlog {
     bool is_behind; /* The time slice ended before the work did. */
 };
 
-/** Dispatch @op, or put it in the backlog if it has to wait. */
+/** Start @op now or, if it is a read and must wait for its share of the shard's time, queue it in
+ * the backlog. */
 void backlog_admit(struct broker_shard *broker, struct op *op);
 
-/** Dispatch requests from the backlog until the time slice is over, but at least one. */
+/** Start the reads that wait in the backlog, until the time for reads in this event loop iteration
+ * is used up. At least one read starts, so that the backlog always makes progress. */
 void backlog_step(struct broker_shard *broker);
 
 /** Return whether the shard has used up its time for serving reads in this event loop iteration. If

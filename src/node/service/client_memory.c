@@ -4,14 +4,15 @@
 #include "base/assert.h"
 #include "node/service/op.h"
 
-/* What a request may take from the reserve, which is enough to list a few hundred items. */
+/* The memory that a request may use even when only the node's reserve is left. It is enough to list
+ * a few hundred items. */
 #define RESERVE_REQUEST_BYTES ((size_t)(128 * KIB))
 
-/* -- Sizes that follow from the limit -- */
+/* -- Sizes that are derived from the node's memory limit -- */
 
 uint32_t client_frame_bytes_max(const struct io *io)
 {
-    /* That is twice the largest batch. */
+    /* FRACTION_FRAME allows a frame twice the size of the largest batch. */
     return (uint32_t)MIN(budget_fraction(io, FRACTION_FRAME), FRAME_BYTES_MAX);
 }
 
@@ -27,7 +28,7 @@ size_t client_usual_bytes(const struct io *io)
 
 /* -- Requests -- */
 
-/* Return what an account may take if it holds nothing. */
+/* Return how much memory a client that holds none yet may allocate for requests. */
 static uint64_t newcomer_bytes(struct io *io)
 {
     return budget_available(io, ACCOUNT_NODE, MEMORY_REQUESTS);
@@ -47,7 +48,8 @@ size_t session_memory_grant(struct io *io, const struct session *session, size_t
     return (size_t)MIN(available, bytes);
 }
 
-/* Return whether a request of the usual size would leave as much for other users. */
+/* Return whether enough memory is free for two ordinary requests: one for the caller, and one for
+ * other users. */
 static bool has_spare_memory(struct io *io)
 {
     return newcomer_bytes(io) >= 2 * (uint64_t)client_usual_bytes(io);
@@ -144,9 +146,10 @@ void connection_memory_settle(struct connection_memory *memory)
     publish_charge(memory);
 }
 
-/* Return how much a large frame of @bytes must leave free. The node copies produced records into
- * its write cache, its WAL and messages to followers, and cannot refuse to. So an account's frames
- * leave about as much as its requests hold, up to an eighth of the budget. */
+/* Return how much memory must remain free when a connection receives a frame of @bytes. The node
+ * copies produced records into its write cache, its WAL and messages to followers, and cannot
+ * refuse those copies. So a large frame must leave almost as much free as the account's requests
+ * already hold, up to an eighth of the budget. */
 static uint64_t margin_for_frame(const struct connection_memory *memory, uint64_t bytes)
 {
     struct io *io = memory->io;
@@ -198,7 +201,8 @@ bool connection_memory_is_hoarding(const struct connection_memory *memory,
         totals.uses[MEMORY_REQUESTS] + totals.uses[MEMORY_CACHE_PINS] + totals.uses[MEMORY_WORKERS];
     uint64_t ending = work - MIN(quiet_bytes, work) + leaving_bytes;
 
-    /* The margin spares small accounts, which are all over their share while nothing is free. */
+    /* While no memory is free, every account exceeds its share. The margin of one ordinary request
+     * keeps small accounts from losing their connections then. */
     return budget_excess(memory->io, memory->account, MEMORY_REQUESTS) >
            ending + client_usual_bytes(memory->io);
 }

@@ -1,14 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Puts the memory of client connections and their requests on the budget (io/budget.h).
- * docs/internals/memory.md explains how the parts work together.
+ * Charges the memory of client connections and their requests to the node's memory budget
+ * (io/budget.h). Each client is charged to an account: that of its user or, without a login, that
+ * of its host. See docs/internals/memory.md for the design.
  *
- * The host of a connection, which is the server or the simulator, keeps one struct
- * connection_memory for it. The host asks it before taking a frame, and the front end adds what it
- * needs to serve the frame. Code that builds a result asks the budget through the session.
+ * The server or the simulator keeps one struct connection_memory for each connection, and calls
+ * connection_memory_admits() before it receives a frame. The protocol front end then adds the
+ * memory that it needs to serve the frame. Code that builds a result calls the session_*()
+ * functions below.
  *
- * The account is charged the peak since the last call of connection_memory_settle(), so a steady
- * load takes no lock, and a burst is charged at once.
+ * The account is charged the connection's peak usage since the last call of
+ * connection_memory_settle(), so a steady load takes no lock, and a burst is charged at once.
  *
  * Threads: a struct connection_memory belongs to its connection's shard. The shard that runs an
  * operation may pass the operation's session to the other functions.
@@ -28,7 +30,7 @@ struct connection_memory {
     uint64_t charged_bytes; /* The amount charged to the account for them; at least `bytes`. */
 };
 
-/* -- Sizes that follow from the limit -- */
+/* -- Sizes that are derived from the node's memory limit -- */
 
 /** Return the size of the largest frame that a client may send. */
 uint32_t client_frame_bytes_max(const struct io *io);
@@ -41,19 +43,21 @@ size_t client_usual_bytes(const struct io *io);
 
 /* -- Requests -- */
 
-/** Return whether so much memory is free that any account may take @bytes. This takes no lock. */
+/** Return whether the node has so much free memory that any client may allocate @bytes, whatever it
+ * already holds. This takes no lock. */
 bool client_memory_is_ample(struct io *io, uint64_t bytes);
 
-/** Return how many of @bytes the account of @session may take now. */
+/** Return how many of the requested @bytes the memory budget allows the client of @session to
+ * allocate now. */
 size_t session_memory_grant(struct io *io, const struct session *session, size_t bytes);
 
-/** Return whether @session may start a request of the usual size. If not, the budget tries to make
- * space for it. */
+/** Return whether the client of @session has enough memory left to start an ordinary request
+ * (client_usual_bytes). If not, the memory budget tries to free some. */
 bool session_memory_is_ready(struct io *io, const struct session *session);
 
-/** Return the size to which a started request of @session may grow, up to @bytes_max, if it has
- * @bytes now. A request cannot wait at this point, so it may exceed the account's share a
- * little. */
+/** Return how much memory a running request of @session may use in total, up to @bytes_max. @bytes
+ * is what the request uses now. A running request cannot wait for memory, so the limit may exceed
+ * the client's fair share a little. */
 size_t session_request_limit(struct io *io,
                              const struct session *session,
                              size_t bytes,
@@ -61,45 +65,52 @@ size_t session_request_limit(struct io *io,
 
 /* -- Connections -- */
 
-/** Return whether connections that no user answers for, and that hold @bytes together, must give
- * some up. They count as one holder, because a client can have any number of addresses. */
+/** Return whether the connections that have no logged-in user, and that together hold @bytes of
+ * memory, exceed their share and must release some. They have one share between them, because a
+ * client can use any number of addresses. */
 bool client_memory_exceeds_joint_share(struct io *io, uint64_t bytes);
 
-/** Charge @idle_bytes for a new connection to the account of @host. */
+/** Start tracking the memory of a new connection from @host. Charge @idle_bytes, the memory that it
+ * uses without any request, to the account of that host. */
 void connection_memory_open(struct connection_memory *memory,
                             struct io *io,
                             struct bytes host,
                             uint32_t idle_bytes);
 
-/** Release the charge of a connection whose requests have all ended. */
+/** Stop charging the memory of a closed connection to its account. All its requests must have
+ * ended. */
 void connection_memory_close(struct connection_memory *memory);
 
-/** Move the charge to the account of @session, which changes when the client logs in. */
+/** Charge the connection's memory to the current account of @session from now on. The account
+ * changes when the client logs in. */
 void connection_memory_follow(struct connection_memory *memory, const struct session *session);
 
-/** Add @bytes, which may be negative, to what the connection holds. */
+/** Add @bytes, which may be negative, to the memory that the connection's requests and responses
+ * use. */
 void connection_memory_add(struct connection_memory *memory, int64_t bytes);
 
-/** Lower the charge to what the connection holds now. Call this a few times per second. */
+/** Lower the amount charged to the connection's account from its recent peak to what the connection
+ * uses now. Call this a few times per second. */
 void connection_memory_settle(struct connection_memory *memory);
 
-/** Return whether the connection may take a frame of @bytes. It @is_idle if it has no request or
- * response. Unless the frame is small and the connection is idle, the frame must leave
- * @promised_bytes for an earlier frame of the same account. */
+/** Return whether there is enough memory for the connection to receive a frame of @bytes. @is_idle
+ * means that the connection has no request or response in progress. @promised_bytes must remain
+ * free for an earlier frame of the same account, unless this frame is small and the connection is
+ * idle. */
 bool connection_memory_admits(struct connection_memory *memory,
                               size_t bytes,
                               bool is_idle,
                               size_t promised_bytes);
 
-/** Return how many bytes the connection's account lacks to take @waiting_bytes and then a request
- * of the usual size. While that is not 0, the account must end its long polls and its fetch
- * sessions, and loses the connections whose clients have stalled. */
+/** Return how much memory the connection's account is short of, or 0, if it needs @waiting_bytes
+ * plus enough for an ordinary request. While there is a shortage, the caller must end the account's
+ * long polls and fetch sessions, and close its connections whose clients have stalled. */
 uint64_t connection_memory_shortage(const struct connection_memory *memory, size_t waiting_bytes);
 
-/** Return whether the account would remain over its share even if all work on the node ended,
- * except for @quiet_bytes of requests that make no progress. It must then lose connections that are
- * idle or only wait. The caller has closed connections whose `idle_bytes` add up to
- * @leaving_bytes. */
+/** Return whether the connection's account would still exceed its share of memory if all requests
+ * on the node completed, except for stalled ones that hold @quiet_bytes. If so, the caller must
+ * close connections of the account that are idle or only waiting. @leaving_bytes is the sum of
+ * `idle_bytes` of the connections that the caller is already closing. */
 bool connection_memory_is_hoarding(const struct connection_memory *memory,
                                    uint64_t quiet_bytes,
                                    uint64_t leaving_bytes);

@@ -23,8 +23,9 @@ enum {
 
 size_t fetch_memory_available(const struct broker_shard *broker, const struct op *op)
 {
-    /* The budget lets an account take seven eighths of the free memory, of which the promised part
-     * still looks free. */
+    /* The budget lets an account take seven eighths of the free memory. Memory that is reserved for
+     * pending segment reads is not allocated yet and still looks free, so subtract seven eighths of
+     * it from the grant. */
     size_t promised = broker->fetch_memory.promised_bytes / 8 * 7;
     size_t wanted = promised + (GRANT_PARTS * FETCH_BYTES_MAX);
     size_t granted = session_memory_grant(broker->io, op->session, wanted);
@@ -35,7 +36,9 @@ size_t fetch_memory_available(const struct broker_shard *broker, const struct op
     if (granted >= promised + GRANT_PARTS) {
         return (granted - promised) / GRANT_PARTS;
     }
-    /* One batch at a time keeps consumers going while producers use up their account's share. */
+    /* The account has no memory left, perhaps because its producers use it all. If no other fetch
+     * on this shard holds memory, grant one byte, which returns one batch and keeps consumers
+     * going. */
     return promised == 0 && broker->fetch_memory.bytes == 0 ? 1 : 0;
 }
 
@@ -45,7 +48,8 @@ void fetch_memory_promise(struct broker_shard *broker, const struct fetch_op *fe
     budget_charge(broker->io, fetch->op.account, MEMORY_REQUESTS, bytes);
 }
 
-/* Add @bytes to what @result holds for the session of @op, and @pinned_bytes of the write cache. */
+/* Record that @result holds another @bytes of memory and pins @pinned_bytes of the write cache.
+ * Large amounts are charged to the account of @op here, and small ones by the front end. */
 static void result_hold(struct broker_shard *broker,
                         const struct op *op,
                         struct fetch_result *result,
@@ -96,7 +100,7 @@ void fetch_result_free(struct broker_shard *broker, struct fetch_result *result)
     io_free(broker->io, result);
 }
 
-/* -- Pieces -- */
+/* -- Packing batches into the byte ranges of a result -- */
 
 /* Stored batches that are consecutive in memory. */
 struct source {
@@ -235,8 +239,8 @@ static bool is_hidden(const struct packer *packer, struct bytes batch)
             abort_search_contains(packer->aborts, header.producer_id, header.base_offset));
 }
 
-/* End the result with an empty batch in place of the one that was left out. The consumer needs its
- * leader epoch to detect divergence in the next fetch. */
+/* The last batch was filtered out, because it is a marker or was aborted. Add an empty batch in its
+ * place: the consumer needs that batch's leader epoch to detect divergence in its next fetch. */
 static void pack_hidden_end(struct packer *packer)
 {
     uint8_t data[BATCH_HEADER_BYTES];

@@ -13,8 +13,8 @@
  *
  * Slow clients keep these buffers in use for a long time. Fetches may therefore pin only a quarter
  * of the write cache; beyond that, batches are copied. Pinned batches, copies and read buffers are
- * charged to the client's account. A fetch takes only a part of what that account may still take,
- * so fetches shrink as memory runs short, and wait when there is none.
+ * charged to the client's account. A fetch gets only a part of the memory that the account has
+ * left, so fetches shrink as memory runs short, and wait when there is none.
  *
  * Threads: the partition's shard. Any thread may read the buffers.
  */
@@ -53,15 +53,16 @@ struct fetch_result {
 /** Return how many bytes @op may read now, or 0 if it must wait for memory. */
 size_t fetch_memory_available(const struct broker_shard *broker, const struct op *op);
 
-/** Add @bytes, which may be negative, to the memory that is promised to the segment read of
- * @fetch. */
+/** Reserve @bytes of fetch memory for the segment read of @fetch, which has not allocated its
+ * buffer yet. A negative value releases the reservation. */
 void fetch_memory_promise(struct broker_shard *broker, const struct fetch_op *fetch, int64_t bytes);
 
 /** Return the size of the committed batches in the cache, from the log position that @view refers
  * to onward. Counting stops once the size reaches @enough. */
 size_t fetch_cached_bytes(const struct partition_view *view, size_t enough);
 
-/** Return the raw offset at which the result of fetch_result_from_cache() would end. */
+/** Return the raw offset (which also counts internal log entries) at which the result of
+ * fetch_result_from_cache() would end. */
 int64_t fetch_cached_end(const struct fetch_op *fetch, const struct partition_view *view);
 
 /** Set the result of @fetch to the cached batches that start at @view, up to fetch->bytes_granted
@@ -88,8 +89,8 @@ bool fetch_result_copy(struct broker_shard *broker,
                        int64_t internal_count,
                        const struct abort_search *aborts);
 
-/** Return a result without data that holds @bytes of fetch memory for the session of @op, whose
- * data is stored elsewhere. Return NULL if out of memory. */
+/** Charge @bytes of fetch memory to the client of @op, for data that the caller stores elsewhere.
+ * Return an empty result that holds the charge until it is freed, or NULL if out of memory. */
 struct fetch_result *fetch_result_reserve(struct broker_shard *broker,
                                           const struct op *op,
                                           size_t bytes);

@@ -16,7 +16,8 @@ enum {
     RESEND_NS_PER_BYTE = 250,
 };
 
-/* An entry of a hash table in struct leader_calls. */
+/* A call that this shard has sent or is serving, as an entry of a hash table in struct
+ * leader_calls. */
 struct request_entry {
     struct list_node link;
     struct wire_uuid id;
@@ -36,7 +37,8 @@ ASSERT_STATIC(sizeof(struct call) <= OP_BLOCK_BYTES, "a call fits into an operat
 ASSERT_STATIC(LEADER_CALL_BUCKETS == UINT8_MAX + 1, "an id's first byte selects the bucket");
 ASSERT_STATIC(WIRE_CALL_BYTES_MAX <= BROKER_ROWS_BYTES, "nested frames are built in broker->rows");
 
-/* Statuses travel by name, because their numbers differ between versions. */
+/* The names of the statuses. A response carries the name, because the numbers differ between
+ * versions. */
 static const char *const status_names[STATUS_COUNT] = {
 #define STATUS(name, ...) #name,
 #include "node/service/status.def"
@@ -64,7 +66,8 @@ static enum wire_kind response_kind(const struct op *op)
     return (enum wire_kind)((int)request_kind(op) + 1);
 }
 
-/* Encode @message for node @to in @out. Return no bytes if that is not possible. */
+/* Encode @message in @out, in the protocol version of node @to, so that it can be nested in a
+ * LEADER_CALL or its response. Return an empty range on failure. */
 static struct bytes encode_nested(struct broker_shard *broker,
                                   struct node_id to,
                                   struct wire_message *message,
@@ -132,7 +135,7 @@ static void on_nested_response(struct broker_shard *broker,
            !bytes_equal(body->status, bytes_of_text(status_names[status]))) {
         status++;
     }
-    if (status == STATUS_COUNT) { /* This version does not know the name. */
+    if (status == STATUS_COUNT) { /* The peer sent a status name that this version does not know. */
         status = status_of(response.as.outcome.error);
     }
     on_call_response(broker, &body->request, status, response);
@@ -192,7 +195,8 @@ static void on_served(struct op *op)
     service_op_destroy(op);
 }
 
-/* Make @op a copy of @request. Return false if memory runs out or peers may not request it. */
+/* Copy the kind and the arguments of @request into @op. Return false if memory runs out, or if
+ * peers may not request that operation. */
 static bool copy_request(struct op *op, struct wire_message request)
 {
     const struct wire_op *row = wire_op_of(request.kind);
@@ -209,8 +213,8 @@ static bool copy_request(struct op *op, struct wire_message request)
     return true;
 }
 
-/* Submit the @request of node @from, unless it is running already. If that is not possible now, the
- * caller sends it again. */
+/* Submit the @request of node @from as a local operation, unless it is already running. If it
+ * cannot start now, drop it; the sending node will resend it. */
 static void serve_call(struct broker_shard *broker,
                        struct node_id from,
                        const struct wire_leader_call *header,
@@ -297,7 +301,8 @@ static void send_call(struct broker_shard *broker, struct call *call, uint32_t s
     io_free(broker->io, large);
 }
 
-/* End the waiting @call if its time is up, or else send it unless the leader got it recently. */
+/* End the waiting @call if its deadline has passed. Otherwise send it, unless it was recently sent
+ * to the current leader. */
 static void advance_call(struct broker_shard *broker, struct call *call)
 {
     const struct op *op = &call->base.op;
@@ -349,7 +354,8 @@ void leader_call_start(struct message_op *op)
     op->args = request.as;
     op->op.deadline_ns = broker->now_ns + op->op.timeout_ms * NS_PER_MS;
     list_push_back(&calls->waiting[call->entry.id.value[0]], &call->entry.link);
-    /* The next step sends the call, so that a local handler never runs inside its caller. */
+    /* The call is sent by the next leader_calls_step(), so that a handler on this node never runs
+     * inside its caller. */
     queue_push(&calls->due, &op->op);
     broker->service.needs_step = true;
     calls->sweep_ns = MIN(calls->sweep_ns, broker->now_ns + CALL_SWEEP_NS);
@@ -398,7 +404,8 @@ static void on_relayed(struct op *call)
 
 void leader_call_relay(struct broker_shard *broker, struct message_op *op)
 {
-    /* Clients must not use up the calls that the node needs for itself. */
+    /* Relayed client requests may use only half of the calls, so that the node has enough for its
+     * own work. */
     struct message_op *call = broker->calls.call_count < LEADER_CALLS_MAX / 2
                                   ? leader_call_create(broker, op->op.kind, &op->op.log)
                                   : NULL;
@@ -448,7 +455,8 @@ void leader_calls_step(struct broker_shard *broker)
             leader_call_cancel(&call->base);
         }
     }
-    if (broker->now_ns >= calls->sweep_ns) { /* This comes last, so that new calls go in order. */
+    if (broker->now_ns >= calls->sweep_ns) {
+        /* Resend only after the new calls have been sent, so that those go out in order. */
         sweep(broker);
     }
     if (calls->due.first) {

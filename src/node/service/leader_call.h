@@ -18,8 +18,8 @@
  * A node's metadata may lack a log that was just created. A call for an unknown log therefore goes
  * to the controller, and fails with STATUS_NOT_FOUND only if the controller lacks the log too.
  *
- * ADDED_NODES is not a call. It goes to every peer, and must work without a leader, because a node
- * may need it to reach the controller at all (controller/node_list.h).
+ * The ADDED_NODES message does not use this mechanism. It goes to every peer, and must work without
+ * a leader, because a node may need it to reach the controller at all (controller/node_list.h).
  *
  * Threads: the caller's shard.
  */
@@ -40,34 +40,38 @@ struct leader_calls {
     struct session session; /* Submits the served operations. */
 };
 
-/** Return a zeroed call of the operation @kind for the leader of @log, which must then be started
- * or canceled. @kind must be marked BY_PEERS in wire/ops.def. Return NULL if memory is short, the
- * shard has halted, or it has LEADER_CALLS_MAX calls. */
+/** Allocate a zeroed request to run the operation @kind on the leader of @log. The caller must then
+ * pass it to leader_call_start or leader_call_cancel. @kind must be marked BY_PEERS in
+ * wire/ops.def. Return NULL if memory is short, the shard has halted, or it already has
+ * LEADER_CALLS_MAX calls. */
 struct message_op *leader_call_create(struct broker_shard *broker,
                                       enum op_kind kind,
                                       const struct log_id *log);
 
-/** Send @op with a copy of its arguments. Unless the call is canceled, `done` runs exactly once,
- * from broker_step or broker_halt, and the call is freed when it returns. It finds the leader's
- * status, message and result in @op, or STATUS_TIMEOUT, or STATUS_CANCELED if the shard halts. */
+/** Send the call @op to the leader. Its arguments are copied. Unless the call is canceled, its
+ * `done` callback runs exactly once, from broker_step or broker_halt, and the call is freed when
+ * the callback returns. @op then holds the leader's status, message and result, or STATUS_TIMEOUT,
+ * or STATUS_CANCELED if the shard has halted. */
 void leader_call_start(struct message_op *op);
 
-/** From the `done` of @op: do not free the call until leader_call_cancel. */
+/** Keep the call @op from being freed when its `done` callback returns. Call this only from that
+ * callback, and free @op later with leader_call_cancel. */
 void leader_call_keep(struct message_op *op);
 
-/** Free the call @op. If its `done` has not been called, it never is. NULL does nothing. */
+/** Cancel and free the call @op, which may be NULL. Its `done` callback does not run after this. */
 void leader_call_cancel(struct message_op *op);
 
 /** Run a client's authorized @op on the controller, and complete it with the controller's result.
  * The operation must be marked BY_PEERS, and address no log. */
 void leader_call_relay(struct broker_shard *broker, struct message_op *op);
 
-/** Prepare @broker for calls. */
+/** Initialize the state with which @broker sends operations to leaders and serves those of other
+ * nodes. */
 void leader_calls_open(struct broker_shard *broker);
 
 /** Handle a LEADER_CALL @message, or the response to one. */
 void leader_calls_on_message(struct broker_shard *broker, const struct wire_message *message);
 
-/** Resend the calls that are due, and report those that have ended. Once @broker has halted, all
- * calls end. */
+/** Resend the calls to leaders that are due for a retry, and run the `done` callback of those that
+ * have ended. Once @broker has halted, all calls end. */
 void leader_calls_step(struct broker_shard *broker);

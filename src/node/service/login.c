@@ -18,7 +18,7 @@
 
 enum { FAILURES_MAX = 16, PLAIN_WAITING_MAX = 1024, KEY_WAITING_MAX = 8 };
 
-/* The mechanisms before SCRAM reveal the secret to an eavesdropper. */
+/* The SASL mechanisms. Those listed before SCRAM_256 send the secret itself, so they need TLS. */
 enum mechanism { OAUTHBEARER, TOKEN, PLAIN, SCRAM_256, SCRAM_512, MECHANISM_COUNT };
 
 static const char *const mechanisms[] = {"OAUTHBEARER",   "TOKEN",         "PLAIN",
@@ -133,7 +133,8 @@ static bool set_user(struct session *session, const char *user, const char *meth
         session->is_trusted = true;
     }
     session_audit(session, AUDIT_LOGIN, method);
-    /* A client must not escape its quota by reconnecting. */
+    /* Charging nothing still pauses the session if its user is over the quota, so a client cannot
+     * escape its quota by reconnecting. */
     session_charge(session, QUOTA_REQUESTS, 0);
     return true;
 }
@@ -234,21 +235,23 @@ static void on_delay_end(struct io_timer *timer)
     }
 }
 
-/* The audit log gets the @reason. The client learns only what is wrong with an OAuth token. */
+/* Fail @login after a delay, and write @reason to the audit log. The client gets only a generic
+ * error, unless the problem is with its OAuth token. */
 static void fail(struct login_op *login, const char *reason)
 {
     struct session *session = login->op.session;
     char text[PYR_ERROR_MESSAGE_MAX];
     struct strbuf line = strbuf_of(text, sizeof text);
     strbuf_put(&line, reason);
-    /* An unknown user name may be a password that was typed into the wrong field. */
+    /* Log only user names that exist. An unknown one may be a password that was typed into the
+     * wrong field. */
     if (session->has_found_credential || strcmp(session->exchange->user, ACCESS_ADMIN) == 0) {
         strbuf_format(&line, " for user '%s'", session->exchange->user);
     }
     session_audit(session, AUDIT_LOGIN_FAILED, text);
     session->login = LOGIN_FAILED;
-    login->is_refusal_final =
-        service_metadata(session->broker)->is_current; /* See session_check. */
+    /* With stale metadata, this node may lack a new credential, so let the client retry. */
+    login->is_refusal_final = service_metadata(session->broker)->is_current;
     uint64_t now_ns = io_now_mono_ns(session->broker->io);
     if (session->exchange->credential.type != CREDENTIAL_TOKEN) {
         queue_push(&login_bucket_of(session)->failed, &login->op);
@@ -302,8 +305,9 @@ static uint64_t shared_secret(const struct metadata_view *view)
     return 0; /* No user has a password. */
 }
 
-/* Find the password credential of the user in @session's exchange. It must have @type, unless that
- * is 0. If there is none, use one that matches no password. Return false if this node cannot tell
+/* Look up the password credential of the user who is logging in on @session, and store it in
+ * session->exchange. It must have @type, unless that is 0. If the user has none, store a fake
+ * credential that matches no password. Return false if this node has not loaded the metadata
  * yet. */
 static bool find_password(struct session *session, enum credential_type type)
 {
@@ -377,7 +381,7 @@ static void verify_run(struct io_job *job)
     }
 }
 
-/* Return the remembered result for the password of @login, or NULL. */
+/* Return the cached result of an earlier check of the password of @login, or NULL. */
 static const struct password_check *find_check(const struct login_op *login)
 {
     const struct password_check *checks = login->op.origin->service.checks;
@@ -390,8 +394,9 @@ static const struct password_check *find_check(const struct login_op *login)
     return NULL;
 }
 
-/* Answer the PLAIN logins of @bucket until one needs a job. A remembered password must wait for its
- * turn too, or a quick answer would confirm a guess before the wrong ones were counted. */
+/* Answer the queued PLAIN logins of @bucket in order, until one needs a job to hash its password. A
+ * login whose result is cached waits for its turn too. Otherwise a quick answer would confirm a
+ * guessed password before the wrong guesses were counted. */
 static void verify_next(struct login_bucket *bucket)
 {
     while (bucket->plain.first) {
@@ -421,7 +426,8 @@ static void verify_done(struct io_job *job)
     verify_next(login_bucket_of(login->op.session));
 }
 
-/* The message of PLAIN is: the user to act as (may be empty), NUL, the user, NUL, the password. */
+/* Start a PLAIN login. Its message holds the user to act as (may be empty), a NUL, the user, a NUL,
+ * and the password. */
 static void begin_plain(struct login_op *login)
 {
     struct session *session = login->op.session;
@@ -462,7 +468,8 @@ static void begin_plain(struct login_op *login)
     }
 }
 
-/* The message is the token. Comparing hashes in variable time reveals nothing about a token. */
+/* Start a TOKEN login, whose message is the token. The comparison need not take constant time,
+ * because it compares hashes, which reveal nothing about a token. */
 static void begin_token(struct login_op *login)
 {
     struct session *session = login->op.session;
@@ -501,7 +508,8 @@ static void on_key_poll(struct io_timer *timer)
     io_job_start(login->op.origin->loop, &login->job);
 }
 
-/* Return why a valid token cannot log in as @user, or NULL. @header starts the client's message. */
+/* Return why a valid OAuth token cannot log in as @user, or NULL if it can. @header is the first
+ * field of the client's OAUTHBEARER message, which may name a user to act as. */
 static const char *check_token_user(const char *user, struct bytes header)
 {
     const struct wire_access entry = {.kind = ACCESS_CREDENTIAL,
@@ -562,7 +570,8 @@ static void token_done(struct io_job *job)
     }
 }
 
-/* The message (RFC 7628) has a header, the token, and extensions, which are ignored. */
+/* Start an OAUTHBEARER login (RFC 7628). Its message has a header, the token, and extensions, which
+ * are ignored. */
 static void begin_oauth(struct login_op *login)
 {
     const struct bytes prefix = bytes_of_text("auth=Bearer ");
@@ -615,7 +624,8 @@ static void begin(struct login_op *login)
     }
 }
 
-/* Make @caller the address of @session. Return false if memory runs out. */
+/* Make @caller, the address of the HTTP client on whose behalf a node logs in, the address of
+ * @session. Return false if memory runs out. */
 static bool adopt_caller(struct session *session, struct bytes caller)
 {
     enum { CALLER_BYTES = WIRE_CALLER_BYTES_MAX + 1 };

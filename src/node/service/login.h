@@ -2,12 +2,13 @@
 /*
  * Logins, by certificate and by SASL. OP_LOGIN runs on the shard of its session.
  *
- * A failed login is answered only after a delay. While an address has FAILURES_MAX wrong passwords
- * in that state, its further passwords are refused without being checked, which limits the rate of
- * guesses. Tokens are too long to guess, so they are exempt.
+ * A failed login is answered only after a delay. While FAILURES_MAX failed logins from one address
+ * are being delayed, further passwords from that address are refused without being checked, which
+ * limits the rate of guesses. Tokens are too long to guess, so they are exempt.
  *
- * Hashing a PLAIN password takes a job of about 20 ms. The logins of an address take turns, and the
- * shard remembers recent results, so that many clients with the same password cost one job.
+ * Hashing a PLAIN password takes about 20 ms, so it runs as a job on the thread pool. The logins
+ * from one address are hashed one at a time, and the shard remembers recent results, so that many
+ * clients with the same password cost one job.
  *
  * An OAuth token is verified in a job too. If its key is unknown, the login waits on a timer while
  * the server fetches the issuer's keys, so a slow issuer never occupies a job thread.
@@ -29,5 +30,5 @@ struct login_bucket {
     uint32_t key_wait_count; /* OAUTHBEARER logins that are waiting for the issuer's keys. */
 };
 
-/** Run OP_LOGIN. */
+/** Start the OP_LOGIN operation @op, which is one round of a SASL exchange. */
 void login_start(struct broker_shard *broker, struct op *op);

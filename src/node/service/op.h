@@ -27,8 +27,9 @@ typedef enum pyr_err controller_op_fn(struct metadata_manager *manager,
                                       struct op *op,
                                       struct pyr_error *reterr);
 
-/* Appends @produce, which is first in the write queue of @hosted. On STATUS_BUSY, the write waits
- * there and the function is called again, unless it has moved the write to a queue of its own. */
+/* Append the write @produce, which is first in the write queue of @hosted. After STATUS_BUSY, the
+ * write stays in that queue and the function is called again later, unless the function has moved
+ * the write to a queue of its own. */
 typedef enum status append_fn(struct hosted_partition *hosted,
                               struct produce_op *produce,
                               struct pyr_error *reterr);
@@ -77,7 +78,7 @@ struct op_handler {
     void (*finish)(struct op *op);
 };
 
-/* What the row in wire/ops.def says about one kind of operation. */
+/* The properties of one kind of operation, from its row in wire/ops.def. */
 struct op_rules {
     const char *name;    /* For traces and the slow log. */
     bool is_forwardable; /* The operation is a struct topic_op; see controller/forwarder.h. */
@@ -106,12 +107,14 @@ enum status status_of(enum pyr_err err);
 /** Return the rules for the kind of @op. */
 const struct op_rules *op_rules_of(const struct op *op);
 
-/** Make @broker run the @count @handlers. Each kind of operation has one handler at most. */
+/** Register the @count operation handlers in @handlers with @broker. Each kind of operation has at
+ * most one handler. */
 void service_bind_handlers(struct broker_shard *broker,
                            const struct op_handler *handlers,
                            size_t count);
 
-/** Return the handler for the kind of @op. It is zeroed if the node lacks the feature. */
+/** Return the handler for the kind of @op. The handler is all zeros if this node does not run the
+ * feature that implements the operation. */
 const struct op_handler *op_handler_of(const struct broker_shard *broker, const struct op *op);
 
 /** Return the most memory that the results of an operation may take on this node. */
@@ -120,20 +123,21 @@ size_t op_results_bytes_max(const struct io *io);
 /** Check @op and pass it to its handler. */
 void op_dispatch(struct broker_shard *broker, struct op *op);
 
-/** Cancel @op, which was sent to this shard and may have completed. */
+/** Cancel @op on the shard that runs it. The operation may already have completed. */
 void op_cancel(struct broker_shard *broker, struct op *op);
 
 /** Compare the leader epoch that the client of @op expects with that of @hosted. */
 enum status op_check_epoch(const struct hosted_partition *hosted, const struct op *op);
 
-/** Return when the timeout of @op expires. A long poll that was canceled has no time left. */
+/** Return the time at which the timeout of @op expires. A long poll that was canceled counts as
+ * already expired. */
 uint64_t op_timeout_ns(const struct op *op);
 
 /** Give @op a copy of @message instead of the default message of its status. */
 void op_set_message(struct op *op, const char *message);
 
-/** Complete @op, which must be in no queue and must not be used afterward. If its results did not
- * fit into memory, it fails. */
+/** Complete @op with @status. @op must be in no queue and must not be used afterward. If memory for
+ * its results ran out, it fails regardless of @status. */
 void op_complete(struct broker_shard *broker, struct op *op, enum status status);
 
 /** Complete @op with the failure @status and a copy of @message. */
@@ -142,7 +146,7 @@ void op_fail_as(struct broker_shard *broker,
                 enum status status,
                 const char *message);
 
-/** Complete @op with @error. @leader is a hint where to retry. */
+/** Fail @op with @error. @leader is the node on which the client should retry, or node 0. */
 void op_fail(struct broker_shard *broker,
              struct op *op,
              const struct pyr_error *error,
@@ -162,7 +166,8 @@ void queue_remove(struct op *op);
  * returns, because each one still points to the original queue. */
 struct op *queue_pop(struct op_queue *queue);
 
-/** Fail all operations in @queue. @leader is a hint where to retry. */
+/** Fail all operations in @queue. @leader is the node on which their clients should retry, or node
+ * 0. */
 void queue_fail_all(struct broker_shard *broker,
                     struct op_queue *queue,
                     enum status status,
@@ -177,7 +182,7 @@ bool op_is_still_allowed(struct op *op);
 
 /* -- authorize.c -- */
 
-/** Decide whether the session of @op may run it. This is the only place that does so. */
+/** Check that the client of @op has permission to run it. All operations are authorized here. */
 MUST_CHECK enum status op_authorize(const struct op *op, struct pyr_error *reterr);
 
 /** Check that the session of @op may perform @action. If the client gave only the id of a topic
@@ -186,26 +191,32 @@ MUST_CHECK enum status op_check_acl(const struct op *op,
                                     struct acl_action action,
                                     struct pyr_error *reterr);
 
-/** Check that the session of @op may write in the transactional id @id, unless that is empty. */
+/** Check that the client of @op has permission to write with the transactional id @id. An empty @id
+ * needs no permission. */
 MUST_CHECK enum status op_check_txn_id(const struct op *op,
                                        struct bytes id,
                                        struct pyr_error *reterr);
 
-/** Set @ret_author to "user@host:port", in the results of @op, or to "superuser" if ACLs do not
- * apply to its client. Leave it unchanged if a node sent @op. Return false if out of memory. */
+/** Set @ret_author to the name under which the client of @op is recorded as the author of a change:
+ * "user@host:port", or "superuser" if ACLs do not apply to the client. The text is stored in the
+ * results of @op. Leave @ret_author unchanged if another node sent @op. Return false if out of
+ * memory. */
 bool op_name_author(struct op *op, struct bytes *ret_author);
 
-/** Return which owners the client of @op, which runs on @broker, may see. */
+/** Return the rights that decide whose names the client of @op may see when a listing shows who
+ * owns a resource. @broker is the shard that runs @op. */
 struct account_viewer op_viewer(const struct op *op, struct broker_shard *broker);
 
-/* An owner in a listing. It is all zeros if there is none, or if the client may not see it. */
+/* The user or host that owns a resource, as a listing shows it. It is all zeros if there is no
+ * owner, or if the client may not see the owner. */
 struct listed_owner {
     uint64_t account;
     /* The owner's name; see account_label_of(). It is stored with the operation's results. */
     struct bytes label;
 };
 
-/* Names the owners in the results of one operation. */
+/* State for looking up the names of the users or hosts that own the resources which one operation
+ * lists. */
 struct owner_names {
     struct op *op;
     struct io *io;
@@ -213,22 +224,25 @@ struct owner_names {
     struct listed_owner latest; /* The latest lookup, because most rows repeat it. */
 };
 
-/** Begin to name the owners in the results of @op, which runs on @broker. */
+/** Return the initial state for owner_names_find(), for the listing @op that runs on @broker. */
 struct owner_names owner_names_of(struct op *op, struct broker_shard *broker);
 
-/** Return @account as the client may see it. Kafka's clients cannot show owners, and get none. */
+/** Return the owner to show for a resource that is charged to @account. The result is all zeros if
+ * the client may not see that owner, or if it is a Kafka client, whose protocol has no field for
+ * it. */
 struct listed_owner owner_names_find(struct owner_names *names, uint64_t account);
 
-/** Return whether the ACLs allow @action now to @author, which op_name_author has made earlier. The
- * node uses this for work that it does on a user's behalf. An empty @author is unknown and may do
- * nothing. */
+/** Return whether the current ACLs allow @author to perform @action. @author is a name that
+ * op_name_author produced earlier. The node uses this for work that it does on a user's behalf. An
+ * empty @author is unknown and may do nothing. */
 bool author_may(struct broker_shard *broker, struct bytes author, struct acl_action action);
 
 /* The buffer size for the text "user@host:port". */
 enum { SESSION_NAME_BYTES = WIRE_USER_BYTES_MAX + sizeof "@" + ADDRESS_BYTES_MAX };
 
-/** Write to @text a name that two sessions share only if the ACLs in the metadata of @broker, which
- * may be any shard, give them the same rights. It has at most SESSION_NAME_BYTES. */
+/** Write to @text a key that identifies the permissions of @session: two sessions get the same key
+ * only if the ACLs give them the same rights. The key has at most SESSION_NAME_BYTES. The ACLs come
+ * from the metadata of @broker, which may be any shard. */
 void session_name_rights(const struct session *session,
                          struct broker_shard *broker,
                          struct strbuf *text);
@@ -242,11 +256,12 @@ void op_audit(const struct op *op);
 /** Record @event of @session in the audit log. */
 void session_audit(const struct session *session, enum audit_event event, const char *text);
 
-/** Choose the account of @session again, after its user or its address has changed. */
+/** Recompute which account pays for the memory of @session. Call this when its user or its address
+ * has changed. */
 void session_update_account(struct session *session);
 
 /** Return the address of the client of @session, without its port. */
 struct bytes session_host(const struct session *session);
 
-/** Run OP_ACCESS_LIST. */
+/** Start the OP_ACCESS_LIST operation @op, which lists credentials, quotas and ACLs. */
 void access_list_start(struct broker_shard *broker, struct op *op);

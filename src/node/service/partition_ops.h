@@ -208,7 +208,7 @@ enum offset_query {
     OFFSET_UPLOADED_END,  /* The offset after that, or -1. */
 };
 
-/* OP_FIND_OFFSET. */
+/* OP_FIND_OFFSET: looks up an offset of a partition, like Kafka's ListOffsets. */
 struct find_offset_op {
     struct op op;
 
@@ -251,13 +251,15 @@ static inline bool op_has_records(const struct op *op)
     return op->kind == OP_PRODUCE || op->kind == OP_TABLE_WRITE;
 }
 
-/** Return whether @op watches a partition for a fetch session. No request waits for its end. */
+/** Return whether @op is a watch: a fetch that waits in the background for a partition of a Kafka
+ * fetch session to change. No client request waits for it to complete. */
 static inline bool op_is_watch(const struct op *op)
 {
     return op->kind == OP_FETCH && ((const struct fetch_op *)op)->is_watch;
 }
 
-/** Return whether the completed @op is a watch that only reports a change. */
+/** Return whether the completed @op is a watch (see op_is_watch) that reports a change of the
+ * partition's offsets, but carries no records. */
 static inline bool op_is_empty_watch(const struct op *op)
 {
     return op_is_watch(op) && ((const struct fetch_op *)op)->bytes == 0;

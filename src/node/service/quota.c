@@ -2,16 +2,18 @@
 /*
  * Quotas, which apply to each user or Kafka client id on each node, over all of its connections.
  *
- * A quota's state is one number: the time at which everything used so far is paid for at the
- * allowed rate. A user may run BURST_NS ahead of that. A connection whose request goes beyond it is
- * not read until the user is within the quota again.
+ * A quota's state is one number: the time at which the usage so far will have been paid off at the
+ * allowed rate. That time may be up to BURST_NS in the future, which allows bursts. A connection
+ * whose request pushes it further is not read until the user is within the quota again.
  *
  * That alone would give every connection a large request for free, so bytes are reserved before
- * they are transferred. The turn of a reservation comes when all earlier ones are paid for. Until
- * then a write stays in its socket and a read returns nothing, so waiting holds no memory.
+ * they are transferred. A reservation, called a turn, may be used once all earlier ones are paid
+ * off. Until then a write stays in its socket and a read returns nothing, so waiting holds no
+ * memory.
  *
- * Shards update the time with atomic operations. A slot whose time has passed is as good as new, so
- * any user can take it over, and slots never need to be freed.
+ * Shards update the time with atomic operations. The times are kept in a fixed hash table. A slot
+ * whose time has passed holds no debt, so any user can take it over, and slots never need to be
+ * freed.
  */
 #include <inttypes.h>
 
@@ -22,8 +24,8 @@
 
 #define BURST_NS     NS_PER_S
 #define PAUSE_NS_MAX (60 * NS_PER_S)
-/* How long a turn is reserved for its partition. Otherwise the first partition to be read would
- * take all turns. */
+/* How long the bytes that a read has reserved are kept for that read's partition. Otherwise the
+ * first partition to be read would use every reservation. */
 #define TURN_KEPT_NS (100 * NS_PER_MS)
 
 enum { PROBES_MAX = 8 };
@@ -59,7 +61,8 @@ bool session_has_quotas(const struct session *session)
 
 void session_set_client_id(struct session *session, struct bytes id)
 {
-    enum { BYTES = WIRE_USER_BYTES_MAX + 2 }; /* An id that was cut matches no entry. */
+    /* One byte more than the longest valid id, so that a truncated id matches no quota. */
+    enum { BYTES = WIRE_USER_BYTES_MAX + 2 };
 
     if (!session->client_id && session_has_quotas(session)) {
         session->client_id = io_alloc(session->broker->io, BYTES, 1);
@@ -69,9 +72,10 @@ void session_set_client_id(struct session *session, struct bytes id)
     }
 }
 
-/* Return the key of a quota that @account has for itself, or that all share if it is ACCOUNT_NODE.
- * The seed is secret, so that no client can aim at the key or the slot of another. The rate is part
- * of the key, so that a changed quota starts without debt. */
+/* Return the hash key under which the usage of a quota is tracked. @account is its owner, or
+ * ACCOUNT_NODE if all users share it. The hash seed is secret, so that no client can provoke a
+ * collision with another's key or slot. The rate is part of the key, so that a changed quota starts
+ * without debt. */
 static uint64_t quota_key(const struct session *session,
                           uint64_t account,
                           enum quota_type type,
@@ -135,7 +139,8 @@ static struct quota quota_of(const struct session *session, enum quota_type type
     return (struct quota){entry->number, key, access->client_slots, type};
 }
 
-/* Return the slot for @key. If all the slots within reach are in use, it shares one. */
+/* Return the slot that tracks the quota with @key, claiming an unused one if necessary. If all
+ * PROBES_MAX candidate slots are in use, the quota shares a slot with another. */
 static struct quota_slot *find_slot(struct quota_slot *slots, uint64_t key, uint64_t now_ns)
 {
     struct quota_slot *unused = NULL;
@@ -155,8 +160,8 @@ static struct quota_slot *find_slot(struct quota_slot *slots, uint64_t key, uint
     return unused ? unused : &slots[key % QUOTA_SLOTS];
 }
 
-/* Add @amount, which is negative for a refund, to the usage of @quota. Return the time from which
- * the earlier usage is within the quota. */
+/* Add @amount, which is negative for a refund, to the usage of @quota. Return the time at which the
+ * usage before this call is back within the quota, which is when @amount may be used. */
 static uint64_t add_usage(const struct session *session, struct quota quota, int64_t amount)
 {
     uint64_t now_ns = io_now_mono_ns(session->broker->io);
@@ -216,8 +221,8 @@ bool session_admit_connection(struct session *session)
     const struct quota quota = quota_of(session, QUOTA_CONNECTIONS);
     uint64_t now_ns = quota.rate > 0 ? io_now_mono_ns(session->broker->io) : 0;
 
-    /* A client gives up on a connection that waits long, and opens another. If each of those
-     * counted, the debt would grow faster than it is paid. */
+    /* Reject a connection that would wait long, and do not count it. Its client would give up and
+     * open another, and counting each attempt would make the debt grow faster than it is paid. */
     if (quota.rate > 0 && add_usage(session, quota, 0) > now_ns + BURST_NS) {
         return false;
     }
@@ -225,7 +230,7 @@ bool session_admit_connection(struct session *session)
     return true;
 }
 
-/* Return whether @turn has come, and may be used for @shard_key. */
+/* Return whether the reservation @turn may be used now, for the partition with @shard_key. */
 static bool turn_poll(const struct session *session, struct quota_turn *turn, uint32_t shard_key)
 {
     uint64_t now_ns = io_now_mono_ns(session->broker->io);
@@ -260,7 +265,8 @@ bool session_take_turn(struct session *session,
     if (turn->quota.key != quota.key) {
         turn->bytes = 0;
     }
-    /* A read that has grown far beyond its reservation must wait for the rest. */
+    /* Reserve the bytes if none are reserved yet. A read that has grown to more than twice its
+     * reservation must reserve the rest, and wait again. */
     if (turn->bytes == 0 || (turn_poll(session, turn, shard_key) && bytes / 2 > turn->bytes)) {
         *turn = (struct quota_turn){.start_ns = add_usage(session, quota, bytes - turn->bytes),
                                     .quota = quota,

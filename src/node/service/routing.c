@@ -17,7 +17,7 @@ enum {
     SPARE_OPS_MAX = 4096,
 };
 
-/* -- Mail -- */
+/* -- Messages between shards -- */
 
 static void mail_push(struct mail_queue *queue, struct op_mail *mail)
 {
@@ -196,12 +196,14 @@ static void op_attach(struct broker_shard *broker, struct op *op)
     op->results.bytes_max = op_results_bytes_max(broker->io);
 }
 
-/* Count the untrusted @batch as more than its size if it expands unusually far. Otherwise a client
- * could keep a core busy within a small quota. */
+/* Charge extra bytes to the produce quota of @session if the untrusted @batch has an unusually high
+ * compression ratio. Otherwise a client could keep a core busy decompressing while it stays within
+ * a small quota. */
 static void charge_expansion(struct session *session, struct bytes batch)
 {
-    /* A zstd stream that does not declare its size is estimated in blocks of 128 KiB. The estimate
-     * for LZ4 is even coarser, but LZ4 is fast and expands at most 255 times. */
+    /* The decompressed size is an estimate. For a zstd stream that does not declare its size, it is
+     * a multiple of 128 KiB, so that much is free. LZ4 is exempt: its estimate is even coarser, but
+     * it is fast and expands at most 255 times. */
     enum { RATIO_MAX = 8, FREE_BYTES = 128 << 10 };
     struct batch_header header;
     size_t bytes = 0;
@@ -220,7 +222,7 @@ static void charge_expansion(struct session *session, struct bytes batch)
     session_charge(session, QUOTA_PRODUCE_BYTES, (bytes - FREE_BYTES) / RATIO_MAX - batch.count);
 }
 
-/* Check that the client may run @op, and that this node has the feature for it. */
+/* Check that the client may run @op, and that this node was built with a handler for it. */
 static enum status op_admit(const struct broker_shard *broker,
                             const struct op *op,
                             struct pyr_error *reterr)
@@ -314,7 +316,8 @@ void service_cancel(struct op *op)
     }
 }
 
-/* Return where @op keeps its share of the fetch memory, or NULL if it cannot have one. */
+/* Return the address of the field in which @op keeps its struct fetch_result, or NULL if its kind
+ * of operation has none. */
 static struct fetch_result **fetch_memory_of(struct op *op)
 {
     if (op_is_fetch(op)) {
@@ -335,7 +338,7 @@ size_t service_result_bytes(struct op *op)
     if (!result) {
         return op->results.bytes;
     }
-    /* The result of a query stands for its region. */
+    /* For a query, the struct fetch_result already accounts for the memory in op->results. */
     return (op_is_fetch(op) ? op->results.bytes : 0) + result->bytes - result->charged_bytes;
 }
 
@@ -430,12 +433,15 @@ static bool fits_quota(const struct op *op, size_t bytes)
            session_take_turn(op->session, QUOTA_FETCH_BYTES, (uint32_t)bytes, op->shard_key);
 }
 
-/* Withhold the results of the completed @op if its user may not have them now, or audit it. */
+/* Do the last checks on the completed @op before it is returned to the client. Withhold the results
+ * of a read if the user has lost the permission or is over its quota. Write an administrative
+ * change to the audit log. */
 static void account_for(struct op *op)
 {
     const struct op_handler *handler = op_handler_of(op->origin, op);
 
-    if (op_is_watch(op)) { /* See service_adopt. */
+    if (op_is_watch(op)) {
+        /* A watch is checked later, when service_adopt() delivers its records. */
         return;
     }
     if (handler->finish) {

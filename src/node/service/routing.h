@@ -51,7 +51,7 @@ void routing_close(struct broker_shard *broker);
 /** Handle @mail, a list of operations, cancellations and fetch results from another shard. */
 void routing_receive(struct broker_shard *broker, struct op_mail *mail);
 
-/** Send the completed @op back to its session. */
+/** Send the completed @op back to the shard of the client's connection. */
 void routing_return(struct broker_shard *broker, struct op *op);
 
 /** Call the `done` callback of each completed operation, and send the messages that are queued for

@@ -40,7 +40,8 @@ const char *status_text(enum status status)
 enum status status_of(enum pyr_err err)
 {
     if (err == PYR_ERR_NO_FILES) {
-        return STATUS_NO_MEMORY; /* Clients retry this status, and descriptors free up too. */
+        /* Clients retry this status, which suits a temporary lack of file descriptors too. */
+        return STATUS_NO_MEMORY;
     }
     for (int status = 0; status < STATUS_COUNT; status++) {
         if (status_rows[status].err == err) {
@@ -199,7 +200,7 @@ static bool is_deleted(struct broker_shard *broker, const struct log_id *log)
 
 size_t op_results_bytes_max(const struct io *io)
 {
-    /* The encoded response is a second copy. */
+    /* Allow half of a request's memory, because encoding the response copies the results. */
     return MIN(OP_RESULTS_BYTES_MAX, client_request_bytes_max(io) / 2);
 }
 
@@ -220,7 +221,7 @@ static void dispatch_to_partition(struct hosted_partition *hosted, struct op *op
     enum status status = op_check_epoch(hosted, op);
 
     if (check_available(hosted, op, &error) != PYR_OK) {
-        /* This status makes the client try another replica. */
+        /* STATUS_NOT_LEADER makes the client try another replica. */
         op_fail_as(hosted->broker, op, STATUS_NOT_LEADER, error.message);
     } else if (status != STATUS_OK) {
         op->leader = hosted_leader(hosted);
@@ -230,7 +231,8 @@ static void dispatch_to_partition(struct hosted_partition *hosted, struct op *op
     }
 }
 
-/* A stopping node still tells its clients where its partitions have moved. */
+/* Return whether a stopping node still serves @op. It keeps answering metadata requests, so that
+ * its clients learn where its partitions have moved. */
 static bool runs_during_shutdown(const struct broker_shard *broker, const struct op *op)
 {
     return op->kind == OP_NODE_STATUS || (op->kind == OP_METADATA && !broker->is_halted);
@@ -243,7 +245,8 @@ void op_dispatch(struct broker_shard *broker, struct op *op)
     struct hosted_partition *hosted = handler->start_on ? hosted_find(broker, &op->log) : NULL;
     struct pyr_error error;
 
-    /* A group join or sync waits for the other members. A fetch sets its own stages. */
+    /* A long poll, such as a group join or sync, is traced as waiting. A fetch sets its own stages
+     * later. */
     trace_enter(&op->timer, rule->is_long_poll ? TRACE_WAIT : TRACE_EXECUTE, broker->now_ns);
     limit_results(broker, op);
     if (hosted && rule->is_write && hosted->is_internal) {

@@ -176,11 +176,12 @@ const char *status_text(enum status status);
 /** Start @session for a connection from @address on the shard @broker. */
 void session_init(struct session *session, struct broker_shard *broker, const char *address);
 
-/** Return the account (io/budget.h) that pays for what @session holds: that of its user or, without
- * a login, of its host. */
+/** Return the account (io/budget.h) to which the memory of @session is charged: that of its user
+ * or, without a login, that of its host. */
 uint64_t session_account(const struct session *session);
 
-/** Return the user or the host whose account that is. The result points into @session. */
+/** Return the name of the user or host whose account pays for the memory of @session. The result
+ * points into @session. */
 struct bytes session_account_name(const struct session *session);
 
 /** Free the memory of @session, which has no pending operation. */
@@ -190,23 +191,26 @@ void session_deinit(struct session *session);
  * until they have completed. */
 void session_cancel(struct session *session);
 
-/** Make the fetches and queries of @session complete soon if they are only waiting. */
+/** End the long polls of @session early: make its fetches and queries complete soon if they are
+ * only waiting. */
 void session_end_reads(struct session *session);
 
-/** Return whether @session has a write that waits for the node. */
+/** Return whether @session has submitted a write that has not completed yet. */
 bool session_is_writing(const struct session *session);
 
-/** Start the client operation @op; all protocols submit their requests here. A long poll beyond
- * LONG_POLLS_MAX completes without waiting. */
+/** Start the client operation @op; all protocols submit their requests here. If the shard and the
+ * session already have too many long polls (LONG_POLLS_MAX), a further one completes without
+ * waiting. */
 void service_submit(struct session *session, struct op *op);
 
-/** Turn @op, a copy of a completed watch, into a fetch that has just read the same records. It
- * completes again, with the checks of permissions and quotas that any fetch gets. */
+/** Deliver the records that a watch (a background fetch of a Kafka fetch session) has read. @op is
+ * a copy of the completed watch. It becomes an ordinary fetch and completes again, with the usual
+ * checks of permissions and quotas. */
 void service_adopt(struct op *op);
 
 /** Make @op complete soon if it is only waiting. A fetch then completes as if its time were up. A
- * join, a sync or a write that waits for its commit completes with STATUS_CANCELED. A write is
- * never dropped or undone. Does nothing if @op has completed. */
+ * group join, a group sync, or a write that waits for its commit completes with STATUS_CANCELED. A
+ * write is never dropped or undone. Does nothing if @op has completed. */
 void service_cancel(struct op *op);
 
 /** Free the results of @op, which has completed or was never submitted. */
@@ -220,7 +224,8 @@ size_t service_result_bytes(struct op *op);
  * only one request at a time. Long polls do not count, so that they cannot hold up producers. */
 bool service_is_overloaded(const struct broker_shard *broker);
 
-/** Return the fetch sessions of @broker. The service only reports their counts. */
+/** Return the counters of the Kafka fetch sessions on @broker. The Kafka front end updates them,
+ * and the service only reports them. */
 struct fetch_session_cache *service_fetch_sessions(struct broker_shard *broker);
 
 /* The size of the memory that service_op_create returns. */

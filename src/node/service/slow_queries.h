@@ -9,5 +9,6 @@
 
 #include "node/service/service.h"
 
-/** Run OP_QUERY_LOG. Users who may not describe the cluster see only their own statements. */
+/** Run OP_QUERY_LOG, which records or lists slow SQL statements. Users without permission to
+ * describe the cluster see only their own statements. */
 void slow_queries_start(struct broker_shard *broker, struct op *op);

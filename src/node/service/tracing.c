@@ -18,7 +18,8 @@ bool tracing_find_parent(void *ctx, const struct record_view *record)
 
     bool has_parent = record_header_find(record, bytes_of_text("traceparent"), &header) &&
                       trace_parse_parent(header.value, &found);
-    /* A batch continues one trace: the first sampled one, or else the first. */
+    /* A batch can continue only one trace. Prefer the first record that requests sampling, and
+     * otherwise take the first record with a trace. */
     if (has_parent && (found.is_requested || op->trace.parent_id == 0)) {
         op->trace = found;
     }
@@ -45,7 +46,9 @@ static uint32_t capped_us(uint64_t ns, uint32_t us_max)
     return ns / NS_PER_US < us_max ? (uint32_t)(ns / NS_PER_US) : us_max;
 }
 
-/* @sync describes the oldest write that an fsync covered, so it may be too long for this one. */
+/* Record in the trace that @replica has acknowledged a write that was appended at @since_ns. The
+ * durations in @sync are those of the oldest write that the fsync covered, so they are capped at
+ * this write's total time. */
 static void set_acked(struct trace_replica *replica, uint64_t since_ns, struct partition_sync sync)
 {
     replica->has_acked = true;
@@ -98,7 +101,8 @@ void tracing_on_ack(struct hosted_partition *hosted,
     }
 }
 
-/* Divide the time that @produce has waited for its commit among the disk and the followers. */
+/* In the trace of @produce, split the wait for its commit into the leader's WAL write, the leader's
+ * fsync, and replication. */
 static void split_commit_wait(const struct broker_shard *broker, struct produce_op *produce)
 {
     const struct trace_replica *own = find_replica(produce, broker->node->self.node);
@@ -117,7 +121,8 @@ static void split_commit_wait(const struct broker_shard *broker, struct produce_
                     start_ns + ((own->ack_us - own->fsync_us) * (uint64_t)NS_PER_US));
         trace_enter(timer, TRACE_REPLICATION, start_ns + (own->ack_us * (uint64_t)NS_PER_US));
     }
-    if (produce->op.status == STATUS_OK) { /* A failed write was still waiting for a replica. */
+    if (produce->op.status == STATUS_OK) {
+        /* A failed write stays in its stage, because it was still waiting for a replica. */
         trace_enter(timer, TRACE_COMMIT, start_ns + (last_us * (uint64_t)NS_PER_US));
     }
 }
@@ -187,7 +192,7 @@ void tracing_on_complete(struct broker_shard *broker, struct op *op)
         op->trace.trace_id[0] = prng_next(&tracing->prng) | 1;
         op->trace.trace_id[1] = prng_next(&tracing->prng);
     }
-    /* No id may be 0, and the ids of the child spans count up from this one. */
+    /* The ids of the child spans count up from this one. None may be 0, so leave space for them. */
     op->trace.span_id = (prng_next(&tracing->prng) >> 1) + 1;
     if (produce) {
         await_late_acks(broker, produce);

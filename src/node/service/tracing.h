@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Times the stages of every operation, and passes the slow and the sampled ones to the host.
+ * Times the stages of every operation, and passes the traces of slow and of sampled operations to
+ * the server.
  *
  * Nobody knows in advance which request will be slow, so all are timed. Most stages begin at a time
  * that the shard has read anyway. The shard that runs an operation decides whether to sample it;
@@ -33,17 +34,20 @@ struct tracing {
     uint64_t late_count;
 };
 
-/** Read the clock into broker->now_ns, and move @op to @stage. */
+/** Record that the traced operation @op now enters @stage. This also updates broker->now_ns from
+ * the clock. */
 void tracing_enter(struct broker_shard *broker, struct op *op, enum trace_stage stage);
 
 /** Continue the trace that the `traceparent` header of @record names, if it has one. @ctx is the
  * operation. Implements batch_validation.visit. */
 bool tracing_find_parent(void *ctx, const struct record_view *record);
 
-/** Start timing the replicas of @produce, which has just been appended. */
+/** Start measuring how long each replica takes to acknowledge @produce, which has just been
+ * appended. */
 void tracing_on_append(struct hosted_partition *hosted, struct produce_op *produce);
 
-/** Note that @node has acknowledged the log up to @offset_end, and that its disk took @sync. */
+/** Record in the traces of waiting writes that @node has acknowledged the log up to @offset_end.
+ * @sync holds the time that its WAL write and fsync took. */
 void tracing_on_ack(struct hosted_partition *hosted,
                     struct node_id node,
                     int64_t offset_end,
@@ -52,10 +56,11 @@ void tracing_on_ack(struct hosted_partition *hosted,
 /** Begin the response stage of @op, whose status is set, and decide whether to sample it. */
 void tracing_on_complete(struct broker_shard *broker, struct op *op);
 
-/** Put the name of the partition @log into @trace, unless its topic is unknown. */
+/** Put the name of the partition @log into @trace. Do nothing if its topic is unknown. */
 void tracing_set_partition(struct broker_shard *broker,
                            const struct log_id *log,
                            struct trace *trace);
 
-/** Report @op, whose response has been sent, if it was slow or is sampled. */
+/** Report the trace of @op, whose response has been sent, if the operation was slow or was
+ * sampled. */
 void tracing_on_release(struct op *op);
