@@ -14,7 +14,7 @@ static uint32_t feature_index(const struct broker_shard *broker, const struct fe
     while (index < list.count && list.rows[index] != feature) {
         index++;
     }
-    ASSERT(index < list.count); /* A feature runs only with the features that it uses. */
+    ASSERT(index < list.count); /* The caller asked for a feature that this node does not run. */
     return index;
 }
 
@@ -71,7 +71,8 @@ bool features_open_shard(struct broker_shard *broker)
         if (feature->shard_bytes == 0 && !feature->open_shard && !feature->close_shard) {
             continue;
         }
-        /* The block also records that the feature is open, so it is never empty. */
+        /* Allocate at least one byte, because a non-NULL state also records that the feature was
+         * opened. */
         broker->features[index] =
             io_alloc(broker->io, MAX(feature->shard_bytes, 1), _Alignof(max_align_t));
         if (!broker->features[index]) {

@@ -6,13 +6,13 @@
  * features/features.def names. The node knows a feature only through that struct, and also works
  * with no feature at all. CONTRIBUTING.md has a recipe for adding one.
  *
- * The node keeps a feature's private state, one block for each shard and one for each partition for
- * which the feature asks.
+ * The node allocates a feature's private state: one block for each shard, and one for each
+ * partition for which the feature calls feature_create_state().
  *
- * The hooks of a partition run only if it has a block of the feature, so a partition does not pay
- * for features that it does not use. Hooks run in the order of the rows, except that closing goes
- * backward. Every hook is optional. No hook blocks: a feature waits in tasks (task.h), or sets a
- * timer and checks again in `poll`.
+ * A feature's partition hooks run only for the partitions that have such a block, so a partition
+ * does not pay for features that it does not use. The features' hooks run in the order of the rows
+ * in features.def, and in reverse order when closing. Every hook is optional. No hook blocks: a
+ * feature waits in tasks (task.h), or sets a timer and checks again in `poll`.
  *
  * Threads: the shard's thread.
  */
@@ -41,10 +41,10 @@ struct feature {
     void (*open_shard)(struct broker_shard *broker, void *state);
     /** Free what @state points to. All replicas are closed, and all tasks are freed. */
     void (*close_shard)(struct broker_shard *broker, void *state);
-    /** Called about once a second. It may raise warnings (shard/health.h). */
+    /** Called about once a second. The feature may raise warnings (shard/health.h). */
     void (*check_health)(struct broker_shard *broker, void *state);
-    /** Add to the statistics in @rows. Return false to be called again before they are
-     * published. */
+    /** Add the feature's statistics to @rows. Return false if the feature has not finished; it is
+     * then called again before the statistics are published. */
     bool (*report_shard)(struct broker_shard *broker, void *state, struct stats_rows *rows);
     /** Fill in the feature's fields of the status of a shard, for a user who may see them. */
     void (*describe_shard)(const struct broker_shard *broker,
@@ -55,8 +55,9 @@ struct feature {
 
     /** Called on every node whenever the metadata or the controller may have changed. */
     void (*poll_metadata)(struct broker_shard *broker);
-    /** Called on the controller about once a second. It may build one metadata @change, which may
-     * fail to commit, so the feature builds it until the metadata has it. */
+    /** Called on the controller about once a second. The feature may build one metadata @change.
+     * The change may fail to commit, so the feature must build it again on each call until the
+     * metadata shows it. */
     enum pyr_err (*maintain_metadata)(struct broker_shard *broker,
                                       const struct controller_ctx *ctx,
                                       struct controller_result *change,
@@ -74,14 +75,14 @@ struct feature {
                               const struct cluster_topic *topic,
                               int32_t number,
                               struct pyr_error *reterr);
-    /** Called after each event of the replica. Return whether the partition is blocked; see
-     * hosted_partition.h. */
+    /** Called after each event of the replica. Return true if the feature is waiting for a resource
+     * that the whole shard shares, so that it must be polled again; see hosted_partition.h. */
     bool (*poll)(struct hosted_partition *hosted, void *state);
     /** Fail the operations that wait on the closing replica. May be called repeatedly. */
     void (*stop)(struct hosted_partition *hosted, void *state);
     /** Free what @state points to. The replica has no tasks, and no reads in progress. */
     void (*close)(struct hosted_partition *hosted, void *state);
-    /** Add the replica's share to the shard's @summary. */
+    /** Add the feature's statistics for this replica to the shard's @summary. */
     void (*report)(const struct hosted_partition *hosted,
                    const void *state,
                    struct stats_summary *summary);
@@ -110,101 +111,116 @@ struct feature {
                                void *state,
                                struct produce_op *produce,
                                struct pyr_error *reterr);
-    /** Return true to append a producer's valid batch in place of the node. The feature calls
-     * produce_append or refuses the batch, and sets *@ret_status as an append_fn would. */
+    /** Return true if the feature takes over appending a producer's validated batch. It must then
+     * call produce_append or refuse the batch, and set *@ret_status to the result. STATUS_BUSY
+     * keeps the write in the queue; see append_fn. */
     bool (*append_batch)(struct hosted_partition *hosted,
                          void *state,
                          struct produce_op *produce,
                          enum status *ret_status,
                          struct pyr_error *reterr);
-    /** Called between two queued writes, so that the feature's own appends need not wait for
-     * all. */
+    /** Called between two queued client writes, so that the feature can append its own entries
+     * without waiting for the queue to drain. */
     void (*between_writes)(struct hosted_partition *hosted, void *state);
 };
 
 /* -- For features -- */
 
-/** Return the state of @feature, which must be among the node's features, for @broker. */
+/** Return the state that @feature keeps for the shard @broker. The node must be running
+ * @feature. */
 void *feature_shard_state(const struct broker_shard *broker, const struct feature *feature);
 
-/** Return the state of @feature for @hosted, or NULL if it has none. */
+/** Return the state that @feature keeps for the partition @hosted, or NULL if it keeps none. */
 void *feature_state(const struct hosted_partition *hosted, const struct feature *feature);
 
-/** Give @hosted a zeroed state of @feature, unless it has one, and return the state. The node frees
- * it after `close`. If memory runs out, return NULL and say so in @reterr. */
+/** Return the state that @feature keeps for the partition @hosted, allocating it zeroed if there is
+ * none. The node frees it after the `close` hook. If memory runs out, return NULL and set
+ * @reterr. */
 void *feature_create_state(struct hosted_partition *hosted,
                            const struct feature *feature,
                            struct pyr_error *reterr);
 
-/** Free the state of @feature for @hosted, without calling `close`. `poll` may call this. */
+/** Free the state that @feature keeps for @hosted, without calling its `close` hook. The `poll`
+ * hook may call this. */
 void feature_free_state(struct hosted_partition *hosted, const struct feature *feature);
 
 /* -- For the node. Each function calls the hook of the same name for all features. -- */
 
-/** Also allocate the states and bind the handlers. Return false if out of memory. */
+/** Register each feature's operation handlers, allocate its state for @broker, and call its
+ * `open_shard` hook. Return false if out of memory. */
 bool features_open_shard(struct broker_shard *broker);
 
-/** Also free the states. */
+/** Call each feature's `close_shard` hook, and free its state for @broker. */
 void features_close_shard(struct broker_shard *broker);
 
-/** Let the features raise their warnings. */
+/** Call each feature's `check_health` hook, in which it may raise warnings. */
 void features_check_health(struct broker_shard *broker);
 
-/** Return whether all features have finished. */
+/** Let each feature add its statistics to @rows. Return false if a feature has not finished, so
+ * that the caller must call again. */
 bool features_report_shard(struct broker_shard *broker, struct stats_rows *rows);
 
-/** Fill in @shard. */
+/** Let each feature fill in its fields of the status report @shard. */
 void features_describe_shard(const struct broker_shard *broker, struct reported_shard *shard);
 
-/** Let the features look at the metadata. */
+/** Tell each feature that the cluster metadata or the controller may have changed. */
 void features_poll_metadata(struct broker_shard *broker);
 
-/** Stop at the first feature that builds a @change, which must be empty. */
+/** On the controller, let the features propose a change to the cluster metadata. @change must be
+ * empty. Stop at the first feature that fills it in. */
 MUST_CHECK enum pyr_err features_maintain_metadata(struct broker_shard *broker,
                                                    const struct controller_ctx *ctx,
                                                    struct controller_result *change,
                                                    struct pyr_error *reterr);
 
-/** After a failure, the caller must still call features_close. */
+/** Call each feature's `open` hook for the new replica @hosted. After a failure, the caller must
+ * still call features_close. */
 MUST_CHECK enum pyr_err features_open(struct hosted_partition *hosted, struct pyr_error *reterr);
 
-/** Stop at the first failure. */
+/** Pass the settings of @topic to each feature, for the replica @hosted of its partition @number.
+ * Stop at the first feature that fails. */
 MUST_CHECK enum pyr_err features_configure(struct hosted_partition *hosted,
                                            const struct cluster_topic *topic,
                                            int32_t number,
                                            struct pyr_error *reterr);
 
-/** Return whether any feature must be polled again soon. */
+/** Call the `poll` hook of each feature that has state for @hosted. Return whether any of them must
+ * be polled again soon. */
 bool features_poll(struct hosted_partition *hosted);
 
-/** Also end the tasks of @hosted. */
+/** Make the features fail the operations that wait on the closing replica @hosted, and end its
+ * tasks. */
 void features_stop(struct hosted_partition *hosted);
 
-/** Also free the states. */
+/** Call each feature's `close` hook for @hosted, and free its state for that partition. */
 void features_close(struct hosted_partition *hosted);
 
-/** Add to @summary. */
+/** Let each feature add its statistics for the replica @hosted to the shard's @summary. */
 void features_report(const struct hosted_partition *hosted, struct stats_summary *summary);
 
-/** Fill in @replica. */
+/** Let each feature fill in its fields of @replica, the status report of @hosted. */
 void features_describe(const struct hosted_partition *hosted, struct reported_replica *replica);
 
-/** Return the largest result. */
+/** Return the most free disk space that any feature needs to save a snapshot of its state for
+ * @hosted. */
 int64_t features_snapshot_space_bytes(const struct hosted_partition *hosted);
 
-/** Return whether a feature has taken over @produce. */
+/** Offer the write @produce to the features before it is queued. Return whether one of them has
+ * taken it over. */
 bool features_admit_write(struct hosted_partition *hosted, struct produce_op *produce);
 
-/** Return the first status that is not STATUS_OK, if any. */
+/** Let each feature check the write @produce before it is appended. Return the first status other
+ * than STATUS_OK, or STATUS_OK if all features accept the write. */
 enum status features_check_write(struct hosted_partition *hosted,
                                  struct produce_op *produce,
                                  struct pyr_error *reterr);
 
-/** Stop at the first feature that takes over the append, and return whether one did. */
+/** Offer the validated batch of @produce to the features. Return true if one of them takes over the
+ * append, whose result is then in *@ret_status. */
 bool features_append_batch(struct hosted_partition *hosted,
                            struct produce_op *produce,
                            enum status *ret_status,
                            struct pyr_error *reterr);
 
-/** Let the features append to @hosted. */
+/** Let the features append their own entries to @hosted between two queued client writes. */
 void features_between_writes(struct hosted_partition *hosted);

@@ -12,7 +12,8 @@
 #define TASK_RETRY_NS_MIN (20 * NS_PER_MS)
 #define LOG_REPEAT_NS     (60 * NS_PER_S)
 
-/* Bounds a turn in the simulator, where a time slice never ends. */
+/* The most tasks that one event loop iteration runs. The simulator needs this limit, because its
+ * clock stands still during an iteration, so the time slice never ends. */
 enum { TASK_RUNS_PER_STEP = 4096 };
 
 /* An operation that a task has started. */
@@ -87,7 +88,9 @@ void task_leave_queue(struct task *task)
     bool was_first = task_is_first(task, queue);
     list_remove(&task->queue_link);
     task->queue = NULL;
-    if (was_first) { /* It may have been woken for something that it has not used up. */
+    if (was_first) {
+        /* This task may have been woken for a resource that it did not use, so pass the wake-up
+         * on. */
         task_wake_first(queue);
     }
 }
@@ -147,7 +150,7 @@ static void free_request(struct task_request *request)
     io_free(io, request);
 }
 
-/* Free all that the attempt of @task holds. */
+/* Free the memory and the responses of the last attempt of @task, and release its gate. */
 static void clear_attempt(struct task *task)
 {
     ASSERT(task->request_count == 0); /* TSK-3 */
@@ -195,7 +198,8 @@ static void on_close_job_done(struct io_job *job)
     }
 }
 
-/* Free @task, which has ended and has no requests in flight, now or after its `close`. */
+/* Free @task, which has ended and has no requests in flight. If it has a `close` callback, run that
+ * on the job pool first. */
 static void dispose_task(struct task *task)
 {
     if (!task->kind->close) {
@@ -231,7 +235,8 @@ static void end_request(struct task *task)
     }
 }
 
-/* Drop the calls of @task, and make its other operations complete soon. */
+/* Cancel the requests of @task. Its calls to leaders are freed at once, and its local operations
+ * complete soon. */
 static void cancel_requests(struct task *task)
 {
     LIST_FOREACH (link, &task->operations) {
@@ -597,9 +602,9 @@ void tasks_close(struct broker_shard *broker)
 
 /* -- Running -- */
 
-/* The retry policy. The delay is half the time for which the task has been failing, so a brief
- * outage delays it only briefly. It counts from the start of the failed attempt, so an attempt that
- * has waited for a timeout is repeated almost at once. */
+/* Set the time at which the failed @task is retried. The delay is half the time for which the task
+ * has been failing, so a brief outage delays it only briefly. It counts from the start of the
+ * failed attempt, so an attempt that has waited for a timeout is repeated almost at once. */
 static void schedule_retry(struct task *task)
 {
     struct broker_shard *broker = task->broker;
@@ -630,7 +635,9 @@ static enum task_result run_step(struct task *task)
     return result;
 }
 
-/* Bring @task back to a step if what it waits for between steps is over. Return whether it is. */
+/* Return whether @task can run a step now. Between steps, a task waits for its requests to complete
+ * and, after a failure, for its retry delay. If the last attempt is over, this also clears it and
+ * goes back to the first step. */
 static bool resume_task(struct task *task)
 {
     struct broker_shard *broker = task->broker;
@@ -654,7 +661,7 @@ static bool resume_task(struct task *task)
     return true;
 }
 
-/* End the attempt of @task. Other tasks run before its next one. */
+/* End the current attempt of @task, and schedule the next. Other ready tasks run in between. */
 static void end_attempt(struct task *task, bool has_failed)
 {
     if (has_failed) {
@@ -701,7 +708,7 @@ void tasks_step(struct broker_shard *broker)
 
 /* -- Health -- */
 
-/* Report @task, which has been failing for a second or more. */
+/* Report @task, which has been failing for a second or more, in the shard's health status. */
 static void report_task(const struct task *task)
 {
     struct broker_shard *broker = task->broker;
@@ -720,7 +727,8 @@ static void report_task(const struct task *task)
 
 void tasks_report_failures(struct broker_shard *broker)
 {
-    enum { LOG_LINES_MAX = 8 }; /* Later checks log the other tasks. */
+    /* The most lines per check. Later checks log the remaining tasks. */
+    enum { LOG_LINES_MAX = 8 };
 
     uint32_t line_count = 0;
 

@@ -15,7 +15,7 @@
  * Requests that cannot be canceled may outlast the task. The node frees it after the last of them.
  *
  * A task that fails starts over at its first step, after a delay that grows with the time for which
- * it has been failing. If it keeps failing, the node logs that and reports it to health.
+ * it has been failing. If it keeps failing, the node logs that and reports it in its health status.
  *
  * Invariants:
  *   TSK-1  a step runs only while its scope lasts, and never inside a call from the task's owner
@@ -51,7 +51,8 @@ enum task_result {
     TASK_FAILED,
 };
 
-/* Return the result of @call from a step, unless it is TASK_NEXT. */
+/* Evaluate @call inside a task's step, and return its result from the step unless it is
+ * TASK_NEXT. */
 #define TASK_TRY(call) \
     RETURN_IF(enum task_result try_step = (call), try_step != TASK_NEXT, try_step)
 
@@ -63,8 +64,8 @@ struct task_kind {
     size_t bytes; /* The size of the feature's struct, which starts with a struct task. */
     enum task_result (*steps[TASK_STEPS_MAX])(struct task *task);
 
-    /** Detach the ending task from its owner, and complete the operations that it holds. A job may
-     * still be running. Optional. */
+    /** Called when the task ends. Detach the task from its owner, and complete the operations that
+     * it holds. A job may still be running. Optional. */
     void (*stop)(struct task *task);
     /** Release what may block, such as an open file. Runs on the job pool, once, after `stop` and
      * the last request. The replica stays open until it returns. Optional. */
@@ -90,8 +91,8 @@ struct task_queue {
     struct list tasks;
 };
 
-/* Admits a limited number of tasks at a time, in the order in which they ask. It must last as long
- * as the shard. */
+/* A semaphore for tasks: it admits a limited number at a time, in the order in which they ask. It
+ * must last as long as the shard. */
 struct task_gate {
     struct task_queue waiting;
     uint32_t holder_count;
@@ -158,27 +159,34 @@ struct hosted_tasks {
 
 /* -- For a task's owner -- */
 
-/** Return a new task for @hosted, zeroed apart from its struct task, or NULL if out of memory. The
- * caller fills in the rest; the first step runs later. If the scope is over already, the task stops
- * instead. */
+/** Start a task of @kind for the replica @hosted, and return it, or NULL if out of memory. The
+ * result has kind->bytes, which are zeroed apart from the leading struct task. The caller fills in
+ * the rest; the first step runs later. If the task's scope has already ended by then, the task
+ * stops without running a step. */
 void *task_start(const struct task_kind *kind, struct hosted_partition *hosted);
 
-/** Like task_start, for TASK_SCOPE_SHARD. */
+/** Like task_start, for a task that belongs to the shard @broker and has no replica
+ * (TASK_SCOPE_SHARD). */
 void *task_start_on_shard(const struct task_kind *kind, struct broker_shard *broker);
 
-/** End @task, whose step must not be the caller. This calls `stop`, and may free the task. */
+/** End @task. This calls its `stop` callback, and may free the task. It must not be called from a
+ * step of @task. */
 void task_cancel(struct task *task);
 
-/** Run the step of @task again if it has returned TASK_WAIT. A retry is not brought forward. */
+/** Run the current step of @task again if it has returned TASK_WAIT. This does not shorten the
+ * delay before the retry of a failed task. */
 void task_wake(struct task *task);
 
-/** Wake the oldest task in @queue, if there is one. When that task leaves, the next is woken. */
+/** Wake the oldest task in @queue, if there is one. When that task leaves the queue, the next one
+ * is woken. */
 void task_wake_first(struct task_queue *queue);
 
 /** Wake all tasks in @queue. */
 void task_wake_all(struct task_queue *queue);
 
-/** Return whether the scope of @task lasts. The node may notice its end only later in the turn. */
+/** Return whether the scope of @task (its shard, replica or leader epoch) still exists. This may
+ * return false before the node has stopped the task, which it does later in the event loop
+ * iteration. */
 bool task_is_in_scope(const struct task *task);
 
 /* -- For steps: waiting and failing -- */
@@ -186,8 +194,8 @@ bool task_is_in_scope(const struct task *task);
 /** Wake @task at @due_ns, unless the step has asked for an earlier time. Return TASK_WAIT. */
 enum task_result task_sleep(struct task *task, uint64_t due_ns);
 
-/** Put @task into @queue, where it keeps its place as long as each run of its step repeats this
- * call. Return TASK_WAIT. */
+/** Make @task wait in @queue, and return TASK_WAIT. The task keeps its place in the queue only as
+ * long as each run of its step repeats this call. */
 enum task_result task_wait_in(struct task *task, struct task_queue *queue);
 
 /** Return whether no task is ahead of @task in @queue. */
@@ -199,12 +207,13 @@ void task_leave_queue(struct task *task);
 /** Wake @task at the next event of its replica, such as a commit. Return TASK_WAIT. */
 enum task_result task_await_partition(struct task *task);
 
-/** Return TASK_NEXT once @task is among the at most @holders_max holders of @gate, and TASK_WAIT
- * until then. A task holds one gate at most, until its attempt is cleared. */
+/** Acquire the semaphore @gate, which admits at most @holders_max tasks. Return TASK_NEXT once
+ * @task holds it, and TASK_WAIT until then. A task holds at most one gate, which is released after
+ * its attempt has ended. */
 enum task_result task_acquire(struct task *task, struct task_gate *gate, uint32_t holders_max);
 
 /** Record why the attempt of @task has failed, and return TASK_FAILED. The message is shown to the
- * operator after the name of the log, so it says what failed and what to do. */
+ * operator after the name of the log, so it should say what failed and what to do. */
 enum task_result task_fail(struct task *task, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
@@ -219,32 +228,36 @@ struct task_call {
     union wire_any args;
 };
 
-/** Send @call with a copy of its arguments. The response is a struct message_op. */
+/** Send the operation @call to the leader of its log. The arguments are copied. task_response()
+ * later returns the result as a struct message_op. */
 enum task_result task_call(struct task *task, const struct task_call *call);
 
-/** Run a copy of @op, the start of a struct of @bytes, on this node and without checking ACLs. If
- * the task has a replica, the operation addresses its log. */
+/** Submit a copy of the operation @op on this node, without checking ACLs. @bytes is the size of
+ * the struct that starts with @op. If the task has a replica, the operation addresses that
+ * replica's log. */
 enum task_result task_submit(struct task *task, const struct op *op, size_t bytes);
 
 /** Return the oldest response to task_call or task_submit that @task has not taken yet, or NULL. It
  * is valid until the next call of this function, or until the attempt is cleared. */
 struct op *task_response(struct task *task);
 
-/** Call @run on the job pool, with the flags in task->job. It may use the task's memory and the
- * current response, but not the owner. The replica stays open meanwhile. One job at a time. */
+/** Call @run on the thread pool, with the flags in task->job. @run may use the task's memory and
+ * the last result of task_response(), but not the state of the task's owner. The replica stays open
+ * meanwhile. A task may run only one job at a time. */
 enum task_result task_job(struct task *task, void (*run)(struct task *task));
 
-/** Read from a segment of the task's replica as @wanted describes, and take over `wanted->view`.
- * Unless the task's scope has ended, @consume gets the result, which is valid only during that
- * call. It may run before this function returns, and must not start requests. A read whose segment
- * was replaced fails with PYR_ERR_BUSY: look the offset up again. One read at a time. */
+/** Start the segment read @wanted on the task's replica, and take over the segment reference
+ * `wanted->view`. Unless the task's scope has ended, @consume gets the result, which is valid only
+ * during that call. @consume may run before this function returns, and must not start requests. If
+ * the segment was replaced, the read fails with PYR_ERR_BUSY: look the offset up again. A task may
+ * run only one read at a time. */
 enum task_result task_read(struct task *task,
                            const struct log_read *wanted,
                            void (*consume)(struct task *task, const struct log_read *read));
 
 /** Send @request to the node's object store, which must exist. The request and its buffer belong to
- * the task, which frees them in `clear` at the earliest. The node sets `done` and `ctx`. A store
- * that hangs delays the task's next attempt, but never the closing of its replica. */
+ * the task, which must not free them before its `clear` callback. The node sets `done` and `ctx`. A
+ * store that hangs delays the task's next attempt, but never the closing of its replica. */
 enum task_result task_object(struct task *task, struct object_request *request);
 
 /** Return whether @request, which is zeroed or was passed to task_object, is in flight. */
@@ -255,15 +268,16 @@ bool task_object_is_pending(const struct object_request *request);
 /** Run the tasks of @broker that are ready, for one time slice at most. */
 void tasks_step(struct broker_shard *broker);
 
-/** Log the tasks of @broker that keep failing, and report them to health. */
+/** Log the tasks of @broker that keep failing, and report them in the shard's health status. */
 void tasks_report_failures(struct broker_shard *broker);
 
-/** End the tasks of @hosted whose epoch is over, and wake those that await its events. */
+/** End the tasks of @hosted that belong to a leader epoch that is over, and wake the tasks that
+ * wait in task_await_partition(). */
 void tasks_poll_partition(struct hosted_partition *hosted);
 
 /** End all tasks in @scoped, the list of a closing replica or of a halting shard. */
 void tasks_end_all(struct list *scoped);
 
-/** Cancel the object store requests of the ended tasks of @broker, which is halted and drained, and
- * wait for all of their requests. Blocks. */
+/** Wait until all tasks of @broker are freed, canceling their requests to the object store. The
+ * shard must be halted, and have no operations left. Blocks. */
 void tasks_close(struct broker_shard *broker);
