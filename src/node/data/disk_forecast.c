@@ -15,7 +15,8 @@ void disk_headroom_add(struct disk_headroom *headroom,
                        int64_t interval_ms)
 {
     int64_t bytes = log->amounts[DISK_BYTES_USED];
-    /* Only growth that has lasted for the shortest history counts, which bounds the log's rate. */
+    /* Estimate the log's growth rate from its size and age. Count it as at least as old as the
+     * shortest history that gives a forecast, so that a young log's rate is not overestimated. */
     int64_t age_ms = MAX(log->age_ms, FORECAST_INTERVALS_MIN * interval_ms);
     int64_t duration_ms = FORECAST_HORIZON_INTERVALS * interval_ms;
     if (log->age_ms_max > 0) {
@@ -54,7 +55,8 @@ bool disk_history_add(struct disk_history *history,
     return true;
 }
 
-/* One quantity at each sample of a history, and now. */
+/* The usage of one resource over time: its value at each sample of a history, followed by the
+ * current value. */
 struct usage_series {
     uint32_t count;
     int64_t times_ms[FORECAST_SAMPLES_MAX + 1];
@@ -85,7 +87,8 @@ static double rate_over(const struct usage_series *series, int64_t interval_ms, 
     int64_t burst = 0;
     for (uint32_t start = first; start < last; start++) {
         uint32_t end = start + 1;
-        /* The first interval is not measured, because it may include downtime. */
+        /* The first interval does not count toward the burst's duration, because it may include
+         * downtime. */
         while (end < last && times_ms[end + 1] - times_ms[start + 1] < burst_ms) {
             end++;
         }
@@ -127,7 +130,8 @@ int64_t disk_forecast_ms(const struct disk_history *history,
     double bounded_growth = (rate - lasting_rate) * (double)headroom->duration_ms;
     bounded_growth = MIN(bounded_growth, (double)headroom->amounts[resource]);
 
-    /* This remains available when retention has stopped the growth of all bounded logs. */
+    /* `remainder` is what will still be free once retention has stopped the growth of all logs that
+     * it limits. */
     double remainder = (double)available - bounded_growth;
     if (rate <= 0 || (remainder > 0 && lasting_rate <= 0)) {
         return INT64_MAX;
@@ -165,7 +169,7 @@ void disk_history_encode(const struct disk_history *history, uint8_t *ret_data)
     put_le32(ret_data, history_checksum(ret_data));
 }
 
-/* Read a number, and limit it so that no calculation overflows. */
+/* Read a number from the history file, and clamp it so that no calculation overflows. */
 static int64_t history_number(const uint8_t *at)
 {
     int64_t number = (int64_t)get_le64(at);

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Predicts when a resource of the disk, its bytes or its inodes, runs out. It performs no I/O.
+ * Predicts when a disk will run out of bytes or of inodes. It performs no I/O.
  *
- * A history holds samples of the use at a fixed interval. With an interval of three hours, it
- * predicts nothing during its first day, and then takes the growth of the last two days or of the
- * last week, whichever is faster. The steepest six hours are left out, so a single burst predicts
- * nothing. A shorter interval scales all these times down.
+ * A history holds samples of the disk usage at a fixed interval. With an interval of three hours,
+ * there is no forecast during the first day. After that, the forecast assumes the growth rate of
+ * the last two days or of the last week, whichever is higher. The six hours with the most growth
+ * are left out, so that a single burst causes no warning. A shorter interval scales all these times
+ * down.
  *
  * The logs that have a retention limit are expected to grow only until it applies. Everything else,
  * including the files of other programs, is expected to keep growing.
@@ -50,18 +51,22 @@ struct bounded_log {
     int64_t age_ms_max;
 };
 
-/** Add to @headroom what @log can grow within the horizon of a history with @interval_ms. */
+/** Add to @headroom how much @log can still grow before retention limits it. Look ahead as far as a
+ * forecast does whose samples are @interval_ms apart. */
 void disk_headroom_add(struct disk_headroom *headroom,
                        const struct bounded_log *log,
                        int64_t interval_ms);
 
-/** Append @sample and return true, unless the newest sample is less than @interval_ms older.
- * Later samples, from a run whose clock was ahead, are dropped. */
+/** Append @sample to @history and return true, unless less than @interval_ms has passed since the
+ * newest sample. Samples that are dated later than @sample, because the clock was ahead in an
+ * earlier run, are dropped first. */
 bool disk_history_add(struct disk_history *history,
                       int64_t interval_ms,
                       const struct disk_sample *sample);
 
-/** Return the time from @now until the use of @resource has grown by @available, or INT64_MAX. */
+/** Predict how long it will take until the usage of @resource has grown by @available, starting
+ * from the current sample @now. @headroom limits the growth of logs with retention. Return
+ * INT64_MAX if that takes more than a year. */
 int64_t disk_forecast_ms(const struct disk_history *history,
                          int64_t interval_ms,
                          const struct disk_sample *now,
@@ -69,7 +74,7 @@ int64_t disk_forecast_ms(const struct disk_history *history,
                          enum disk_resource resource,
                          int64_t available);
 
-/** Write @history to the FORECAST_FILE_BYTES at @ret_data. */
+/** Encode @history into @ret_data, which has space for FORECAST_FILE_BYTES. */
 void disk_history_encode(const struct disk_history *history, uint8_t *ret_data);
 
 /** Return the history in the untrusted @data, or an empty one if that is damaged. */

@@ -13,7 +13,8 @@
 #define SURVEY_INTERVAL_NS   (10 * NS_PER_S)
 #define TRIM_INTERVAL_NS     (50 * NS_PER_MS)
 #define WARN_INTERVAL_NS_MIN (300 * NS_PER_S)
-/* After this time, a node has opened its replicas, and knows how long it was down. */
+/* No samples are stored for this long after a start. By then the node has opened its replicas, and
+ * knows how long it was down. */
 #define STARTUP_NS (600 * NS_PER_S)
 
 /* With fewer free inodes, rolling segments and taking snapshots may fail at any time. */
@@ -37,7 +38,8 @@ void disk_monitor_open(struct broker_shard *broker)
     monitor->forecasts[DISK_BYTES_USED].time_left_ns = DISK_TIME_LEFT_NS_MAX;
 }
 
-/* After a failure, the next save has these samples too. */
+/* Write the week's history of the disk usage to its file, on the job pool. A failure is ignored,
+ * because the next save includes the same samples. */
 static void save_history_run(struct io_job *job)
 {
     const struct broker_node *node = ((const struct broker_shard *)job->ctx)->node;
@@ -91,7 +93,8 @@ static struct disk_sample take_sample(struct broker_shard *broker,
     return sample;
 }
 
-/* Forecast @resource from its current @samples, one for each horizon. */
+/* Predict when the disk will run out of @resource. @samples holds the current usage, once for each
+ * horizon (an hour and a week). */
 static struct disk_outlook forecast_resource(const struct disk_space *space,
                                              const struct disk_survey *survey,
                                              const struct disk_sample *samples,
@@ -114,8 +117,9 @@ static struct disk_outlook forecast_resource(const struct disk_space *space,
             disk_forecast_ms(&space->monitor.histories[horizon], interval_ms, &samples[horizon],
                              &survey->headroom[horizon], resource, available);
         bool is_near = left_ms < FORECAST_HORIZON_INTERVALS * interval_ms;
-        /* Minutes of growth say nothing about tomorrow, and a mostly empty disk may be taking an
-         * import. */
+        /* Use the one-hour forecast only if it predicts a full disk within the hour, and the disk
+         * is already 80% full. Minutes of growth say nothing about tomorrow, and a mostly empty
+         * disk may just be receiving an import. */
         if (horizon == HORIZON_HOUR && (!is_near || available > total / 5)) {
             continue;
         }
@@ -171,7 +175,8 @@ static struct time_left_text describe_time_left(uint64_t left_ns)
     return when;
 }
 
-/* Return whether to log a warning about @resource now. It repeats faster as @left_ns shrinks. */
+/* Return whether to log a warning about @resource now. The warning repeats more often as @left_ns,
+ * the time until the resource runs out, shrinks. */
 static bool take_warning_turn(struct broker_shard *broker,
                               enum disk_resource resource,
                               uint64_t left_ns)
@@ -189,7 +194,7 @@ static void warn_of_bytes(struct broker_shard *broker)
 {
     const struct disk_space *space = broker->node->disk;
     const struct disk_outlook outlook = disk_monitor_outlook(broker);
-    bool is_full = outlook.time_left_ns == 0; /* That has its own message. */
+    bool is_full = outlook.time_left_ns == 0; /* A full disk is logged by disk_space.c. */
 
     if (outlook.is_running_out && !is_full &&
         take_warning_turn(broker, DISK_BYTES_USED, outlook.time_left_ns)) {
@@ -220,7 +225,8 @@ static void warn_of_inodes(struct broker_shard *broker)
 
 /* -- Surveys -- */
 
-/* Return the space to keep free for snapshots. No records are deleted for one that cannot fit. */
+/* Return how much disk space to free for the snapshots of tables by deleting old records. Return 0
+ * if limits.disk_policy forbids that, or if the snapshot would not fit even then. */
 static int64_t space_for_snapshots(struct broker_shard *broker, const struct disk_survey *survey)
 {
     const struct disk_space *space = broker->node->disk;

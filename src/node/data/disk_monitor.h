@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Watches the use of the disk over time. Shard 0 surveys the logs (disk_survey.h), warns if the
- * bytes or the inodes are going to run out (disk_forecast.h), and has old records deleted if the
- * user wants that (disk_trim.h).
+ * Monitors disk usage over time. Shard 0 adds up the sizes of the logs (disk_survey.h), and warns
+ * if bytes or inodes are going to run out (disk_forecast.h). If limits.disk_policy allows it, shard
+ * 0 also starts the deletion of old records (disk_trim.h).
  *
- * The week's history is kept in the file `disk-history`, so that it also grows on a node that is
- * restarted every day. Losing the file only delays a warning.
+ * The last week's usage samples are kept in the file `disk-history`, so that forecasts also work on
+ * a node that is restarted every day. Losing the file only delays a warning.
  */
 #pragma once
 
@@ -38,11 +38,13 @@ struct disk_monitor {
     bool is_saving;
 };
 
-/** On shard 0, load the history. Blocks. */
+/** Load the history of the disk usage from its file. Call only on shard 0. Blocks. */
 void disk_monitor_open(struct broker_shard *broker);
 
-/** On shard 0, start or evaluate a survey. */
+/** Start a survey of the logs' sizes if one is due. Once it has finished, update the forecasts,
+ * warn, and delete old records if necessary. Call only on shard 0. */
 void disk_monitor_step(struct broker_shard *broker);
 
-/** On shard 0, return when the node will refuse produces, and whether to warn of that. */
+/** Return how long it will take until the node refuses produces for lack of disk space, and whether
+ * the operator should be warned. Call only on shard 0. */
 struct disk_outlook disk_monitor_outlook(struct broker_shard *broker);

@@ -15,10 +15,11 @@
 
 #define MEASURE_INTERVAL_NS_MAX (60 * NS_PER_S)
 
-#define RESERVE_BYTES_MIN  (16 * MIB)
-#define RESERVE_BYTES_MAX  GIB
-#define BALLAST_BYTES_MIN  (512 * KIB)
-#define BALLAST_BYTES_KEPT (64 * KIB) /* Left for the next start of the node. */
+#define RESERVE_BYTES_MIN (16 * MIB)
+#define RESERVE_BYTES_MAX GIB
+#define BALLAST_BYTES_MIN (512 * KIB)
+/* The ballast file keeps this much, to be freed at the next start of the node. */
+#define BALLAST_BYTES_KEPT (64 * KIB)
 
 static int64_t default_reserve(uint64_t total_bytes)
 {
@@ -70,9 +71,10 @@ static bool is_below(const struct disk_space *space, int64_t bytes)
 
 /* -- Measuring, on the job pool -- */
 
-/* The ballast grows with the appends, so that a node with little data takes little space. It
- * shrinks by halves, because the program that has filled the disk may take the first part as
- * well. */
+/* Return the size that the ballast file should have. The node allocates this file so that it can
+ * free some space when the disk is full. The file grows with the appends, so that a node with
+ * little data takes little space. It shrinks by half at a time, because the program that has filled
+ * the disk may also take the space that is freed first. */
 static int64_t ballast_wanted(const struct disk_space *space)
 {
     int64_t bytes = space->ballast_bytes;
@@ -88,7 +90,8 @@ static int64_t ballast_wanted(const struct disk_space *space)
     return wanted > bytes && has_space ? wanted : bytes;
 }
 
-/* After a failure, the previous result and the appends since then remain the best estimate. */
+/* Add up the files in the data directory, to find how much of limits.disk is left. After a failure,
+ * keep the previous result, which with the appends since then remains the best estimate. */
 static void measure_directory(const struct broker_node *node)
 {
     struct disk_space *space = node->disk;
@@ -111,7 +114,8 @@ static void measure(const struct broker_node *node)
     int64_t flushed_bytes = space->flushed_bytes;
     struct io_space volume;
     if (io_space(node->dir->io, node->dir->path, &volume) != 0) {
-        /* Only failing writes will show that this disk is full. */
+        /* The free space is unknown. Assume plenty, so that only failing writes mark the disk as
+         * full. */
         volume = (struct io_space){.free_bytes = AMOUNT_MAX};
     }
     int64_t volume_limit_bytes = flushed_bytes + (int64_t)MIN(volume.free_bytes, AMOUNT_MAX);
@@ -121,8 +125,8 @@ static void measure(const struct broker_node *node)
     space->total_inodes = (int64_t)MIN(volume.total_inodes, AMOUNT_MAX);
 }
 
-/* Adding up the files may take 1% of a thread's time, or 10% while producers may be waiting for the
- * deletion of old records. */
+/* Return the time between two measurements of the disk. Adding up the files may take 1% of a
+ * thread's time, or 10% while producers may be waiting for the deletion of old records. */
 static uint64_t measure_interval_ns(const struct disk_space *space)
 {
     uint64_t interval_ns = 100 * space->walk_ns;
@@ -155,7 +159,9 @@ static void measure_done(struct io_job *job)
     space->measured_bytes = disk_space_free_bytes(space);
 }
 
-/* Each limit comes before one at which the node warns, alerts, or purges deleted topics. */
+/* Return whether the disk is getting full, so that tiered topics should delete their uploaded
+ * segments. The thresholds are chosen so that this happens before the node warns, alerts, or purges
+ * deleted topics. */
 static bool is_tight(const struct disk_space *space)
 {
     int64_t tight_bytes = disk_space_low_bytes(space) + space->reserve_bytes;
@@ -227,7 +233,8 @@ void disk_space_step(struct broker_shard *broker)
     const struct shard_disk_use use = shard_disk_use(broker->shard);
     int64_t appended = use.appended_bytes - broker->disk_use.appended_bytes;
     int64_t flushed = use.flushed_bytes - broker->disk_use.flushed_bytes;
-    /* Small changes accumulate, so that the shards rarely write to the memory that they share. */
+    /* Publish the shard's counts only once they have changed enough, so that the shards rarely
+     * write to the memory that they share. */
     if (appended + flushed > space->reserve_bytes / 1024 ||
         use.is_failing != broker->disk_use.is_failing) {
         space->appended_bytes += appended;
@@ -371,7 +378,8 @@ enum pyr_err disk_space_check_produce(const struct hosted_partition *hosted,
     if (err == PYR_OK && (voters == disk_space_voters(hosted) || !only_deletes(produce))) {
         return PYR_OK;
     }
-    /* A full follower's idle log rolls only when its leader records the time. */
+    /* Speed up compaction on this leader even if only a follower's disk is full. The follower can
+     * roll and compact an idle log only after the leader has recorded the time in it. */
     shard_hurry_compaction(hosted->broker->shard);
     bool has_space = !is_below(space, space->reserve_bytes / 2) &&
                      1 + __builtin_popcount(voters) >= hosted_write_quorum(hosted);
@@ -404,11 +412,13 @@ bool disk_space_rejects(struct hosted_partition *hosted, const struct wire_messa
     const struct wire_append *append = &message->as.append;
     int64_t end = replica_status(hosted->replica).end;
     if (message->payload.count == 0) {
-        /* An answer to this probe would only make the leader resend the rejected records. */
+        /* Also drop an empty append while the rejected records are missing. A response would only
+         * make the leader resend them. */
         return hosted->rejected_end > end && append->before.end <= end && append->committed > end;
     }
     /* Accept uncommitted records that cannot commit without this replica, because elections and
-     * trims would be stuck behind them. The leader accepts no further ones. */
+     * trims would be stuck behind them. The leader refuses further produces in this state, so the
+     * amount is limited. */
     if (append->offset_end > append->committed &&
         __builtin_popcount(disk_space_voters(hosted)) < hosted_write_quorum(hosted)) {
         return false;

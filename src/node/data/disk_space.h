@@ -10,10 +10,11 @@
  *     1/2 of it         keys cannot be deleted, and followers stop copying user records
  *     1/4 of it         the node shrinks the file `ballast`, which it has allocated for this case
  *
- * If that policy frees space for the snapshot of a large table, the first two levels are higher.
+ * If limits.disk_policy deletes records, the first two thresholds are raised as far as is needed to
+ * fit the snapshot of the largest table.
  *
- * The free space is that of the file system, or what the data directory leaves of limits.disk if
- * that is less.
+ * The free space is that of the file system, or the setting limits.disk minus the size of the data
+ * directory, if that is less.
  *
  * Shard 0 measures the free space in a background job. Each shard subtracts what it has appended
  * since, and data that is still in a write cache counts as written. Nodes report their state in
@@ -72,28 +73,29 @@ struct disk_space {
 
 #define DISK_ADVICE "delete or trim topics, delete keys, or add disk space; see `pyralog why`"
 
-/** Initialize @space for a file system of @volume_bytes, which is 0 if unknown. The other arguments
- * are the settings limits.disk and storage.reserve_bytes. */
+/** Initialize @space for a file system of @volume_bytes, which is 0 if unknown. @limit_bytes and
+ * @reserve_bytes are the settings limits.disk and storage.reserve_bytes. */
 void disk_space_configure(struct disk_space *space,
                           uint64_t volume_bytes,
                           int64_t limit_bytes,
                           int64_t reserve_bytes);
 
-/** Measure the free space before a shard is opened. Return the bytes beyond the reserve, at least
- * 1. Blocks. */
+/** Measure the free disk space before a shard is opened. Return the free bytes beyond the reserve,
+ * but at least 1. Blocks. */
 uint64_t disk_space_open(struct broker_shard *broker);
 
-/** Wait for the jobs in progress. */
+/** Wait for the background jobs that measure the disk or save its usage history. Blocks. */
 void disk_space_close(struct broker_shard *broker);
 
-/** Account for the shard's appends, and pass the free space on to its storage. On shard 0, also
- * update the node's state and start a measurement if one is due. */
+/** Subtract the shard's recent appends from the node's free disk space, and tell the shard's
+ * storage engine how much is left. On shard 0, also update the node's disk state and start a
+ * measurement if one is due. */
 void disk_space_step(struct broker_shard *broker);
 
-/** Return the free bytes, less those that the write caches have yet to write. */
+/** Return the free disk space, minus the data in the write caches that has yet to be written. */
 int64_t disk_space_free_bytes(const struct disk_space *space);
 
-/** Return the free space below which the disk is low. */
+/** Return the amount of free space below which the disk's state is DISK_LOW. */
 int64_t disk_space_low_bytes(const struct disk_space *space);
 
 /** Return the free space at which a full node accepts produces again. */
@@ -112,10 +114,12 @@ struct node_id disk_space_find_low_node(const struct broker_shard *broker);
 /** Return a bit mask of the other voters of @hosted that are alive and whose disk is not full. */
 uint32_t disk_space_voters(const struct hosted_partition *hosted);
 
-/** Fail with PYR_ERR_DISK_FULL if @hosted leads, but must not accept the records of @produce. */
+/** Fail with PYR_ERR_DISK_FULL if the leader @hosted must refuse the records of @produce, because
+ * its own disk is full or too many of its followers' disks are. */
 MUST_CHECK enum pyr_err disk_space_check_produce(const struct hosted_partition *hosted,
                                                  const struct produce_op *produce,
                                                  struct pyr_error *reterr);
 
-/** Return whether @hosted must drop the untrusted replication @message to protect the reserve. */
+/** Return whether the follower @hosted must drop the untrusted replication @message, because
+ * storing its records would use up the reserve of free disk space. */
 bool disk_space_rejects(struct hosted_partition *hosted, const struct wire_message *message);

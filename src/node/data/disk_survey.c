@@ -67,7 +67,8 @@ static int64_t limited_setting(uint64_t value)
     return (int64_t)MIN(value, INT64_MAX / 2);
 }
 
-/* Add the @log of @hosted to @survey if anything limits its growth. */
+/* If retention or deletion limits the growth of @hosted, add to @survey how much it can still grow.
+ * @log holds its current size and age. */
 static void survey_growth(const struct hosted_partition *hosted,
                           struct bounded_log log,
                           struct disk_survey *survey)
@@ -94,7 +95,9 @@ static void survey_growth(const struct hosted_partition *hosted,
         struct disk_headroom *headroom = &survey->headroom[horizon];
         int64_t bytes_before = headroom->amounts[DISK_BYTES_USED];
         disk_headroom_add(headroom, &log, disk_horizon_interval_ms(horizon));
-        if (gives_way) { /* Such a log can use up only the inodes. */
+        if (gives_way) {
+            /* The node deletes this log's local segments when space runs low, so its growth can
+             * exhaust only the inodes. */
             headroom->amounts[DISK_BYTES_USED] = bytes_before;
         }
     }
@@ -121,7 +124,8 @@ static void survey_log(const struct hosted_partition *hosted,
             logs[survey->log_count++] = describe_trimmable(hosted, &extent);
         }
     }
-    if (replica_status(replica).options->is_tiered) { /* Nothing limits the backlog of uploads. */
+    if (replica_status(replica).options->is_tiered) {
+        /* Leave out the data that is not uploaded yet, because nothing limits its growth. */
         const struct log_suffix backlog =
             replica_suffix(replica, replica_uploaded_end(replica).value);
         bytes -= MIN(bytes, (int64_t)backlog.bytes);
@@ -188,7 +192,8 @@ static void survey_merge(struct disk_survey *sum, const struct disk_survey *part
     }
 }
 
-/* Join and free the lists of all shards. Return NULL if any list is missing. */
+/* Concatenate the shards' lists of logs whose records may be deleted, and free those lists. Return
+ * NULL if any list is missing. */
 static struct trimmable_log *join_logs(struct broker_shard *broker, uint32_t total_count)
 {
     struct trimmable_log *all = allocate_logs(broker->io, total_count);

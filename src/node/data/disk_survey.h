@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A survey adds up what the logs of a node take on its disk, and how much more they can take.
+ * A survey adds up the disk space that the logs of a node use, and how much they can still grow.
  *
  * Shard 0 asks for a survey, each shard fills in its own part during its next step, and shard 0
  * then merges the parts. No shard waits for another.
@@ -44,7 +44,8 @@ struct disk_survey {
     uint32_t log_count;
 };
 
-/* One shard's contribution to a survey. That shard owns `survey` while `is_wanted` is set. */
+/* One shard's part of a survey of the node's disk usage. That shard owns `survey` while `is_wanted`
+ * is set. */
 struct survey_part {
     _Atomic bool is_wanted;
     struct disk_survey survey;
@@ -53,26 +54,29 @@ struct survey_part {
     struct trimmable_log *_Atomic logs;
 };
 
-/** Return the time between two samples of the history for @horizon. */
+/** Return the time between two samples of the disk usage, for the forecast with @horizon. */
 int64_t disk_horizon_interval_ms(enum disk_horizon horizon);
 
 /** Return whether limits.disk_policy is delete_oldest. */
 bool disk_policy_deletes(struct broker_shard *broker);
 
-/** Return whether that policy is in force, and applies to the topic of @hosted. */
+/** Return whether the node may delete the oldest records of @hosted when disk space is low:
+ * limits.disk_policy is delete_oldest, and applies to this topic. */
 bool disk_policy_covers(const struct hosted_partition *hosted);
 
-/** On shard 0, start a survey. If @lists_logs, it also lists the trimmable logs. */
+/** Ask all shards to add up the disk usage of their logs. If @lists_logs, they also list the logs
+ * whose oldest records may be deleted. Call only on shard 0. */
 void disk_survey_start(struct broker_shard *broker, bool lists_logs);
 
-/** Fill in the part of @broker if it is wanted. */
+/** Add up the disk usage of the logs on @broker, if shard 0 has asked for that. */
 void disk_survey_step(struct broker_shard *broker);
 
-/** On shard 0, return whether the survey is complete. If so, the caller must free @ret_logs, which
- * is NULL if no list was asked for, or if memory was short. */
+/** Return whether all shards have reported their disk usage, and if so, store the totals in
+ * @ret_survey. The caller must then free *@ret_logs, the list of logs whose records may be deleted.
+ * It is NULL if no list was requested, or if memory was short. Call only on shard 0. */
 bool disk_survey_finish(struct broker_shard *broker,
                         struct disk_survey *ret_survey,
                         struct trimmable_log **ret_logs);
 
-/** Free the part of the closing @broker. */
+/** Free the list of logs that the closing shard @broker has built for a survey, if any. */
 void disk_survey_close(struct broker_shard *broker);

@@ -10,10 +10,11 @@
 
 enum { TRIM_CALLS_MAX = 32, TRIM_TIMEOUT_MS = 2000 };
 
-/* The time for the space of a purged topic to be measured. */
+/* How long it takes until a measurement shows the space that purging a deleted topic has freed. */
 #define PURGE_SETTLE_NS (2 * NS_PER_S)
 
-/* How long `pyralog why` reports a deletion, so that a daily check sees each one. */
+/* How long `pyralog why` reports that records were deleted to free space. A daily check thus sees
+ * each deletion. */
 #define TRIM_WARNING_NS (NS_PER_S * 3600 * 24)
 
 /* -- The node that lacks space -- */
@@ -74,7 +75,8 @@ static struct trimmable_log *choose_log(struct trimmable_log *logs, uint32_t cou
     return chosen;
 }
 
-/* A trim that has failed is chosen again after the next survey. */
+/* Handle the leader's response to a request to delete segments. A failure needs no handling,
+ * because the next survey chooses the log again. */
 static void on_trim_done(struct op *op)
 {
     struct disk_trimmer *trimmer = op->ctx;
@@ -127,7 +129,8 @@ void disk_trim(struct broker_shard *broker,
     struct disk_space *space = broker->node->disk;
     struct disk_trimmer *trimmer = &space->monitor.trimmer;
 
-    /* Deleted topics go first, and a replica that is still starting may be the largest. */
+    /* Wait while deleted topics are being purged, which may free enough space. Also wait for
+     * replicas that are still starting, because one of them may be the largest. */
     if (survey->is_changing && broker->now_ns - low_since_ns < DISK_FREEING_NS) {
         trimmer->resume_ns = broker->now_ns + PURGE_SETTLE_NS;
     }
@@ -136,7 +139,7 @@ void disk_trim(struct broker_shard *broker,
     }
     int64_t free_bytes = expected_free_bytes(broker, survey, low_since_ns);
     if (free_bytes + survey->trimmable_bytes < disk_space_resume_bytes(space)) {
-        return; /* The records would be lost, and the node would still refuse produces. */
+        return; /* Deleting all that is allowed would lose records and still leave the disk full. */
     }
     qsort(logs, survey->log_count, sizeof *logs, compare_trimmable);
     int64_t wanted_bytes = disk_space_low_bytes(space) + (space->reserve_bytes / 2);
@@ -161,7 +164,7 @@ void disk_trim_start(struct hosted_partition *hosted, struct op *op)
     struct pyr_error error;
     int64_t count = 0;
 
-    /* The caller's settings may be out of date. */
+    /* Check the policy again, because the node that sent the request may have outdated settings. */
     if (!hosted->is_configured || !disk_policy_covers(hosted)) {
         op_fail_as(broker, op, STATUS_INVALID_REQUEST,
                    "limits.disk_policy does not allow deleting the records of this topic");

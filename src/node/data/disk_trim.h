@@ -7,8 +7,8 @@
  * their leaders to move the log start. The records thus disappear from every replica.
  *
  * Deleted segments take seconds to show up as free space, and half a minute on some file systems.
- * The node therefore does not delete until the free space rises. It works out once how large its
- * logs may be, and deletes until they are that small.
+ * Deleting until the free space rises would therefore delete too much. Instead, the node works out
+ * once how large its logs may be, and deletes until they are that small.
  */
 #pragma once
 
@@ -28,12 +28,14 @@ struct disk_trimmer {
     uint64_t capacity_ns;
 };
 
-/** On shard 0, delete as much of the @logs in @survey as is needed. Space has been low since
- * @low_since_ns. This reorders and changes @logs. */
+/** Ask the leaders of @logs to delete their oldest segments, until this node will have enough free
+ * space. @survey holds the node's disk usage, and space has been low since @low_since_ns. This
+ * reorders and modifies @logs. Call only on shard 0. */
 void disk_trim(struct broker_shard *broker,
                const struct disk_survey *survey,
                struct trimmable_log *logs,
                uint64_t low_since_ns);
 
-/** Run OP_DISK_TRIM. */
+/** Run OP_DISK_TRIM on the leader @hosted: delete the oldest segments of its log, as a node that is
+ * short of disk space has requested. */
 void disk_trim_start(struct hosted_partition *hosted, struct op *op);

@@ -62,7 +62,8 @@ void fetch_complete(struct hosted_partition *hosted, struct fetch_op *fetch, enu
     }
 }
 
-/* Return whether @end, the log's end of the consumer's last epoch, contradicts its position. */
+/* Return whether the consumer of @fetch has read records that this log does not have. @end is where
+ * the consumer's last leader epoch ends in this log. */
 static bool contradicts(const struct fetch_op *fetch, struct epoch_end end)
 {
     return fetch->offset.value > end.offset.value ||
@@ -121,7 +122,8 @@ static void fetch_fail(struct hosted_partition *hosted,
         status = STATUS_NOT_LEADER; /* The partition may still exist on other nodes. */
     } else if (error->code == PYR_ERR_CORRUPT && hosted->replica &&
                replica_damage(hosted->replica).loss.record_count > 0) {
-        status = STATUS_RECORDS_DAMAGED; /* Kafka's clients retry a storage error in silence. */
+        /* Kafka clients would silently retry an ordinary storage error. */
+        status = STATUS_RECORDS_DAMAGED;
     }
     fetch_complete(hosted, fetch, status);
 }
@@ -204,7 +206,8 @@ void fetch_budget_take(struct fetch_op *fetch, size_t wanted)
     }
     fetch->bytes_granted = (size_t)granted;
     if (!fetch->may_exceed) {
-        /* Of the fetches that share a budget, only the first with records may exceed it. */
+        /* Among the fetches that share a size limit, only the first that finds records may exceed
+         * the limit. */
         fetch->may_exceed = !budget || !atomic_exchange(&budget->has_records, true);
     }
 }
@@ -236,7 +239,7 @@ static bool wait_for_repair(struct hosted_partition *hosted, struct fetch_op *fe
     return true;
 }
 
-/* Return how many bytes are promised to @fetch while it reads from a segment. */
+/* Return how much memory is reserved for @fetch while it reads from a segment. */
 static int64_t read_charge(const struct fetch_op *fetch)
 {
     return (int64_t)(fetch->bytes_granted + BLOCK_BYTES);
@@ -250,7 +253,8 @@ static void segment_read_finish(struct hosted_partition *hosted,
     struct fetch_op *fetch = read->ctx;
 
     fetch_memory_promise(hosted->broker, fetch, -read_charge(fetch));
-    /* A first batch may be far larger than what was promised. */
+    /* The first batch is read whole, so it may be far larger than the reserved memory. Retry later
+     * if the client's account cannot afford it. */
     if (read->err == PYR_OK && read->reader.run.data.count > (size_t)read_charge(fetch) &&
         !session_memory_is_ready(hosted->broker->io, fetch->op.session)) {
         read->err = PYR_ERR_BUSY;
@@ -271,7 +275,7 @@ static void segment_read_finish(struct hosted_partition *hosted,
     }
 }
 
-/* A finished segment read that waits for the outcomes of its transactions. */
+/* A finished segment read that waits for a lookup of which of its transactions were aborted. */
 struct outcome_lookup {
     struct io_job job;
     struct hosted_partition *hosted;
@@ -284,8 +288,9 @@ static void outcomes_read(struct io_job *job)
     abort_search_run(&((struct outcome_lookup *)job->ctx)->search);
 }
 
-/* Shorten @run to end before its first transactional batch at or after the raw offset @end. Return
- * whether any record offset remains. */
+/* Cut off the batches in @run at the first transactional one at or after the raw offset @end, from
+ * where it is unknown which transactions were aborted. Return whether any batch that clients see
+ * remains. */
 static bool keep_settled_batches(struct segment_run *run, int64_t end)
 {
     struct batch_iter iter = {.rest = run->data};
@@ -297,7 +302,7 @@ static bool keep_settled_batches(struct segment_run *run, int64_t end)
             iter.header.base_offset >= end) {
             run->data.count = iter.position;
             run->offset_next = iter.header.base_offset;
-            run->record_next = 0; /* The result then ends with its last batch. */
+            run->record_next = 0; /* The fetch's next offset is then taken from its last batch. */
             break;
         }
         if (kind != BATCH_INTERNAL) {
@@ -327,7 +332,8 @@ static void outcomes_continue(struct io_job *job)
     read->err = read->error.code;
     if (replica_status(hosted->replica).cleaned->purged_to != fetch->purged_to ||
         partition_record_bounds(partition).start.value > fetch->offset.value) {
-        read->err = PYR_ERR_BUSY; /* A marker may have been removed since the batches were read. */
+        /* A transaction marker may have been removed since the batches were read, so read again. */
+        read->err = PYR_ERR_BUSY;
     } else if (segment_error_is_damage(read->err) || read->err == PYR_ERR_IO) {
         partition_report_damage(partition, lookup->search.offset);
         bool has_rest = keep_settled_batches(&read->reader.run, lookup->search.settled_end);
@@ -341,7 +347,8 @@ static void outcomes_continue(struct io_job *job)
     io_free(hosted->broker->io, lookup);
 }
 
-/* Take over the batches of @read, and finish its fetch when their outcomes are known. */
+/* Take over the batches of @read, and start looking up which of their transactions were aborted.
+ * The fetch completes when that is known. */
 static enum pyr_err outcomes_start(struct hosted_partition *hosted, struct log_read *read)
 {
     struct io *io = hosted->broker->io;
@@ -386,8 +393,8 @@ static void on_segment_read(struct hosted_partition *hosted, struct log_read *re
     }
 }
 
-/* Set the result of @fetch from the cached @view, which starts at the raw offset @raw. Return false
- * if memory runs out. */
+/* Set the result of @fetch from the cached batches in @view, which start at the raw offset @raw.
+ * Return false if memory runs out. */
 static bool fetch_cached(struct hosted_partition *hosted,
                          struct fetch_op *fetch,
                          const struct partition_view *view,
@@ -444,8 +451,9 @@ static void fetch_segment(struct hosted_partition *hosted,
     }
 }
 
-/* Unless the requested offset is remote, acquire a view of it and store its raw offset in
- * *@ret_raw. Returns PYR_ERR_BUSY until the consistency level of @fetch is satisfied. */
+/* Locate the data at the offset of @fetch: store a reference to its cache chunk or segment in
+ * @ret_view, and its raw offset in *@ret_raw. If the offset is in the object store, only set
+ * fetch->is_remote. Returns PYR_ERR_BUSY until the consistency level of @fetch is satisfied. */
 static enum pyr_err fetch_view(struct hosted_partition *hosted,
                                struct fetch_op *fetch,
                                struct partition_view *ret_view,
@@ -497,7 +505,8 @@ static int64_t plain_end(const struct partition_view *view)
     return view->offset_next;
 }
 
-/* End @view, which starts at the raw offset @raw, where the isolation of @fetch requires. */
+/* If @fetch reads only committed transactions, cut off @view at the last stable offset. @view
+ * starts at the raw offset @raw. */
 static void view_isolate(struct hosted_partition *hosted,
                          struct fetch_op *fetch,
                          struct partition_view *view,
@@ -514,7 +523,9 @@ static void view_isolate(struct hosted_partition *hosted,
     int64_t end = stable.record.value > fetch->offset.value ? stable.raw : raw;
 
     fetch->stable = stable.record;
-    if (stable.raw < 0) { /* For a segment, outcomes_start() checks what has been read. */
+    if (stable.raw < 0) {
+        /* The last stable offset is not known yet, so return no transactional batch. For a segment,
+         * outcomes_start() checks that after the read. */
         end = is_cached ? plain_end(view) : view->offset_end;
     }
     if (end >= view->offset_end || MUTANT(fetch_past_stable)) {
@@ -580,8 +591,8 @@ static enum fetch_progress fetch_read(struct hosted_partition *hosted,
 
 /* -- Running -- */
 
-/* Complete @watch with the records that it has waited for. Return false if that is not possible at
- * once, or if no request waits for them. */
+/* Complete @watch, a background fetch of a Kafka fetch session, with the new records. Return false
+ * if they are not in the cache, or if no client request is waiting for them. */
 static bool watch_read(struct hosted_partition *hosted, struct fetch_op *watch)
 {
     struct partition_view view = {.kind = PARTITION_VIEW_NONE};
@@ -603,7 +614,8 @@ static bool watch_read(struct hosted_partition *hosted, struct fetch_op *watch)
     return fetch_read(hosted, watch, &view, raw, true) == FETCH_DONE;
 }
 
-/* Return whether the offsets that @watch last saw are still current. The partition has @bounds. */
+/* Return whether the partition's offsets, now @bounds, are still those that the background fetch
+ * @watch last saw. */
 static bool watch_is_current(struct hosted_partition *hosted,
                              const struct fetch_op *watch,
                              struct record_bounds bounds)
@@ -616,12 +628,15 @@ static bool watch_is_current(struct hosted_partition *hosted,
            stable_offset(hosted).record.value == watch->stable.value;
 }
 
-/* Complete @watch if its partition has changed or its time is up. */
+/* Complete @watch, a background fetch of a Kafka fetch session, if its partition has changed or its
+ * time is up. */
 static enum fetch_progress watch_try(struct hosted_partition *hosted, struct fetch_op *watch)
 {
     struct record_bounds bounds = hosted_bounds(hosted);
 
-    watch->check.is_allowed = true; /* As in a long poll, the first read has checked the lease. */
+    /* The session's first read has checked the leader's lease. As in a long poll, that is
+     * enough. */
+    watch->check.is_allowed = true;
     bool is_unchanged = watch_is_current(hosted, watch, bounds) &&
                         (watch->level != READ_LEADER || replica_leads(hosted->replica, NULL));
     if (is_unchanged && fetch_deadline_ns(hosted, watch) > hosted->broker->now_ns) {
@@ -689,8 +704,9 @@ static enum fetch_progress fetch_run(struct hosted_partition *hosted, struct fet
     return progress;
 }
 
-/* Make @fetch see all records that the leader has acknowledged. With a long sync interval, a
- * consumer gets them only after the next regular sync, or it would cause one with every fetch. */
+/* Make @fetch wait for the commit of all records that the leader has acknowledged before their
+ * fsync. Skip this for consumers of a topic with a long sync interval, because each of their
+ * fetches would force an fsync. They see those records after the next regular one. */
 static void require_acknowledged(struct hosted_partition *hosted, struct fetch_op *fetch)
 {
     const struct partition *partition = hosted->partition;

@@ -27,8 +27,9 @@ enum fetch_progress {
     FETCH_RETRIES, /* The partition is blocked; see hosted_partition.h. */
 };
 
-/** Return PYR_OK if the read @op meets its consistency @level, or PYR_ERR_BUSY to wait. The caller
- * must finish with read_check_end. */
+/** Check whether the read @op may proceed at its consistency @level. Return PYR_OK if so, or
+ * PYR_ERR_BUSY if the caller must call again later. @check holds the progress, and the caller must
+ * release it with read_check_end. */
 MUST_CHECK enum pyr_err read_check_poll(struct hosted_partition *hosted,
                                         const struct op *op,
                                         enum read_level level,
@@ -38,17 +39,17 @@ MUST_CHECK enum pyr_err read_check_poll(struct hosted_partition *hosted,
 /** Stop the quorum read of @check, if one is pending. */
 void read_check_end(struct hosted_partition *hosted, struct read_check *check);
 
-/** Start OP_FETCH. */
+/** Start the OP_FETCH operation @op, which reads records from @hosted. */
 void fetch_start(struct hosted_partition *hosted, struct op *op);
 
-/** Make @op stop waiting for records. */
+/** Make the fetch @op stop waiting for records, and return what is available. */
 void fetch_cancel(struct hosted_partition *hosted, struct op *op);
 
 /** Respond to the waiting fetches that are ready. Return true if this function must be called again
  * soon, or false if the remaining fetches only wait for a commit or a timer. */
 bool fetch_poll(struct hosted_partition *hosted);
 
-/** Fail all parked fetches with @error. */
+/** Fail all fetches that are waiting on @hosted with @error. */
 void fetch_drop(struct hosted_partition *hosted, const struct pyr_error *error);
 
 /* -- For the feature that serves remote records; see remote_log.h -- */
@@ -60,8 +61,9 @@ void fetch_budget_take(struct fetch_op *fetch, size_t wanted);
 /** Return to fetch->budget the bytes that @fetch has taken but not used. */
 void fetch_budget_settle(const struct fetch_op *fetch);
 
-/** Fail with PYR_ERR_OUT_OF_RANGE, and say so in the result of @fetch, if @end, the log's end of
- * the consumer's last epoch, contradicts the consumer's position. */
+/** Check whether the consumer of @fetch has read records that this log no longer has. @end is where
+ * the consumer's last leader epoch ends in this log. If the two have diverged, record that in the
+ * result of @fetch and fail with PYR_ERR_OUT_OF_RANGE. */
 MUST_CHECK enum pyr_err fetch_check_divergence(struct fetch_op *fetch,
                                                struct epoch_end end,
                                                struct pyr_error *reterr);

@@ -10,7 +10,8 @@
  * record, the maximum step to the next probe grows by this factor. */
 enum { GUESS_GROWTH = 16 };
 
-/* If the disk takes longer than this, a lookup is answered without the records that await it. */
+/* How long a lookup of the end offset waits for acknowledged records to commit. If the fsync takes
+ * longer, the answer leaves those records out. */
 #define COMMIT_WAIT_NS UINT64_C(5000000000)
 
 struct epoch_end hosted_epoch_end(const struct hosted_partition *hosted, int32_t epoch)
@@ -150,8 +151,8 @@ static void search_want_end(struct time_search *search, struct hosted_partition 
     }
 }
 
-/* Give the shard's turn to a search for find->guess_ms in the next remote block that may have it,
- * or else in the local log. */
+/* Make @find the shard's running timestamp search, for find->guess_ms. Search the next block in the
+ * object store that may contain that time or, if there is none, the local log. */
 static void search_begin(struct hosted_partition *hosted, struct find_offset_op *find)
 {
     struct io *io = hosted->broker->io;
@@ -220,7 +221,8 @@ static bool lookup_take_result(struct hosted_partition *hosted, const struct tim
     struct find_offset_op *find = lookups->find;
     const struct time_search *search = &lookups->search;
 
-    /* A local search skips the records that leave the disk while it runs (TIR-7). */
+    /* Search again if a block from the object store had no match. Also do so if records were
+     * deleted from the local disk during a local search, which then skipped them (TIR-7). */
     if (lookups->block
             ? !search->is_found
             : hosted_remote_mark(hosted) && partition_record_bounds(hosted->partition).start.value >
@@ -294,7 +296,8 @@ static void lookups_continue(struct io_job *job)
     }
 }
 
-/* Return the offset that @query names, which needs no search. */
+/* Return the offset for a @query that needs no search, such as the log start offset or the high
+ * watermark. */
 static struct record_offset bound_of(const struct hosted_partition *hosted, enum offset_query query)
 {
     const struct record_bounds bounds = hosted_bounds(hosted);
@@ -329,7 +332,9 @@ void list_offsets_resume(struct hosted_partition *hosted, struct op *op)
     if (must_await_start) {
         broker->remote_log->await_start(hosted, find);
     } else if (is_bound) {
-        find->epoch = -1; /* The epoch of a remote offset is not worth waiting for the store. */
+        /* The epoch stays unknown for an offset in the object store, which is not worth a
+         * request. */
+        find->epoch = -1;
         complete_with_offset(hosted, find, bound_of(hosted, find->query), -1);
     } else if (find->query == OFFSET_EPOCH_END) {
         complete_with_epoch_end(hosted, find);

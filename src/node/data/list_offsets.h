@@ -1,17 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Runs OP_FIND_OFFSET.
+ * Runs OP_FIND_OFFSET, which looks up offsets like Kafka's ListOffsets and OffsetForLeaderEpoch.
  *
  * Any replica reports its own start offset and high watermark. Only the leader looks up a timestamp
  * or the end of an epoch, because a follower may not have the records yet.
  *
  * With acks=1, a batch is acknowledged before its fsync, and so before it commits. In Kafka, the
- * end offset of a partition with one replica always includes such a batch, so a lookup waits for
- * it.
+ * end offset of a partition with one replica always includes such a batch, so a lookup on such a
+ * partition waits for the commit.
  *
  * The search for a timestamp reads and decompresses batches on the job pool, and can take far more
  * time and memory than the request's size suggests. A shard therefore runs one search at a time. A
- * search that needs the object store gives up its turn, and waits in the feature (remote_log.h).
+ * search that needs the object store lets the next search run, and waits in the tiered storage
+ * feature (remote_log.h).
  *
  * The largest timestamp is found by bisection, with one such search for each guess. The maximum
  * that a segment's index stores would not do, because its record may have been deleted.
@@ -42,24 +43,26 @@ struct hosted_lookups {
     struct time_minimums *time_minimums;
 };
 
-/** Start OP_FIND_OFFSET. */
+/** Start the offset lookup @op (OP_FIND_OFFSET) on @hosted. */
 void list_offsets_start(struct hosted_partition *hosted, struct op *op);
 
 /** Continue the lookup @op, which has waited for a commit or for remote records. */
 void list_offsets_resume(struct hosted_partition *hosted, struct op *op);
 
-/** Run the lookups that wait on @hosted. Return whether some still wait for a commit. */
+/** Continue the offset lookups that wait for a commit of @hosted. Return whether some must still
+ * wait. */
 bool list_offsets_poll(struct hosted_partition *hosted);
 
 /** Fail the lookups that wait for a commit of @hosted with @error. */
 void list_offsets_drop(struct hosted_partition *hosted, const struct pyr_error *error);
 
-/** Free what lookups have cached for @hosted, which has no pins. */
+/** Free the timestamps that offset lookups have cached for @hosted, which must not be pinned. */
 void list_offsets_close(struct hosted_partition *hosted);
 
-/** Fail the lookups that wait for their turn, because @broker halts. */
+/** Fail the timestamp lookups that are queued on @broker, because the shard halts. */
 void list_offsets_halt(struct broker_shard *broker);
 
-/** Return the newest epoch of the log that is not above @epoch, and the record offset at which it
- * ends. If that is in the object store, return EPOCH_NONE and the local start as an upper bound. */
+/** Return the newest leader epoch in the log that is not above @epoch, and the record offset at
+ * which it ends. If it ends among the records that are only in the object store, return EPOCH_NONE
+ * and the first local offset, which is an upper bound. */
 struct epoch_end hosted_epoch_end(const struct hosted_partition *hosted, int32_t epoch);

@@ -15,8 +15,9 @@
 
 /* -- min.insync.replicas -- */
 
-/* Return whether @produce needs more copies than its commit proves. The setting does not raise the
- * write quorum, because a partition without that quorum has no leader and cannot be read. */
+/* Return whether @produce must wait for more replicas than its commit needs, because
+ * min.insync.replicas is above the write quorum. That setting does not raise the quorum itself,
+ * because a partition that lacks its write quorum has no leader and cannot be read. */
 static bool needs_extra_copies(const struct hosted_partition *hosted,
                                const struct produce_op *produce)
 {
@@ -62,7 +63,9 @@ enum status produce_status(const struct replica_response *response)
         return STATUS_UNKNOWN_PRODUCER;
     case REPLICA_FULL:
         return STATUS_TOO_MANY_PRODUCERS;
-    case REPLICA_UNVERIFIED: /* A marker was early or is late. The retry asks the coordinator. */
+    /* The transaction's marker came early or is late. The producer's retry makes the leader ask the
+     * coordinator again. */
+    case REPLICA_UNVERIFIED:
         return STATUS_NOT_ENOUGH_REPLICAS;
     case REPLICA_WRONG_TXN:
         return STATUS_TXN_INVALID_STATE;
@@ -71,7 +74,8 @@ enum status produce_status(const struct replica_response *response)
     return STATUS_INVALID_REQUEST;
 }
 
-/* Report where the batch of @produce is, and how many replicas have it. */
+/* Fill in the result of @produce: the offsets of its batch, and how many replicas have it in memory
+ * and on disk. */
 static void fill_receipt(struct hosted_partition *hosted, struct produce_op *produce)
 {
     const struct replica_response *response = &produce->response;
@@ -123,7 +127,7 @@ static void produce_complete(struct hosted_partition *hosted, struct produce_op 
     }
 }
 
-/* Make the replica wake @hosted when @produce has enough copies. */
+/* Make the replica wake @hosted once min.insync.replicas replicas have the batch of @produce. */
 static void await_copies(struct hosted_partition *hosted, const struct produce_op *produce)
 {
     const struct broker_shard *broker = hosted->broker;
@@ -149,7 +153,8 @@ static void respond_to_committed_appends(struct hosted_partition *hosted)
             is_acked && needs_extra_copies(hosted, produce) &&
             !replica_has_copies(hosted->replica, produce->response.depends_on.offset_end,
                                 hosted->limits.in_sync_min);
-        /* Only the leader learns of further copies. */
+        /* Keep waiting only while this node leads, because only the leader learns that more
+         * replicas have the batch. */
         bool awaits_copies = lacks_copies &&
                              node_id_equal(hosted_leader(hosted), hosted->self.node) &&
                              check_in_sync(hosted, NULL) == PYR_OK;
@@ -276,8 +281,8 @@ static size_t batch_copy(const struct hosted_partition *hosted,
     return batch.count;
 }
 
-/* Convert the expected end of a conditional append to a raw offset, which never matches if the log
- * ends elsewhere. -1 means no condition. */
+/* Convert the record offset at which a conditional append expects the log to end to a raw offset.
+ * If the log ends elsewhere, return a value that never matches. -1 means no condition. */
 static int64_t raw_expected_end(const struct hosted_partition *hosted,
                                 struct record_offset record_offset)
 {
@@ -395,7 +400,8 @@ static enum status validate_op(struct hosted_partition *hosted,
     if (err != PYR_OK) {
         return validator_status(err);
     }
-    /* The first check may have added rules to the validation. This one sees their result. */
+    /* Let the features check the write again, now that they can see the result of the validation
+     * rules that they added above. */
     return features_check_write(hosted, produce, reterr);
 }
 
@@ -455,7 +461,8 @@ static void append_queued(struct hosted_partition *hosted)
         struct produce_op *produce = (struct produce_op *)queue->first;
         struct pyr_error error;
         enum status status = append_op(hosted, produce, &error);
-        if (produce->op.queue != queue) { /* See append_fn. */
+        if (produce->op.queue != queue) {
+            /* The handler has moved the write to a queue of its own. */
             ASSERT(status == STATUS_BUSY);
             continue;
         }
@@ -480,8 +487,9 @@ static void append_queued(struct hosted_partition *hosted)
     }
 }
 
-/* Add a record to the result of the produce @ctx. This may run in the validator's job. The size of
- * the batch limits the list, so that a small request cannot take much memory. */
+/* Add the record with @index, which has failed validation with @fault, to the list of invalid
+ * records of the produce @ctx. Return whether the list has space for more. This may run on the job
+ * pool. The size of the batch limits the list, so that a small request cannot take much memory. */
 static bool add_invalid_record(void *ctx, uint32_t index, enum record_fault fault)
 {
     enum { RECORDS_MAX = 1024, INDEX_MASK = (1 << 29) - 1 };
@@ -501,7 +509,9 @@ static bool add_invalid_record(void *ctx, uint32_t index, enum record_fault faul
     return list && list->count < count_max;
 }
 
-/* Only a migration appends to a copy or trims it, and only until the cutover (MIG-2). */
+/* Enforce the rules for a topic that `pyralog migrate` copies from another cluster (MIG-2). Until
+ * the cutover, only the migration may append to the topic or trim it. After the cutover, the
+ * migration may not. */
 static enum status check_migration(const struct hosted_partition *hosted,
                                    const struct produce_op *produce,
                                    struct pyr_error *reterr)
@@ -560,7 +570,8 @@ static enum status check_batch(const struct hosted_partition *hosted,
     validation->visit = hosted->broker->tracing.options.traces_per_s ? tracing_find_parent : NULL;
     validation->reject = add_invalid_record;
     validation->ctx = &produce->op;
-    /* The source of a copy may have records without a key, from before it was compacted. */
+    /* Do not require keys while the topic is being migrated. Its source may have records without a
+     * key from before compaction was turned on. */
     validation->is_compacted =
         replica_status(hosted->replica).options->is_compacted && !limits->is_migrating;
     validation->table = limits->table;
@@ -590,7 +601,8 @@ void produce_enqueue(struct hosted_partition *hosted, struct op *op)
     if (op->kind == OP_PRODUCE && op->queue == &hosted->writes.awaiting_commit &&
         ((struct produce_op *)op)->response.result == REPLICA_APPENDED &&
         op->deadline_ns > hosted->broker->now_ns) {
-        hosted_wake_at(hosted, op->deadline_ns); /* Nothing else happens before its commit. */
+        /* The commit will wake the partition, so only the timeout needs a timer. */
+        hosted_wake_at(hosted, op->deadline_ns);
     } else {
         hosted_wake(hosted);
     }
@@ -619,7 +631,9 @@ void produce_start(struct hosted_partition *hosted, struct op *op)
         return;
     }
     bool is_transactional = batch_is_transactional(&produce->validation.header);
-    if (is_transactional) { /* The producer must not commit a batch that can still be lost. */
+    if (is_transactional) {
+        /* Force acks=all, so that the producer cannot commit a transaction whose batch may still be
+         * lost. */
         produce->acks = ACKS_ALL;
     }
     if (needs_extra_copies(hosted, produce) && check_in_sync(hosted, &error) != PYR_OK) {
@@ -635,7 +649,8 @@ void produce_start(struct hosted_partition *hosted, struct op *op)
     if (features_admit_write(hosted, produce)) {
         return;
     }
-    if (is_transactional) { /* Nothing would ever end its transaction. */
+    if (is_transactional) {
+        /* No feature has taken the batch, so nothing would ever end its transaction. */
         op_fail_as(hosted->broker, op, STATUS_UNSUPPORTED,
                    "this node was built without transactions");
     } else {

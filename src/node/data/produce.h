@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Runs OP_PRODUCE, OP_RAISE_TOKEN and OP_DELETE_RECORDS, and queues the writes of features with
- * them.
+ * Runs the operations that append to a log: OP_PRODUCE, OP_RAISE_TOKEN and OP_DELETE_RECORDS. The
+ * writes of features, such as those to tables, go through the same queues.
  *
  * A request passes through two FIFO queues, so a producer's pipelined batches keep their order. In
  * the first it waits to be validated and for memory to hold its batch; in the second, for its
@@ -39,7 +39,8 @@ MUST_CHECK enum pyr_err produce_append(struct hosted_partition *hosted,
                                        struct produce_op *produce,
                                        struct pyr_error *reterr);
 
-/** Start OP_PRODUCE, OP_RAISE_TOKEN, OP_DELETE_RECORDS, or a write whose handler has `append`. */
+/** Start the write @op on @hosted. It is OP_PRODUCE, OP_RAISE_TOKEN, OP_DELETE_RECORDS, or a
+ * feature's operation whose handler has an `append` callback. */
 void produce_start(struct hosted_partition *hosted, struct op *op);
 
 /** Return the write that @hosted appends next, or NULL. */
@@ -52,10 +53,11 @@ void produce_enqueue(struct hosted_partition *hosted, struct op *op);
  * STATUS_CANCELED. The write itself is not undone. */
 void produce_cancel(struct hosted_partition *hosted, struct op *op);
 
-/** Retry deferred appends and respond to finished ones. Return whether any waits for something that
- * will not wake the partition. */
+/** Retry the writes that wait to be appended, and respond to those that have finished. Return
+ * whether any write waits for a resource of the whole shard, so that the partition must be polled
+ * again. */
 bool produce_poll(struct hosted_partition *hosted);
 
-/** Fail all writes of the closing @hosted. Those that are appended learn that their outcome is
- * unknown. */
+/** Fail all writes of the closing @hosted. Those that were already appended get STATUS_TIMEOUT,
+ * because they may still commit. */
 void produce_abandon(struct hosted_partition *hosted);

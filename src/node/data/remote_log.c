@@ -17,7 +17,8 @@ enum log_start_state hosted_start_state(const struct hosted_partition *hosted)
 {
     const struct broker_shard *broker = hosted->broker;
 
-    /* Most partitions end here: current metadata has given the feature no interest in them. */
+    /* This is the usual case: the cluster metadata is current, and the tiered storage feature keeps
+     * no state for the partition. */
     if (!broker->remote_log ||
         (hosted->is_confirmed && !hosted->features[broker->remote_log_feature])) {
         return LOG_START_KNOWN;
@@ -30,8 +31,8 @@ struct record_bounds hosted_bounds(const struct hosted_partition *hosted)
     struct record_bounds bounds = partition_record_bounds(hosted->partition);
     const struct tier_mark *mark = replica_tier_mark(hosted->replica);
 
-    /* The replica deletes records only after a snapshot, but the previous leader may already have
-     * acknowledged their deletion. */
+    /* Count records as gone once their deletion is committed. The replica removes them only after a
+     * snapshot, but the previous leader may already have acknowledged the deletion. */
     bounds.start = replica_local_start(hosted->replica);
     if (hosted_start_state(hosted) != LOG_START_KNOWN) {
         bounds.start.value = 0;
@@ -60,7 +61,8 @@ bool hosted_is_epoch_remote(const struct hosted_partition *hosted, int32_t epoch
     }
     const struct replica_status status = replica_status(hosted->replica);
     const struct quorum_position end = epochs_end_of(status.epochs, epoch);
-    /* A forgotten epoch may be local, unless the table goes back to the log start. */
+    /* The epoch table keeps only the newest epochs. One that it has dropped may still have ended on
+     * the local disk, unless the table reaches back to the local log start. */
     return end.epoch == EPOCH_NONE ? end.end <= status.start : end.end < status.start;
 }
 

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The part of a log that lies before the start of the local replica.
+ * Access to the older records of a tiered log, which are in the object store and no longer on the
+ * local disk.
  *
- * The replica's tier mark (record/tier_mark.h) says which offsets are remote, but the node cannot
- * read them. It passes such fetches and lookups to the one feature that has a struct remote_log.
- * Without that feature, every log starts where its local replica does.
+ * An internal log entry, the tier mark (record/tier_mark.h), says which offsets are in the object
+ * store. The node cannot read those itself. It passes fetches and lookups for them to the one
+ * feature that provides a struct remote_log. Without that feature, every log starts where its local
+ * replica does.
  */
 #pragma once
 
@@ -36,42 +38,49 @@ struct remote_batches {
  * over a lookup either fails it, or passes it to list_offsets_resume later. */
 struct remote_log {
     enum log_start_state (*start_state)(const struct hosted_partition *hosted);
-    /** Try to serve @fetch, whose offset is remote. Finish it with fetch_complete. */
+    /** Try to serve @fetch, whose offset is in the object store, and finish it with fetch_complete.
+     * @is_late means that its deadline has passed. */
     enum fetch_progress (*fetch)(struct hosted_partition *hosted,
                                  struct fetch_op *fetch,
                                  bool is_late);
     /** Free fetch->remote_state, which `fetch` has set, because the fetch is completing. */
     void (*end_fetch)(struct fetch_op *fetch);
-    /** Take over @find, which needs the start of the log while that is not known. */
+    /** Take over the lookup @find, which must wait until the replica knows its log start offset. */
     void (*await_start)(struct hosted_partition *hosted, struct find_offset_op *find);
-    /** Like hosted_epoch_end, for the remote find->epoch. Return false to take over @find. */
+    /** Like hosted_epoch_end, for an epoch (find->epoch) that ends in the object store. Return
+     * false if the feature has taken over @find, and will resume it later. */
     bool (*find_epoch_end)(struct hosted_partition *hosted,
                            struct find_offset_op *find,
                            struct epoch_end *ret_end);
-    /** Get the first batches from the remote offset @from on that may have a record at or after
-     * find->guess_ms. */
+    /** Load from the object store the first batches, at or after the offset @from, that may contain
+     * a record whose timestamp is at least find->guess_ms. */
     enum remote_search (*find_time)(struct hosted_partition *hosted,
                                     struct find_offset_op *find,
                                     struct record_offset from,
                                     struct remote_batches *ret_batches);
 };
 
-/** Return the committed mark of @hosted if that says that the log is tiered, or else NULL. */
+/** If the log of @hosted is tiered, return its committed tier mark, the log entry that says which
+ * offsets are in the object store. Otherwise return NULL. */
 const struct tier_mark *hosted_remote_mark(const struct hosted_partition *hosted);
 
-/** Return whether @hosted knows where its log starts. */
+/** Return whether @hosted knows its log start offset, which for a tiered log may be in the object
+ * store. */
 enum log_start_state hosted_start_state(const struct hosted_partition *hosted);
 
-/** Return the bounds that clients see, which include the remote records. The start is 0 while it is
- * unknown. */
+/** Return the log's start and end offsets as clients see them, including the records in the object
+ * store. The start is 0 while it is unknown. */
 struct record_bounds hosted_bounds(const struct hosted_partition *hosted);
 
-/** Return whether @offset is not before the log's start, but cannot be read from this disk. */
+/** Return whether @offset must be read from the object store: it is not before the log start
+ * offset, but is not on the local disk. */
 bool hosted_is_remote(const struct hosted_partition *hosted, struct record_offset offset);
 
-/** Return whether @hosted may have remote records, and @epoch ended before its local log starts. */
+/** Return whether @hosted may have records in the object store, and the leader epoch @epoch ended
+ * before the first record on the local disk. */
 bool hosted_is_epoch_remote(const struct hosted_partition *hosted, int32_t epoch);
 
-/** Fail with PYR_ERR_BUSY if @hosted is a leader that is attaching, and so accepts no writes. */
+/** Fail with PYR_ERR_BUSY if @hosted is a leader that is still attaching existing records in the
+ * object store to its log. It accepts no writes until then. */
 MUST_CHECK enum pyr_err hosted_check_attached(const struct hosted_partition *hosted,
                                               struct pyr_error *reterr);

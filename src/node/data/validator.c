@@ -8,7 +8,8 @@
 /* The work of compressing a byte, relative to that of decompressing one. */
 enum { GZIP_COST = 16, OTHER_CODEC_COST = 2 };
 
-/* Return the codec with which the topic compresses the batch of @produce. */
+/* Return the codec with which the node must compress the batch of @produce, or BATCH_CODEC_NONE if
+ * it stores the batch as it is. */
 static enum batch_codec codec_for(const struct hosted_partition *hosted,
                                   const struct produce_op *produce)
 {
@@ -46,7 +47,7 @@ void validator_count_compression(struct broker_shard *broker,
     }
 }
 
-/* Any thread may call this. */
+/* Validate the records of a batch, decompressing them if necessary. Any thread may call this. */
 static enum pyr_err validate(struct io *io,
                              struct batch_validation *validation,
                              struct pyr_error *reterr)
@@ -54,15 +55,17 @@ static enum pyr_err validate(struct io *io,
     if (batch_codec(&validation->header) == BATCH_CODEC_NONE) {
         return batch_validate_records(validation, NULL, reterr);
     }
-    /* The size may be only an upper bound, so a batch is refused when its records really exceed the
-     * limit. Other replicas must be able to decompress the batch too. */
+    /* Limit the decompression buffer to what the smallest node can afford, because other replicas
+     * must decompress the batch too. The estimated size may be only an upper bound, so the batch is
+     * refused only if its records really exceed the limit. */
     size_t workspace_bytes = compress_decode_workspace_bytes(batch_codec(&validation->header));
     uint64_t bytes_max = align_up(workspace_bytes, COMPRESS_WORKSPACE_ALIGNMENT) +
                          memory_fraction_of(budget_cluster_limit(io), FRACTION_DECOMPRESSED);
     bool is_capped = validation->scratch_bytes > bytes_max;
     validation->scratch_bytes = (size_t)MIN(validation->scratch_bytes, bytes_max);
 
-    /* The memory is needed only for a moment, but it must not push the node into its headroom. */
+    /* The buffer is needed only for a moment, but a large one must still fit into the memory
+     * budget. */
     bool fits = validation->scratch_bytes <= client_usual_bytes(io) ||
                 budget_admits(io, ACCOUNT_NODE, MEMORY_REQUESTS, validation->scratch_bytes);
     uint8_t *scratch =
@@ -120,7 +123,8 @@ enum pyr_err validator_check(struct broker_shard *broker,
     validator->step_cost += validation->cost;
     enum pyr_err err = validate(broker->io, validation, reterr);
     produce->is_validated = err == PYR_OK;
-    /* liblz4 may decode a block of 4 MiB before it finds that the frame declared a smaller size. */
+    /* After an LZ4 failure, decompress nothing more in this iteration. liblz4 may have decoded a
+     * block of 4 MiB before it found that the frame declared a smaller size. */
     if (err != PYR_OK && batch_codec(&validation->header) == BATCH_CODEC_LZ4) {
         validator->step_cost = VALIDATE_STEP_BYTES_MAX;
     }
@@ -142,7 +146,7 @@ static void job_run(struct io_job *job)
     struct bytes_mut workspace = {.count = compress_copy_workspace_bytes(validator->codec)};
     workspace.data = io_alloc(io, workspace.count, COMPRESS_WORKSPACE_ALIGNMENT);
     out->data = io_alloc_raw(io, batch.count, 1);
-    if (workspace.data && out->data) { /* Otherwise the batch stays uncompressed. */
+    if (workspace.data && out->data) { /* Without this memory, the batch stays uncompressed. */
         out->count = compress_copy_batch(validator->codec, batch, workspace,
                                          (struct bytes_mut){out->data, batch.count});
     }

@@ -7,8 +7,8 @@
  * VALIDATE_STEP_BYTES_MAX in each step of its event loop. The oldest batch that exceeds this budget
  * is validated on the job pool. A shard runs one such job at a time, which bounds the memory.
  *
- * A batch that the topic compresses counts against the same budget. If it does not fit, the job
- * also compresses it.
+ * If the topic's settings ask the node to compress batches, that work counts against the same
+ * budget. When it exceeds the budget, the job compresses the batch too.
  *
  * Only the first request in a partition's queue is validated, so appends keep their order.
  */
@@ -38,13 +38,15 @@ MUST_CHECK enum pyr_err validator_check(struct broker_shard *broker,
                                         struct produce_op *produce,
                                         struct pyr_error *reterr);
 
-/** Add the work of compressing the batch of @produce to its cost, if the topic asks for that. */
+/** If the topic asks the node to compress the batch of @produce, add that work to the estimated
+ * cost of validating the batch. */
 void validator_add_compression(const struct hosted_partition *hosted, struct produce_op *produce);
 
 /** Free the batch that a job has compressed for @hosted, if any. */
 void validator_release(struct hosted_partition *hosted);
 
-/** Count the compression of @input_bytes to @output_bytes, or 0 if it did not shrink. */
+/** Add to the statistics that a batch of @input_bytes was compressed to @output_bytes.
+ * @output_bytes is 0 if the batch did not shrink. */
 void validator_count_compression(struct broker_shard *broker,
                                  size_t input_bytes,
                                  size_t output_bytes,
