@@ -48,15 +48,15 @@ static struct loss_text describe_loss(const struct segment_loss *loss)
     return phrase;
 }
 
-/* -- Accepting -- */
+/* -- Dropping damaged records -- */
 
-/* Check that the topic of @hosted may lose records. */
+/* Check that the topic of @hosted is one whose damaged records may be dropped. */
 static enum pyr_err check_topic(const struct hosted_partition *hosted, struct pyr_error *reterr)
 {
     const char *dash = strrchr(hosted->name, '-');
     const struct bytes topic = {(const uint8_t *)hosted->name, (size_t)(dash - hosted->name)};
 
-    /* Without one of its records, such a log could bring back a permission that was removed. */
+    /* Dropping a record of such a log could bring back a permission that was removed. */
     if (cluster_topic_follows_cluster(topic)) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "log '%s' holds the cluster's own state, so none of its records may be "
@@ -66,7 +66,8 @@ static enum pyr_err check_topic(const struct hosted_partition *hosted, struct py
     return PYR_OK;
 }
 
-/* Check that the loss of @hosted can be accepted, with the errors of replica_check_loss(). */
+/* Check that this node may drop the damaged records of @hosted. This can also fail with the errors
+ * of replica_check_loss(). */
 static enum pyr_err check_loss(const struct hosted_partition *hosted, struct pyr_error *reterr)
 {
     if (!replica_may_drop_loss(hosted->replica)) {
@@ -104,7 +105,7 @@ void accept_loss_start(struct hosted_partition *hosted, struct op *op)
     op_complete(hosted->broker, op, STATUS_OK);
 }
 
-/* -- Filling -- */
+/* -- Replacing damaged records from a backup -- */
 
 static void list_ranges(const struct segment_loss_ranges *ranges,
                         struct op *op,
@@ -137,7 +138,8 @@ void fill_loss_start(struct hosted_partition *hosted, struct op *op)
         replica_check_log(hosted->replica);
     }
     enum pyr_err err = check_loss(hosted, &error);
-    /* Later records may have replaced all those that a compacted segment has lost. */
+    /* A request without batches can also repair a compacted segment, if later records have replaced
+     * all that the segment has lost. */
     bool has_copies = request->batches.count > 0 || request->compacted_end > 0;
     if (err == PYR_OK && has_copies) {
         const struct fill_part part = {.batches = request->batches,
@@ -193,7 +195,8 @@ static void report_loss(struct hosted_partition *hosted,
     }
     record_problem(hosted, CAUSE_LOSS, problem.message);
     if (service_setting(hosted->broker, CLUSTER_CONFIG_ACCEPT_LOSS)) {
-        (void)!replica_accept_loss(hosted->replica, NULL); /* The next report tries again. */
+        /* After a failure, the next report tries again. */
+        (void)!replica_accept_loss(hosted->replica, NULL);
     }
 }
 
@@ -261,7 +264,8 @@ static void report_lost_end(struct hosted_partition *hosted)
     health_warn(broker, "wal_lost", cause, broker->now_ns + WAL_LOST_WARNING_NS);
 }
 
-/* Warn of a recent loss, even one from before a restart, if no operator had to accept it. */
+/* Warn if storage.accept_loss has recently dropped damaged records of @hosted, even before a
+ * restart. No operator has confirmed such a loss, so it could go unnoticed. */
 static void report_dropped(struct hosted_partition *hosted, struct logged_events *logged)
 {
     struct broker_shard *broker = hosted->broker;

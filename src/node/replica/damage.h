@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Reports the damage that a replica has found in its log, and what has become of it. Records of
- * which no copy exists are dropped only on request, or if storage.accept_loss is set.
+ * Reports the corruption that a replica has found in its log, and whether it was repaired. Records
+ * of which no replica has an intact copy are dropped only on request, or if storage.accept_loss is
+ * set.
  */
 #pragma once
 
@@ -11,11 +12,14 @@
 
 #define WAL_LOST_WARNING_NS (NS_PER_S * 24 * 3600)
 
-/** Log the repairs and losses of @hosted that are not in @logged, and update the node's health. */
+/** Log the repairs and data losses of @hosted that have happened since @logged was last updated,
+ * and update the node's health status. */
 void damage_report(struct hosted_partition *hosted, struct logged_events *logged);
 
-/** Run OP_ACCEPT_LOSS. */
+/** Run OP_ACCEPT_LOSS, with which an operator agrees to drop the damaged records of which no
+ * replica has an intact copy. */
 void accept_loss_start(struct hosted_partition *hosted, struct op *op);
 
-/** Run OP_FILL_LOSS. */
+/** Run OP_FILL_LOSS, which replaces damaged records with the copies that a client has read from a
+ * backup. */
 void fill_loss_start(struct hosted_partition *hosted, struct op *op);

@@ -35,7 +35,8 @@ static const char *step_down_reason(const struct hosted_partition *hosted)
     return reasons[CONSENSUS_STEP_DOWN_REQUESTED];
 }
 
-/* Return what happened to the @previous leader, as the predicate of a sentence. */
+/* Return why the @previous leader was replaced, as text that completes "the previous leader
+ * ...". */
 static const char *election_reason(struct hosted_partition *hosted, struct node_id previous)
 {
     const struct peer *peer = broker_find_peer(hosted->broker, previous);

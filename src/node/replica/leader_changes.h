@@ -29,8 +29,9 @@ struct leader_changes {
     struct leader_change_kind kinds[LEADER_CHANGE_KINDS_MAX];
 };
 
-/** Log or count that the replica of @hosted has just become the leader, or has stepped down. */
+/** Log that the replica @hosted has just become the leader or stepped down. If a change with the
+ * same reason was logged in the last second, only count this one. */
 void leader_changes_add(struct hosted_partition *hosted);
 
-/** Log the changes that were only counted so far. */
+/** Log a summary of the leader changes that were counted but not logged individually. */
 void leader_changes_flush(struct broker_shard *broker);

@@ -15,7 +15,8 @@ enum { LEADERSHIP_ROWS_MAX = 256 };
 #define TRANSFER_PAUSE_NS UINT64_C(200000000)
 #define LEADERSHIP_MIN_NS UINT64_C(30000000000)
 
-/* Disks of equal size fill up and recover almost together, and then a transfer is of no use. */
+/* How long a leader with a full disk waits before it transfers its leaderships. Disks of equal size
+ * fill up and recover almost together, and then a transfer is of no use. */
 #define FULL_DISK_WAIT_NS UINT64_C(2000000000)
 
 /* Return the index of the voter @node, or QUORUM_NO_MEMBER. */
@@ -150,15 +151,16 @@ void hosted_transfer_leadership(struct hosted_partition *hosted)
     }
 }
 
-/* Return whether voter @number has all committed records, and can read them as far as is known. */
+/* Return whether voter @number has all committed records, and its log is not known to be
+ * damaged. */
 static bool has_whole_log(const struct hosted_partition *hosted, int32_t number)
 {
     return replica_peer(hosted->replica, number).is_caught_up &&
            !replica_peer_is_damaged(hosted->replica, number);
 }
 
-/* Transfer the leadership of @hosted for @reason, to a voter in the bit mask @voters that has the
- * whole log. Return whether there is one. */
+/* Transfer the leadership of @hosted, for @reason, to a voter in the bit mask @voters that is
+ * caught up and not damaged. Return false if there is no such voter. */
 static bool transfer_to_any(struct hosted_partition *hosted,
                             uint32_t voters,
                             enum consensus_step_down reason)
@@ -166,7 +168,7 @@ static bool transfer_to_any(struct hosted_partition *hosted,
     uint32_t count = (uint32_t)replica_status(hosted->replica).voters->member_count;
 
     for (uint32_t index = 0; index < count; index++) {
-        /* Spread the leaderships. */
+        /* Start at a different voter for each partition, to spread the leaderships. */
         int32_t number = (int32_t)((hosted->key % count + index) % count);
         if ((voters >> number & 1) != 0 && has_whole_log(hosted, number)) {
             replica_step_down(hosted->replica, replica_peer(hosted->replica, number).id, reason);
@@ -236,7 +238,8 @@ static void check_full_disk(struct broker_shard *broker)
     broker->leadership.was_disk_full = is_full;
 }
 
-/* Give the logs that this shard cannot read in full to voters that can. */
+/* Transfer the leadership of each log that is damaged on this shard to a voter with an intact
+ * copy. */
 static void check_damaged_logs(struct broker_shard *broker)
 {
     for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
@@ -294,7 +297,9 @@ void leadership_step(struct broker_shard *broker)
         }
     }
     if (count > 0 && is_overloaded(broker)) {
-        count = 0; /* The transfer would time out, and cost the partition a second election. */
+        /* Under overload a transfer would time out, and the partition would need a second
+         * election. */
+        count = 0;
     }
     size_t chosen_count = balance_choose(balance, rows, count, broker->now_ns, chosen);
     for (size_t index = 0; index < chosen_count; index++) {

@@ -38,17 +38,21 @@ void leadership_step(struct broker_shard *broker);
 /** Return whether the other voters of @hosted can commit without this node. */
 bool hosted_can_hand_over(const struct hosted_partition *hosted);
 
-/** Transfer leadership to the most caught-up voter, if hosted_can_hand_over. */
+/** Transfer the leadership of @hosted to the most caught-up voter, provided that the other voters
+ * can commit without this node. */
 void hosted_transfer_leadership(struct hosted_partition *hosted);
 
-/** Run OP_LEADER_MOVE. */
+/** Run OP_LEADER_MOVE, which transfers the leadership of @hosted to the node that the request
+ * names. */
 void leader_move_start(struct hosted_partition *hosted, struct op *op);
 
-/** Run OP_LEADER_REQUEST. */
+/** Run OP_LEADER_REQUEST, which passes a request for a leadership transfer on to the partition's
+ * leader, wherever that is. It does not report whether the transfer succeeds. */
 void leader_request_start(struct broker_shard *broker, struct op *op);
 
 /** If this node leads the log of @request, transfer the leadership as it asks. */
 void leadership_on_request(struct broker_shard *broker, const struct wire_leader_move *request);
 
-/** Run OP_FORCE_RECONFIGURE. */
+/** Run OP_FORCE_RECONFIGURE, with which an operator changes the voters of a log that has lost its
+ * quorum. */
 void force_reconfigure_start(struct hosted_partition *hosted, struct op *op);

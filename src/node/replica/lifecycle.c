@@ -100,7 +100,8 @@ static void register_partition(struct hosted_partition *hosted)
     hosted_wake(hosted);
 }
 
-/* Implements replica_options.can_catch_up. */
+/* Return whether @member of the hosted partition @ctx is able to catch up: its node sends
+ * heartbeats, and its disk is not full. Implements replica_options.can_catch_up. */
 static bool can_catch_up(void *ctx, const struct replica_id *member)
 {
     const struct hosted_partition *hosted = ctx;
@@ -109,7 +110,9 @@ static bool can_catch_up(void *ctx, const struct replica_id *member)
            disk_space_state(hosted->broker, member->node) != DISK_FULL;
 }
 
-/* Implements replica_options.other_node with the replicas that the cluster metadata lists. */
+/* Return another node that has a replica of the hosted partition @ctx according to the cluster
+ * metadata, or node 0. Successive values of @turn rotate through those nodes. Implements
+ * replica_options.other_node. */
 static struct node_id other_node(void *ctx, uint64_t turn)
 {
     const struct hosted_partition *hosted = ctx;

@@ -7,7 +7,8 @@
 
 #include "node/shard/hosted_partition.h"
 
-/* The state of a replica as of the last log message or statistic about it. */
+/* The state of a replica when it was last logged or counted in the statistics. Comparing with it
+ * shows what is new. */
 struct logged_events {
     enum consensus_role role;
     bool has_failed;
@@ -22,8 +23,9 @@ struct logged_events {
 };
 
 /** Open this node's replica of the log @name, whose initial replica set is @config (NOD-4). Blocks
- * if it creates the log. On PYR_ERR_BUSY, retry in a later event loop iteration.
- * *@opening is NULL at first, keeps the progress between calls, and is the result on success. */
+ * if it creates the log. On PYR_ERR_BUSY, retry in a later event loop iteration. The caller sets
+ * *@opening to NULL before the first call. It holds the progress between calls, and the open
+ * replica on success. */
 MUST_CHECK enum pyr_err hosted_open(struct broker_shard *broker,
                                     const char *name,
                                     const struct partition_options *options,
@@ -31,7 +33,8 @@ MUST_CHECK enum pyr_err hosted_open(struct broker_shard *broker,
                                     struct hosted_partition **opening,
                                     struct pyr_error *reterr);
 
-/** Free @hosted, which is NULL or was left by an unfinished hosted_open(). May block. */
+/** Abandon an unfinished hosted_open(), and free its replica @hosted, which may be NULL. May
+ * block. */
 void hosted_cancel_open(struct hosted_partition *hosted);
 
 /** Close the local replica @hosted and fail the requests that are waiting on it. On PYR_ERR_BUSY it

@@ -149,7 +149,8 @@ void reassignment_step(struct broker_shard *broker)
     for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
         if (one->is_metadata && !replica_leads(one->replica, NULL) &&
             !MUTANT(target_outlives_controller)) {
-            /* Only the controller updates the target of this log, so it would go stale. */
+            /* Only the controller updates the target replica set of the metadata log, so on other
+             * nodes it would go stale. */
             reassignment_cancel(one);
         }
         bool may_advance = changes < CHANGES_MAX || one->is_metadata;

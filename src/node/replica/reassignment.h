@@ -38,8 +38,8 @@ struct shard_reassignments {
     uint64_t due_ns; /* When to advance them next. */
 };
 
-/** Set the target replica set to @wanted. @move is the number of the unfinished reassignment, or
- * 0. */
+/** Set the replica set to which @hosted must move to @wanted. @move is the sequence number of the
+ * unfinished reassignment, or 0 if there is none. */
 void reassignment_set_target(struct hosted_partition *hosted,
                              const struct quorum_config *wanted,
                              uint32_t move);

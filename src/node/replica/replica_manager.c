@@ -27,10 +27,12 @@ enum {
 #define STOP_NS        UINT64_C(5000000000)
 #define STRAYS_NS      UINT64_C(10000000000)
 #define STRAYS_WAIT_NS UINT64_C(100000000)
-/* While deleted logs take up scarce disk space, a scan starts this much earlier. */
+/* While the disk is low and deleted logs still take up space, the scan for obsolete logs starts
+ * this much earlier. */
 #define STRAYS_EARLY_NS UINT64_C(9000000000)
 
-/* The longest pause that is expected between the replicas that shard 0 starts after a restart. */
+/* After a restart, shard 0 tells each shard which replicas to start. A shard considers its loading
+ * finished if no such message arrives for this long. */
 #define LOADING_PAUSE_NS_MAX UINT64_C(1000000000)
 
 /* -- Starting and stopping replicas -- */
@@ -235,7 +237,7 @@ static enum pyr_err try_op(struct broker_shard *broker, struct shard_msg *msg)
     return err;
 }
 
-/* The work that one call of run_ops() has done, or has found to be in progress. */
+/* The work that one call of run_ops() has done on the queued requests to start or stop replicas. */
 struct op_tally {
     int done;            /* Operations that have finished, or that have a background job. */
     int busy_starts;     /* Starts that were tried and must be retried, and have no job. */
@@ -243,7 +245,7 @@ struct op_tally {
     uint64_t read_bytes; /* Memory for the reads of the replicas that are opening. */
 };
 
-/* Add @msg, which stays in the queue, to @tally. */
+/* Count the request @msg, which has not finished and stays in the queue, in @tally. */
 static void tally_unfinished_op(struct op_tally *tally, const struct shard_msg *msg, bool was_tried)
 {
     bool is_start = msg->kind == SHARD_MSG_START_REPLICA;
@@ -263,9 +265,10 @@ static void tally_unfinished_op(struct op_tally *tally, const struct shard_msg *
     }
 }
 
-/* Run queued operations in order. Deleting a large topic takes a long time, so once enough stops
- * are busy, skip the other stops and continue with the starts that are queued behind them. A
- * replica reads its log while it opens, so the memory budget limits how many do that at once. */
+/* Run the queued requests to start or stop replicas, in order. Deleting a large topic takes a long
+ * time, so once BUSY_OPS_PER_STEP stops have returned PYR_ERR_BUSY, skip the other stops and
+ * continue with the starts behind them. A replica reads its log while it opens, so the memory
+ * budget limits how many open at once. */
 static void run_ops(struct broker_shard *broker)
 {
     struct shard_msg **place = &broker->replicas.first;
@@ -397,8 +400,9 @@ static bool has_pending_start(const struct broker_shard *broker)
     return false;
 }
 
-/* A log that was deleted or cannot be opened must not keep the whole node out of service. So
- * loading also ends when shard 0 has stopped sending replicas to start. */
+/* Check whether this shard has finished opening the replicas that it had at startup. A log that was
+ * deleted or cannot be opened must not keep the whole node out of service, so loading also ends
+ * when shard 0 has stopped sending replicas to start. */
 static void loading_step(struct broker_shard *broker)
 {
     struct replica_manager *manager = &broker->replicas;
@@ -433,7 +437,8 @@ static bool is_transferring(const struct hosted_partition *hosted)
     return replica_leads(hosted->replica, NULL) && hosted_can_hand_over(hosted);
 }
 
-/* A stopping node needs current metadata to refer its clients elsewhere (broker_stay_listed). */
+/* Return whether @hosted is the metadata log and must stay open during shutdown. A stopping node
+ * needs current metadata to direct its clients to other nodes (broker_stay_listed). */
 static bool is_needed_for_clients(const struct hosted_partition *hosted)
 {
     return hosted_is_metadata(hosted) &&

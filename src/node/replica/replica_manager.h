@@ -41,7 +41,8 @@ struct replica_manager {
 /** Take over @msg, which starts or stops a replica of @broker, and queue it. */
 void replica_manager_enqueue(struct broker_shard *broker, struct shard_msg *msg);
 
-/** Run some queued operations or, during shutdown, close replicas. */
+/** Run some of the queued requests to start or stop replicas. During shutdown, close replicas
+ * instead. */
 void replica_manager_step(struct broker_shard *broker);
 
 /** Return how many of the replicas that @broker had at startup it has yet to open. */

@@ -65,7 +65,8 @@ void rpc_close(struct broker_shard *broker)
     }
 }
 
-/* Add @message to the bundle for its destination. Return false if the caller must send it. */
+/* Add @message to the bundle of messages that will be sent to the same peer shard in one frame.
+ * Return false if the caller must send it directly instead. */
 static bool gather(struct broker_shard *broker,
                    struct node_id to,
                    enum broker_priority priority,
@@ -108,7 +109,7 @@ static bool gather(struct broker_shard *broker,
 void rpc_send(void *ctx, const struct replica_id *to, const struct peer_msg *msg)
 {
     struct hosted_partition *hosted = ctx;
-    struct wire_message message; /* It is large, and the two calls below fill in the rest. */
+    struct wire_message message; /* Not zeroed, because it is large. The code below fills it in. */
 
     message.shard = hosted->key;
     message.correlation = 0;
@@ -157,14 +158,15 @@ static bool drop_if_disk_full(struct hosted_partition *hosted, const struct wire
 
 /* -- Deferred messages -- */
 
-/* A frame whose messages are being handled. */
+/* A received frame whose replication messages are being handled. */
 struct arrival {
     const struct broker_frame *frame;
     struct bytes bundled;    /* See deferred_msg. */
     struct held_frame *held; /* NULL until one of the messages is deferred. */
 };
 
-/* Hold the current message of @arrival until the write cache has space. */
+/* Keep the message that is being handled from the frame @arrival until the write cache has space.
+ * If too many messages are waiting, drop it. */
 static void defer_msg(struct hosted_partition *hosted, struct arrival *arrival)
 {
     struct io *io = hosted->broker->io;

@@ -4,9 +4,9 @@
  * has no cache space, the message and those after it wait in a bounded queue. Overflow is dropped,
  * which the protocol tolerates.
  *
- * In each step, the first append or response for a peer is sent at once. Further ones are gathered
- * in a bundle (node/peer/bundle.h), so a request for many partitions takes two messages per
- * follower.
+ * In each event loop iteration, the first append or response for a peer is sent at once. Further
+ * ones are gathered in a bundle (node/peer/bundle.h), so a request for many partitions takes two
+ * messages per follower.
  */
 #pragma once
 
@@ -14,7 +14,8 @@
 #include "node/shard/node.h"
 #include "wire/messages.h"
 
-/* A received frame that has deferred messages. */
+/* A received frame that is kept because some of its replication messages are waiting for cache
+ * space. */
 struct held_frame {
     struct broker_frame frame;
     uint32_t msg_count;
@@ -27,7 +28,8 @@ struct deferred_msg {
     struct bytes bundled; /* If the frame is a bundle: its payload from this message on. */
 };
 
-/* The messages of one kind that this step has gathered for one shard of a peer. */
+/* The replication messages of one kind that this event loop iteration has collected for one shard
+ * of a peer. They are sent together in one frame. */
 struct open_bundle {
     struct node_id to;
     uint32_t shard;
@@ -55,10 +57,10 @@ struct deferred_msgs {
 /** Send a replication message for the hosted partition @ctx. Implements replica_options.send. */
 void rpc_send(void *ctx, const struct replica_id *to, const struct peer_msg *msg);
 
-/** Send the messages that rpc_send has gathered. */
+/** Send the replication messages that rpc_send has collected into bundles. */
 void rpc_flush(struct broker_shard *broker);
 
-/** Free the memory for gathering messages. */
+/** Free the buffers in which rpc_send collects messages into bundles. */
 void rpc_close(struct broker_shard *broker);
 
 /** Handle the replication @message, which may be overwritten, and take ownership of its @frame. */
