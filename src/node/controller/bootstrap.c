@@ -11,7 +11,8 @@
 
 #define REPEAT_NS UINT64_C(500000000)
 
-/* How long a single node waits for unknown peers: three of their connection attempts. */
+/* How long a node that knows of no peers waits at startup in case some connect (FRM-4). This covers
+ * three of their connection attempts. */
 #define AWAIT_PEERS_NS (NS_PER_MS * 3 * TRANSPORT_RETRY_MS_MAX_DEFAULT)
 
 /* A node's incarnation counts its starts and must never repeat, even if its disk is lost. A node
@@ -19,7 +20,8 @@
  * exceeds its earlier incarnations unless it restarted more than once per START_MS on average. */
 #define START_MS 8000
 
-/* Return how many of the configured nodes, from the lowest id on, form a new cluster. */
+/* Return how many of the configured nodes take part in forming a new cluster. They are those with
+ * the lowest ids. */
 static uint32_t founder_count(const struct broker_node *node)
 {
     return MIN(node->seed_count, CLUSTER_FOUNDERS_MAX);
@@ -264,7 +266,8 @@ void bootstrap_update_identity(struct bootstrap *bootstrap)
 void broker_on_unknown_peer(const struct broker_node *node, const struct frame_sender *sender)
 {
     struct identity *identity = node->identity;
-    /* A node that is about to be added has no cluster id yet. */
+    /* Ignore a node that has no cluster id. It is about to be added, and does not show that this
+     * node had peers. */
     bool has_joined = !cluster_equal(&(struct cluster_id){{0}}, sender->cluster.value);
     bool is_ours = identity->state != IDENTITY_FORMED ||
                    cluster_equal(&identity->cluster, sender->cluster.value);
@@ -279,8 +282,9 @@ enum pyr_err bootstrap_check_alone(const struct broker_shard *broker, struct pyr
 {
     int32_t other = broker->node->identity->refused_node;
 
-    /* A removed node proves nothing. It has a record in the list, unless it was only deleted from
-     * the configuration of a cluster that has shrunk to this node. */
+    /* A connection from a removed node does not mean that this node's data is out of date. Such a
+     * node has a record in the node list. The exception is a node that was only deleted from the
+     * configuration, and then `has_peers` is set. */
     if (other == 0 || broker->node->identity->has_peers ||
         broker->manager->node_list.nodes[other].version > 0) {
         return PYR_OK;

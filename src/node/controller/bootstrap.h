@@ -67,14 +67,16 @@ struct bootstrap {
  * the identity file. */
 bool bootstrap_step(struct bootstrap *bootstrap);
 
-/** Return whether the node still waits for other nodes before it opens the metadata log. */
+/** Return whether the node must still wait for other nodes before it opens the metadata log. */
 bool bootstrap_is_pending(const struct bootstrap *bootstrap);
 
-/** Once the open metadata log has further voters, record on disk that this node has had peers, so
- * that later starts need not wait for all of them (FRM-3). Also record a new feature level. */
+/** Update the node's identity file if it is out of date. Once the metadata log has other voters,
+ * the file records that this node has had peers, so that later starts need not wait for all of them
+ * (FRM-3). It also records a new feature level. */
 void bootstrap_update_identity(struct bootstrap *bootstrap);
 
-/** Fail if this node knows of no peers, but one has connected (FRM-4). */
+/** Fail if this node believes that it is alone, but a node of its cluster has tried to connect. Its
+ * data directory is then empty or out of date (FRM-4). */
 MUST_CHECK enum pyr_err bootstrap_check_alone(const struct broker_shard *broker,
                                               struct pyr_error *reterr);
 

@@ -209,7 +209,7 @@ enum pyr_err controller_change_config(struct metadata_manager *manager,
         err = group_config_alter(ctx, &request, &alteration, &manager->change, reterr);
     } else {
         err = cluster_config_alter(ctx, &request, changes, &manager->change, reterr);
-        manager->periodic_ns = 0; /* The topics get a new default without delay. */
+        manager->periodic_ns = 0; /* Pass a changed default on to the topics without delay. */
     }
     if (err == PYR_ERR_INVALID) {
         *ctx->ret_rejected = REQUEST_PART_CONFIG;
@@ -276,9 +276,10 @@ static enum pyr_err register_node(struct metadata_manager *manager,
     if (!is_self && !peer) {
         return PYR_OK;
     }
-    /* Once the node list has records, a new node needs one too: other nodes may not have it in
-     * their configurations. It must also acknowledge the current list, because the handshake may be
-     * that of a removed node which had the same id. */
+    /* Once any node has been added or removed at runtime, a new node must have been added that way
+     * too, because other nodes may not have it in their configurations. The new node must also
+     * acknowledge the current list, because the handshake may be that of a removed node which had
+     * the same id. */
     uint64_t version = manager->node_list.version;
     bool lacks_confirmation =
         peer && version > 0 && (entry->version == 0 || peer->node_list_version != version);
@@ -348,7 +349,8 @@ static enum pyr_err evaluate_maintenance(struct metadata_manager *manager,
                                          struct pyr_error *reterr)
 {
     if (manager->change.batch.count == 0) {
-        /* The reports can be cleared before the change commits, because leaders repeat them. */
+        /* The reports of finished reassignments can be cleared before the change commits, because
+         * the leaders repeat them. */
         uint32_t count = manager->completed_move_count;
         manager->completed_move_count = 0;
         TRY(cluster_complete_reassignments(ctx, manager->completed_moves, count, &manager->change,
@@ -434,7 +436,8 @@ static void complete_request(struct metadata_manager *manager, struct op *op)
     if (topic && manager->change.topic.partition_count > 0) {
         topic_op_set_result(topic, &manager->change.topic);
     }
-    /* Kafka's responses have no place for a warning. */
+    /* Log the settings that have no effect, because Kafka's responses have no field for a
+     * warning. */
     for (uint32_t index = 0; topic && !topic->args.is_dry_run && index < topic->args.config_count;
          index++) {
         const struct wire_config_change *change = &topic->args.configs[index];
@@ -447,7 +450,8 @@ static void complete_request(struct metadata_manager *manager, struct op *op)
     op_complete(manager->broker, op, STATUS_OK);
 }
 
-/* Check the outcome of the pending change. Return whether the next one can start. */
+/* Check whether the metadata change in progress has been committed and applied, or lost, and handle
+ * its request accordingly. Return whether the next change can start. */
 static bool poll_pending_change(struct metadata_manager *manager)
 {
     ASSERT(manager->has_pending_change || !manager->pending_request);
@@ -558,7 +562,8 @@ static bool run_periodic_task(struct metadata_manager *manager)
     reassignment_update_metadata_log(manager);
     bool has_task = evaluate_periodic_tasks(manager);
     manager->has_pending_change = has_task && append_change(manager, NULL) == PYR_OK;
-    /* A new controller gets here before it has applied its election, so its first append fails. */
+    /* A new controller gets here before it has applied the first entry of its epoch, so its first
+     * append fails. Retry at once in that case. */
     bool is_starting = has_task && (manager_controller(manager).value == 0 ||
                                     metadata_image_counts(manager->meta).nodes == 0);
     bool runs_again_at_once = manager->has_pending_change || is_starting;
@@ -566,8 +571,9 @@ static bool run_periodic_task(struct metadata_manager *manager)
     return manager->has_pending_change;
 }
 
-/* Fail the admin requests, because this node is not the controller. The request of a pending change
- * waits until its deadline: only the new controller knows the outcome, and may be unreachable. */
+/* Fail the queued admin requests, because this node is not the controller. A request whose change
+ * is already appended keeps waiting until its deadline: only the new controller knows the outcome,
+ * and it may be unreachable. */
 static void step_as_follower(struct metadata_manager *manager)
 {
     struct op *op = manager->pending_request;

@@ -42,7 +42,8 @@ static void on_copy_done(struct op *op)
         response->key = region_copy(results, (struct bytes){encoded.key, encoded.key_bytes});
         response->value = region_copy(results, (struct bytes){encoded.value, encoded.value_bytes});
     }
-    /* The caller sends the change again unless the controller has decided on it. */
+    /* If this node could not decide, fail the call itself, so that the forwarding node sends the
+     * change again. */
     bool is_decided =
         response->refusal != PYR_ERR_NOT_LEADER && response->refusal != PYR_ERR_TIMEOUT;
     op_complete(broker, &change->op, is_decided ? STATUS_OK : op->status);
@@ -53,7 +54,8 @@ void forwarder_serve(struct broker_shard *broker, struct op *op)
 {
     const struct wire_metadata_change *args = &((struct message_op *)op)->args.metadata_change;
 
-    /* The copy runs without ACLs, and names its own account and author. */
+    /* Only nodes may send this operation, because the change runs without ACL checks, under the
+     * account and author that the request names. */
     if (!op->session->is_internal) {
         op_fail_as(broker, op, STATUS_CLUSTER_DENIED, "only a node can forward a change");
         return;

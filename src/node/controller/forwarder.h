@@ -34,7 +34,8 @@ struct forwarder {
  * set, handle it on this node instead. */
 void forwarder_start(struct broker_shard *broker, struct op *op);
 
-/** Start @op, an OP_METADATA_CHANGE. */
+/** Run the OP_METADATA_CHANGE @op, in which another node forwards a client's change to this node as
+ * the controller. */
 void forwarder_serve(struct broker_shard *broker, struct op *op);
 
 /** Advance the topic operations that this node forwards to the controller: send new ones, complete

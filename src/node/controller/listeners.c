@@ -2,8 +2,8 @@
 /*
  * Registers a node's named Kafka listeners in the metadata log (decision 0076).
  *
- * The handshake cannot carry them, because its layout is frozen. A node therefore sends them to the
- * controller for as long as the metadata differs from its configuration.
+ * The handshake cannot carry them, because its layout is frozen. A node therefore keeps sending its
+ * listeners to the controller for as long as the metadata differs from its configuration.
  */
 #include <inttypes.h>
 
@@ -107,7 +107,7 @@ enum pyr_err listeners_register(struct metadata_manager *manager,
 
     bool is_known = !peer || peer->has_sent_listeners;
     if (peer) {
-        peer->has_sent_listeners = false; /* The text may be outdated by the next time. */
+        peer->has_sent_listeners = false; /* Use each report once, as it may be outdated later. */
     }
     if (!is_known || is_registered(ctx->meta, id, text)) {
         return PYR_OK;

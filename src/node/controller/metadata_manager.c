@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A metadata change is handled by reading the current in-memory metadata, not the log record that
- * caused the change. Handling is therefore idempotent, and a node that is far behind rescans
- * everything once.
+ * Applies the metadata log and tells the shards about the changes.
+ *
+ * A change is handled by reading the current in-memory metadata, not the log record that caused the
+ * change. Handling is therefore idempotent, and a node that is far behind rescans everything once.
  */
 #include "node/controller/metadata_manager.h"
 
@@ -41,8 +42,9 @@ static void apply_metadata_batches(void *ctx, struct bytes batches)
             manager->has_partial_change = true;
         }
     }
-    /* Opening that many replicas fills the memory so fast that the kernel may kill the node before
-     * an allocation fails. */
+    /* Report a lack of memory now if the partitions assigned to this node exceed its budget.
+     * Opening their replicas would fill the memory so fast that the kernel might kill the node
+     * before an allocation fails. */
     const struct budget_totals totals = budget_read(manager->broker->io);
     if (totals.uses[MEMORY_PARTITIONS] >
         budget_state_ceiling(totals.bytes_max) + (BUDGET_BYTES_MIN / 2)) {
@@ -170,7 +172,9 @@ static struct quorum_config first_config(const struct cluster_topic *topic,
     return is_first || others.rules.voter_count == 0 ? config : others;
 }
 
-/* A copy starts where its source starts, so `pyralog migrate` trims it, and retention does not. */
+/* Adjust the settings in @msg for a topic that `pyralog migrate` copies from another cluster.
+ * During the migration, the copy must start where its source starts, so the migration trims it and
+ * retention is turned off. */
 static void apply_migration(const struct cluster_topic *topic, struct shard_msg *msg)
 {
     if (topic_is_migrating(topic)) {
@@ -183,7 +187,8 @@ static void apply_migration(const struct cluster_topic *topic, struct shard_msg 
     }
 }
 
-/* Return the local retention limit @key, where 0 means none, of a topic whose limit is @total. */
+/* Return the limit on local retention that the setting @key of @topic gives, or 0 for no limit. If
+ * the setting is negative, return @total, the topic's overall retention limit. */
 static uint64_t local_limit(const struct cluster_topic *topic,
                             enum topic_config key,
                             uint64_t total)
@@ -209,7 +214,8 @@ static void apply_tiering(const struct cluster_topic *topic,
     options->local_retention_ms = ms;
     options->local_retention_bytes = bytes;
     options->segment_bytes = MIN(cap, options->segment_bytes);
-    /* A tiny limit must not make a segment of every batch. */
+    /* Let a segment last at least a second, or a tiny retention limit would start one for every
+     * batch. */
     options->segment_age_ms = segment_age_ms(topic, ms > 0 ? MAX(ms, 1000) : 0);
 }
 
@@ -224,9 +230,10 @@ static void apply_sync_policy(const struct cluster_topic *topic,
     options->interval_ns =
         (uint64_t)topic_config_number(topic, TOPIC_CONFIG_SYNC_INTERVAL_MS) * 1000000;
 
-    /* In a cluster, a leadership transfer has to wait for the next fsync, and a leader that waits a
-     * whole election timeout for one concludes that its disk is slow. The requests to a table or a
-     * coordinator wait for it on any node. */
+    /* Limit the sync interval to half an election timeout wherever something waits for the fsync.
+     * In a cluster, a leadership transfer does, and a leader that waits a whole election timeout
+     * concludes that its disk is slow. Requests to a table or a coordinator wait for it even on a
+     * single node. */
     uint64_t short_ns = node->timeout_ns / 2;
     bool is_alone = node->dir->is_only_node && !node->can_grow;
     bool is_awaited = options->is_internal || topic_config_number(topic, TOPIC_CONFIG_TABLE) != 0;
@@ -411,7 +418,8 @@ static bool start_next_change(struct metadata_manager *manager)
         manager->walk = MANAGER_WALK_TOPIC;
         manager->walked = (struct cluster_partition){.topic = change.topic, .number = -1};
     }
-    /* A new partition is handled with its topic, so only a reassigned one is left. */
+    /* A new partition is handled when its topic is scanned, so a partition record needs handling
+     * only if the partition was reassigned. */
     struct cluster_partition partition;
     bool has_moved =
         change.kind == METADATA_RECORD_PARTITION &&
@@ -664,7 +672,9 @@ static struct leader_report find_leader(void *ctx, const struct log_id *log)
     return leaders_find(ctx, log);
 }
 
-/* An idle shard keeps every view since its last step, which a burst of changes makes expensive. */
+/* Wake the shards that hold many old copies of the cluster metadata, so that they release them. An
+ * idle shard keeps every copy that was published since it last ran, which takes much memory after a
+ * burst of changes. */
 static void wake_holders_of_views(struct broker_shard *broker)
 {
     for (uint32_t shard = 1; shard < broker->node->dir->shards; shard++) {
@@ -683,7 +693,9 @@ static void wake_holders_of_views(struct broker_shard *broker)
     }
 }
 
-/* See view_publish. */
+/* Publish a new read-only copy of the cluster metadata to all shards, if anything has changed.
+ * Changes from the metadata log are included only if the in-memory metadata @is_complete. Return
+ * false if memory ran out. */
 static bool publish_view(struct metadata_manager *manager, bool is_complete)
 {
     struct broker_shard *broker = manager->broker;

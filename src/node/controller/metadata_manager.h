@@ -111,7 +111,8 @@ MUST_CHECK enum pyr_err manager_open(struct broker_shard *broker, struct pyr_err
 /** Free @manager (NULL does nothing). */
 void manager_close(struct metadata_manager *manager);
 
-/** Stop the controller, because the replica of the metadata log has closed. */
+/** Fail the pending admin requests and stop using the replica of the metadata log, which has
+ * closed. */
 void manager_forget_log(struct broker_shard *broker);
 
 /** Return the state of the controller on @broker, which may be any shard. */
@@ -121,8 +122,8 @@ struct controller_state manager_controller_state(struct broker_shard *broker);
  * poll. */
 bool manager_step(struct metadata_manager *manager);
 
-/** Return the metadata log's configuration for the @count @members. Only the first @staying members
- * can be voters; the rest become learners. */
+/** Return a membership configuration for the metadata log with the @count @members. Only the first
+ * @staying members, which are not being decommissioned, can be voters; the rest become learners. */
 struct quorum_config manager_config(const struct replica_id *members,
                                     uint32_t count,
                                     uint32_t staying);
@@ -138,30 +139,33 @@ void manager_on_stray_check(struct metadata_manager *manager, struct shard_msg *
  * applied all records from before its epoch. */
 struct node_id manager_controller(const struct metadata_manager *manager);
 
-/** Return whether the metadata image includes everything that was committed before the current
- * controller was elected, and all that this node knows to be committed since. */
+/** Return whether this node's in-memory metadata includes everything that was committed before the
+ * current controller was elected, and all that this node knows to be committed since. */
 bool manager_is_caught_up(const struct metadata_manager *manager);
 
 /* -- upgrade.c -- */
 
-/** Return the highest level that this node and all peers that have connected support. */
+/** Return the highest feature level that this node and all peers that have connected support. */
 enum feature_level feature_level_of_peers(const struct metadata_manager *manager);
 
-/** Adopt the level in the metadata image. */
+/** If the cluster metadata has a higher feature level than this node uses, adopt that level and
+ * schedule saving it in the identity file. */
 void feature_level_step(struct metadata_manager *manager);
 
-/** Raise the level to the highest that the controller supports. */
+/** On the controller, build the record that raises the cluster's feature level to the highest that
+ * this version supports. Fails if a node is down or runs an older version. */
 controller_op_fn feature_level_raise;
 
 /* -- producer_ids.c -- */
 
-/** Run OP_PRODUCER_ID. */
+/** Run OP_PRODUCER_ID, which gives a producer a new id, or the next epoch of its current id. */
 void producer_id_start(struct broker_shard *broker, struct op *op);
 
 /** If this node is running out of producer ids, ask for a new block or start using it. */
 void producer_ids_step(struct metadata_manager *manager);
 
-/** Evaluate OP_ALLOCATE_IDS. */
+/** On the controller, build the metadata record that assigns a new block of producer ids to the
+ * node that has sent @op (OP_ALLOCATE_IDS). */
 MUST_CHECK enum pyr_err producer_ids_allocate(struct metadata_manager *manager,
                                               const struct controller_ctx *ctx,
                                               struct op *op,
@@ -169,13 +173,16 @@ MUST_CHECK enum pyr_err producer_ids_allocate(struct metadata_manager *manager,
 
 /* -- listeners.c -- */
 
-/** Tell the controller about this node's named Kafka listeners, if the metadata has others. */
+/** Send this node's named Kafka listeners to the controller if the cluster metadata lists different
+ * ones for this node. */
 void listeners_step(struct metadata_manager *manager);
 
-/** Handle the LISTENERS @message of a peer. */
+/** Remember the Kafka listeners that a peer announces in the LISTENERS @message, so that the
+ * controller can register them. */
 void listeners_on_message(struct metadata_manager *manager, const struct wire_message *message);
 
-/** Build, in manager->change, the record for the listeners of node @id if they have changed. */
+/** If the Kafka listeners of node @id have changed, build the metadata record that registers them
+ * in manager->change. */
 MUST_CHECK enum pyr_err listeners_register(struct metadata_manager *manager,
                                            const struct controller_ctx *ctx,
                                            struct node_id id);
@@ -195,13 +202,15 @@ controller_op_fn controller_reassign;
 controller_op_fn controller_change_access;
 controller_op_fn controller_change_config;
 
-/** Run OP_CONFIG_LIST. */
+/** Run OP_CONFIG_LIST, which lists the cluster settings. It fails on any node but the
+ * controller. */
 void controller_list_config(struct broker_shard *broker, struct op *op);
 
 /** Give @op a copy of @topic as its result. */
 void topic_op_set_result(struct topic_op *op, const struct cluster_topic *topic);
 
-/** Advance the controller. */
+/** Do the controller's pending work: finish the metadata change in progress, and start the next
+ * admin request or periodic task. On any other node, fail the queued requests. */
 void controller_step(struct metadata_manager *manager);
 
 /** Handle the report that @log has finished its reassignment number @move. If this node is the

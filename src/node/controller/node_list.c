@@ -11,7 +11,8 @@
 
 #define NODE_LIST_REPEAT_NS UINT64_C(500000000)
 
-/* A drained node of the configuration is removed once it has been down for this long. */
+/* A decommissioned node that has no replicas, but is listed in node.cluster_nodes, is removed once
+ * it has been down for this long. */
 #define REMOVE_AFTER_NS (120 * NS_PER_S)
 
 static void count_nodes(struct metadata_manager *manager)
@@ -28,7 +29,8 @@ static void count_nodes(struct metadata_manager *manager)
     self->identity->node_count = count;
 }
 
-/* Adopt the committed @record if it is newer than the list's entry. */
+/* Store @record, a committed change to one node's address, in the node list if it is newer than the
+ * list's entry. */
 static void merge_record(struct metadata_manager *manager, const struct cluster_peer *record)
 {
     struct node_list *list = &manager->node_list;
@@ -46,7 +48,7 @@ static void merge_record(struct metadata_manager *manager, const struct cluster_
     if (manager->log && has_moved) {
         broker_log(manager->broker, "node_address_changed", "node %" PRId32 " is now at %s",
                    entry->id.value, entry->address);
-    } else if (manager->log) { /* Otherwise the node is starting. */
+    } else if (manager->log) { /* Log nothing for the records that the node loads at startup. */
         broker_log(manager->broker, entry->address[0] ? "node_added" : "node_removed",
                    "node %" PRId32 " was %s%s", entry->id.value,
                    entry->address[0] ? "added at " : "removed from the cluster", entry->address);
@@ -65,7 +67,8 @@ static void merge_rows(struct metadata_manager *manager, const struct wire_added
     }
 }
 
-/* Merge the copy of the file at @path into the list of @ctx, which is the metadata manager. */
+/* Merge @file, the contents of the copy of pyralog.peers at @path, into the node list. @ctx is the
+ * metadata manager. */
 static enum pyr_err merge_peers_file(void *ctx,
                                      struct bytes file,
                                      const char *path,
@@ -122,7 +125,8 @@ static const char *address_of(const struct broker_shard *broker, struct node_id 
     return address;
 }
 
-/* Tell the host about the nodes in @message, and write it to the file. */
+/* Give the addresses of the nodes in the ADDED_NODES @message to the transport, and write the
+ * message to the file pyralog.peers. */
 static enum pyr_err save_node_list(struct broker_shard *broker,
                                    const struct wire_message *message,
                                    struct pyr_error *reterr)
@@ -152,7 +156,8 @@ static enum pyr_err save_node_list(struct broker_shard *broker,
                            (struct bytes){broker->scratch, bytes}, reterr);
 }
 
-/* Return an ADDED_NODES message with the list's records. Its rows are in broker->rows. */
+/* Return an ADDED_NODES message that lists every node that was added, moved or removed. Its rows
+ * are in broker->rows. */
 static struct wire_message make_message(const struct metadata_manager *manager)
 {
     struct wire_peer *rows = (struct wire_peer *)(void *)manager->broker->rows;
@@ -264,7 +269,8 @@ static enum pyr_err build_change(struct metadata_manager *manager,
     return PYR_OK;
 }
 
-/* Check that the node of @args can have the address of @args. */
+/* Check that the node in the request @args can be added, or moved, to the address that the request
+ * gives. */
 static enum pyr_err check_addition(const struct metadata_manager *manager,
                                    const struct wire_node_add *args,
                                    struct pyr_error *reterr)
@@ -377,7 +383,8 @@ enum pyr_err node_list_add(struct metadata_manager *manager,
                        "use pyralog cluster set-address",
                        args->node.value, has_joined ? node.peer_address : entry->address);
     }
-    /* A retry writes the record again, because only an append proves that the list is current. */
+    /* A retry skips the checks, but writes the record again: only a successful append proves that
+     * this node's list is current. */
     if (!is_retry) {
         TRY(check_addition(manager, args, reterr));
     }
@@ -385,7 +392,8 @@ enum pyr_err node_list_add(struct metadata_manager *manager,
     return build_change(manager, ctx, args->node, args->address, reterr);
 }
 
-/* Return whether node @id can be disconnected without weakening a quorum. */
+/* Return whether node @id is being decommissioned and can be removed: it is not a voter of the
+ * metadata log, and holds no replica of a live topic. */
 static bool is_drained(const struct metadata_manager *manager, struct node_id id)
 {
     const struct quorum_set *voters = replica_status(manager->log->replica).voters;
@@ -435,7 +443,8 @@ void reassignment_update_metadata_log(struct metadata_manager *manager)
     if (!replica_leads(manager->log->replica, NULL) || !manager_is_caught_up(manager)) {
         return;
     }
-    /* The nodes that stay come first, so that a node that is leaving is never a voter. */
+    /* List the nodes that are not being decommissioned first, so that a node that is leaving never
+     * becomes a voter. */
     uint32_t count = 0;
     uint32_t staying = 0;
     for (uint32_t index = 0; index < 2 * EPOCH_NODES && count < METADATA_MEMBERS_MAX; index++) {

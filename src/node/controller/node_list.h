@@ -7,9 +7,9 @@
  * for that node id, and the highest version wins.
  *
  * A node may need an added node in order to read the metadata log at all, because that node may be
- * the controller. So the list also takes committed records from the file pyralog.peers, which has
- * those that this node knew before it restarted, and from peers, which send all of theirs until
- * this node acknowledges them. See decision 0057.
+ * the controller. So the list has two more sources of committed records. The file pyralog.peers
+ * holds the records that this node knew before it restarted. In addition, each peer sends all its
+ * records until this node acknowledges them. See decision 0057.
  *
  * Threads: shard 0's thread only.
  */
@@ -29,14 +29,16 @@ struct node_list {
     struct file_write *write;
 };
 
-/** Fill the list of @manager from the configuration and the data directory. Blocks. */
+/** Load the list of the cluster's nodes from the configuration and from the file pyralog.peers.
+ * Blocks. */
 MUST_CHECK enum pyr_err node_list_open(struct metadata_manager *manager, struct pyr_error *reterr);
 
-/** Take new records from the metadata image, and pass changes on to the host, the file and the
- * peers. */
+/** Update the list of the cluster's nodes from the metadata. If it has changed, tell the transport
+ * which nodes to connect to, save the list in the file pyralog.peers, and send it to the peers. */
 void node_list_step(struct metadata_manager *manager);
 
-/** Handle an ADDED_NODES or ADDED_NODES_RESPONSE message. */
+/** Handle an ADDED_NODES message, in which a peer sends the added, moved and removed nodes that it
+ * knows, or the response that acknowledges such a message. */
 void node_list_on_message(struct metadata_manager *manager, const struct wire_message *message);
 
 /** Return whether the controller must wait for configured nodes to register. It never does once a
@@ -49,8 +51,9 @@ controller_op_fn node_list_add;
 /** Start or cancel the decommissioning of a node. */
 controller_op_fn node_list_decommission;
 
-/** On the controller, build in manager->change the records that remove a decommissioned node which
- * is no longer needed, if there is one. A configured node stays until it has been stopped. */
+/** On the controller, look for a decommissioned node that no longer has replicas, and build the
+ * records that remove it in manager->change. A node that is listed in node.cluster_nodes is removed
+ * only after it has been stopped. */
 MUST_CHECK enum pyr_err node_list_remove_drained(struct metadata_manager *manager,
                                                  const struct controller_ctx *ctx,
                                                  struct pyr_error *reterr);

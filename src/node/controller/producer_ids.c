@@ -46,7 +46,8 @@ static void on_id_block_received(struct op *call)
     *(bool *)call->ctx = false;
 }
 
-/* Ask the controller for a block. This node recognizes the block by @nonce. */
+/* Ask the controller for a new block of producer ids. The metadata record that grants the block
+ * carries @nonce, by which this node recognizes it. */
 static void request_block(struct metadata_manager *manager, uint64_t nonce)
 {
     struct broker_shard *broker = manager->broker;

@@ -28,7 +28,8 @@ void feature_level_step(struct metadata_manager *manager)
     }
 }
 
-/* Check FLV-1. A node that is down may have been rolled back since its last handshake. */
+/* Check that every node is up and supports the highest feature level (FLV-1). A node that is down
+ * fails the check, because it may have been downgraded since its last handshake. */
 static enum pyr_err check_nodes(struct broker_shard *broker,
                                 const struct controller_ctx *ctx,
                                 struct pyr_error *reterr)
