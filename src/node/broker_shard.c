@@ -37,8 +37,8 @@
 
 /* See broker_stay_listed. This is the default of Kafka's broker.heartbeat.interval.ms. */
 #define STAY_LISTED_NS (2 * NS_PER_S)
-/* The time that the announcement of the shutdown then gets to reach the other nodes, and that the
- * last clients get to ask for metadata. */
+/* How much longer a stopping node serves after it has announced its shutdown. In that time the
+ * announcement reaches the other nodes, and the last clients can ask for metadata. */
 #define ANNOUNCE_NS (200 * NS_PER_MS)
 
 /* -- Messages -- */
@@ -72,7 +72,8 @@ void broker_on_peer_frame(struct broker_shard *broker, const struct broker_frame
     struct wire_message message;
     broker->now_ns = io_now_mono_ns(broker->io);
     bool is_decoded = broker_decode(broker, frame, &message) && wire_is_peer(message.kind);
-    /* Without TLS, nothing has checked the sender, and a response would be addressed to it. */
+    /* Check the sender's node id, to which a response would be addressed. Without TLS, nothing has
+     * validated it yet. */
     if (is_decoded && message.kind != WIRE_HELLO && !epoch_node_is_valid(message.sender.node)) {
         broker_log_warning(broker, "frame_refused", "%s message has the invalid sender id %d",
                            wire_kind_name(message.kind), message.sender.node.value);

@@ -55,25 +55,28 @@ MUST_CHECK enum pyr_err broker_open(struct io_loop *loop,
                                     struct shard_report *ret_report,
                                     struct pyr_error *reterr);
 
-/** Call this before broker_stop if Kafka clients are connected. As in Kafka's controlled shutdown,
- * the node then stays in the list of brokers for two seconds, and refers its clients to the new
- * leaders and coordinators. librdkafka 2.16 hangs if its current coordinator is dropped. */
+/** Keep this node in the list of brokers for two seconds after its shutdown begins, as Kafka's
+ * controlled shutdown does. Meanwhile the node directs its clients to the new leaders and
+ * coordinators. Call this before broker_stop if Kafka clients are connected, because librdkafka
+ * 2.16 hangs if its current coordinator disappears from the list. */
 void broker_stay_listed(struct broker_shard *broker);
 
 /** Start a graceful shutdown: transfer leaderships and reject new requests. Poll broker_is_stopped
  * for completion. */
 void broker_stop(struct broker_shard *broker);
 
-/** Return whether the stopping node has left the list of brokers. Its host must then accept no more
- * connections: librdkafka retries an interrupted request for metadata only on the same node. */
+/** Return whether the stopping node has been removed from the list of brokers that Kafka clients
+ * see. The server must then accept no more connections, because librdkafka retries an interrupted
+ * metadata request only on the same node. */
 bool broker_is_unlisted(const struct broker_shard *broker);
 
 /** Return whether the shutdown has finished, so that closing interrupts nothing. */
 bool broker_is_stopped(const struct broker_shard *broker);
 
-/** Return whether @broker must not block, so that its host has to run it in turns (io/turn.h). That
- * is until it halts. Shard 0 first forms the cluster and opens the metadata log, and may block for
- * that, because the node has no running replica yet. */
+/** Return whether @broker is in normal operation, in which it must not block. The server or
+ * simulator must then run it in turns (io/turn.h). This is false after broker_halt. On shard 0, it
+ * is also false until the cluster is formed and the metadata log is open; blocking is harmless
+ * then, because the node has no running replica yet. */
 bool broker_is_serving(const struct broker_shard *broker);
 
 /** Close all replicas now, which completes the operations that wait on them. Blocks. Afterward,
@@ -99,8 +102,9 @@ uint64_t broker_deadline_ns(const struct broker_shard *broker);
  * Return its size, or 0 if it does not fit. */
 size_t broker_handshake(const struct broker_node *node, uint32_t lane, struct bytes_mut out);
 
-/** Report that the host has refused the handshake of @sender because that node is not in the node
- * list. This can make broker_health fail (FRM-4). Any thread may call this. */
+/** Report that the server has refused the handshake of @sender, because that node is not known to
+ * be in the cluster. If this node believes that it is alone, broker_health may fail as a result
+ * (FRM-4). Any thread may call this. */
 void broker_on_unknown_peer(const struct broker_node *node, const struct frame_sender *sender);
 
 /** Handle an untrusted @frame from a peer and take ownership of it. The caller must deliver a

@@ -6,5 +6,5 @@
 
 struct broker_shard;
 
-/** Make @broker run those operations. */
+/** Register the handlers of the node's built-in operations with @broker. */
 void node_bind_handlers(struct broker_shard *broker);

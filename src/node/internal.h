@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The state of a broker shard and of its replicas. This header joins the parts that the layers of
- * the node declare, so it is the only one that includes all layers and that all of them may
- * include. See README.md for the layers and broker_shard.h for threading.
+ * The state of a broker shard and of its replicas. Each layer of the node declares its own part of
+ * that state, and this header combines the parts. It is therefore the only one that includes all
+ * layers and that all of them may include. See README.md for the layers and broker_shard.h for
+ * threading.
  */
 #pragma once
 
@@ -97,7 +98,8 @@ struct hosted_partition {
     struct node_id preferred; /* Owner: replica/reassignment.c. The preferred leader. */
 };
 
-/* What shard 0 knows as the host of the metadata log. It is all zeros on the other shards. */
+/* The state of the controller and of the metadata log, as shard 0 knows it. It is all zeros on the
+ * other shards. */
 struct controller_state {
     bool has_lease;      /* See service_controller_has_lease. */
     bool is_caught_up;   /* See manager_is_caught_up. */
@@ -120,7 +122,7 @@ struct shard_shutdown {
     uint64_t serving_until_ns; /* Until when the node still refers clients to the other nodes. */
 };
 
-/* Built by: broker_shard.c. */
+/* The state of one shard of a node. Built by: broker_shard.c. */
 struct broker_shard {
     /* Owner: broker_shard.c. */
     const struct broker_node *node;
