@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A batch gets its sequence number and is queued for sending under a single hold of the producer's
- * lock, so batches are always sent in sequence order.
+ * A batch gets its sequence number and is queued for sending without releasing the producer's lock
+ * in between, so batches are always sent in sequence order.
  */
 #include "client/producer/partition_producer.h"
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Appends whole batches to one partition, and returns a receipt for each.
+ * Appends whole batches to one partition, and returns a receipt for each: its offsets, and how many
+ * replicas have it.
  *
  *     struct client_batch batch;
  *     err = client_batch_begin(client, bytes, &batch, reterr);     allocates the request frame

@@ -204,8 +204,8 @@ static enum pyr_err append_enqueue(struct pyr_producer *producer,
         if (now_ns >= given->deadline_ns) {
             break;
         }
-        /* A closed batch will free its memory anyway. Flushing meanwhile would send every new batch
-         * with a single record. */
+        /* Flush only if the oldest batch is still open. A closed batch will free its memory anyway,
+         * and flushing meanwhile would send every new batch with a single record. */
         if (producer->first && !producer->first->is_closed) {
             accumulator_flush(producer);
         }
@@ -218,7 +218,7 @@ static enum pyr_err append_enqueue(struct pyr_producer *producer,
     return err;
 }
 
-/* The result slot of a blocking append. */
+/* Receives the result of a blocking append, and wakes the thread that waits for it. */
 struct waiter {
     sem_t wake;
     struct pyr_receipt receipt;
