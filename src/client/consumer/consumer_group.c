@@ -319,7 +319,7 @@ enum pyr_err consumer_group_step(struct pyr_consumer *consumer,
     if (membership->options.commit_ms > 0 && membership->commit_ns <= now_ns) {
         membership->commit_ns = now_ns + (membership->options.commit_ms * NS_PER_MS);
         offsets_mark_for_commit(consumer);
-        /* The next commit will include these offsets. */
+        /* Ignore a failure, because the next commit will include these offsets. */
         (void)offsets_commit(consumer, false, 0, NULL);
     }
     return PYR_OK;

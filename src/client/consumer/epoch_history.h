@@ -18,7 +18,7 @@
 
 enum { EPOCH_HISTORY_ROWS = 8 };
 
-/* Zeroed memory is an empty history. */
+/* The most recent leader epochs that a consumer has read. A zeroed struct is an empty history. */
 struct epoch_history {
     struct {
         int32_t epoch;

@@ -180,7 +180,8 @@ static void decompressed_free(struct client_reader *reader)
     size_t bytes = (size_t)reader->charged_bytes;
     bool has_budget = budget && budget->charge;
     if (has_budget && reader->decompressed && bytes > MIB) {
-        /* malloc would keep up to 32 MiB for each thread, which no budget counts. */
+        /* Return the pages to the kernel. malloc would keep up to 32 MiB for each thread, which no
+         * budget counts. */
         io_discard_pages((struct bytes_mut){reader->decompressed, bytes});
     }
     io_free(reader->client->io, reader->decompressed);
@@ -470,7 +471,8 @@ enum pyr_err client_reader_next(struct client_reader *reader,
     while (err == PYR_OK && !is_past_end(reader, reader->offset)) {
         if (!record_next(reader, ret_record)) {
             err = batch_next(reader, deadline_ns, reterr);
-        } else if (!is_past_end(reader, ret_record->offset)) { /* Offsets can have gaps. */
+        } else if (!is_past_end(reader, ret_record->offset)) {
+            /* The record may be past the end, because offsets can have gaps. */
             return PYR_OK;
         }
     }
@@ -537,7 +539,7 @@ void client_reader_seek(struct client_reader *reader, int64_t offset)
 {
     ASSERT(offset >= 0);
     if (offset == 0 || offset <= reader->start) {
-        reader->cleaned_to = INT64_MAX; /* The caller starts over. */
+        reader->cleaned_to = INT64_MAX; /* The caller starts over, so it cannot miss a tombstone. */
     }
     reader->offset = offset;
     reader_reset(reader);
@@ -626,7 +628,9 @@ enum pyr_err client_reader_open(struct client *client,
     }
     reader->offset = options->offset;
     reader->offset_next = options->offset;
-    reader->cleaned_to = options->needs_tombstones ? 1 : 0; /* A node ignores 0 at the log start. */
+    /* The value 1 turns on the check for missed tombstones. With 0, a node skips that check at the
+     * log start. */
+    reader->cleaned_to = options->needs_tombstones ? 1 : 0;
     reader->committed = -1;
     reader->start = -1;
     reader->diverged_at = -1;

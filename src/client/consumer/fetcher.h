@@ -66,7 +66,7 @@ enum client_position {
     CLIENT_POSITION_UNCOMMITTED = 8,
 };
 
-/** Return @position for a reader of committed data or, if @reads_uncommitted, of all data. */
+/** Return @position, with the flag CLIENT_POSITION_UNCOMMITTED if @reads_uncommitted. */
 static inline enum client_position client_position_for(enum client_position position,
                                                        bool reads_uncommitted)
 {
@@ -141,9 +141,10 @@ struct reader_batch {
 /** Describe the batch of the record that @reader returned last. */
 const struct reader_batch *client_reader_batch(const struct client_reader *reader);
 
-/** Continue at @offset, which @reader has reached before. If @is_unfiltered, return the records of
- * all transactions and their markers from now on, and otherwise only committed data. Unlike a seek,
- * this keeps the checks for truncation and purged tombstones. Earlier records become invalid. */
+/** Move @reader to @offset, which it has reached before, and choose what it returns from there. If
+ * @is_unfiltered, it returns the records of open and aborted transactions too, and the transaction
+ * markers. Otherwise it returns only committed data. Unlike a seek, this keeps the checks for
+ * truncation and purged tombstones. Records that were returned earlier become invalid. */
 void client_reader_set_unfiltered(struct client_reader *reader, bool is_unfiltered, int64_t offset);
 
 /** Seek to @offset, which must not be negative. */
@@ -179,5 +180,6 @@ int64_t client_reader_start(const struct client_reader *reader);
 /** Return the high watermark from the last response, or -1. */
 int64_t client_reader_committed(const struct client_reader *reader);
 
-/** If @reader is retrying a fetch that a node could not serve, give the reason in @reterr. */
+/** If @reader is retrying a fetch that a node refused as busy, set @reterr to a timeout error with
+ * the node's reason. Otherwise leave @reterr unchanged. */
 void client_reader_explain_timeout(struct client_reader *reader, struct pyr_error *reterr);

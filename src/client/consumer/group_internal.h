@@ -88,7 +88,8 @@ enum pyr_err group_call_coordinator(struct client_group *group,
                                     uint32_t timeout_ms,
                                     struct pyr_error *reterr);
 
-/** Revoke the member's assignment, if it has one. */
+/** Revoke the member's assignment, if it has one, and call its on_revoked callback. @is_lost means
+ * that other members may already own the partitions. */
 void group_revoke(struct client_group *group, bool is_lost);
 
 /** Fetch the committed offsets of the @count @assignments. */

@@ -45,7 +45,8 @@ struct client_assignment {
     int32_t epoch;  /* Leader epoch that was committed with the offset; 0: unknown. */
 };
 
-/* Zero selects the default from client_limits.h. */
+/* The options of client_group_open(). A field that is zero selects the default from
+ * client_limits.h. */
 struct client_group_options {
     const char *name;          /* Group name. All strings are copied. */
     const char *const *topics; /* The topics to subscribe to, which must exist. */
@@ -135,7 +136,8 @@ MUST_CHECK enum pyr_err client_group_commit(struct client_group *group,
                                             uint32_t timeout_ms,
                                             struct pyr_error *reterr);
 
-/** Like client_group_commit, for any partitions, and with the metadata in @rows. */
+/** Like client_group_commit, but @rows may name partitions that are not assigned to this member,
+ * and may carry a metadata string for each offset. */
 MUST_CHECK enum pyr_err client_group_commit_rows(struct client_group *group,
                                                  const struct wire_group_offset *rows,
                                                  uint32_t count,

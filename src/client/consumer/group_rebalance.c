@@ -159,7 +159,8 @@ static enum pyr_err join_send(struct client_group *group,
     return err;
 }
 
-/* Handle the coordinator's status code @verdict: continue, rejoin the group, or fail. */
+/* Handle the coordinator's status code @verdict in response to a join or sync: continue, rejoin the
+ * group, or fail. */
 static enum pyr_err on_rejected(struct client_group *group,
                                 enum wire_verdict verdict,
                                 struct pyr_error *reterr)
@@ -268,7 +269,8 @@ static enum pyr_err assignment_adopt(struct client_group *group,
                                      struct bytes assignment,
                                      struct pyr_error *reterr)
 {
-    /* Each partition takes at least its number in the encoded assignment. */
+    /* Compute an upper bound on the number of partitions: each takes at least four bytes of the
+     * encoded assignment. */
     uint32_t count = (uint32_t)(assignment.count / sizeof(int32_t));
     struct client_assignment *assignments = CLIENT_NEW(group->io, struct client_assignment, count);
     struct subscription_part *owned = CLIENT_NEW(group->io, struct subscription_part, count);

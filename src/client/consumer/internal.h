@@ -73,7 +73,8 @@ MUST_CHECK enum pyr_err position_resolve_offset(struct client *client,
                                                 int64_t *ret_offset,
                                                 struct pyr_error *reterr);
 
-/** Wake the consumer @ctx because a response has arrived. Thread-safe. */
+/** Wake a poll that is waiting on the consumer @ctx, because a response has arrived.
+ * Thread-safe. */
 void consumer_notify(void *ctx);
 
 /** Start consuming partition @number of topic @name from @position. The consumer must not have that
@@ -89,7 +90,8 @@ MUST_CHECK enum pyr_err source_open_reader(struct pyr_consumer *consumer,
                                            struct source *source,
                                            struct pyr_error *reterr);
 
-/** Stop reading @partition of the topic @name or, if @name is NULL, all that the group assigned. */
+/** Stop reading @partition of the topic @name. If @name is NULL, stop reading all partitions that
+ * the group has assigned. */
 void sources_remove(struct pyr_consumer *consumer, const char *name, int32_t partition);
 
 /* -- Groups -- */

@@ -199,7 +199,8 @@ static enum pyr_err source_poll(struct pyr_consumer *consumer,
     TRY(source_resolve_start(consumer, source, reterr));
     int64_t offset = client_reader_offset(source->reader);
     enum pyr_err err = client_reader_next(source->reader, 0, &view, reterr);
-    /* After skipping an aborted transaction, report the new end so that a group commits it. */
+    /* The offset also advances past an aborted transaction, without any records. Report the
+     * partition's end again in that case, so that a group commits the new offset. */
     if (client_reader_offset(source->reader) != offset) {
         source->is_end_reported = false;
     }
