@@ -142,7 +142,8 @@ static void mark_key_seen(struct held_change *first)
 {
     for (struct held_change *change = first; change; change = change->next_of_key) {
         change->is_seen = change->producer_id < 0 && !change->is_aborted;
-        /* It overwrites the earlier changes of its key, but events overwrite nothing. */
+        /* A change that the snapshot has also hides the earlier changes of its key. Events have no
+         * key, and hide nothing. */
         if (change->is_seen && change->record.key) {
             mark_overwritten(first, change);
             first = change;

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The changes of one partition that a watch has read, but not returned yet.
+ * The changes that a watch of a table has read from one partition, but must hold back for now.
  *
- * A change waits for the marker of its Kafka transaction, if it has one, and for the earlier
- * changes of its key. Events count as changes of the empty key, so they keep their order too.
+ * A change that belongs to a Kafka transaction waits for the transaction's commit or abort marker.
+ * Every change also waits for the earlier changes of its key. Events (records without a key) count
+ * as changes of the empty key, so they keep their order too.
  */
 #pragma once
 
@@ -28,31 +29,36 @@ struct held_change {
     struct pyr_header headers[]; /* The record's headers, followed by its data. */
 };
 
-/* A zeroed struct is empty. */
+/* The changes that a watch of a table holds back in one partition. A zeroed struct is empty. */
 struct held_changes {
     struct list order;    /* All changes, by offset. */
     struct list ready;    /* The changes that no longer wait, including aborted ones. */
     struct list *buckets; /* A hash table by key, allocated on first use. */
 };
 
-/** Return whether a change of the key of @record is waiting. */
+/** Return whether @held has a waiting change with the same key as @record. */
 bool held_has_key(const struct held_changes *held, const struct pyr_record *record);
 
-/** Add a copy of @record, which waits for the marker of @producer_id or, if that is -1, only for
- * its key. Return the memory that it uses, or 0 if @bytes_max or the free memory is too small. */
+/** Hold back a copy of @record. It waits for earlier changes of its key and, unless @producer_id is
+ * -1, for that producer's transaction marker. Return the memory that the copy uses, or 0 if it
+ * needs more than @bytes_max or memory has run out. */
 size_t held_add(struct held_changes *held,
                 struct io *io,
                 const struct pyr_record *record,
                 int64_t producer_id,
                 size_t bytes_max);
 
-/** Apply @marker, and make the changes ready that no longer wait. */
+/** Apply the commit or abort @marker to the held changes of its transaction, and move the changes
+ * that no longer wait to the list `ready`. */
 void held_resolve(struct held_changes *held, const struct marker *marker);
 
-/** Set `is_seen` for a snapshot of the table that ends where @held does. No change may be ready. */
+/** Set `is_seen` on the held changes that the caller need not get, because its snapshot of the
+ * table already has them or a later change of their key. The snapshot must end where the held
+ * changes do, and the list `ready` must be empty. */
 void held_mark_seen(struct held_changes *held);
 
-/** Remove @change, which must be the oldest or a ready one. The caller frees it with io_free. */
+/** Remove @change from the held changes. It must be the oldest one, or be in the list `ready`. The
+ * caller frees it with io_free. */
 void held_remove(struct held_change *change);
 
 /** Free the contents of @held. */

@@ -2,8 +2,8 @@
 /*
  * Reads a served table: lookups, merged scans, estimates and versions.
  *
- * Each response is copied into a page and released at once, so that idle readers hold none of the
- * memory that the client needs for requests in flight.
+ * Each response is copied into the reader's own memory (a struct page) and released at once, so
+ * that idle readers hold none of the memory that the client needs for requests in flight.
  */
 #include "client/result_arena.h"
 #include "client/table/served.h"
@@ -61,8 +61,9 @@ struct served_reader {
     struct cursor cursors[];
 };
 
-/* One kind of read. `prepare` fills in a request to @partition and returns its query, or returns
- * NULL to skip the partition. `accept`, unless it is NULL, processes a successful response. */
+/* The callbacks that define one kind of read, such as a lookup or a scan. `prepare` fills in a
+ * request to @partition and returns its query, or returns NULL to skip the partition. `accept`,
+ * unless it is NULL, processes a successful response. */
 struct read_steps {
     struct wire_table_query *(*prepare)(struct served_reader *reader,
                                         uint32_t partition,
@@ -142,7 +143,9 @@ static struct wire_table_query query_of(const struct served_table *table,
         .level = options->level == PYR_LEVEL_QUORUM ? WIRE_LEVEL_QUORUM : WIRE_LEVEL_LEADER,
         .timeout_ms = client_request_timeout_ms(table->client->client),
         .label = {(const uint8_t *)label, strnlen(label, WIRE_NAME_BYTES_MAX)}};
-    if (options->level == PYR_LEVEL_LOCAL) { /* The other levels imply CLI-5. */
+    if (options->level == PYR_LEVEL_LOCAL) {
+        /* Only a local read needs a minimum version. At the other levels, a read sees all that this
+         * handle has seen anyway (CLI-5). */
         query.level = WIRE_LEVEL_LOCAL;
         query.follower_wait_ms = FOLLOWER_WAIT_MS;
         query.version_min = atomic_load(&table->partitions[partition].version_seen);
@@ -216,7 +219,8 @@ static struct wire_table_query cursor_query(struct served_reader *reader, uint32
     return query;
 }
 
-/* Run @steps, passing them @arg, once for each partition. */
+/* Perform a read on all partitions, several at a time: call the callbacks in @steps, with @arg, for
+ * each partition. */
 static enum pyr_err read_partitions(struct served_reader *reader,
                                     const struct read_steps *steps,
                                     void *arg,
@@ -414,8 +418,8 @@ static bool cursor_has_row(const struct cursor *cursor)
     return cursor->page && cursor->row_next < cursor->page->row_count;
 }
 
-/* Request the next page, if the current one is used up. If @arg is not NULL, request an
- * estimate. */
+/* Build the request for the scan's next page of @partition, or return NULL if none is needed yet.
+ * If @arg is not NULL, request an estimate of the number of entries instead. */
 static struct wire_table_query *scan_prepare(struct served_reader *reader,
                                              uint32_t partition,
                                              struct wire_message *message,
@@ -444,8 +448,8 @@ static struct wire_table_query *scan_prepare(struct served_reader *reader,
     return &message->as.table_scan.query;
 }
 
-/* Install the next page or, if @arg is not NULL, add the estimate to the count that it points
- * to. */
+/* Make @response the scan's current page of @partition. If @arg is not NULL, instead add the
+ * response's estimate to the count that @arg points to. */
 static enum pyr_err scan_accept(struct served_reader *reader,
                                 uint32_t partition,
                                 const struct wire_table_entries *response,
@@ -566,8 +570,10 @@ struct bytes served_scan_position(const struct served_reader *reader)
 
 /* -- Versions, pins and statistics -- */
 
-/* An encoded snapshot has, from the lowest bit: its end, the open span as a mantissa and an
- * exponent, and a flag. The span is rounded up, which only makes a watch read a little more. */
+/* The layout of the version number that served_snapshot_encode returns while a transaction is open.
+ * From the lowest bit, it has the end offset, the distance back to the oldest open transaction as a
+ * mantissa and an exponent, and a flag. The distance is rounded up, which only makes a watch read a
+ * little more. */
 enum { END_BITS = 48, MANTISSA_BITS = 9, EXPONENT_BITS = 5, FLAG_BIT = 62 };
 
 int64_t served_snapshot_encode(int64_t end, int64_t open_span)
@@ -581,7 +587,9 @@ int64_t served_snapshot_encode(int64_t end, int64_t open_span)
         mantissa = (mantissa + 1) / 2;
     }
     if ((uint64_t)end >> END_BITS || exponent >> EXPONENT_BITS) {
-        return end - open_span; /* A watch from here repeats changes, but misses none. */
+        /* The values do not fit, so return the start of the oldest open transaction. A watch from
+         * there repeats changes, but misses none. */
+        return end - open_span;
     }
     uint64_t span = exponent << MANTISSA_BITS | mantissa;
     return (int64_t)(UINT64_C(1) << FLAG_BIT | span << END_BITS | (uint64_t)end);
@@ -639,7 +647,7 @@ int64_t served_pin(struct served_reader *reader)
     served_set_pinned(reader, true);
     if (served_versions(reader, NULL, &error) != PYR_OK) {
         reader->pin_error = error;
-        return 0; /* A watch from here misses nothing. */
+        return 0; /* A watch from version 0 misses nothing. */
     }
     return served_snapshot_encode(reader->cursors[0].version, reader->cursors[0].open_span);
 }
@@ -681,10 +689,11 @@ enum pyr_err served_events_done(struct served_table *table,
         .as.table_read = {.query = query_of(table, &options, partition), .events_done = version}};
     struct client_call call;
     TRY(served_call_init(table, partition, &call, reterr));
-    enum pyr_err err =
-        client_call_sync(client, &call, &message, NULL, reterr); /* This also sets the shard. */
+    /* This also sets message.shard, which the requests below reuse. */
+    enum pyr_err err = client_call_sync(client, &call, &message, NULL, reterr);
     client_call_release(client, &call);
-    /* Each replica compacts its own log. One that misses this call catches up with the next. */
+    /* Tell the other replicas too, because each compacts its own log. A replica that misses this
+     * call catches up with the next one. */
     struct node_id nodes[WIRE_REPLICAS_MAX];
     uint32_t count = err == PYR_OK ? client_partition_replicas(client, call.partition, nodes) : 0;
     message.as.table_read.query.level = WIRE_LEVEL_LOCAL;

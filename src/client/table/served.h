@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The client side of served tables. The pyr_kv_* functions in src/embed call these functions for a
- * handle that came from pyr_kv_connect, and include/pyralog/kv.h states their contracts.
+ * The client side of served tables: key-value tables that the cluster's nodes build from a
+ * compacted topic. The pyr_kv_* functions in src/embed call these functions for a handle that came
+ * from pyr_kv_connect, and include/pyralog/kv.h states their contracts.
  *
  * A request goes to the leader of its key's partition, except that a local read first tries a
  * replica (see route.c). A multi-get or a scan asks several
@@ -34,7 +35,8 @@ struct served_partition {
     _Atomic int64_t version_seen; /* The handle has seen the versions below this one (CLI-5). */
 };
 
-/* A connected table. Only version_seen changes, so any number of threads can use it. */
+/* A client's handle for a key-value table that the cluster serves. Only the partitions'
+ * version_seen changes, so any number of threads can use it. */
 struct served_table {
     struct pyr_client *client;
     struct client_topic *topic;
@@ -57,23 +59,25 @@ MUST_CHECK enum pyr_err served_connect(struct pyr_client *client,
 /** Free @table. */
 void served_close(struct served_table *table);
 
-/** Return the partition that holds @key. */
+/** Return the number of the partition of @table that holds @key. */
 uint32_t served_partition(const struct served_table *table, struct bytes key);
 
-/** Return the one partition that can hold keys of @range, or -1 if several can. */
+/** Return the number of the only partition that can hold keys in @range, or -1 if several can. */
 int32_t served_range_partition(const struct served_table *table, const struct pyr_kv_range *range);
 
-/** Initialize @ret_call for an idempotent request to @partition. Fails in a forked child, and with
- * PYR_ERR_NOT_FOUND if another topic has replaced the table. */
+/** Initialize @ret_call for an idempotent request to the leader of @partition. Fails in a forked
+ * child, and with PYR_ERR_NOT_FOUND if the table was deleted and a new topic has its name. */
 MUST_CHECK enum pyr_err served_call_init(const struct served_table *table,
                                          uint32_t partition,
                                          struct client_call *ret_call,
                                          struct pyr_error *reterr);
 
-/** Make all later reads of @partition see the versions below @version_end. */
+/** Record that the handle @table has seen the changes of @partition below the version (log offset)
+ * @version_end. Its later reads must then see them too, even on a follower (CLI-5). */
 void served_observe(struct served_table *table, uint32_t partition, int64_t version_end);
 
-/** Return PYR_ERR_TOO_LARGE if a key or bound of @bytes cannot be in a table. */
+/** Return PYR_ERR_TOO_LARGE if a key or a range bound of @bytes exceeds the maximum size of a
+ * table's keys. */
 MUST_CHECK enum pyr_err served_check_key(size_t bytes, struct pyr_error *reterr);
 
 /* -- Writing -- */
@@ -98,7 +102,8 @@ struct kv_write_call {
     int64_t amount;
 };
 
-/** Perform @call exactly once. @ret_receipt may be NULL. */
+/** Apply the atomic write @call to @table exactly once, even if it must be retried. Blocks.
+ * @ret_receipt may be NULL. */
 MUST_CHECK enum pyr_err served_write(struct served_table *table,
                                      const struct kv_write_call *call,
                                      struct pyr_receipt *ret_receipt,
@@ -118,17 +123,17 @@ MUST_CHECK enum pyr_err served_reader_open(struct served_table *table,
                                            struct served_reader **ret_reader,
                                            struct pyr_error *reterr);
 
-/** Free @reader and its entries. */
+/** Free @reader and the entries that it has returned. */
 void served_reader_close(struct served_reader *reader);
 
-/** See pyr_kv_reader_set_options. */
+/** Apply @options to the later reads of @reader. Implements pyr_kv_reader_set_options. */
 void served_reader_set_options(struct served_reader *reader,
                                const struct pyr_kv_read_options *options);
 
-/** See pyr_kv_release. */
+/** Free all entries that @reader has returned, and end its scan. Implements pyr_kv_release. */
 void served_release(struct served_reader *reader);
 
-/** See pyr_kv_get_many. */
+/** Look up the @count @keys, which may be in different partitions. Implements pyr_kv_get_many. */
 MUST_CHECK enum pyr_err served_get_many(struct served_reader *reader,
                                         const struct pyr_kv_key *keys,
                                         size_t count,
@@ -148,52 +153,60 @@ const struct wire_table_entry *served_next(struct served_reader *reader, struct 
 /** End the scan of @reader, if any. */
 void served_scan_end(struct served_reader *reader);
 
-/** Return the position of the entry that served_next just returned; its data is NULL if there is
- * none. */
+/** Return the sort position of the entry that served_next has just returned, from which a later
+ * scan can resume. Its data is NULL if there is no such entry. */
 struct bytes served_scan_position(const struct served_reader *reader);
 
-/** Drop the pins of @reader. If @is_pinned, its next read of each partition pins that partition. */
+/** Unpin @reader from the table versions at which it reads. If @is_pinned, pin it again: its next
+ * read of each partition then fixes the version for all later reads of that partition. */
 void served_set_pinned(struct served_reader *reader, bool is_pinned);
 
-/* A state of a partition. It has the changes that committed below `end`. The Kafka transactions
- * that were open at `end` start at or after `start`. */
+/* The state of a table's partition at one point in its log. It includes the changes that were
+ * committed below the offset `end`. The Kafka transactions that were open at `end` start at or
+ * after the offset `start`. */
 struct served_snapshot {
     int64_t start;
     int64_t end;
 };
 
-/** Return the version that stands for the state at @end, whose oldest open transaction starts
- * @open_span offsets earlier. If @open_span is 0, that is @end itself. */
+/** Encode a partition's state as one version number for the public API. The state is that at the
+ * offset @end, and its oldest open transaction starts @open_span offsets earlier. If @open_span is
+ * 0, the result is @end itself. */
 int64_t served_snapshot_encode(int64_t end, int64_t open_span);
 
-/** Reverse served_snapshot_encode. For an ordinary @version, both fields equal @version. */
+/** Decode a @version from served_snapshot_encode. If no transaction was open, both fields equal
+ * @version. */
 struct served_snapshot served_snapshot_decode(int64_t version);
 
-/** See pyr_kv_pin. */
+/** Pin @reader to the current state of all partitions, and return the version of partition 0. If
+ * that fails, later reads return the error. Implements pyr_kv_pin. */
 int64_t served_pin(struct served_reader *reader);
 
 /** Return the version at which @reader has pinned @partition. */
 int64_t served_pinned_version(const struct served_reader *reader, uint32_t partition);
 
-/** See pyr_kv_estimate. */
+/** Estimate the number of entries in @range. Implements pyr_kv_estimate. */
 MUST_CHECK enum pyr_err served_estimate(struct served_reader *reader,
                                         const struct pyr_kv_range *range,
                                         uint64_t *ret_count,
                                         struct pyr_error *reterr);
 
-/** See pyr_kv_versions. @ret_versions may be NULL. */
+/** Fetch the current version of each partition into @ret_versions, which may be NULL. Implements
+ * pyr_kv_versions. */
 MUST_CHECK enum pyr_err served_versions(struct served_reader *reader,
                                         int64_t *ret_versions,
                                         struct pyr_error *reterr);
 
-/** Get the statistics of @partition, which must exist, at @level. Ignore their `message`. */
+/** Fetch the statistics of @partition, which must exist, at the consistency @level. The caller must
+ * not use ret_stat->message, which points into a response that has been freed. */
 MUST_CHECK enum pyr_err served_stat(struct served_table *table,
                                     uint32_t partition,
                                     enum pyr_level level,
                                     struct wire_table_stat_response *ret_stat,
                                     struct pyr_error *reterr);
 
-/** See pyr_kv_partition_events_done. @partition must exist. */
+/** Declare that the events of @partition below @version have been processed, so that compaction may
+ * remove them. @partition must exist. Implements pyr_kv_partition_events_done. */
 MUST_CHECK enum pyr_err served_events_done(struct served_table *table,
                                            uint32_t partition,
                                            int64_t version,
@@ -201,14 +214,16 @@ MUST_CHECK enum pyr_err served_events_done(struct served_table *table,
 
 /* -- Watching -- */
 
-/** Watch all changes from @positions, one for each partition. The array must outlive the watch,
- * which keeps it up to date. The caller must close the watch with served_watch_close. */
+/** Start watching all changes to @table. @positions has the version to start from for each
+ * partition. The array must outlive the watch, which keeps it up to date. The caller must close the
+ * watch with served_watch_close. */
 MUST_CHECK enum pyr_err served_watch_open(struct served_table *table,
                                           int64_t *positions,
                                           struct served_watch **ret_watch,
                                           struct pyr_error *reterr);
 
-/** Make the new @watch count its decompressed batches against a copy of @budget. */
+/** Limit the memory for the decompressed batches of @watch with @budget, which is copied. Call this
+ * before the first served_watch_next. */
 void served_watch_set_budget(struct served_watch *watch, const struct reader_budget *budget);
 
 /** Free @watch (NULL does nothing). */

@@ -4,15 +4,17 @@
  * fails if compaction has purged a tombstone that it has not read.
  *
  * The watch reads committed data until it has caught up with a partition. It then reads unfiltered,
- * so that an open Kafka transaction does not stop it, and holds back the changes that must wait
- * (held.h). Its position is the oldest of those, so a resumed watch misses none.
+ * which includes uncommitted records and transaction markers, so that an open Kafka transaction
+ * does not stop it. It holds back the changes that must wait for a transaction to end (held.h). Its
+ * resume position is the oldest held change, so a resumed watch misses none.
  *
  * If the held changes exceed their limit, or compaction may have removed their marker, the watch
  * reads committed data again from its position, and skips the changes that it has returned.
  *
- * A watch from a snapshot with open transactions first replays the log, unfiltered, from their
- * start to the snapshot's end. It returns nothing meanwhile, and ends up holding their writes. If
- * the replay fails, the watch returns all changes from that start instead.
+ * A watch may start from a snapshot in which transactions were open. It then first replays the log,
+ * unfiltered, from the start of those transactions to the snapshot's end. It returns nothing
+ * meanwhile, and ends up holding back the writes of those transactions. If the replay fails, the
+ * watch returns all changes from that start instead.
  */
 #include <inttypes.h>
 
@@ -49,8 +51,8 @@ static struct client_reader *reader_of(const struct served_watch *watch, uint32_
     return watch->consumer->sources[partition].reader;
 }
 
-/* Return the leader's epoch, or -1 if it may have compacted the records to replay. Compacted
- * records do not show which transaction wrote them. */
+/* Return the leader epoch of @partition, or -1 if the leader may have compacted the records that
+ * the watch must replay. Compacted records do not show which transaction wrote them. */
 static int32_t uncompacted_epoch(const struct served_watch *watch, uint32_t partition)
 {
     struct wire_table_stat_response stat = {0};
@@ -122,7 +124,8 @@ enum pyr_err served_watch_open(struct served_table *table,
 void served_watch_set_budget(struct served_watch *watch, const struct reader_budget *budget)
 {
     watch->consumer->budget = *budget;
-    /* Held changes must not use the budget, which the watch needs to read on to their marker. */
+    /* Held changes get a separate limit. If they used up the budget, the watch could not read on to
+     * the marker that releases them. */
     watch->held_bytes_left = CLIENT_NODE_WATCH_BYTES_MAX;
 }
 
@@ -151,7 +154,8 @@ static int64_t position_of(const struct watched_partition *state)
     return oldest ? oldest->record.offset : state->read_end;
 }
 
-/* Stop holding @change, which stays valid until the next call. */
+/* Remove @change from the held changes of @watch. Its memory stays valid until the next call of
+ * this function. */
 static void change_take(struct served_watch *watch, struct held_change *change)
 {
     held_remove(change);
@@ -160,8 +164,9 @@ static void change_take(struct served_watch *watch, struct held_change *change)
     watch->change = change;
 }
 
-/* Drop the held changes below @offset, which a read of committed data has passed. Return the offset
- * of the last one, or -1 if there is none or the caller has seen it. */
+/* Drop the held changes below @offset, because a read of committed data has passed them. Return the
+ * offset of the last one dropped, or -1 if there is none or the application's snapshot already has
+ * it. */
 static int64_t drop_held(struct served_watch *watch,
                          struct watched_partition *state,
                          int64_t offset)
@@ -175,7 +180,8 @@ static int64_t drop_held(struct served_watch *watch,
     return last;
 }
 
-/* Discard the current batch, and read committed data from the position of @partition. */
+/* Stop reading uncommitted records from @partition. Discard the current batch, and read only
+ * committed data, starting at the oldest change that has not been returned. */
 static void fall_back(struct served_watch *watch, uint32_t partition)
 {
     struct watched_partition *state = &watch->partitions[partition];
@@ -192,7 +198,8 @@ static void fall_back(struct served_watch *watch, uint32_t partition)
     watch->batch.is_partition_end = false;
 }
 
-/* Process @record of the current batch, and return whether it is the next change. */
+/* Process @record of the current batch: hold it back, skip it, or apply it as a transaction marker.
+ * Return true if it is instead the next change to return to the application. */
 static bool record_accept(struct served_watch *watch, const struct pyr_record *record)
 {
     uint32_t partition = watch->batch.partition;
@@ -206,7 +213,7 @@ static bool record_accept(struct served_watch *watch, const struct pyr_record *r
         bool was_held = drop_held(watch, state, record->offset + 1) == record->offset;
         is_next = was_held || record->offset >= state->read_end;
     } else if (follows_gap && awaits_marker) {
-        fall_back(watch, partition); /* A marker may have been in the gap. */
+        fall_back(watch, partition); /* Compaction may have removed a marker here. */
         return false;
     } else if (batch->is_marker) {
         held_resolve(&state->held, &batch->marker);
@@ -248,7 +255,8 @@ static void replay_finish(struct served_watch *watch, uint32_t partition)
     }
 }
 
-/* Return the next change that follows from the current batch, or NULL. */
+/* Return the next change for the application, which is a record of the current batch or a held
+ * change that the batch has released. Return NULL when the batch is used up. */
 static const struct pyr_record *batch_next_change(struct served_watch *watch)
 {
     struct watched_partition *state = &watch->partitions[watch->batch.partition];
@@ -273,7 +281,8 @@ static const struct pyr_record *batch_next_change(struct served_watch *watch)
     return next;
 }
 
-/* Start to read unfiltered if the finished batch was the last committed data of its partition. */
+/* If the finished batch was the last committed data of its partition, start reading uncommitted
+ * records and transaction markers too. */
 static void batch_finish(struct served_watch *watch)
 {
     const struct pyr_batch *batch = &watch->batch;
@@ -306,7 +315,8 @@ static enum pyr_err batch_poll(struct served_watch *watch,
     TRY(api_check_fork(watch->table->client, reterr));
     batch_finish(watch);
     TRY(pyr_consumer_poll(watch->consumer, timeout_ms, batch, reterr));
-    /* The consumer would follow the name to a new topic, whose versions are unrelated. */
+    /* Fail if the table was deleted and created again. The consumer would follow the name to the
+     * new topic, whose versions are unrelated. */
     enum pyr_err err = served_call_init(watch->table, 0, &unused, reterr);
     watch->returned = err == PYR_OK ? 0 : batch->record_count;
     return err;

@@ -14,7 +14,8 @@
 
 /* -- Sessions -- */
 
-/* Take the most recently used idle session for @log, or else start a new one. */
+/* Get a session (a producer ID with its next sequence number) for a write to @log. Take the most
+ * recently used idle one from the client's pool, or else request a new producer ID. */
 static enum pyr_err session_take(struct pyr_client *client,
                                  struct log_id log,
                                  struct table_session *ret_session,
@@ -38,7 +39,8 @@ static enum pyr_err session_take(struct pyr_client *client,
     struct client_producer_id id = {0};
     enum pyr_err err = client_producer_id_request(client->client, 0, &id, reterr);
     *ret_session = (struct table_session){.log = log, .producer = id.producer, .epoch = id.epoch};
-    /* The write has not been sent, so its outcome is known (CLI-2). */
+    /* Report PYR_ERR_BUSY, because PYR_ERR_TIMEOUT would mean that the write may have taken effect,
+     * but it has not been sent (CLI-2). */
     if (err == PYR_ERR_TIMEOUT) {
         return err_recode(reterr, PYR_ERR_BUSY);
     }
@@ -59,7 +61,7 @@ static void session_return(struct pyr_client *client, const struct table_session
 
 /* -- Building the request -- */
 
-/* Where a write goes. */
+/* The partition to which an atomic write goes. All its keys must be in that partition. */
 struct placement {
     const struct served_table *table;
     struct bytes first_key; /* The key that chose the partition. */
@@ -179,8 +181,9 @@ static enum pyr_err write_send(struct served_table *table,
         if (err == PYR_OK) {
             *ret_result = *result;
         }
-        /* PYR_ERR_BUSY in a response means that no attempt has had an effect (CLI-2). Either the
-         * log has a rejection in its place, or the log has forgotten the producer (PRD-5). */
+        /* Send a new request after a PYR_ERR_BUSY response, which means that no attempt has had an
+         * effect (CLI-2). Either the log has recorded a rejection under this sequence number, or it
+         * has forgotten the producer (PRD-5). */
         is_pending = has_result && err == PYR_ERR_BUSY &&
                      io_now_mono_ns(table->client->io) < blank.deadline_ns;
         request->resume_position = is_pending && !is_final ? result->resume_position : 0;
