@@ -20,7 +20,8 @@ enum pyr_err client_access_list(struct client *client,
     return client_call_sync(client, ret_call, &message, NULL, reterr);
 }
 
-/* Wait until @node has applied the metadata log up to @end, or has failed to tell. */
+/* Wait until @node has applied the metadata log up to the offset @end. Give up at @until_ns, or if
+ * a request to the node fails. */
 static void await_node(struct client *client, struct node_id node, int64_t end, uint64_t until_ns)
 {
     bool is_behind = true;
@@ -39,7 +40,8 @@ static void await_node(struct client *client, struct node_id node, int64_t end, 
     }
 }
 
-/* Make the change, and wait briefly for each node of @cluster to apply it. */
+/* Apply @changes to the credentials, quotas and ACLs, and wait briefly until each node of @cluster
+ * has them. */
 static enum pyr_err alter_and_await(struct client *client,
                                     struct access_table changes,
                                     const struct wire_metadata_response *cluster,

@@ -6,9 +6,9 @@
 
 #include "client/client.h"
 
-/** Send @request. Unless it asks only about the caller, which any node answers, it goes to the
- * controller. The result is ret_call->response.as.access_response. The caller must release
- * @ret_call, even after an error. */
+/** List the users, quotas and ACLs that @request selects. The request goes to the controller,
+ * unless it asks only about the caller, which any node can answer. The result is
+ * ret_call->response.as.access_response. The caller must release @ret_call, even after an error. */
 MUST_CHECK enum pyr_err client_access_list(struct client *client,
                                            struct wire_access_list request,
                                            struct client_call *ret_call,

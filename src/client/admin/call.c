@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Runs any operation of wire/ops.def. The operation's row says where its request goes, and the
- * fields that requests share are found by their names.
+ * Runs any operation of wire/ops.def. The operation's row in that file says where its request goes.
+ * Fields that many requests have, such as `log` and `timeout_ms`, are looked up by name and filled
+ * in here.
  */
 #include <stdlib.h>
 
@@ -106,7 +107,7 @@ enum pyr_err client_run(struct client *client,
 
 /* -- Calling an operation by name -- */
 
-/* A call of pyr_admin_call. */
+/* The state of one call of pyr_admin_call, which runs an operation that is given by name. */
 struct named_call {
     struct wire_arguments arguments;
     struct wire_message message;

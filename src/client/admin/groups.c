@@ -124,7 +124,8 @@ static enum pyr_err groups_topic_open(struct pyr_client *client,
     return err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
 }
 
-/* Fill the zeroed @listing. The caller must release it, even on failure. */
+/* Fetch the groups of the whole cluster into the zeroed @listing. The caller must release it, even
+ * on failure. */
 static enum pyr_err group_listing_fetch(struct pyr_client *client,
                                         struct group_listing *listing,
                                         struct pyr_error *reterr)
@@ -515,7 +516,8 @@ static void rows_merge(struct description *description)
         const struct row *row = &description->rows[index];
         struct row *last = count > 0 ? &description->rows[count - 1] : NULL;
         if (last && last->topic == row->topic && last->number == row->number) {
-            last->member_number = row->member_number; /* The committed offset sorts first. */
+            /* The row with the committed offset sorts first, so add this row's member to it. */
+            last->member_number = row->member_number;
         } else {
             description->rows[count++] = *row;
         }
@@ -620,7 +622,8 @@ struct ends {
     struct bytes group;
 };
 
-/* Ask the leaders about the oldest unread records, as far as time allows. */
+/* Fill in the time lag of the @count @rows, by asking each partition's leader how old the group's
+ * oldest unread record is. Stop after CLIENT_DESCRIBE_MS_MAX. */
 static void add_time_lags(struct client *client,
                           struct pyr_group_partition *rows,
                           uint32_t count,
@@ -650,8 +653,9 @@ static void add_time_lags(struct client *client,
     }
 }
 
-/* Ask the leaders for a share group's records in flight. Also skip deleted records, which the
- * stored state does only after a fetch. */
+/* For a share group, ask the leaders how many records are locked by consumers and how many were
+ * dead-lettered. Also move each offset past deleted records, which the group's stored state does
+ * only after a fetch. */
 static void add_share_stats(struct client *client,
                             struct pyr_group_partition *rows,
                             uint32_t count,

@@ -40,7 +40,7 @@ MUST_CHECK enum pyr_err client_groups_visit(struct pyr_client *client,
                                             void *ctx,
                                             struct pyr_error *reterr);
 
-/* Receives the settings of some groups, which are valid only during the call. */
+/* Receives one page of the list of group settings. The page is valid only during the call. */
 typedef enum pyr_err group_configs_fn(void *ctx,
                                       const struct wire_group_config_response *page,
                                       struct pyr_error *reterr);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The controller supplies a partition's replica set, and each replica reports its own status.
+ * Reads the status of a partition's replicas, reassigns them, and transfers leadership. The
+ * controller supplies a partition's replica set, and each replica reports its own status.
  *
  * A replica is probed with a fetch from INT64_MAX: the out-of-range error contains its log end
  * offset and the leader that it follows. If several replicas claim to be the leader, the one with
@@ -16,7 +17,7 @@
 #include "client/api.h"
 #include "io/io.h"
 
-/* The probes of one partition's replicas. */
+/* The requests that ask each replica of one partition for its status. */
 struct probes {
     const struct wire_partition *row;
     uint32_t count; /* Replica count. Leaving replicas come last. */

@@ -8,14 +8,15 @@
 #include "client/api.h"
 #include "trace/query_log.h"
 
-/** Try once to send @profile to a node, unless a node is too old. Blocks for up to a second. */
+/** Send @profile, the timings of a slow SQL statement, to any node. This tries only once, ignores
+ * errors, and blocks for up to a second. */
 void client_report_query(struct pyr_client *client, const struct pyr_sql_profile *profile);
 
 /** Return the total time that @client, which may be NULL, has spent on successful logins. */
 uint64_t client_logins_ns(struct pyr_client *client);
 
-/** Write @profile as the object @name. */
+/** Write the statistics of one SQL statement, @profile, to @json as the object @name. */
 void query_put_json(struct json *json, const char *name, const struct pyr_sql_profile *profile);
 
-/** Print @top as one JSON object. */
+/** Print @top, the list of the slowest SQL statements, to @out as one JSON object. */
 void query_print_top(FILE *out, const struct pyr_sql_top *top);

@@ -198,7 +198,7 @@ static const char *keep_number(struct client_topic_change *change,
 void client_topic_set(struct client_topic_change *change, enum topic_config key, const char *text)
 {
     if (key == TOPIC_CONFIG_COMPRESSION && text && strcmp(text, "none") == 0) {
-        text = "producer"; /* Kafka's word for the same. */
+        text = "producer"; /* Kafka's name for "none". */
     }
     *config_row(change, key) = topic_config_pair(topic_config_info(key)->name, text);
 }
@@ -290,7 +290,8 @@ static enum pyr_err probe_index(struct client *client,
     return PYR_OK;
 }
 
-/* Probe the indexes that the table @name has now, since another client may have dropped one. */
+/* Check that the leaders have built all indexes of the table @name. This reads the current list of
+ * indexes, because another client may have dropped one. */
 static enum pyr_err probe_indexes(struct client *client,
                                   const char *name,
                                   uint64_t deadline_ns,
@@ -325,7 +326,8 @@ static enum pyr_err await_indexes(struct client *client, const char *name, struc
         kernel_sleep_until(kernel_now_mono_ns(NULL) + INDEX_POLL_MS * NS_PER_MS);
         err = probe_indexes(client, name, deadline_ns, &error);
     }
-    if (err == PYR_OK || err == PYR_ERR_DENIED) { /* A user may alter a table without reading it. */
+    if (err == PYR_OK || err == PYR_ERR_DENIED) {
+        /* A user may be allowed to alter a table, but not to read it. */
         return PYR_OK;
     }
     return err_set(
@@ -428,8 +430,9 @@ static enum pyr_err take_topic_options(struct client_topic_change *change,
     if (options->sync != PYR_SYNC_DEFAULT) {
         client_topic_ensure_number(change, TOPIC_CONFIG_SYNC, options->sync);
     }
-    /* What the creator has chosen must outlast a change of the default, even if it equals the
-     * current one. The options of an existing topic may merely have been read back. */
+    /* For a new topic, store each chosen value explicitly, even if it equals the current default,
+     * so that a later change of the default does not affect it. Do not do that for an existing
+     * topic, whose options may merely have been read back. */
     for (uint32_t index = 0; is_new && index < change->config_count; index++) {
         struct wire_config_change *row = &change->configs[index];
         if (topic_config_info(topic_config_find(row->name))->node_key) {
@@ -479,7 +482,7 @@ enum pyr_err pyr_topic_create(struct pyr_client *client,
     return pyr_topic_create_with(client, name, options, NULL, 0, reterr);
 }
 
-/* Give @topic, which is called @name, all of the @options. */
+/* Alter the existing @topic, which is called @name, so that it has all of the @options. */
 static enum pyr_err request_options(struct client *client,
                                     const char *name,
                                     const struct pyr_topic_options *options,
@@ -496,7 +499,9 @@ static enum pyr_err request_options(struct client *client,
             name);
     }
     TRY(take_topic_options(&change, options, false, reterr));
-    /* Options that were merely read back must not undo a reassignment that resized a partition. */
+    /* Send the replication factor only if the caller has changed it or has cleared the write
+     * quorum. A value that was merely read back must not undo a reassignment that changed a
+     * partition's replica count. */
     if (options->replicas != topic->replication_factor || options->write_quorum == 0) {
         change.replication_factor = options->replicas;
     }

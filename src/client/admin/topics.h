@@ -8,7 +8,8 @@
 #include "client/client.h"
 #include "wire/topic_row.h"
 
-/* A count of 0 selects the default for a new topic, and leaves an existing topic unchanged. */
+/* The arguments for creating or altering a topic. A partition count or replication factor of 0
+ * selects the default for a new topic, and leaves the value of an existing topic unchanged. */
 struct client_topic_change {
     const char *name;
     uint32_t partition_count;
@@ -29,17 +30,18 @@ struct client_topic_change {
  * call for a key wins. */
 void client_topic_set(struct client_topic_change *change, enum topic_config key, const char *text);
 
-/** Like client_topic_set, with the text for @number. */
+/** Like client_topic_set, for a value that is given as a @number. */
 void client_topic_set_number(struct client_topic_change *change,
                              enum topic_config key,
                              int64_t number);
 
-/** Like client_topic_set, but leave @key alone if @text is already in effect. */
+/** Like client_topic_set, but do not override @key if the topic already has the value @text, for
+ * example by default. */
 void client_topic_ensure(struct client_topic_change *change,
                          enum topic_config key,
                          const char *text);
 
-/** Like client_topic_ensure, with the text for @number, which may be PYR_FOREVER. */
+/** Like client_topic_ensure, for a value that is given as a @number, which may be PYR_FOREVER. */
 void client_topic_ensure_number(struct client_topic_change *change,
                                 enum topic_config key,
                                 uint64_t number);
