@@ -47,7 +47,8 @@ struct api_client_setup {
     struct tls_context *tls;
 };
 
-/** Like api_client_open, but the client can take its memory from the budget of a node. */
+/** Like api_client_open, but @setup can also supply the I/O interface. A client inside a node uses
+ * this to take its memory from the node's budget. */
 MUST_CHECK enum pyr_err api_client_create(const struct api_client_setup *setup,
                                           const struct pyr_client_options *options,
                                           struct pyr_client **ret_client,
@@ -84,8 +85,8 @@ MUST_CHECK enum pyr_err api_partition_open(struct pyr_client *client,
                                            struct client_partition **ret_partition,
                                            struct pyr_error *reterr);
 
-/** Ask the controller for @topic, or for all topics if it is NULL. The caller must release
- * @ret_call even after an error. PYR_ERR_NOT_FOUND: there is no such topic. */
+/** Fetch the metadata of @topic, or of all topics if it is NULL, from the controller. The caller
+ * must release @ret_call even after an error. PYR_ERR_NOT_FOUND: there is no such topic. */
 MUST_CHECK enum pyr_err api_fetch_metadata(struct client *client,
                                            const char *topic,
                                            struct client_call *ret_call,

@@ -60,7 +60,7 @@ struct client_login {
     int relay;
 };
 
-/* Zero selects the default from client_limits.h. */
+/* The options of client_open(). A field that is zero selects the default from client_limits.h. */
 struct client_options {
     struct io *io;             /* Allocator, clock and randomness. Must outlive the client. */
     const char *addresses;     /* Bootstrap nodes: "host:port,host:port". Copied. */
@@ -91,7 +91,8 @@ void client_close(struct client *client);
 /** Return the TLS context of @client, valid as long as @client, or NULL if it uses plaintext. */
 struct tls_context *client_tls(const struct client *client);
 
-/** Charge @account for the responses that @client holds. This is for a client inside a node. */
+/** Charge the memory of the responses that @client holds to @account (io/budget.h). This is for a
+ * client that runs inside a node. */
 void client_set_account(struct client *client, uint64_t account);
 
 /** Return how @client logs in. The strings are valid as long as @client. */
@@ -101,7 +102,8 @@ struct client_login client_login_of(const struct client *client);
  * them return and @client can be closed. */
 void client_abort(struct client *client);
 
-/** Make the calls of @client fail at once on a full disk, instead of waiting for space. */
+/** Make the calls of @client fail at once when a node reports a full disk, instead of retrying
+ * until there is space. */
 void client_fail_on_full_disk(struct client *client);
 
 enum client_refusal {
@@ -114,8 +116,9 @@ enum client_refusal {
 /** Return whether the last attempt to connect to @node was refused, and why. */
 enum client_refusal client_refusal_of(struct client *client, struct node_id node);
 
-/** Return PYR_ERR_IO if the addresses point at the wrong port: no handshake has ever completed, and
- * every address that accepts connections has closed one during the handshake. Does not wait. */
+/** Check whether the bootstrap addresses seem to point at the wrong port, and return PYR_ERR_IO if
+ * so. That is the case if no handshake has ever completed, and every address that accepts
+ * connections has closed one during the handshake. Does not wait. */
 MUST_CHECK enum pyr_err client_check_addresses(struct client *client, struct pyr_error *reterr);
 
 /* -- Topics -- */
@@ -205,7 +208,8 @@ enum client_target {
     CLIENT_NODE,       /* The node in `node`. */
 };
 
-/* One request. The caller owns the memory and must not touch it between the start and `done`. */
+/* One request to the cluster, with its retries and its result. The caller owns the memory, and must
+ * not touch it between client_call_start() and the `done` callback. */
 struct client_call {
     enum client_target target;
     struct client_partition *partition; /* With CLIENT_LEADER: the partition to send the call to. */
@@ -313,7 +317,7 @@ MUST_CHECK enum pyr_err client_call_list(struct client *client,
                                          struct wire_message *message,
                                          struct pyr_error *reterr);
 
-/* What client_run cannot learn from the request itself. */
+/* The options of client_run() that do not follow from the request itself. */
 struct client_route {
     /* The partition whose leader gets the request, if the operation is for a leader. */
     struct client_partition *partition;
@@ -323,8 +327,8 @@ struct client_route {
 
 /**
  * Send @message to the target that its row in wire/ops.def names, and wait for the result. This
- * sets the fields `request`, `log` and, if it is 0, `timeout_ms`. The operation must be safe to
- * repeat.
+ * fills in the message's fields `request` and `log`, and also `timeout_ms` if that is 0. The
+ * operation must be safe to repeat.
  *
  * @route may be NULL. Pass NULL as @ret_call to discard the response; otherwise the caller must
  * release @ret_call, even after an error.
@@ -335,9 +339,9 @@ MUST_CHECK enum pyr_err client_run(struct client *client,
                                    struct client_call *ret_call,
                                    struct pyr_error *reterr);
 
-/** Fetch the nodes and the topic @name, or all topics if it is NULL, with @call. The caller sets
- * its target and must release it, even after an error. PYR_ERR_NOT_FOUND: there is no such
- * topic. */
+/** Use @call to fetch the metadata of the cluster's nodes and of the topic @name, or of all topics
+ * if @name is NULL. The caller sets the call's target, and must release it even after an error.
+ * PYR_ERR_NOT_FOUND: there is no such topic. */
 MUST_CHECK enum pyr_err client_get_metadata(struct client *client,
                                             const char *name,
                                             struct client_call *call,

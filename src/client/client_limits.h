@@ -48,7 +48,8 @@
 #define CLIENT_FETCH_BYTES_DEFAULT ((uint32_t)(1 * MIB))
 #define CLIENT_FETCH_WAIT_MS       1000
 
-/* Memory for the changes that one watch holds back, in an application and in a node. */
+/* Memory limit for the changes that one watch of a table holds back until their transaction ends:
+ * in an application, and in a client that runs inside a node. */
 #define CLIENT_WATCH_BYTES_MAX      ((size_t)(64 * MIB))
 #define CLIENT_NODE_WATCH_BYTES_MAX ((size_t)(4 * MIB))
 

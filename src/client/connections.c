@@ -6,9 +6,9 @@
  * metadata supplies the other nodes. A bootstrap address is never replaced by the node's advertised
  * address, because only the former is known to be reachable.
  *
- * Requests may follow the handshake without waiting for its response, but not a login. Only the
- * client's background (housekeeper) thread opens connections, one at a time, with exponential
- * backoff after failures.
+ * Requests may be sent before the response to the handshake has arrived, but they must wait for a
+ * login to complete. Only the client's background (housekeeper) thread opens connections, one at a
+ * time, with exponential backoff after failures.
  */
 #include <stdio.h>
 #include <string.h>
@@ -147,7 +147,8 @@ struct client_link *links_next(struct client *client, uint32_t lane, uint64_t no
 
 /* -- Connecting -- */
 
-/* Return a node that has not refused the client, and so may only be slow to accept it, or NULL. */
+/* Return a node that has not refused the client's connection, and so may only be slow to accept it.
+ * Return NULL if all nodes have refused. */
 static const struct client_node *find_slow_node(const struct client *client)
 {
     for (uint32_t index = 0; index < client->node_count; index++) {
@@ -175,8 +176,8 @@ const struct pyr_error *links_last_error(struct client *client, const struct cli
     return &client->last_error;
 }
 
-/* A send fails if the node has closed the connection. `last_error` may hold the reason that it
- * gave. */
+/* Set @reterr for a send that has failed with @err because the node closed the connection. Prefer
+ * the reason that the node gave, which is in client->last_error. */
 static void explain_failed_send(const struct client *client,
                                 enum pyr_err err,
                                 struct pyr_error *reterr)
@@ -268,7 +269,8 @@ static void link_open(struct client *client, struct client_node *node, struct cl
     client_lock(client);
     if (err == PYR_ERR_NOT_FOUND) {
         link->refusal = CLIENT_REFUSED_BY_HOST;
-        err = err_recode(&error, PYR_ERR_IO); /* To callers, the code would mean a missing topic. */
+        /* Callers would take PYR_ERR_NOT_FOUND for a missing topic. */
+        err = err_recode(&error, PYR_ERR_IO);
     } else if (err != PYR_OK || link->refusal == CLIENT_REFUSED_BY_HOST) {
         link->refusal = CLIENT_NOT_REFUSED;
     }

@@ -162,9 +162,10 @@ static inline void client_unlock(struct client *client)
     ASSERT(error == 0);
 }
 
-/** Return the index of the connection to use. @lane is a number with which the caller chooses among
- * the connections to a node. Fetches use separate connections: unconsumed prefetched data can stall
- * a connection, which would deadlock a program that waits for an append before it polls again. */
+/** Return the index of the connection to use among those to one node. The caller spreads its
+ * requests over the connections by varying @lane. Fetches (@is_read) use separate connections:
+ * unconsumed prefetched data can stall a connection, which would deadlock a program that waits for
+ * an append before it polls again. */
 static inline uint32_t lane_of(uint32_t lane, bool is_read)
 {
     return (2 * lane) + is_read;
@@ -209,7 +210,8 @@ struct client_link *links_any(struct client *client, uint32_t lane, uint64_t now
  * down. */
 struct client_link *links_next(struct client *client, uint32_t lane, uint64_t now_ns);
 
-/** Return whether @link is unresponsive or backing off. */
+/** Return whether the connection @link should be avoided: its node has not answered a ping, or it
+ * is disconnected and waiting to reconnect. */
 bool link_is_down(const struct client_link *link, uint64_t now_ns);
 
 /** Open one connection that the client needs and whose reconnect backoff has expired, and return
@@ -230,8 +232,8 @@ void links_on_response(struct client *client, struct client_link *link, uint64_t
 MUST_CHECK enum pyr_err links_check_addresses(const struct client *client,
                                               struct pyr_error *reterr);
 
-/** Return the latest failure to connect that explains why @call was not sent. Its code may be
- * PYR_OK. */
+/** Return the latest connection error that explains why @call could not be sent. Its code is PYR_OK
+ * if there is none. */
 const struct pyr_error *links_last_error(struct client *client, const struct client_call *call);
 
 /** Record that @connection, the client's connection to a node, has closed for @reason. */
@@ -243,9 +245,9 @@ enum pyr_err link_send_urgent(struct client *client,
                               const struct wire_message *message,
                               struct pyr_error *reterr);
 
-/** Handle @frame, which is about its @connection and not about a call: the response to the
- * handshake or to a login, or a notice of throttling. The caller must not hold the client's
- * lock. */
+/** Handle a @frame that concerns the whole @connection rather than one call: the response to the
+ * handshake or to a login, or a notice that the node is throttling the client. The caller must not
+ * hold the client's lock. */
 void links_on_frame(struct client *client,
                     struct connection_id connection,
                     const struct transport_buffer *frame);
@@ -257,26 +259,30 @@ MUST_CHECK enum pyr_err login_configure(struct client *client,
                                         const struct client_login *login,
                                         struct pyr_error *reterr);
 
-/** Return the login request of @client that carries @text. */
+/** Return a LOGIN request of @client that carries the SASL message @text. */
 struct wire_message login_message(const struct client *client, const char *text);
 
-/** Begin an exchange in the zeroed @scram. Return its first text, or NULL if out of memory. */
+/** Start a SASL exchange in the zeroed @scram. Return the first message to send to the node, or
+ * NULL if out of memory. */
 const char *login_first_text(const struct client *client, struct scram *scram);
 
-/** Continue the exchange in @scram. Unless it is complete, the caller must send scram->reply. */
+/** Check the node's @response in the SASL exchange @scram, and set *@ret_is_complete. If the login
+ * is not complete, the caller must send scram->reply next. */
 MUST_CHECK enum pyr_err login_check_response(const struct client *client,
                                              struct scram *scram,
                                              const struct wire_login_response *response,
                                              bool *ret_is_complete,
                                              struct pyr_error *reterr);
 
-/** If @client logs in, start doing so on the new @connection of @link. */
+/** Start logging in on the new @connection of @link. Does nothing if @client has no credentials and
+ * uses no relay. */
 MUST_CHECK enum pyr_err login_begin(struct client *client,
                                     struct client_link *link,
                                     struct connection_id connection,
                                     struct pyr_error *reterr);
 
-/** Handle the node's @response. The login is complete once link->login is NULL. */
+/** Handle the node's @response to a login request on @link, and send the next request if one is
+ * needed. The login is complete once link->login is NULL. */
 MUST_CHECK enum pyr_err login_continue(struct client *client,
                                        struct client_link *link,
                                        const struct wire_login_response *response,
@@ -287,7 +293,7 @@ void login_end(struct client *client, struct client_link *link);
 
 /* -- Routing, under the lock -- */
 
-/** Return the link to send @call on, or NULL if its node is not known yet. */
+/** Return the connection to send @call on, or NULL if its node is not known yet. */
 struct client_link *call_link(struct client *client, struct client_call *call, uint64_t now_ns);
 
 /** Check that the node to which @call was sent is still responding. Return when to check again, or
@@ -356,9 +362,10 @@ void calls_on_closed(struct client *client, const struct transport_from *from, c
  * must hold the lock. Return whether the lock was released meanwhile. */
 bool topics_refresh(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns);
 
-/** Return whether @call must be repeated because its @response is from a node that may lag behind
- * the controller. Only the controller can confirm that a topic does not exist. For other answers,
- * another node will do if the controller is unreachable. The caller must hold the lock. */
+/** Return whether the METADATA @call must be repeated, because its @response is from a node that
+ * may lag behind the controller. Only the controller can confirm that a topic does not exist. For
+ * other answers, another node will do if the controller is unreachable. The caller must hold the
+ * lock. */
 bool metadata_is_inconclusive(struct client *client,
                               struct client_call *call,
                               const struct wire_metadata_response *response);

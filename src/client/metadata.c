@@ -180,7 +180,8 @@ bool metadata_is_inconclusive(struct client *client,
 {
     enum { REDIRECTS_MAX = 2 }; /* The first node may name a controller that was just replaced. */
 
-    /* A background refresh is not repeated, because its response is useful even if it lags. */
+    /* The background refresh is never repeated, because its response is useful even if it is out of
+     * date. */
     if (call->target != CLIENT_CONTROLLER || call == &client->refresh) {
         return false;
     }
@@ -312,7 +313,8 @@ static void topic_release(struct client *client, struct client_topic *topic)
     io_free(client->io, topic);
 }
 
-/* Describe @err, which a METADATA response has for the topic @name, and return it. */
+/* Set @reterr to a message for the error @err, which a METADATA response has reported for the topic
+ * @name. Return PYR_ERR_DENIED or PYR_ERR_NOT_FOUND. */
 static enum pyr_err topic_error(enum pyr_err err, const char *name, struct pyr_error *reterr)
 {
     if (err == PYR_ERR_DENIED) {
@@ -367,7 +369,8 @@ static enum pyr_err topic_timeout_error(struct client *client,
                    topic->name);
 }
 
-/* Return whether topic_await() can use what the client knows about @topic. */
+/* Return whether the client knows enough about @topic to stop waiting. That needs the controller's
+ * answer to a request sent at or after @since_ns or, if @accepts_cached, any known partitions. */
 static bool topic_is_resolved(const struct client_topic *topic,
                               uint64_t since_ns,
                               bool accepts_cached)
@@ -439,7 +442,8 @@ enum pyr_err client_topics_open(struct client *client,
     while (err != PYR_OK && held > 0) {
         topic_release(client, ret_topics[--held]);
     }
-    /* The pause between refreshes is for retries. It must not delay opening the next topic. */
+    /* Allow the next metadata refresh at once. The pause between refreshes is meant for retries,
+     * and must not delay opening the next topic. */
     if (err == PYR_OK && client->last_refresh_ns >= since_ns) {
         client->refresh_ns = 0;
     }
@@ -538,7 +542,7 @@ enum pyr_err client_topic_await_leaders(struct client *client,
     }
     client_topic_close(client, topic);
     if (err == PYR_ERR_DENIED) {
-        return PYR_OK; /* A user may create a topic that it cannot see. */
+        return PYR_OK; /* A user may be allowed to create a topic, but not to describe it. */
     }
     if (err == PYR_OK || err == PYR_ERR_TIMEOUT || err == PYR_ERR_NOT_FOUND) {
         return err;

@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Fetches a list of topics or offsets in pages. The whole list is requested first, because that
- * gives a consistent result.
+ * Fetches a list of topics or offsets in pages if it does not fit in one response. The client first
+ * requests the whole list, because that gives a consistent result.
  */
 #include <string.h>
 
 #include "client/internal.h"
 
-/* A page with this many of the largest topics or offsets fits in a response. */
+/* The number of topics or offsets per page. This many fit in a response even if all have the
+ * maximum size. */
 enum { PAGE_ROWS_MAX = 2048 };
 
 static struct bytes rows_of(const struct wire_message *message)
@@ -23,7 +24,8 @@ static struct bytes rows_of(const struct wire_message *message)
                           offsets->offset_count * sizeof *offsets->offsets};
 }
 
-/* Fetch the page that follows call->pages, which is not empty, or the first page. */
+/* Fetch the next page of the list that @request asks for, and add it to call->pages. The page
+ * starts after the last row of the previous one, which must not be empty. */
 static enum pyr_err fetch_page(struct client *client,
                                struct client_call *call,
                                struct wire_message request,
@@ -57,7 +59,7 @@ static enum pyr_err fetch_page(struct client *client,
     return client_call_sync(client, page, &request, NULL, reterr);
 }
 
-/* Make the response of @call from its pages, whose rows have @bytes in all. */
+/* Join the pages of @call into one response. @bytes is the total size of their rows. */
 static enum pyr_err join_pages(struct client *client,
                                struct client_call *call,
                                size_t bytes,

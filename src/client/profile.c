@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A profile has only objects and strings, so it is parsed here. That spares the applications that
- * link libpyralog a dependency on a JSON library.
+ * Reads client profiles. A profile contains only JSON objects and strings, so this file has its own
+ * small parser. Applications that link libpyralog thus need no JSON library.
  */
 #include "client/profile.h"
 
@@ -11,7 +11,8 @@
 
 enum { FILE_BYTES_MAX = 4096 };
 
-/* The keys from KEY_PASSWORD_FILE on are paths, and those from KEY_CA on belong to "tls". */
+/* The keys of a profile. Those from KEY_PASSWORD_FILE on are paths, and those from KEY_CA on belong
+ * to the object "tls". */
 enum key {
     KEY_SERVERS,
     KEY_USER,
@@ -44,7 +45,8 @@ static bool take(struct parser *parser, char wanted)
     return is_next;
 }
 
-/* Return NULL unless a string follows that is not empty and has no escapes but \", \\ and \/. */
+/* Parse the next JSON string in place, and return it. Return NULL if there is none, if it is empty,
+ * or if it has an escape other than \", \\ and \/. */
 static const char *take_string(struct parser *parser)
 {
     char *string = take(parser, '"') ? parser->at : NULL;
@@ -146,7 +148,8 @@ static enum pyr_err read_text(const char *path,
     return PYR_OK;
 }
 
-/* Set the fields of @profile that are NULL to @values. */
+/* Fill in the fields of @profile that the caller left NULL with the @values from the profile's
+ * file, which are indexed by enum key. */
 static enum pyr_err merge(struct client_profile *profile,
                           struct profile_storage *storage,
                           const char **values,
@@ -161,7 +164,7 @@ static enum pyr_err merge(struct client_profile *profile,
     bool is_same_user =
         !login->user || (values[KEY_USER] && strcmp(login->user, values[KEY_USER]) == 0);
 
-    /* An explicit login replaces that of the file, whose secret belongs to the file's user. */
+    /* Ignore the file's password or token if the caller has given its own, or a different user. */
     if (has_token || has_password || !is_same_user) {
         values[KEY_PASSWORD_FILE] = NULL;
         values[KEY_TOKEN_FILE] = NULL;

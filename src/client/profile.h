@@ -9,16 +9,19 @@
 #include "security/credential.h"
 #include "security/tls_context.h"
 
-/* The environment variable that names the profile of the tools. The library does not read it. */
+/* The environment variable that gives the command-line tools the path of a profile. The library
+ * does not read it. */
 #define PROFILE_VARIABLE "PYRALOG_PROFILE"
 
-/* Holds the strings that come from files. The caller should erase `secret` after use. */
+/* Storage for the strings that client_profile_load() reads from files. The caller should erase
+ * `secret` after use. */
 struct profile_storage {
     char secret[SECRET_BYTES_MAX];
     char strings[2048];
 };
 
-/* The strings are NULL if they are not set. */
+/* The settings with which a client reaches a cluster and logs in. A string is NULL if it is not
+ * set. */
 struct client_profile {
     const char *path; /* The profile's JSON file. */
     const char *addresses;

@@ -18,7 +18,8 @@
 
 enum { TUNNEL_BUFFER_BYTES = 32 << 10, PREFIX_BYTES = sizeof(uint32_t) };
 
-/* Only a tunnel to a real node gets past its login. A client that is refused retries. */
+/* The maximum number of tunnels that have not logged in yet. Only a tunnel to a real node gets that
+ * far, so this limits what an untrusted client can start. A client that is refused retries. */
 enum { TUNNELS_OPENING_MAX = 8 };
 
 struct tunnel_buffer {
@@ -26,7 +27,7 @@ struct tunnel_buffer {
     uint8_t data[TUNNEL_BUFFER_BYTES];
 };
 
-/* One connection of the confined client. */
+/* One connection that the relay has opened to a node on behalf of the sandboxed client. */
 struct tunnel {
     struct list_node link;
     struct client *client;
@@ -50,7 +51,7 @@ struct relay {
     struct list tunnels;
 };
 
-/* A message of one byte that carries a descriptor. */
+/* A one-byte message that passes a file descriptor over a Unix socket. */
 struct fd_message {
     struct msghdr header;
     struct iovec part;
@@ -77,7 +78,7 @@ static void buffer_drop(struct tunnel_buffer *buffer, size_t bytes)
     memmove(buffer->data, buffer->data + bytes, buffer->count);
 }
 
-/* Return the first frame in @buffer, which is empty if it is not complete. */
+/* Return the first frame in @buffer, or an empty range if it has not fully arrived. */
 static struct bytes buffer_frame(const struct tunnel_buffer *buffer)
 {
     uint64_t bytes = PREFIX_BYTES + (uint64_t)get_le32(buffer->data);
@@ -85,7 +86,8 @@ static struct bytes buffer_frame(const struct tunnel_buffer *buffer)
     return (struct bytes){buffer->data, bytes <= buffer->count ? (size_t)bytes : 0};
 }
 
-/* Read from @fd, through @tls unless that is NULL. Return the number of bytes, or -1 at the end. */
+/* Read from @fd into @buffer, through @tls unless that is NULL. Return the number of bytes read, or
+ * -1 if the connection has closed or failed. */
 static ssize_t buffer_fill(struct tunnel_buffer *buffer, int fd, struct tls_session *tls)
 {
     const struct iovec space = {buffer->data + buffer->count, sizeof buffer->data - buffer->count};
@@ -114,7 +116,8 @@ static ssize_t buffer_fill(struct tunnel_buffer *buffer, int fd, struct tls_sess
     return (ssize_t)bytes;
 }
 
-/* Like buffer_fill, but write. */
+/* Write from @buffer to @fd, through @tls unless that is NULL. Return the number of bytes written,
+ * or -1 if the connection has closed or failed. */
 static ssize_t buffer_flush(struct tunnel_buffer *buffer, int fd, struct tls_session *tls)
 {
     size_t bytes = 0;
@@ -143,9 +146,10 @@ static short events_of(const struct tunnel_buffer *input, const struct tunnel_bu
                    (output->count > 0 ? POLLOUT : 0));
 }
 
-/* Move some bytes, or wait until that is possible. Until the login has succeeded, they move only
- * between the buffers and the node. Return false once either side has closed. The confined client
- * does so when its login takes too long, so the relay needs no timeout. */
+/* Copy some bytes between the sandboxed client and the node, or wait until that is possible. Until
+ * the login has succeeded, only the node's socket is read and written. Return false once either
+ * side has closed. The client closes its side when the login takes too long, so the relay needs no
+ * timeout. */
 static bool tunnel_step(struct tunnel *tunnel)
 {
     bool is_open = tunnel->is_logged_in;
@@ -191,7 +195,8 @@ static bool knows_address(struct client *client, const char *address)
     return is_known;
 }
 
-/* The confined client may have newer metadata than @client, so ask the cluster if necessary. */
+/* Check that @address belongs to a node of the cluster. The sandboxed client may have newer
+ * metadata than the relay's @client, so ask the cluster if the address is unknown. */
 static enum pyr_err check_address(struct client *client,
                                   const char *address,
                                   struct pyr_error *reterr)
@@ -317,7 +322,8 @@ static enum pyr_err queue_login(struct tunnel *tunnel, const char *text, struct 
     return PYR_OK;
 }
 
-/* Send the small @frame to the confined client. If that has filled its socket, it gets nothing. */
+/* Send the small @frame to the sandboxed client. The frame is dropped if that client has let its
+ * socket fill up. */
 static void send_inward(const struct tunnel *tunnel, struct bytes frame)
 {
     (void)send(tunnel->inner, frame.data, frame.count, MSG_DONTWAIT | MSG_NOSIGNAL);
@@ -383,7 +389,8 @@ static enum pyr_err tunnel_open(struct tunnel *tunnel, struct pyr_error *reterr)
     return tunnel_log_in(tunnel, reterr);
 }
 
-/* Tell the confined client the outcome @error, as if it were the response to a login. */
+/* Tell the sandboxed client whether connecting and logging in have succeeded. @error is sent in the
+ * form of a LOGIN response. */
 static void send_outcome(const struct tunnel *tunnel, const struct pyr_error *error)
 {
     const struct wire_message message = {
@@ -458,7 +465,8 @@ static void tunnel_free(struct relay *relay, struct tunnel *tunnel)
     io_free(relay->io, tunnel);
 }
 
-/* Free the tunnels that have ended. Return whether an honest client could need another one. */
+/* Free the tunnels that have ended. Return whether another tunnel to @address may be opened, which
+ * is limited to what a well-behaved client could need. */
 static bool make_space_for_tunnel(struct relay *relay, const char *address)
 {
     uint32_t opening_count = 0;
@@ -477,7 +485,8 @@ static bool make_space_for_tunnel(struct relay *relay, const char *address)
             same_count++;
         }
     }
-    /* A connection that the client has just closed may still be there. */
+    /* Allow twice the needed number, because the tunnel of a connection that the client has just
+     * closed may not have ended yet. */
     return same_count < 2 * relay->client->lanes && opening_count < TUNNELS_OPENING_MAX;
 }
 

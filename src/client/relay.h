@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Lets a confined process (server/sandbox.h) use the cluster without a network, a key or a
- * password. Its parent connects and logs in for it, and then copies bytes in both directions.
+ * Lets a sandboxed ("confined") process use the cluster without access to the network, a key or a
+ * password; see server/sandbox.h. The parent process runs a relay, which connects and logs in for
+ * the confined client, and then copies bytes in both directions.
  *
  *     confined client              relay                       node
  *         address  -------------->  |
@@ -22,24 +23,28 @@
 
 struct relay;
 
-/** Open a relay that acts like @client, which must outlive it, and takes its memory from @io. The
- * caller must give *@ret_fd to the confined client as client_login.relay, and then close it. */
+/** Open a relay that connects and logs in with the addresses and credentials of @client, which must
+ * outlive it. The relay takes its memory from @io. The caller must give the socket *@ret_fd to the
+ * sandboxed client as client_login.relay, and then close it. */
 MUST_CHECK enum pyr_err relay_open(struct io *io,
                                    struct client *client,
                                    struct relay **ret_relay,
                                    int *ret_fd,
                                    struct pyr_error *reterr);
 
-/** Return the descriptor that is readable when relay_serve has work, or -1 if none will come. */
+/** Return the descriptor that becomes readable when relay_serve has work, or -1 if the sandboxed
+ * client has closed its socket. */
 int relay_fd(const struct relay *relay);
 
-/** Answer a request for a connection, if there is one. Does not block. */
+/** If the sandboxed client has asked for a connection to a node, start one and send it the socket.
+ * Does not block. */
 void relay_serve(struct relay *relay);
 
 /** Close all connections and free @relay. This waits for name resolution that is in progress. */
 void relay_close(struct relay *relay);
 
-/** Like transport_connect, for the confined @client. */
+/** Connect the sandboxed @client to the node at @address through its relay. Otherwise like
+ * transport_connect. */
 MUST_CHECK enum pyr_err relay_connect(struct client *client,
                                       const char *address,
                                       struct connection_id *ret_connection,

@@ -192,7 +192,8 @@ static void stream_send(struct client *client, struct client_stream *stream, uin
     LIST_FOREACH (node, &stream->calls) {
         struct client_call *call = container_of(node, struct client_call, stream_node);
         ASSERT(call->stream == stream);
-        /* Resending an expired call would report a timeout instead of the full disk. */
+        /* Do not resend an expired call that failed on a full disk. It would then report a timeout
+         * instead. */
         bool has_failed = call->error.code == PYR_ERR_DISK_FULL && call->deadline_ns <= now_ns;
         bool is_due = call->state == CALL_SENT || (call->due_ns <= now_ns && !has_failed);
         if (!is_due) {
@@ -208,7 +209,8 @@ static void stream_send(struct client *client, struct client_stream *stream, uin
 
 static void call_expire(struct client *client, struct client_call *call)
 {
-    /* An unanswered retry must not hide a full disk, nor a missing leader if it was sent late. */
+    /* Keep the error of an earlier attempt instead of reporting a timeout if it was a full disk.
+     * Also keep "not leader" if the last retry was sent too late to be answered. */
     bool was_sent_late = call->sent_ns + CLIENT_PING_NS > call->deadline_ns;
     bool keeps_reason = call->error.code == PYR_ERR_DISK_FULL ||
                         (call->error.code == PYR_ERR_NOT_LEADER && was_sent_late);
@@ -470,8 +472,8 @@ enum pyr_err client_call_start(struct client *client,
         return err_set(reterr, PYR_ERR_BUSY, "too many requests in flight (maximum %d)",
                        CLIENT_CALLS_MAX);
     }
-    /* A request is encoded before its node is known, so it uses the oldest version that has all its
-     * fields. */
+    /* A request is encoded before its node is known, so it uses the oldest protocol version that
+     * has all its fields. */
     message->version = wire_version_needed(message);
     message->correlation = call->correlation;
     if (call->target == CLIENT_LEADER) {

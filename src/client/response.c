@@ -145,7 +145,9 @@ static bool can_retry(struct client *client, struct client_call *call, const str
         }
         return status->resume_position > 0 && !call->is_outcome_unknown &&
                set_resume_position(call, status->resume_position);
-    default: /* A follower may lack something that the leader has, such as a new index. */
+    /* Retry once at the leader, because a follower may lack something that the leader has, such as
+     * a new index. */
+    default:
         return call->prefers_replica && call->tries == 0;
     }
 }
@@ -208,13 +210,16 @@ static bool call_apply_status(struct client *client,
     (void)err_set(&call->error, status->err, "%.*s", (int)status->message.count,
                   (const char *)status->message.data);
     if (status->err == PYR_ERR_DISK_FULL && client->fails_on_full_disk) {
-        /* Let the call expire, because an earlier attempt may have taken effect. */
+        /* Let the call expire instead of failing it here, so that it reports a timeout if an
+         * earlier attempt may have taken effect. */
         call->deadline_ns = io_now_mono_ns(client->io);
     }
-    /* In these two cases, a table write can continue only with a different request. */
+    /* Do not resend a table write whose outcome is final, or whose producer the leader has
+     * forgotten. The caller must build a new request for those. */
     bool needs_new_request = status->is_final || (status->kind == WIRE_TABLE_WRITE_RESPONSE &&
                                                   status->resume_position > 0);
-    /* A group's coordinator may not have heard of a new topic yet. */
+    /* Retry an offset commit for an unknown topic for a second, because the coordinator may not
+     * have heard of a new topic yet. */
     bool is_early_commit = status->kind == WIRE_OFFSETS_COMMIT_RESPONSE &&
                            status->err == PYR_ERR_NOT_FOUND &&
                            io_now_mono_ns(client->io) - call->started_ns < NS_PER_S;
@@ -256,8 +261,9 @@ static bool has_rows(uint32_t kind)
     return row && wire_has_rows(row->body);
 }
 
-/* Return whether responses of @kind are decoded from a copy. Callers keep a list while they send
- * further requests, and a connection is not read while its frames fill the receive window. */
+/* Return whether responses of @kind are copied out of their frame before decoding, so that the
+ * frame can be released at once. Callers keep such lists while they send further requests, and a
+ * connection is not read while unreleased frames fill its receive window. */
 static bool is_copied(uint32_t kind)
 {
     return has_rows(kind) && kind != WIRE_TABLE_READ_RESPONSE && kind != WIRE_TABLE_SCAN_RESPONSE;

@@ -4,8 +4,8 @@
  *
  *      | struct | arrays | nested arrays -->      <-- strings |
  *
- * The user computes the total size in advance. Strings are taken from the end, so that the arrays
- * stay aligned. Not thread-safe.
+ * The code that builds a result computes the total size in advance. Strings are taken from the end,
+ * so that the arrays stay aligned. Not thread-safe.
  */
 #pragma once
 

@@ -23,7 +23,8 @@
  * interval between these requests is 1/SILENCE_PARTS of the time since the ping was sent. */
 enum { SILENCE_PARTS = 8 };
 
-/* After its preferred replica has failed a call, a partition uses the leader for this long. */
+/* After a call has failed at the replica that the client chose for a partition, calls that any
+ * replica could serve go to the leader for this long. */
 #define REPLICA_AVOID_NS UINT64_C(1000000000)
 
 /* Return the next replica of the partition of @call, preferring one that is not down. */
@@ -63,7 +64,8 @@ static struct client_link *leader_link(struct client *client,
     return links_find(client, replica_next(client, call, now_ns), call->lane);
 }
 
-/* Return the link to the preferred replica for @call, or NULL if the call must go to the leader. */
+/* Return the connection to the replica that the client has chosen at random for the partition of
+ * @call. Return NULL if the call must go to the leader instead. */
 static struct client_link *preferred_link(struct client *client,
                                           const struct client_call *call,
                                           uint64_t now_ns)
