@@ -30,7 +30,7 @@ enum { HEALTH_SERIES_MAX = 64 };
 /* How long failures must last to count as a problem. A failover takes less time. */
 #define HEALTH_PROBLEM_NS (3 * NS_PER_S)
 
-/* The log id that stands in for an activity that concerns no partition. */
+/* The all-zero log id, under which failures that concern no partition are recorded. */
 extern const struct log_id health_no_log;
 
 enum failure_kind {

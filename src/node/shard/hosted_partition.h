@@ -79,10 +79,12 @@ void hosted_unblock(struct broker_shard *broker);
 /** Return whether hosted_poll_active would poll any partition. */
 bool hosted_has_work(const struct broker_shard *broker);
 
-/** Keep @hosted from being freed while a read or a job uses it. It may still start to close. */
+/** Pin @hosted: keep it from being freed while a read or a job uses it. It may still start to
+ * close. The caller must call hosted_unpin later. */
 void hosted_pin(struct hosted_partition *hosted);
 
-/** Release a pin. If @hosted is closing, a later event loop iteration frees it. */
+/** Undo one hosted_pin. If @hosted is closing and has no pins left, a later event loop iteration
+ * frees it. */
 void hosted_unpin(struct hosted_partition *hosted);
 
 /** Return the write quorum in the latest membership configuration of @hosted. */

@@ -99,7 +99,7 @@ struct seed_node {
     char address[ADDRESS_BYTES_MAX + 1];
 };
 
-/* The node's object store, and the settings below storage.remote. */
+/* The node's object store for tiered storage, and its storage.remote.* settings. */
 struct remote_options {
     struct object_store *store; /* NULL if none is configured. */
     /* Memory of each shard for remote storage. Only tests set it; 0 derives it from the memory
