@@ -12,7 +12,8 @@ enum {
     FIELDS_AT = STORAGE_AT + sizeof(struct storage_id),
 };
 
-/* Return the fields of a message of @kind, or NULL if a bundle of @version cannot contain it. */
+/* Return the layout of a message of @kind, or NULL if such a message cannot be bundled with others
+ * in protocol @version. */
 static const struct wire_body *body_in_bundle(uint32_t kind, uint8_t version)
 {
     if (kind != WIRE_APPEND && kind != WIRE_APPEND_RESPONSE) {

@@ -15,7 +15,7 @@
 
 #include <stdint.h>
 
-/* State for one peer. Fields are private. */
+/* Tracks how long one peer has been silent. The fields are private. */
 struct failure_detector {
     uint64_t interval_ns;
     uint64_t polled_ns;

@@ -8,5 +8,6 @@
 
 struct broker_shard;
 
-/** Handle the untrusted HELLO @message. This may move the array broker->peers. */
+/** Record a new or restarted peer from its handshake, the untrusted HELLO @message. This may
+ * reallocate broker->peers, which invalidates pointers to peers. */
 void handshake_on_message(struct broker_shard *broker, const struct wire_message *message);

@@ -14,7 +14,8 @@ enum { ROWS_MAX = BROKER_ROWS_BYTES / 2 / sizeof(struct wire_leadership) };
  * the leader). Each heartbeat or response runs the replicas of at most this many, in rotation. */
 enum { EXCEPTIONS_PER_HEARTBEAT = 512 };
 
-/* A shard checks at most once in this many election timeouts which heartbeats it can stop. */
+/* The minimum time, in election timeouts, between two checks of which peer shards still need
+ * heartbeats. */
 enum { RECOUNT_TIMEOUTS = 4 };
 
 /* Every RTT_SAMPLE_PERIOD-th heartbeat of shard 0 is timed, to measure the round trip. */

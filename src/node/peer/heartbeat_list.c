@@ -23,7 +23,7 @@
 #include "io/grow.h"
 #include "partition/partition_limits.h"
 
-/* Initial capacity; doubles as needed. */
+/* The initial capacity of the list of logs that a shard leads. It doubles as needed. */
 #define ROWS_FIRST 16U
 
 /* Return the index of the row for @log, or 0 if there is none. */
@@ -140,7 +140,8 @@ static enum pyr_err add_row(struct heartbeats_out *out,
     return PYR_OK;
 }
 
-/* Give row @number the list's next version, unless it is already waiting to be sent. */
+/* Mark row @number of the list of led logs as changed, so that the next heartbeat carries it. It
+ * gets the list's next version, unless it is already waiting to be sent. */
 static void touch(struct heartbeats_out *out, uint32_t number)
 {
     struct heartbeats_out_row *row = &out->rows[number];

@@ -110,7 +110,8 @@ MUST_CHECK enum pyr_err heartbeats_out_lead(struct heartbeats_out *out,
                                             const struct wire_leadership *led,
                                             struct pyr_error *reterr);
 
-/** Remove @log, because this shard no longer leads it or the peer no longer replicates it. */
+/** Remove @log from the list of logs that heartbeats report, because this shard no longer leads it
+ * or the peer no longer replicates it. */
 void heartbeats_out_remove(struct heartbeats_out *out, const struct log_id *log);
 
 /** Build the next heartbeat. @ret_heartbeat points into @leds (logs that this shard leads) and
@@ -250,7 +251,8 @@ void heartbeats_in_build_response(const struct heartbeats_in *in,
 /** Return whether the peer claims to lead no log. */
 bool heartbeats_in_is_empty(const struct heartbeats_in *in);
 
-/** Look up the leader information for @log. Return false if the peer does not lead it. */
+/** Get the epoch and the high watermark that the peer's heartbeats report for @log, and when the
+ * last heartbeat arrived. Return false if the peer does not claim to lead @log. */
 bool heartbeats_in_heard(const struct heartbeats_in *in,
                          const struct log_id *log,
                          struct heartbeats_heard *ret_heard);

@@ -26,7 +26,8 @@ enum {
  * one page. */
 enum { PAGE_ENTRIES_MAX = 8 * WIRE_LEADERS_MAX };
 
-/* A busy shard looks at all peers at most this often, instead of in every step. */
+/* The minimum time between two scans of all peers, so that a busy shard does not scan them in every
+ * event loop iteration. */
 #define SCAN_NS UINT64_C(1000000)
 
 /* Kafka clients are told about a silent node for this long, which is the default of Kafka's

@@ -118,7 +118,8 @@ void in_sync_close(struct hosted_partition *hosted);
 /** Update the in-sync replicas of the partitions that @broker leads, if that is due. */
 void in_sync_step(struct broker_shard *broker);
 
-/** Return a bit mask of the other voters whose node is alive and still has the same disk. */
+/** Return a bit mask, by voter index, of the other voters of @hosted whose node is alive and has
+ * not had its disk replaced. */
 uint32_t hosted_live_voters(const struct hosted_partition *hosted);
 
 /** Return how many voters of @hosted are up, including this node. */

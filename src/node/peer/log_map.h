@@ -8,7 +8,8 @@
 #include "base/log_id.h"
 #include "io/io.h"
 
-/* To initialize a map, set `io` and `value_bytes`, and zero the rest. Only `count` is public. */
+/* A hash table whose keys are log ids. To initialize it, set `io` and `value_bytes`, and zero the
+ * rest. Only `count` is public. */
 struct log_map {
     struct io *io;
     uint32_t value_bytes;

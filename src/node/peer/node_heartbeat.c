@@ -16,7 +16,8 @@ struct heartbeat_part {
 
 ASSERT_STATIC(STORE_SHARDS_MAX <= UINT8_MAX, "a renewal has one byte for a shard number");
 
-/* Return a part that holds @message, or NULL if it is too large or memory is short. */
+/* Encode @message as a new entry for the node's outbox of heartbeats. Return NULL if it is too
+ * large or memory is short. */
 static struct heartbeat_part *make_part(struct io *io, const struct wire_message *message)
 {
     bool is_renewal = message->kind == WIRE_RENEWAL;
@@ -65,7 +66,8 @@ void node_heartbeat_add(struct broker_shard *broker,
     }
 }
 
-/* Remove the parts for node @id from the outbox, and return them oldest first. */
+/* Remove the queued heartbeats for node @id from the outbox, and return them as a list, oldest
+ * first. */
 static struct heartbeat_part *take_parts(struct heartbeat_outbox *outbox, int32_t id)
 {
     struct heartbeat_part *oldest = NULL;

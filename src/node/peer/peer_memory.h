@@ -34,10 +34,11 @@ void peer_memory_on_report(struct broker_shard *broker,
  * reports. @nodes lists the cluster's nodes, indexed by id. */
 void peer_memory_apply(struct broker_shard *broker, const struct cluster_peer *nodes);
 
-/** Return the size of the largest batch that every node can hold. */
+/** Return the size of the largest batch that fits into the memory of every node of the cluster. */
 uint64_t peer_memory_batch_bytes_max(const struct io *io);
 
-/** Fail with PYR_ERR_TOO_LARGE if a batch of @bytes is too large for the smallest node. */
+/** Fail with PYR_ERR_TOO_LARGE if a batch of @bytes is too large for the node with the least
+ * memory. */
 MUST_CHECK enum pyr_err peer_memory_check_batch(const struct broker_shard *broker,
                                                 size_t bytes,
                                                 struct pyr_error *reterr);
