@@ -201,5 +201,6 @@ bool session_has_quotas(const struct session *session);
 /** Return whether a quota of @type applies to @session. */
 bool session_has_quota(const struct session *session, enum quota_type type);
 
-/** Return for how long the server must not read from the client of @session, or 0. */
+/** Return for how many more milliseconds the server must not read from the client of @session,
+ * because it is over a quota. Return 0 if it is not throttled. */
 uint32_t session_throttle_ms(const struct session *session);

@@ -49,7 +49,8 @@ void session_refuse(const struct session *session)
 
 /* -- Actions -- */
 
-/* Return @action with the name by which the client of @session knows the resource. */
+/* Return @action with the resource name that the client of @session uses. Kafka clients know some
+ * internal topics by another name. */
 static struct acl_action client_action(const struct session *session, struct acl_action action)
 {
     if (session->is_kafka && action.resource == ACL_TOPIC) {

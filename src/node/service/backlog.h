@@ -14,7 +14,8 @@
 
 #include "node/service/op.h"
 
-/* Reads that wait for the shard's next time slice. */
+/* The read requests that wait because the shard has used up its time for reads in this event loop
+ * iteration. */
 struct backlog {
     struct op_queue queues[BACKLOG_QUEUES];
     uint32_t count;

@@ -19,7 +19,8 @@
 
 #include "node/service/service.h"
 
-/* Maximum size of a frame that a connection without requests may take from the memory reserve. */
+/* The largest frame that counts as small. A connection with no request in progress may receive such
+ * a frame even when only the node's memory reserve is left. */
 #define CLIENT_SMALL_FRAME_BYTES ((size_t)(16 * KIB))
 
 struct connection_memory {

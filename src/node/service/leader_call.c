@@ -94,7 +94,8 @@ static void end_call(struct call *call, enum status status)
     op->origin->service.needs_step = true;
 }
 
-/* Handle the @response to request @id. */
+/* Handle the leader's @response to the call with the request id @id. End the call, or schedule a
+ * resend if the failure is temporary. */
 static void on_call_response(struct broker_shard *broker,
                              const struct wire_uuid *id,
                              enum status status,

@@ -29,7 +29,8 @@
 
 enum { LEADER_CALL_BUCKETS = 256 };
 
-/* The calls that a shard makes and serves. The hash tables are keyed by request id. */
+/* The operations that a shard has sent to leaders, and those that it runs for other shards or
+ * nodes. The hash tables are keyed by request id. */
 struct leader_calls {
     struct list waiting[LEADER_CALL_BUCKETS];
     struct op_queue due; /* Calls that are new or have ended. */
@@ -69,7 +70,8 @@ void leader_call_relay(struct broker_shard *broker, struct message_op *op);
  * nodes. */
 void leader_calls_open(struct broker_shard *broker);
 
-/** Handle a LEADER_CALL @message, or the response to one. */
+/** Handle a LEADER_CALL @message, in which another node asks this one to run an operation, or the
+ * response to such a message. */
 void leader_calls_on_message(struct broker_shard *broker, const struct wire_message *message);
 
 /** Resend the calls to leaders that are due for a retry, and run the `done` callback of those that

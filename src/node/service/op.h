@@ -120,13 +120,15 @@ const struct op_handler *op_handler_of(const struct broker_shard *broker, const 
 /** Return the most memory that the results of an operation may take on this node. */
 size_t op_results_bytes_max(const struct io *io);
 
-/** Check @op and pass it to its handler. */
+/** Check that this shard can serve @op, and pass it to its handler. Otherwise fail it. */
 void op_dispatch(struct broker_shard *broker, struct op *op);
 
 /** Cancel @op on the shard that runs it. The operation may already have completed. */
 void op_cancel(struct broker_shard *broker, struct op *op);
 
-/** Compare the leader epoch that the client of @op expects with that of @hosted. */
+/** Compare the leader epoch that the client of @op expects, if any, with that of @hosted. Return
+ * STATUS_FENCED_LEADER_EPOCH if the client's is older, and STATUS_UNKNOWN_LEADER_EPOCH if it is
+ * newer. */
 enum status op_check_epoch(const struct hosted_partition *hosted, const struct op *op);
 
 /** Return the time at which the timeout of @op expires. A long poll that was canceled counts as

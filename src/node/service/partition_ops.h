@@ -112,7 +112,8 @@ enum isolation {
     ISOLATION_FILTERED,    /* End there too, and leave out aborted batches and markers. */
 };
 
-/* Private to the service: a read's progress toward its consistency level. */
+/* The progress of the check that a read may proceed at its consistency level, such as a quorum
+ * read. Private to the service. */
 struct read_check {
     struct replica_read *read; /* The pending quorum read, if any. */
     /* When the read arrived, the leader may have acknowledged writes up to this offset before

@@ -45,7 +45,7 @@ struct service {
 /** Allocate one queue of outgoing messages for each shard. Return false if out of memory. */
 bool routing_open(struct broker_shard *broker);
 
-/** Free the outboxes and the spare operations. */
+/** Free the queues of messages for other shards, and the pool of unused operations. */
 void routing_close(struct broker_shard *broker);
 
 /** Handle @mail, a list of operations, cancellations and fetch results from another shard. */

@@ -16,7 +16,7 @@ int64_t service_setting(struct broker_shard *broker, enum cluster_config_key key
 /** Return one shard's share of the node-wide limit that the setting @key defines, rounded up. */
 uint64_t service_shard_share(struct broker_shard *broker, enum cluster_config_key key);
 
-/** Return service_setting as text, in the syntax of cluster_config_format. */
+/** Like service_setting, but return the value as text, in the syntax of cluster_config_format. */
 struct topic_config_value service_setting_text(struct broker_shard *broker,
                                                enum cluster_config_key key,
                                                bool for_kafka);

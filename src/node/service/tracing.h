@@ -53,7 +53,8 @@ void tracing_on_ack(struct hosted_partition *hosted,
                     int64_t offset_end,
                     struct partition_sync sync);
 
-/** Begin the response stage of @op, whose status is set, and decide whether to sample it. */
+/** Record in the trace of the completed @op that its response is now being sent, and decide whether
+ * to sample the trace. */
 void tracing_on_complete(struct broker_shard *broker, struct op *op);
 
 /** Put the name of the partition @log into @trace. Do nothing if its topic is unknown. */
