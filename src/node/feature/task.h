@@ -265,7 +265,8 @@ bool task_object_is_pending(const struct object_request *request);
 
 /* -- For the node -- */
 
-/** Run the tasks of @broker that are ready, for one time slice at most. */
+/** Run the tasks of @broker that are ready, until the shard's time slice for this event loop
+ * iteration is used up. */
 void tasks_step(struct broker_shard *broker);
 
 /** Log the tasks of @broker that keep failing, and report them in the shard's health status. */
