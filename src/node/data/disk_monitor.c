@@ -17,7 +17,8 @@
  * knows how long it was down. */
 #define STARTUP_NS (600 * NS_PER_S)
 
-/* With fewer free inodes, rolling segments and taking snapshots may fail at any time. */
+/* The number of free inodes at which a disk counts as full. With fewer, rolling segments and taking
+ * snapshots may fail at any time. */
 enum { INODES_RESERVED = 256 };
 
 /* -- The history file -- */

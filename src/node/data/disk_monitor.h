@@ -11,7 +11,8 @@
 
 #include "node/data/disk_trim.h"
 
-/* Upper limit of the forecast, which a disk that is not filling up reports: 30 days. */
+/* The longest time until a full disk that a forecast reports: 30 days. A disk that is not filling
+ * up reports this value. */
 #define DISK_TIME_LEFT_NS_MAX UINT64_C(2592000000000000)
 
 struct disk_outlook {

@@ -494,7 +494,8 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
     return partition_view_consume(partition, *ret_raw, &fetch->cleaned_to, ret_view, reterr);
 }
 
-/* Return the raw offset of the first transactional batch in the cached @view, or else its end. */
+/* Return the raw offset of the first transactional batch in the cached @view, or the end of @view
+ * if it has none. */
 static int64_t plain_end(const struct partition_view *view)
 {
     for (struct batch_iter iter = {.rest = view->data}; batch_iter_next(&iter);) {
@@ -686,7 +687,8 @@ static enum fetch_progress fetch_try(struct hosted_partition *hosted, struct fet
     return FETCH_DONE;
 }
 
-/* Serve @fetch, which is in no queue, or else park it. */
+/* Try to serve @fetch, which is in no queue. If it must wait, add it to the partition's queue of
+ * waiting fetches. */
 static enum fetch_progress fetch_run(struct hosted_partition *hosted, struct fetch_op *fetch)
 {
     trace_enter(&fetch->op.timer, TRACE_READ, hosted->broker->now_ns);

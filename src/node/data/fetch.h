@@ -58,7 +58,8 @@ void fetch_drop(struct hosted_partition *hosted, const struct pyr_error *error);
  * limit that several fetches may share. */
 void fetch_budget_take(struct fetch_op *fetch, size_t wanted);
 
-/** Return to fetch->budget the bytes that @fetch has taken but not used. */
+/** Give the bytes that @fetch has reserved, but not used, back to the size limit that it shares
+ * with other fetches. */
 void fetch_budget_settle(const struct fetch_op *fetch);
 
 /** Check whether the consumer of @fetch has read records that this log no longer has. @end is where
@@ -68,5 +69,6 @@ MUST_CHECK enum pyr_err fetch_check_divergence(struct fetch_op *fetch,
                                                struct epoch_end end,
                                                struct pyr_error *reterr);
 
-/** Complete @fetch, which is in no queue. */
+/** Fill in the log's offsets in the result of @fetch, and complete it with @status. It must be in
+ * no queue. */
 void fetch_complete(struct hosted_partition *hosted, struct fetch_op *fetch, enum status status);

@@ -215,7 +215,8 @@ static bool lookup_guess_again(struct find_offset_op *find, bool is_found)
     return true;
 }
 
-/* Take the result of the search that has ended. Return whether the lookup needs another search. */
+/* Store the result of the timestamp search that has just ended in its operation. Return whether the
+ * operation needs another search. */
 static bool lookup_take_result(struct hosted_partition *hosted, const struct time_lookups *lookups)
 {
     struct find_offset_op *find = lookups->find;

@@ -25,7 +25,7 @@ struct hosted_writes {
     int64_t acknowledged_end;
 };
 
-/** Return the status for the log's @response to an append. */
+/** Convert the replica's @response to an append into the status that the client gets. */
 enum status produce_status(const struct replica_response *response);
 
 /** Set the timestamp in the header of @copy, a copy of the batch of @produce. If the topic uses the

@@ -26,7 +26,7 @@ enum remote_search {
     REMOTE_SEARCH_TAKEN, /* The feature has taken over the lookup. */
 };
 
-/* Remote batches of one leader epoch. */
+/* Batches that were read from the object store. They all belong to one leader epoch. */
 struct remote_batches {
     struct bytes_mut data;  /* The caller frees it with io_free. */
     int64_t internal_count; /* Raw offset minus record offset at their start. */
