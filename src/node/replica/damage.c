@@ -13,7 +13,8 @@
 /* How long `pyralog why` reports records that storage.accept_loss has dropped. */
 #define DROPPED_WARNING_MS (INT64_C(7) * 24 * 3600 * 1000)
 
-/* A phrase such as "3 records between offsets 10 and 99". */
+/* A description of lost records for a log message, such as "3 records between offsets 10 and
+ * 99". */
 struct loss_text {
     char text[192];
 };

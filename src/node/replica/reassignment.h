@@ -24,7 +24,7 @@
 
 #include "node/shard/hosted_partition.h"
 
-/* A replica's part in the reassignment of its partition. */
+/* The state of a replica while its partition is being reassigned. */
 struct hosted_reassignment {
     bool has_target; /* A reassignment to `wanted` is pending. */
     struct quorum_config wanted;

@@ -38,7 +38,7 @@ struct replica_manager {
     uint32_t stray_round; /* The number of scans so far. */
 };
 
-/** Take over @msg, which starts or stops a replica of @broker, and queue it. */
+/** Queue @msg, a request to start or stop a replica on @broker, and take ownership of it. */
 void replica_manager_enqueue(struct broker_shard *broker, struct shard_msg *msg);
 
 /** Run some of the queued requests to start or stop replicas. During shutdown, close replicas
