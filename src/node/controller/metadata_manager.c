@@ -197,7 +197,8 @@ static uint64_t local_limit(const struct cluster_topic *topic,
     return number < 0 ? total : (uint64_t)MAX(number, 1);
 }
 
-/* Set the limits of the local log, if @topic is tiered. */
+/* If @topic is tiered, set the retention limits and the segment size for its local log in
+ * @options. */
 static void apply_tiering(const struct cluster_topic *topic,
                           uint64_t disk_bytes,
                           struct partition_options *options)

@@ -31,7 +31,7 @@
 /* Maximum number of completed reassignments recorded in one batch. */
 #define COMPLETED_MOVES_MAX 64
 
-/* Members of the metadata log: its voters and its learners. */
+/* The maximum number of members of the metadata log: its voters and its learners. */
 #define METADATA_MEMBERS_MAX (METADATA_VOTERS_MAX + QUORUM_LEARNERS_MAX)
 
 /* The metadata manager scans partitions to tell the shards which replicas to start or stop. This is
@@ -161,7 +161,8 @@ controller_op_fn feature_level_raise;
 /** Run OP_PRODUCER_ID, which gives a producer a new id, or the next epoch of its current id. */
 void producer_id_start(struct broker_shard *broker, struct op *op);
 
-/** If this node is running out of producer ids, ask for a new block or start using it. */
+/** If this node is running out of producer ids, ask the controller for a new block of ids, or
+ * switch to that block once it has been committed. */
 void producer_ids_step(struct metadata_manager *manager);
 
 /** On the controller, build the metadata record that assigns a new block of producer ids to the
