@@ -35,7 +35,8 @@
 
 #define GRACE_NEVER_NS (UINT64_MAX / 4)
 
-/* See broker_stay_listed. This is the default of Kafka's broker.heartbeat.interval.ms. */
+/* How long a stopping node stays in the list of brokers; see broker_stay_listed. This is the
+ * default of Kafka's broker.heartbeat.interval.ms. */
 #define STAY_LISTED_NS (2 * NS_PER_S)
 /* How much longer a stopping node serves after it has announced its shutdown. In that time the
  * announcement reaches the other nodes, and the last clients can ask for metadata. */

@@ -106,7 +106,8 @@ struct controller_state {
     int64_t applied_end; /* The end of the metadata image, which the view may not have yet. */
 };
 
-/* The only calls that go from a lower layer of the node to a higher one. */
+/* The functions through which the node's lower layers call the layers above them. No other calls go
+ * in that direction. */
 struct broker_upcalls {
     /** Take over @msg, which shard 0 has sent to itself. */
     void (*receive_msg)(struct broker_shard *broker, struct shard_msg *msg);
