@@ -48,7 +48,8 @@ static void offsets_mark_for_commit(struct pyr_consumer *consumer)
     }
 }
 
-/* Return the *@ret_count offsets that changed since the last commit, or NULL if out of memory. */
+/* Return a new array of the offsets that have changed since the last commit, and store their number
+ * in *@ret_count. Return NULL if out of memory. */
 static struct client_commit_offset *rows_make(struct pyr_consumer *consumer, uint32_t *ret_count)
 {
     struct membership *membership = consumer->membership;

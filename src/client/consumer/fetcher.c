@@ -243,7 +243,8 @@ static bool is_past_end(const struct client_reader *reader, int64_t offset)
     return reader->options.offset_end > 0 && offset >= reader->options.offset_end;
 }
 
-/* Record the divergence offset if the response reports one, and return whether it does. */
+/* Return whether the fetch response says that the leader's log diverges from what @reader has read.
+ * If so, store the offset of the divergence in reader->diverged_at. */
 static bool divergence_check(struct client_reader *reader)
 {
     const struct wire_fetch_response *response = &reader->fetch.response.as.fetch_response;
@@ -259,7 +260,8 @@ static bool divergence_check(struct client_reader *reader)
     return reader->diverged_at >= 0;
 }
 
-/* Make the completed fetch the current response. */
+/* Process the response of the completed fetch: check its error, validate its batches, and make them
+ * the next ones that @reader returns. */
 static enum pyr_err response_accept(struct client_reader *reader, struct pyr_error *reterr)
 {
     struct client_call *fetch = &reader->fetch;
