@@ -94,7 +94,8 @@ size_t held_add(struct held_changes *held,
     return change->bytes;
 }
 
-/* Make @change and the later changes of its key ready, up to the first that must still wait. */
+/* Move the held @change and the later changes of its key to the list `ready`, up to the first one
+ * that must still wait. */
 static void release_key(struct held_changes *held, struct held_change *change)
 {
     for (; change && change->producer_id < 0 && !change->is_blocked; change = change->next_of_key) {
@@ -127,7 +128,8 @@ void held_resolve(struct held_changes *held, const struct marker *marker)
     }
 }
 
-/* Mark the changes from @first up to, but not including, @end as seen, except for events. */
+/* Set `is_seen` on the held changes of one key from @first up to, but not including, @end, which
+ * overwrites them. Skip events, which are never overwritten. */
 static void mark_overwritten(struct held_change *first, const struct held_change *end)
 {
     for (struct held_change *change = first; change && change != end;

@@ -159,7 +159,8 @@ static struct wire_table_query query_of(const struct served_table *table,
     return query;
 }
 
-/* Record the version of @response in the cursor of @partition, unless that is already pinned. */
+/* Remember the table version of @response for @partition, unless @reader is already pinned to a
+ * version there. */
 static void cursor_note_version(struct served_reader *reader,
                                 uint32_t partition,
                                 const struct wire_table_entries *response)

@@ -182,7 +182,7 @@ struct served_snapshot served_snapshot_decode(int64_t version);
  * that fails, later reads return the error. Implements pyr_kv_pin. */
 int64_t served_pin(struct served_reader *reader);
 
-/** Return the version at which @reader has pinned @partition. */
+/** Return the table version (a log offset) at which @reader reads @partition since served_pin. */
 int64_t served_pinned_version(const struct served_reader *reader, uint32_t partition);
 
 /** Estimate the number of entries in @range. Implements pyr_kv_estimate. */

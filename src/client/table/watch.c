@@ -297,7 +297,7 @@ static void batch_finish(struct served_watch *watch)
     }
 }
 
-/* Replace the finished batch with the next one. */
+/* Poll the consumer for the next batch of changes, once the current batch is used up. */
 static enum pyr_err batch_poll(struct served_watch *watch,
                                int64_t timeout_ms,
                                struct pyr_error *reterr)

@@ -69,7 +69,8 @@ struct placement {
     bool has_key;
 };
 
-/* Add @key to @placement, and fail unless it is in the same partition as the earlier keys. */
+/* Add @key to the atomic write that @placement describes. Fail if the key is not in the same
+ * partition as the write's earlier keys. */
 static enum pyr_err place_key(struct placement *placement,
                               struct bytes key,
                               struct pyr_error *reterr)
@@ -94,7 +95,8 @@ static enum pyr_err place_key(struct placement *placement,
                    is_tagged ? "; give the keys the same {tag}" : "");
 }
 
-/* Convert the changes of @call to @rows, and place them and the read set in one partition. */
+/* Convert the changes of @call to the request's format in @rows. Also choose the partition in
+ * @placement, and fail unless all keys that @call writes or has read are in that partition. */
 static enum pyr_err encode_changes(struct placement *placement,
                                    const struct kv_write_call *call,
                                    struct wire_table_change *rows,
