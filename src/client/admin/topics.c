@@ -173,7 +173,7 @@ void pyr_topic_options_init(struct pyr_topic_options *options)
     *options = (struct pyr_topic_options){.partitions = 1, .sync = PYR_SYNC_DEFAULT};
 }
 
-/* Return the row of @change for @key, which is added if there is none. */
+/* Return the entry for the setting @key in change->configs, adding one if there is none. */
 static struct wire_config_change *config_row(struct client_topic_change *change,
                                              enum topic_config key)
 {
