@@ -372,7 +372,8 @@ bool metadata_is_inconclusive(struct client *client,
 
 /* -- Offset lookup -- */
 
-/** Build the request that client_find_offset sends to resolve @place in @partition. */
+/** Build the request that looks up the offset of @place, such as the log start or a timestamp, in
+ * @partition. client_find_offset sends this request. */
 struct wire_message list_offsets_request(struct client *client,
                                          const struct client_partition *partition,
                                          enum client_position place,

@@ -284,7 +284,8 @@ static enum pyr_err tunnel_connect(struct tunnel *tunnel,
 
 /* -- Logging in -- */
 
-/* Wait for the handshake of the confined client, and leave only that in tunnel->requests. */
+/* Wait for the handshake of the sandboxed client. Drop any other data that it has sent from
+ * tunnel->requests, so that only the handshake is forwarded before the login. */
 static enum pyr_err take_handshake(struct tunnel *tunnel, struct pyr_error *reterr)
 {
     struct tunnel_buffer *requests = &tunnel->requests;
