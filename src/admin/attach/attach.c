@@ -82,7 +82,8 @@ static enum pyr_err read_owners(struct attach *attach, struct pyr_error *reterr)
         if (generation == 0) {
             continue;
         }
-        /* A former owner would resume its own topics, and delete what its successor has written. */
+        /* A later cluster has claimed the store. As a former owner, this cluster would resume its
+         * own topics, and delete what its successor has written. */
         if (attach->is_owner) {
             return err_set(reterr, PYR_ERR_FOREIGN,
                            "another cluster has taken over %s from this one; only a new cluster "
@@ -136,7 +137,8 @@ static struct tier_stamp last_listed_stamp(const struct attach *attach,
     return stamp;
 }
 
-/* Download the manifest @stamp of @log, or its successor if a running cluster has replaced it. */
+/* Download the manifest of @log that has @stamp. If a cluster that is still running has replaced
+ * it, download the newer one. */
 static enum pyr_err get_manifest(struct attach *attach,
                                  const struct log_id *log,
                                  struct tier_stamp stamp,
@@ -161,7 +163,8 @@ static enum pyr_err get_manifest(struct attach *attach,
                    list.key);
 }
 
-/* Read the newest manifest of partition @number, or make up an empty one. */
+/* Read the newest manifest of partition @number of @topic. If the store has nothing of that
+ * partition, return an empty manifest. */
 static enum pyr_err read_manifest(struct attach *attach,
                                   const struct saved_topic *topic,
                                   int32_t number,
@@ -194,8 +197,9 @@ static enum pyr_err read_manifest(struct attach *attach,
                    get.key);
 }
 
-/* Return whether @key records the deletion of @topic. A former owner cannot delete a topic that has
- * since been attached, so the key of an older generation does not count. */
+/* Return whether the object @key records the deletion of @topic. A deletion by an earlier owner of
+ * the store does not count, because that cluster may not delete a topic which another has attached
+ * since. */
 static bool is_deletion_key(const struct saved_topic *topic, const char *key)
 {
     const struct log_id log = cluster_log_id(&topic->id, 0);
@@ -205,7 +209,8 @@ static bool is_deletion_key(const struct saved_topic *topic, const char *key)
     return strcmp(key, lowest) >= 0 && strncmp(key, lowest, strcspn(lowest, "-") + 1) == 0;
 }
 
-/* Note the next @key of the sorted listing, and advance @after past it. */
+/* Add @key, the next key in the store's sorted listing, to the list of saved topics and partitions.
+ * Set @after to the key after which the listing continues. */
 static void add_key(struct attach *attach, const char *key, char *after)
 {
     struct saved_topic *topic = attach->topics;
@@ -246,7 +251,8 @@ static void add_key(struct attach *attach, const char *key, char *after)
         return;
     }
     topic->listed[number] = (struct listed_partition){LISTED_MANIFEST, stamp};
-    /* This command stores its copies with the serial 0, and leaders count from 1. */
+    /* Manifests that this command copies have the serial number 0. A higher number shows that a
+     * leader of this cluster wrote the manifest. */
     if (attach->is_owner && stamp.generation == attach->generation && stamp.serial > 0) {
         topic->is_ours = true;
     }
@@ -290,7 +296,8 @@ static enum pyr_err read_tail(struct attach *attach,
     return PYR_OK;
 }
 
-/* Name the topics, preferring this cluster's names, and sort them. */
+/* Set the name of each topic found in the store, and sort the topics by name. If this cluster
+ * already has a topic, its name here takes precedence over the one in the manifest. */
 static void sort_topics(struct attach *attach)
 {
     const struct wire_metadata_response *cluster = attach->view->response;
@@ -330,7 +337,9 @@ static enum pyr_err read_topics(struct attach *attach, struct pyr_error *reterr)
     } while (list.count == OBJECT_LIST_MAX);
     for (struct saved_topic *topic = attach->topics; topic; topic = topic->next) {
         TRY(read_tail(attach, topic, reterr));
-        if (!attach->is_owner) { /* A copy of a store may lack the claims. */
+        /* A copy of a store may lack the objects under owner/, so also choose a generation above
+         * that of every manifest. */
+        if (!attach->is_owner) {
             attach->generation = MAX(topic->generation + 1, attach->generation);
         }
     }
@@ -473,7 +482,8 @@ static int32_t count_saved_partitions(const struct saved_topic *topic)
     return (int32_t)MAX(topic->listed_count, count);
 }
 
-/* Return the newest generation below @limit among the manifests of @topic, or 0. */
+/* Return the highest generation below @limit among the manifests of @topic, or 0. The generation
+ * counts the clusters that have owned the store. */
 static uint32_t newest_generation_below(const struct saved_topic *topic, uint32_t limit)
 {
     uint32_t newest = 0;
@@ -487,7 +497,8 @@ static uint32_t newest_generation_below(const struct saved_topic *topic, uint32_
     return newest;
 }
 
-/* Return the newest generation among the manifests that have yet to be attached, or 0. */
+/* Return the owner generation of the lost cluster: the highest among the manifests that have yet to
+ * be attached, or 0 if there is none. */
 static uint32_t find_lost_generation(const struct attach *attach)
 {
     uint32_t lost = 0;
@@ -566,7 +577,8 @@ static enum pyr_err copy_manifest(struct attach *attach,
     return put_once(attach, &put, reterr);
 }
 
-/* Download the page @entry of @log into *@ret_page. If @entry is an object, read its last byte. */
+/* Verify one @entry of the index of @log. If it is an index page, download it into *@ret_page. If
+ * it is a data object, only check that its last byte exists. */
 static enum pyr_err verify_entry(struct attach *attach,
                                  const struct log_id *log,
                                  const struct tier_entry *entry,
@@ -595,7 +607,8 @@ static enum pyr_err verify_entry(struct attach *attach,
     return err_set(reterr, PYR_ERR_CORRUPT, "%s is damaged; copy it again", get.key);
 }
 
-/* Read the last byte of every object of @manifest, and the pages that lead to it. */
+/* Check that no object of @manifest is missing or truncated, by reading the last byte of each and
+ * the index pages that lead to it. */
 static enum pyr_err verify(struct attach *attach,
                            const struct tier_index *manifest,
                            struct pyr_error *reterr)
@@ -688,7 +701,8 @@ static enum pyr_err create_topic(struct attach *attach,
     return client_topic_create(attach->client, &change, reterr);
 }
 
-/* A leader answers this lookup only when it has its saved offsets. */
+/* Wait until all partitions of the topic @name are ready. A leader answers an offset lookup only
+ * once it has loaded its offsets from the object store. */
 static enum pyr_err await_topic(struct client *client, const char *name, struct pyr_error *reterr)
 {
     struct client_topic *topic = NULL;
@@ -744,8 +758,9 @@ static enum pyr_err attach_topic(struct attach *attach,
     return PYR_OK;
 }
 
-/* A claim cannot be undone, so check first that the cluster will be able to use the store. The dry
- * run of an upgrade needs the same permission as attaching. */
+/* Taking over the store cannot be undone, so first check that the cluster will be able to use it. A
+ * dry run of an upgrade serves as the permission check, because it needs the same permission as
+ * attaching. */
 static enum pyr_err check_target_cluster(struct attach *attach, struct pyr_error *reterr)
 {
     const struct wire_metadata_response *cluster = attach->view->response;
@@ -766,8 +781,9 @@ static enum pyr_err check_target_cluster(struct attach *attach, struct pyr_error
     return PYR_OK;
 }
 
-/* Keep new schemas from getting the ids of the former owners. Those ids stay unused, so that a
- * restore can bring their schemas. */
+/* Make the registry skip the schema ids that the store's former owners may have given out, because
+ * the attached records may contain them. Those ids stay unused, so that their schemas can still be
+ * restored from a backup. */
 static enum pyr_err skip_former_schema_ids(struct attach *attach, struct pyr_error *reterr)
 {
     uint32_t former_count = MIN(attach->generation - 1, (uint32_t)SCHEMA_ID_RANGES_MAX);
@@ -786,7 +802,7 @@ static enum pyr_err skip_former_schema_ids(struct attach *attach, struct pyr_err
             attach->has_own_schemas = true;
         }
     }
-    kv_map_clear(&registry); /* The merge adds no schema. */
+    kv_map_clear(&registry); /* Merge an empty registry, which only raises the next id. */
     TRY(err);
     return is_skipped ? PYR_OK : import_merge_registry(attach->api, &merge, reterr);
 }
@@ -800,7 +816,7 @@ static enum pyr_err attach_all(struct attach *attach, struct pyr_error *reterr)
     enum pyr_err err = plan(attach, false, reterr);
     const struct pyr_error refusal = *reterr;
     if (err != PYR_OK && attach->options->is_confirmed) {
-        return err; /* A preview goes on, to show the other topics. */
+        return err; /* Only a preview continues after this error, to show the other topics. */
     }
     if (attach->options->verifies) {
         TRY(verify_all_objects(attach, reterr));
@@ -817,7 +833,8 @@ static enum pyr_err attach_all(struct attach *attach, struct pyr_error *reterr)
     }
     struct pyr_error error;
     if (attach->options->is_confirmed && skip_former_schema_ids(attach, &error) != PYR_OK) {
-        attach->schema_error = error; /* The registry must not hold up a recovery. */
+        /* Only report this error: a registry problem must not stop the recovery. */
+        attach->schema_error = error;
     }
     TRY(scan_topics(attach, reterr));
     for (const struct saved_topic *topic = attach->topics; topic; topic = topic->next) {

@@ -3,13 +3,15 @@
  * Recreates a lost cluster's tiered topics from the object store.
  *
  * The engine first makes this cluster the store's owner (tier/host/owner.h), and only then chooses
- * each partition's newest manifest (TIR-5, TIR-6). It copies that manifest to a key that sorts
- * after all manifests of the former owner, and creates the topic. The leaders continue from that
- * copy (tier/host/attach.h). The copy hides incomplete transactions (scan.h). Every step can be
+ * each partition's newest manifest, the object that lists its uploaded data (TIR-5, TIR-6). It
+ * copies that manifest to a key that sorts after all manifests of the former owner, and creates the
+ * topic. The partition leaders continue from that copy (tier/host/attach.h). In the copy,
+ * transactions that were only partly uploaded count as aborted (scan.h). Every step can safely be
  * repeated.
  *
  * The store has no schemas, and the ids in its records are unknown without downloading them. So
- * each owner of a store gives out schema ids from a range above those of the former owners.
+ * each cluster that takes over a store gives out schema ids from a range above those of the former
+ * owners.
  *
  * The reporter receives struct attach_result.
  */
@@ -61,7 +63,8 @@ struct attach_outcome {
     struct pyr_error schema_error;
 };
 
-/** Attach the selected topics to the cluster of @api, of which @view is a snapshot. Blocks. */
+/** Recreate the selected tiered topics from the object store in the cluster that @api is connected
+ * to. @view is a snapshot of that cluster's state. Blocks. */
 MUST_CHECK enum pyr_err attach_store(struct pyr_client *api,
                                      const struct view *view,
                                      const struct attach_options *options,

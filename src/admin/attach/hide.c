@@ -2,9 +2,10 @@
 /*
  * Hides incomplete transactions in the objects that `pyralog cluster attach` takes over.
  *
- * A copy of an object or page has this cluster's generation, so the lost cluster never deletes it,
- * and the epoch 0, which no leader has. Its serial is a checksum of what the copy changes, so that
- * a repeated command does not write one key with other contents.
+ * The key of a copied object or index page has three parts (record/tier_mark.h). The generation is
+ * this cluster's, so the lost cluster never deletes the copy. The epoch is 0, which no leader has.
+ * The serial number is a checksum of what the copy changes, so that a repeated command never writes
+ * different contents under the same key.
  */
 #include <stdlib.h>
 
@@ -25,7 +26,8 @@ static int compare_aborted_rows(const void *left, const void *right)
     return 0;
 }
 
-/* Return the aborted transactions of @object, with the hidden ones. The caller must free them. */
+/* Return the encoded list of aborted transactions of @object, extended by the transactions that
+ * must be hidden. The caller must free the result. */
 static struct bytes_mut list_aborted(const struct attach_scan *scan,
                                      const struct saved_partition *partition,
                                      const struct saved_step *object)
@@ -53,7 +55,8 @@ static struct bytes_mut list_aborted(const struct attach_scan *scan,
     return rows;
 }
 
-/* Store a copy of @step under @stamp, with @entries and @tail in its index. Update its entry. */
+/* Upload a copy of the object or index page @step, with a key that has @stamp. The copy's index
+ * holds @entries and @tail. Update step->entry to refer to the copy. */
 static enum pyr_err store_copy(const struct attach_scan *scan,
                                struct saved_step *step,
                                struct tier_stamp stamp,
@@ -100,7 +103,8 @@ static enum pyr_err copy_object(const struct attach_scan *scan,
     return err;
 }
 
-/* Return the entries of @index, with @child in place of its original. The caller must free them. */
+/* Return the entries of @index, with @child in place of the entry that ends at the same offset. The
+ * caller must free the result. */
 static struct tier_entry *replace_child(const struct tier_index *index,
                                         const struct tier_entry *child)
 {
@@ -114,7 +118,8 @@ static struct tier_entry *replace_child(const struct tier_index *index,
     return entries;
 }
 
-/* Copy the object at the end of @path and the pages above it, and put them into the manifest. */
+/* Upload modified copies of the object at the end of @path and of the index pages above it, and
+ * make the manifest of @partition refer to them. */
 static enum pyr_err copy_path(const struct attach_scan *scan,
                               struct saved_partition *partition,
                               struct saved_path *path,
@@ -140,7 +145,8 @@ static enum pyr_err copy_path(const struct attach_scan *scan,
     return PYR_OK;
 }
 
-/* Return the first offset from @from on that is within a hidden transaction, or INT64_MAX. */
+/* Return the first offset from @from on that lies within a transaction that must be hidden, or
+ * INT64_MAX. */
 static int64_t find_hidden_offset(const struct attach_scan *scan,
                                   const struct saved_partition *partition,
                                   int64_t from)

@@ -111,7 +111,8 @@ enum pyr_err saved_path_load(const struct attach_scan *scan,
     path->steps = calloc(SAVED_PATH_DEPTH_MAX, sizeof *path->steps);
     ASSERT(path->steps);
     while (tier_index_find(index, query, &entry) && entry.level >= TIER_OBJECT) {
-        ASSERT(path->depth < SAVED_PATH_DEPTH_MAX); /* Each step has a lower level. */
+        /* Each index page has a lower level than its parent. */
+        ASSERT(path->depth < SAVED_PATH_DEPTH_MAX);
         struct saved_step *step = &path->steps[path->depth++];
         step->entry = entry;
         if (entry.level > TIER_OBJECT || reads_object) {
@@ -161,7 +162,8 @@ static bool is_listed_as_aborted(struct bytes rows, const struct batch_header *h
     return false;
 }
 
-/* Note the current batch of @iter, which is transactional and starts at the record @offset. */
+/* Update the lists of open and committed transactions for the current batch of @iter, which is
+ * transactional data or a marker. @offset is the batch's record offset. */
 static void note_saved_batch(struct object_scan *pass,
                              const struct tier_index *object,
                              const struct batch_iter *iter,
@@ -214,7 +216,8 @@ static void scan_object(struct object_scan *pass, const struct saved_step *objec
     }
 }
 
-/* Scan the objects that may have transactions, from the one with the record @offset on. */
+/* Read the transactions in the partition's objects, from the object that holds the record @offset
+ * to the last one that has any. */
 static enum pyr_err scan_objects(struct object_scan *pass, int64_t offset, struct pyr_error *reterr)
 {
     const struct saved_partition *partition = pass->partition;
@@ -227,7 +230,8 @@ static enum pyr_err scan_objects(struct object_scan *pass, int64_t offset, struc
         if (err == PYR_OK && path.depth > 0) {
             object = &path.steps[path.depth - 1];
         }
-        /* A copy by attach_hide() has the original's stamp in its index. */
+        /* Scan only the lost cluster's objects. A copy made by attach_hide() counts too, because
+         * its index keeps the original's stamp. */
         if (object && object->index.stamp.generation == pass->scan->lost_generation) {
             scan_object(pass, object);
         }
@@ -245,7 +249,8 @@ static enum pyr_err scan_objects(struct object_scan *pass, int64_t offset, struc
     return PYR_OK;
 }
 
-/* Find the first object that is newer than @from_ms. Its `first` is INT64_MAX if there is none. */
+/* Find the partition's first object that is newer than @from_ms. If there is none, ret_entry->first
+ * is INT64_MAX. */
 static enum pyr_err find_object_after(const struct object_scan *pass,
                                       int64_t from_ms,
                                       struct tier_entry *ret_entry,
@@ -277,7 +282,8 @@ static enum pyr_err scan_since(struct object_scan *pass, int64_t from_ms, struct
         summary->stable < summary->end ? MIN(summary->stable, oldest.first) : oldest.first;
     TRY(scan_objects(pass, MAX(start, offset), reterr));
 
-    /* A marker that retention has deleted does not make its transaction incomplete. */
+    /* A missing marker proves nothing if retention may have deleted it. So record the time from
+     * which the store has all markers of this partition. */
     partition->checkable_ms = summary->stable_ms - MARKER_SKEW_MS;
     if (start > 0 && (oldest.first <= start || partition->manifest.count == 0)) {
         int64_t kept_ms = pass->first_marker_ms != 0 ? pass->first_marker_ms
@@ -333,7 +339,8 @@ void attach_scan_add(struct attach_scan *scan, const struct tier_index *manifest
         partition->doubt =
             "it is from an older cluster than other selected topics; attach it separately";
     }
-    /* Once this cluster has continued the partition, the time says nothing about the lost one. */
+    /* If this cluster has already continued the partition, `stable_ms` is a time of this cluster,
+     * and says nothing about the lost cluster's transactions. */
     if (manifest->stamp.generation > scan->lost_generation && manifest->stamp.serial > 0) {
         summary->stable_ms = 0;
     }
@@ -353,8 +360,9 @@ struct saved_partition *attach_scan_find(const struct attach_scan *scan, const s
                : NULL;
 }
 
-/* Return since when the markers of @partition are needed: to check its own transactions against
- * the partitions that they name, and to check those of other partitions against it. */
+/* Return the time from which the markers of @partition must be read. They are needed to check its
+ * own transactions against the partitions that their markers name, and to check the transactions of
+ * other partitions against it. */
 static int64_t find_needed_ms(const struct attach_scan *scan,
                               const struct saved_partition *partition)
 {
@@ -370,7 +378,8 @@ static int64_t find_needed_ms(const struct attach_scan *scan,
     return stable_ms - (2 * (int64_t)MARKER_SKEW_MS);
 }
 
-/* Add the transactions of @partition to the cut whose next partition lacks their marker. */
+/* Each commit marker in @partition names the next partition of its transaction. If the store lacks
+ * that partition's marker, add the transaction to those that are left out (scan->cut). */
 static void check_next_partitions(struct attach_scan *scan, const struct saved_partition *partition)
 {
     for (size_t index = 0; index < partition->txn_count; index++) {
@@ -407,7 +416,8 @@ enum pyr_err attach_scan_run(struct attach_scan *scan, struct pyr_error *reterr)
     for (size_t index = 0; index < scan->count; index++) {
         check_next_partitions(scan, &scan->partitions[index]);
     }
-    /* Any partition can have transactions that the cut leaves out. */
+    /* The transactions that are left out may have written to any partition, so read them all from
+     * the time of the oldest one. */
     for (size_t index = 0; index < scan->count && scan->cut->child; index++) {
         TRY(scan_partition(scan, &scan->partitions[index], MAX(scan->cut_ms, 0) - MARKER_SKEW_MS,
                            reterr));

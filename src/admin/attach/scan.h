@@ -2,10 +2,11 @@
 /*
  * Finds the committed transactions that the object store has only in part, and hides them.
  *
- * Each commit marker names the next tiered partition of its transaction (record/marker.h). If that
- * partition has not saved the transaction's marker, the transaction joins the cut
- * (admin/txn_cut.h). Batches whose own marker is not saved are hidden too. The scan covers
- * all tiered topics, so topics that are attached separately get the same cut.
+ * Each commit marker names the next tiered partition of its transaction (record/marker.h). If the
+ * store lacks the transaction's marker for that partition, the transaction is incomplete. It joins
+ * the cut, the set of transactions that the recovery leaves out (admin/txn_cut.h). Batches whose
+ * own marker is not in the store are hidden too. The scan covers all tiered topics, so topics that
+ * are attached separately get the same cut.
  *
  * Only recent objects are downloaded. A transaction cannot be missing from a partition if it ended
  * before the `stable_ms` in that partition's summary (tier/txn_summary.h).
@@ -73,28 +74,35 @@ struct saved_path {
     } * steps;
 };
 
-/** Add the partition with @manifest to @scan, which copies it. */
+/** Add the partition that @manifest describes to @scan. The scan keeps its own copy of
+ * @manifest. */
 void attach_scan_add(struct attach_scan *scan, const struct tier_index *manifest);
 
-/** Find the cut. A missing or damaged object only sets the `doubt` of the affected partitions. */
+/** Read the recent transaction markers of all partitions in @scan, and find the transactions that
+ * must be left out (scan->cut). A missing or damaged object is not an error; it only sets the field
+ * `doubt` of the affected partitions. */
 MUST_CHECK enum pyr_err attach_scan_run(struct attach_scan *scan, struct pyr_error *reterr);
 
-/** After attach_scan_run(), return the partition @log, or NULL if it was not added. */
+/** Return the partition of @scan with the id @log, or NULL if it was not added. Call this only
+ * after attach_scan_run(). */
 struct saved_partition *attach_scan_find(const struct attach_scan *scan, const struct log_id *log);
 
-/** Return whether @txn has records that must be hidden. */
+/** Return whether the records of @txn must be hidden from consumers, because the object store has
+ * only a part of it or of an earlier transaction of its producer. */
 bool attach_scan_hides(const struct attach_scan *scan, const struct saved_txn *txn);
 
 /** Free the memory of @scan. */
 void attach_scan_release(struct attach_scan *scan);
 
-/** Store copies of the objects of @partition in which its incomplete transactions are aborted, and
- * make its manifest in memory refer to them. Repeating this writes the same objects. */
+/** Hide the incomplete transactions of @partition: upload copies of its objects that list them as
+ * aborted, and update the partition's manifest in memory to refer to the copies. Repeating the call
+ * writes the same objects. */
 MUST_CHECK enum pyr_err attach_hide(const struct attach_scan *scan,
                                     struct saved_partition *partition,
                                     struct pyr_error *reterr);
 
-/** Replace the manifest of @partition with a copy of @manifest that has @entries. */
+/** Replace the manifest of @partition with a copy of @manifest whose entries are replaced by
+ * @entries. */
 void saved_partition_set_manifest(struct saved_partition *partition,
                                   const struct tier_index *manifest,
                                   const struct tier_entry *entries);
@@ -102,9 +110,10 @@ void saved_partition_set_manifest(struct saved_partition *partition,
 /** Return the entries of @index in an array, which the caller must free. */
 struct tier_entry *saved_index_entries(const struct tier_index *index);
 
-/** Download and verify the first object of @partition that matches @query into the zeroed @path.
- * Its depth stays 0 if there is none. Unless @reads_object, download only the pages. The caller
- * must call saved_path_release, even on failure. */
+/** Find the first object of @partition that matches @query. Download and verify the index pages
+ * that lead from the manifest to that object and, if @reads_object, the object itself. They are
+ * stored in the zeroed @path, whose depth stays 0 if no object matches. The caller must call
+ * saved_path_release, even on failure. */
 MUST_CHECK enum pyr_err saved_path_load(const struct attach_scan *scan,
                                         const struct saved_partition *partition,
                                         struct tier_query query,
