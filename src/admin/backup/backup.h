@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Creates, lists, verifies and restores a backup in a directory or an S3 bucket, and fills the gaps
- * of damaged partitions from it.
+ * Creates, lists, verifies and restores a backup in a directory or an S3 bucket, and repairs
+ * damaged partitions from it. Each `pyralog backup create` adds a run: a numbered, restorable state
+ * that shares its data files with the earlier runs.
  *
  * The reporter receives struct backup_progress and struct backup_result.
  *
@@ -107,7 +108,8 @@ struct backup_result {
 
 struct backup;
 
-/** Check the URL in @options, without contacting the store. The caller must call backup_close. */
+/** Prepare to work with the backup at the URL in @options. This checks the URL, but does not
+ * contact the store. The caller must call backup_close. */
 MUST_CHECK enum pyr_err backup_open(struct io *io,
                                     const struct backup_options *options,
                                     struct reporter reporter,
@@ -117,15 +119,17 @@ MUST_CHECK enum pyr_err backup_open(struct io *io,
 /** Free @backup. */
 void backup_close(struct backup *backup);
 
-/** Copy to the backup whatever it lacks of the topics and group offsets in the cluster of @api. */
+/** Create or update the backup: copy the records and group offsets that it does not have yet from
+ * the cluster that @api is connected to. */
 MUST_CHECK enum pyr_err backup_create(struct backup *backup,
                                       struct pyr_client *api,
                                       struct pyr_error *reterr);
 
-/** Report each run that the backup keeps. */
+/** Report each run (restorable state) that the backup keeps, through the reporter. */
 MUST_CHECK enum pyr_err backup_list(struct backup *backup, struct pyr_error *reterr);
 
-/** Verify the run that the options select, or else every run. Each damaged file is a notice. */
+/** Verify the files of the backup run that the options select, or else of every run. Each damaged
+ * file is reported as a notice. */
 MUST_CHECK enum pyr_err backup_verify_runs(struct backup *backup, struct pyr_error *reterr);
 
 /** Verify the backup, and then restore the selected topics into the cluster of @api. */
@@ -133,8 +137,8 @@ MUST_CHECK enum pyr_err backup_restore(struct backup *backup,
                                        struct pyr_client *api,
                                        struct pyr_error *reterr);
 
-/** Replace the damaged records that the cluster of @client knows of in the selected topics with
- * their copies in the backup. Reports each topic. */
+/** Repair the selected topics in the cluster of @client: replace damaged records that no replica
+ * has intact with their copies from the backup. Reports the result for each topic. */
 MUST_CHECK enum pyr_err backup_fill(struct backup *backup,
                                     struct client *client,
                                     struct pyr_error *reterr);

@@ -69,7 +69,8 @@ enum pyr_err commits_begin(struct commit_search *search, struct pyr_error *reter
         ASSERT(ends);
         search->goals[topic->valueint] = ends;
         enum pyr_err err = read_partition_ends(backup->client, topic->string, count, ends, reterr);
-        if (err != PYR_OK && err != PYR_ERR_NOT_FOUND) { /* The copy reports a deleted topic. */
+        /* A deleted topic is reported later, when its records are copied. */
+        if (err != PYR_OK && err != PYR_ERR_NOT_FOUND) {
             return err;
         }
     }
@@ -105,8 +106,9 @@ void commits_expect(cJSON *entry)
 
 /* -- Reading markers -- */
 
-/* Return whether the coordinator has confirmed that an open transaction of @producer was undecided
- * when the copying ended. No copy has a batch of such a transaction. */
+/* Return whether the transaction coordinator has confirmed that the open transaction of @producer
+ * was still undecided when the copying ended. Its batches were then above the last stable offset,
+ * so the backup has none of them. */
 static bool was_undecided(const struct commit_search *search, int64_t producer)
 {
     bool is_listed = false;
@@ -155,7 +157,8 @@ static void scan_batch(struct marker_scan *scan, const struct batch_iter *iter)
         }
     } else if (producer >= 0 && batch_offset_end(header) > scan->copy_end &&
                header->base_offset < scan->end) {
-        /* Compaction clears the transactional flag of a committed batch. */
+        /* Count any batch with a producer id, because compaction clears the transactional flag of a
+         * committed batch. */
         producer_map_lower(scan->writers, producer, header->base_offset);
         if (batch_is_transactional(header) && !was_undecided(scan->search, producer)) {
             producer_map_lower(scan->open, producer, header->base_offset);
@@ -163,7 +166,8 @@ static void scan_batch(struct marker_scan *scan, const struct batch_iter *iter)
     }
 }
 
-/* In a compacted topic, skipped offsets may have had records that the scan needs. */
+/* Record that @scan has skipped offsets, if @skips_offsets. In a compacted topic, those may have
+ * held transactional records that the scan should have seen. */
 static void note_gap(struct marker_scan *scan, bool skips_offsets)
 {
     if (skips_offsets && topic_is_compacted(scan->topic)) {
@@ -201,8 +205,9 @@ static enum pyr_err scan_response(struct marker_scan *scan,
     return PYR_OK;
 }
 
-/* Continue @scan at the log's new @start. The deleted records may have lost their markers, so a
- * restore must not have them. Deleted records beyond the copy may have been part of anything. */
+/* Continue @scan at @start, because the log start offset has moved past the scan. The deleted
+ * records must not be restored, because their markers may be lost. If records beyond the copy were
+ * deleted, the run cannot tell which transactions they belonged to, and must copy again. */
 static void scan_skip_deleted(struct marker_scan *scan, int64_t start)
 {
     manifest_set_number(scan->entry, "start", MIN(start, scan->copy_end));
@@ -248,7 +253,8 @@ static enum pyr_err scan_flush(struct marker_scan *scan, struct pyr_error *reter
                              : PYR_OK;
 }
 
-/* Read to the end of @scan, and then until its open transactions have ended or the time is up. */
+/* Read the partition up to scan->end. Then keep reading until the transactions that are open there
+ * have ended, or the time to wait for them is up. */
 static enum pyr_err scan_run(struct marker_scan *scan, struct pyr_error *reterr)
 {
     struct backup *backup = scan->search->backup;
@@ -277,7 +283,8 @@ static enum pyr_err scan_run(struct marker_scan *scan, struct pyr_error *reterr)
     return scan_flush(scan, reterr);
 }
 
-/* Return a scan of the partition in @entry from the end of its copy to its high watermark. */
+/* Return a scan for transaction markers in @partition, from the end of its backup to its high
+ * watermark. @entry is the partition's entry in the manifest. */
 static struct marker_scan scan_create(struct commit_search *search,
                                       const struct wire_topic *topic,
                                       struct client_partition *partition,
@@ -343,7 +350,8 @@ static bool has_commits(const struct commit_search *search)
     return false;
 }
 
-/* Return the number of the last transaction of @producer that has a batch in a copy, or 0. */
+/* Return the number of the last transaction of @producer that has a batch in any backed-up
+ * partition, or 0. */
 static int64_t find_latest(const struct commit_search *search, int64_t producer)
 {
     int64_t latest = 0;
@@ -357,7 +365,8 @@ static int64_t find_latest(const struct commit_search *search, int64_t producer)
     return latest;
 }
 
-/* Read beyond the copy of @scan. Add each producer whose transaction stays open to @open. */
+/* Read a partition beyond the end of its backup, to find the transactions that the backup has only
+ * in part. Add each producer whose transaction is still open afterward to the map @open. */
 static enum pyr_err scan_partition_end(struct marker_scan *scan,
                                        cJSON *open,
                                        struct pyr_error *reterr)
@@ -408,8 +417,9 @@ static enum pyr_err scan_topic_end(struct commit_search *search,
     return err;
 }
 
-/* Without its marker, an open transaction may be the one that its producer has last committed in
- * other partitions. @open has the last one that has committed in the partition itself. */
+/* Leave out the transactions that may still be open in some partition. Without its marker there,
+ * such a transaction may be the one that its producer has last committed in other partitions. @open
+ * maps each such producer to its last transaction that did commit in that partition. */
 static void cut_open_transactions(struct commit_search *search, const cJSON *open)
 {
     for (const cJSON *item = open->child; item; item = item->next) {
@@ -422,7 +432,8 @@ static void cut_open_transactions(struct commit_search *search, const cJSON *ope
     }
 }
 
-/* Return whether @cut leaves out a transaction after which @partition was compacted. */
+/* Return whether @partition was compacted after one of the transactions that @cut leaves out. The
+ * values that this transaction replaced may then be gone. */
 static bool is_compacted_past_cut(const cJSON *partition, const cJSON *cut)
 {
     const cJSON *compacted = manifest_get(manifest_get(partition, "commits"), "compacted");
@@ -454,7 +465,8 @@ static enum pyr_err find_cut(struct commit_search *search, cJSON *open, struct p
     struct backup *backup = search->backup;
     const struct transaction_query query = {.count_max = SIZE_MAX, .allows_partial = true};
 
-    /* The list only saves the wait for open transactions. */
+    /* The list of transactional ids only avoids waiting for open transactions, so continue without
+     * it after an error. */
     if (transactions_read(backup->client, &query, &search->ids, reterr) != PYR_OK) {
         transactions_release(&search->ids);
         search->ids = (struct transaction_list){0};

@@ -1,14 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Saves the commit markers of a backup run, and finds the run's cut (admin/txn_cut.h).
+ * Keeps transactions whole in a backup. Saves the commit markers of a backup run, and finds the
+ * run's cut: the transactions that the backup has only in part, and that a restore must therefore
+ * leave out (admin/txn_cut.h).
  *
  * Each copy of a partition ends at a last stable offset, so a transaction with a batch in any copy
- * had written all its batches when the copying ended. The run then reads on from the end of each
- * copy. A committed transaction that has a batch there is incomplete. The data files keep its other
- * batches, which a restore skips (cut.h), so the next run copies nothing again.
+ * had written all its batches when the copying ended. The run then reads each partition beyond the
+ * end of its copy. A committed transaction that has a batch there is incomplete in the backup. Its
+ * other batches stay in the data files, so that the next run need not copy them again, and a
+ * restore skips them (cut.h).
  *
- * The group offsets are read first, and the copies reach the high watermarks of a later moment. So
- * an incomplete transaction has committed none of those offsets, unless `offsets_may_be_ahead`.
+ * The group offsets are read first, and each partition is then copied up to a high watermark that
+ * was read after them. So no incomplete transaction has committed any of the saved group offsets.
+ * If a copy cannot reach its high watermark, `offsets_may_be_ahead` is set.
  *
  * A restore cannot leave out a transaction if compaction has removed the values that it replaced.
  * The run then has to copy more, until that transaction is complete.
@@ -37,29 +41,35 @@ struct commit_search {
     struct pyr_error obstacle; /* Why the run must copy more before it can complete, or PYR_OK. */
 };
 
-/** Read the goals of @search, in which only the first three fields are set. The caller must call
- * commits_release, even on failure. */
+/** Read the high watermarks that the backup must reach in the selected partitions. The caller sets
+ * the first three fields of @search and zeroes the others. It must call commits_release, even on
+ * failure. */
 MUST_CHECK enum pyr_err commits_begin(struct commit_search *search, struct pyr_error *reterr);
 
-/** Return the offset that the copy of partition @number of @topic must reach, or -1 if unknown. */
+/** Return the offset up to which partition @number of @topic must be backed up, or -1 if
+ * unknown. */
 int64_t commits_goal(const struct commit_search *search,
                      const struct wire_topic *topic,
                      uint32_t number);
 
-/** Prepare the manifest's @entry of a partition, before more of its records are copied. */
+/** Add the field "commits", which tracks transaction markers, to a partition's @entry in the
+ * manifest if it lacks one. Call this before copying more of the partition's records. */
 void commits_prepare(cJSON *entry);
 
-/** Note that the copy in @entry gets batches that may belong to transactions. */
+/** Record in a partition's manifest @entry that the newly copied batches may belong to
+ * transactions, so that commits_copy() must look for their markers. */
 void commits_expect(cJSON *entry);
 
-/** Save the markers among the records of @partition that have just been copied to @entry. */
+/** Save the commit markers that lie among the newly copied records of @partition. @entry is the
+ * partition's entry in the manifest. */
 MUST_CHECK enum pyr_err commits_copy(struct commit_search *search,
                                      const struct wire_topic *topic,
                                      struct client_partition *partition,
                                      cJSON *entry,
                                      struct pyr_error *reterr);
 
-/** Find the cut, and store it in each topic that this run has copied. */
+/** Find the transactions that the backup has only in part, and record them in the manifest entry of
+ * each topic that this run has copied. */
 MUST_CHECK enum pyr_err commits_end(struct commit_search *search, struct pyr_error *reterr);
 
 /** Free the memory of @search, which may be zeroed. */

@@ -2,12 +2,12 @@
 /*
  * Creates or updates a backup. It reads each partition like a consumer that remembers its position.
  *
- * The manifest keeps the offset, leader epoch and compaction mark of the last fetch. The leader
+ * The manifest keeps the offset, leader epoch and compaction progress of the last fetch. The leader
  * thus tells the next run, as it tells any consumer, if the log no longer continues what was read.
  *
- * A topic's entry has the field "is_partial" until it is copied and the run's cut is known
- * (commits.h). When the run completes, such an entry is replaced by that of the previous run, so a
- * complete manifest has only whole topics.
+ * A topic's entry has the field "is_partial" until it is copied and its incomplete transactions are
+ * known (commits.h). When the run completes, a partial entry is replaced by that of the previous
+ * run, so a complete manifest has only whole topics.
  *
  * Each thread takes the next partition, of whichever topic. Topics are completed in their order.
  */
@@ -105,7 +105,7 @@ bool manifest_has_id(const cJSON *object, const char *name, struct wire_uuid id)
 
 /* -- Partitions -- */
 
-/* Write the pending batches to a file, and record the position after them. */
+/* Write the fetched batches to a data file, and record in the manifest how far the copy got. */
 static enum pyr_err copy_flush(struct creation *creation,
                                struct copy *copy,
                                struct pyr_error *reterr)
@@ -135,7 +135,7 @@ static enum pyr_err copy_flush(struct creation *creation,
     return PYR_OK;
 }
 
-/* Handle a fetch that was out of range. PYR_ERR_CONDITION: the log does not continue the copy. */
+/* Handle a fetch that was out of range. Fails if the log no longer continues the backup. */
 static enum pyr_err copy_out_of_range(struct backup *backup,
                                       struct copy *copy,
                                       const struct wire_fetch_response *response,
@@ -171,7 +171,8 @@ static enum pyr_err copy_out_of_range(struct backup *backup,
     return PYR_OK;
 }
 
-/* Compaction clears the transactional flag, but keeps the producer id. */
+/* Return whether @batches may belong to transactions. Compaction clears the transactional flag of a
+ * batch, but keeps its producer id. */
 static bool may_have_transactions(const struct copy *copy, struct bytes batches)
 {
     while (batches.count > 0) {
@@ -184,7 +185,8 @@ static bool may_have_transactions(const struct copy *copy, struct bytes batches)
     return false;
 }
 
-/* Add the batches of a successful fetch to the pending ones. Needs no lock. */
+/* Verify the batches in the fetch response @message, and add them to copy->pending. No lock
+ * needed. */
 static enum pyr_err copy_accept(struct copy *copy,
                                 const struct wire_message *message,
                                 struct pyr_error *reterr)
@@ -243,7 +245,7 @@ static enum pyr_err copy_step(struct creation *creation,
     return err;
 }
 
-/* Warn that an open transaction has kept the finished @copy from reaching its goal. */
+/* Warn that an open transaction has kept @copy from reaching the partition's high watermark. */
 static void warn_held_back(struct backup *backup, const struct copy *copy)
 {
     struct pyr_error warning;
@@ -284,8 +286,8 @@ static enum pyr_err copy_to_stable_offset(struct creation *creation,
     return PYR_OK;
 }
 
-/* Continue @copy to its goal. Behind an open transaction, there may be committed output of a job
- * whose input offsets the backup already has. */
+/* Wait for open transactions to end, and copy up to the offset copy->goal. After an open
+ * transaction, there may be committed output of a job whose input offsets are in the backup. */
 static enum pyr_err await_transactions(struct creation *creation,
                                        struct copy *copy,
                                        struct pyr_error *reterr)
@@ -427,7 +429,7 @@ static void topic_complete(struct creation *creation, cJSON *topic, const struct
     backup_report(backup, BACKUP_COPIED, topic);
 }
 
-/* Complete @topic, whose partitions are done, or report why it is skipped or copied again. */
+/* After the last partition of @topic: complete it, or report why it is skipped or copied again. */
 static void topic_end(struct creation *creation, const struct topic_copy *topic)
 {
     struct backup *backup = creation->backup;
@@ -594,7 +596,8 @@ static enum pyr_err read_group_offsets(struct creation *creation, struct pyr_err
     return err;
 }
 
-/* Return the offset for the group and partition of @row in @topic, which may be NULL, or 0. */
+/* Return the offset that the manifest's @topic (may be NULL) has for the group and partition of
+ * @row, or 0. */
 static int64_t find_group_offset(const cJSON *topic, const cJSON *row)
 {
     for (const cJSON *other = manifest_first(topic, "groups"); other; other = other->next) {
@@ -622,7 +625,7 @@ static bool rewind_topic_offsets(const cJSON *topic, const cJSON *old)
     return has_moved;
 }
 
-/* Move the group offsets back to those of the previous run, whose output the backup has. */
+/* Use the previous run's group offsets, because the backup has all output that goes with those. */
 static void rewind_group_offsets(const struct creation *creation)
 {
     const cJSON *old_topics = manifest_get(creation->previous, "topics");
@@ -702,7 +705,7 @@ static enum pyr_err manifest_begin(struct backup *backup,
     return manifest_save(backup, BACKUP_PARTIAL, false, reterr);
 }
 
-/* Load the manifest to continue from, and into *@ret_previous that of the last complete run. */
+/* Load the manifest that this run extends, and the last complete run's into *@ret_previous. */
 static enum pyr_err manifest_open(struct backup *backup,
                                   struct wire_uuid cluster,
                                   cJSON **ret_previous,
@@ -716,7 +719,7 @@ static enum pyr_err manifest_open(struct backup *backup,
     if (err != PYR_OK && err != PYR_ERR_NOT_FOUND) {
         return err;
     }
-    /* The progress of an earlier run may name files that have been removed. */
+    /* Ignore the partial manifest of an older run: it may name files that have been removed. */
     if (*ret_previous && manifest_number(backup->manifest, "run") != last + 1) {
         cJSON_Delete(backup->manifest);
         backup->manifest = cJSON_Duplicate(*ret_previous, true);
@@ -736,7 +739,7 @@ static enum pyr_err manifest_open(struct backup *backup,
     return PYR_OK;
 }
 
-/* Drop the files of @owner that have only records below @start. */
+/* Remove from the manifest's entry @owner the data files that end at or below offset @start. */
 static void prune_files(cJSON *owner, int64_t start)
 {
     size_t count = 0;
@@ -757,7 +760,8 @@ static void prune_partition(cJSON *partition)
     manifest_set_number(partition, "first", start);
 }
 
-/* Leave the topics and records that the cluster has deleted to the earlier runs. */
+/* Leave the topics and records that the cluster has deleted out of this run's manifest. Earlier
+ * runs keep them. */
 static void prune_topics(const struct backup *backup, cJSON *topics, const cJSON *live)
 {
     for (cJSON *topic = topics->child, *next = NULL; topic; topic = next) {
@@ -827,7 +831,7 @@ static bool may_read_registry(struct creation *creation)
     return err != PYR_ERR_DENIED;
 }
 
-/* Add a field with its index in @cluster to @live for each topic that a backup can hold. */
+/* Fill @live with a map from each non-internal topic's name to its index in @cluster. */
 static enum pyr_err list_topics(struct backup *backup,
                                 const struct wire_metadata_response *cluster,
                                 cJSON *live,
@@ -873,12 +877,12 @@ static enum pyr_err copy_pass(struct creation *creation,
     TRY(copy_topics(creation, cluster, false, reterr));
     /* The registry comes last, so that it has the schema of every record that was copied. */
     TRY(copy_topics(creation, cluster, true, reterr));
-    /* A pass that has already waited in vain does not wait again. */
+    /* Do not wait for open transactions a second time if the first wait has timed out. */
     search->deadline_ns = search->offsets_may_be_ahead ? 0 : io_now_mono_ns(backup->io) + wait_ns;
     return commits_end(search, reterr);
 }
 
-/* Copy until a restore can leave out all incomplete transactions. */
+/* Repeat the copy until a restore could safely leave out every incomplete transaction. */
 static enum pyr_err copy_until_whole(struct creation *creation,
                                      const struct wire_metadata_response *cluster,
                                      struct pyr_error *reterr)
@@ -959,7 +963,7 @@ static enum pyr_err lock_directory(struct io *io,
     return err_check_errno(reterr, error, "cannot write to '%s'", dir);
 }
 
-/* Refuse a backup of an unsupported version before taking the lock, which writes to a file. */
+/* Refuse a backup in an unsupported format. Do so before locking it, which writes to a file. */
 static enum pyr_err check_format(const struct backup *backup, struct pyr_error *reterr)
 {
     cJSON *manifest = NULL;

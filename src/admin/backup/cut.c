@@ -6,7 +6,8 @@
 /* Receives the batches of a partition's files in order. */
 typedef void batch_visit_fn(void *ctx, const struct batch_iter *iter);
 
-/* Call @visit for each batch in the verified files of @owner. */
+/* Call @visit for each batch in the data files that the manifest's entry @owner lists. Each file's
+ * checksum is verified first. */
 static enum pyr_err visit_batches(const struct backup *backup,
                                   const cJSON *owner,
                                   batch_visit_fn *visit,
@@ -88,7 +89,8 @@ static void warn_of_cut(struct backup *backup, const char *text)
     backup_warn(backup, &warning, false);
 }
 
-/* Return whether a partition of @topic has an entry in the list @name of its "commits". */
+/* Return whether any partition of the manifest's entry @topic has a non-empty list @name in its
+ * field "commits". */
 static bool has_commit_list(const cJSON *topic, const char *name)
 {
     for (const cJSON *one = manifest_first(topic, "partitions"); one; one = one->next) {

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Applies the cut of a backup run (admin/txn_cut.h) during a restore. With --until, the
- * transactions that have a batch after the end of a partition join that cut.
+ * Makes a restore skip the transactions that the backup has only in part (its cut; see
+ * admin/txn_cut.h). With --until, each partition is restored only up to a time, so the restore also
+ * skips the transactions that have a batch after that point in any partition.
  */
 #pragma once
 
@@ -18,22 +19,26 @@ struct backup_cut {
     bool has_reached_time; /* --until has ended a partition. */
 };
 
-/** Find the transactions that --until splits, and warn if the topics to restore were saved at
- * different times. The caller must call cut_release on the zeroed @cut, even on failure. */
+/** Prepare the zeroed @cut for a restore. Finds the transactions that the option --until would
+ * restore only in part, and warns if the selected topics were backed up at different times. The
+ * caller must call cut_release, even on failure. */
 MUST_CHECK enum pyr_err cut_begin(struct backup_cut *cut,
                                   struct backup *backup,
                                   struct pyr_error *reterr);
 
-/** Make the manifest's entry @partition of @topic the current partition. */
+/** Prepare cut_excludes() for the partition that is restored next. @topic and @partition are
+ * entries of the manifest. */
 MUST_CHECK enum pyr_err cut_select(struct backup_cut *cut,
                                    const cJSON *topic,
                                    const cJSON *partition,
                                    struct pyr_error *reterr);
 
-/** Return whether the restore skips the batch with @header in the current partition. */
+/** Return whether the restore must skip the batch with @header, because its transaction is left
+ * out. The batch is in the partition that was last passed to cut_select(). */
 bool cut_excludes(struct backup_cut *cut, const struct batch_header *header);
 
-/** After the restore, warn of what the backup had too little information to keep consistent. */
+/** After the restore, warn if transactions or group offsets may be inconsistent because the backup
+ * had too little information. */
 void cut_report(const struct backup_cut *cut);
 
 /** Free the memory of @cut. */

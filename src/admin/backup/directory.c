@@ -21,14 +21,16 @@ enum { CHECKSUM_LINE_BYTES = 33, NAME_BYTES = 48, DECIMAL = 10 };
 
 /* -- Files -- */
 
-/* Read the file that @request names, which probably has at most @bytes. */
+/* Read the whole file that @request names into *@ret_data. @bytes is an estimate of its maximum
+ * size. */
 static enum pyr_err file_read(const struct backup *backup,
                               struct object_request *request,
                               size_t bytes,
                               struct bytes_mut *ret_data,
                               struct pyr_error *reterr)
 {
-    /* A manifest may be replaced at any time, so one request must read all of it. */
+    /* A manifest may be replaced at any time, so one request must read all of it. If the buffer is
+     * too small, start over with a larger one. */
     for (bytes++;; bytes *= 4) {
         request->data = (struct bytes_mut){io_alloc(backup->io, bytes, 1), bytes};
         if (!request->data.data) {
@@ -95,7 +97,8 @@ void manifest_set_number(cJSON *object, const char *name, int64_t value)
                  is_exact ? cJSON_CreateNumber((double)value) : cJSON_CreateString(text));
 }
 
-/* The commands use the counters of @manifest in arithmetic, and as the sizes of arrays. */
+/* Check the basic structure of @manifest. Its counters must be in range, because they are used in
+ * arithmetic and as array sizes. */
 static bool has_valid_structure(const cJSON *manifest)
 {
     static const char *const counters[] = {"run", "keep", "next_file"};
@@ -140,7 +143,8 @@ static enum pyr_err manifest_download(const struct backup *backup,
                        ", but this version of pyralog reads only format %d",
                        backup->store->url, request.key, format, BACKUP_FORMAT);
     }
-    /* The first BACKUP_PARTIAL of a new backup has no run number either. */
+    /* A manifest without a run number is from version 0.2.0. Check only BACKUP_MANIFEST, because
+     * the first partial manifest of a new backup has no run number either. */
     if (strcmp(name, BACKUP_MANIFEST) == 0 && !manifest_get(manifest, "run")) {
         cJSON_Delete(manifest);
         return err_set(reterr, PYR_ERR_VERSION,
@@ -159,7 +163,7 @@ enum pyr_err manifest_load(const struct backup *backup,
                            struct pyr_error *reterr)
 {
     enum pyr_err err = manifest_download(backup, name, ret_manifest, reterr);
-    /* The download may have been garbled, and not the file. */
+    /* Download a corrupt manifest once more: the transfer may have garbled an intact file. */
     return err == PYR_ERR_CORRUPT ? manifest_download(backup, name, ret_manifest, reterr) : err;
 }
 
@@ -170,7 +174,7 @@ enum pyr_err manifest_save(const struct backup *backup,
 {
     char *json = NULL;
     size_t bytes = 0;
-    /* The name of a group need not be valid UTF-8. */
+    /* Keep strings as they are, because the name of a group need not be valid UTF-8. */
     struct json writer = {.file = open_memstream(&json, &bytes),
                           .indented_levels = JSON_DEPTH_MAX,
                           .keeps_bytes = true};
@@ -190,7 +194,8 @@ enum pyr_err manifest_save(const struct backup *backup,
     struct bytes_mut found = {0};
     (void)snprintf(request.key, sizeof request.key, "%s", name);
     enum pyr_err err = object_store_call(backup->store, &request, reterr);
-    /* If a response was lost, the retry has found the file that the first try wrote. */
+    /* If the response to the upload was lost, its retry finds the file that the first attempt
+     * wrote. So an existing file with the same contents counts as success. */
     request.verb = OBJECT_GET;
     request.is_exclusive = false;
     if (err == PYR_ERR_EXISTS &&
@@ -296,7 +301,7 @@ enum pyr_err backup_file_read(const struct backup *backup,
                               struct pyr_error *reterr)
 {
     enum pyr_err err = batches_download(backup, file, ret_batches, reterr);
-    /* As in manifest_load(). */
+    /* Download a corrupt file once more: the transfer may have garbled an intact file. */
     return err == PYR_ERR_CORRUPT ? batches_download(backup, file, ret_batches, reterr) : err;
 }
 
@@ -312,7 +317,8 @@ static uint64_t count_files(const cJSON *topic)
     return count;
 }
 
-/* Warn of each damaged file of commit markers of @partition, and return their number. */
+/* Verify the files that hold the commit markers of @partition. Warn of each damaged one, and return
+ * their number. */
 static uint64_t verify_commits(struct backup *backup, const cJSON *topic, const cJSON *partition)
 {
     uint64_t damaged_count = 0;

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Fills the gaps that damage has left where no replica has an intact copy.
+ * Restores damaged records that no replica has intact from a backup (backup_fill).
  *
  * The leader first scans its whole log, so that no damage is overlooked.
  *
- * A node handles one damaged segment at a time. For each, this asks the leader for the damaged
- * offsets, sends the backup's batches for them, and waits until the segment has been rewritten.
+ * A node handles one damaged segment at a time. For each segment, the command asks the leader for
+ * the damaged offsets, sends the backup's batches for them, and waits until the segment has been
+ * rewritten.
  *
  * If the segment is compacted, the backup may have records that later ones have replaced or
  * deleted. The copies are then compacted here (LOS-4). The keys of the damaged records go into an
@@ -49,7 +50,7 @@ typedef enum pyr_err fill_batch_fn(struct fill *fill,
                                    const struct batch_iter *iter,
                                    struct pyr_error *reterr);
 
-/* Return how many of the damaged offsets in @damage lie from @first to @end. */
+/* Return how many of the damaged offsets in @damage lie in the range from @first up to @end. */
 static int64_t count_damaged(const struct wire_fill_loss_response *damage,
                              int64_t first,
                              int64_t end)
@@ -63,7 +64,7 @@ static int64_t count_damaged(const struct wire_fill_loss_response *damage,
     return count;
 }
 
-/* Return how many damaged offsets the batch with @header has a copy for. */
+/* Return how many of the damaged offsets the backup's batch with @header covers. */
 static int64_t count_copied(const struct fill *fill, const struct batch_header *header)
 {
     if (header->record_count == 0) {
@@ -94,7 +95,8 @@ static enum pyr_err visit_verified(struct fill *fill,
     return PYR_OK;
 }
 
-/* Visit the batches of the data files that have offsets from the first damaged one to @end. */
+/* Call @visit for the batches of the backup's data files that overlap the range from the first
+ * damaged offset up to @end. */
 static enum pyr_err visit_backup(struct fill *fill,
                                  int64_t end,
                                  fill_batch_fn *visit,
@@ -120,8 +122,9 @@ static enum pyr_err visit_backup(struct fill *fill,
     return PYR_OK;
 }
 
-/* Visit the batches of the log from the end of the backup to @end. As for the backup's next run,
- * the leader fails with PYR_ERR_OUT_OF_RANGE if the reader would miss a tombstone. */
+/* Call @visit for the batches of the live log, from the end of the backup up to @end. The leader
+ * fails the fetch with PYR_ERR_OUT_OF_RANGE if compaction has removed a tombstone that the backup
+ * lacks. */
 static enum pyr_err visit_log(struct fill *fill,
                               int64_t end,
                               fill_batch_fn *visit,
@@ -160,7 +163,7 @@ static enum pyr_err visit_log(struct fill *fill,
 
 /* -- Sending -- */
 
-/* Send the collected copies, again and again while the node is busy. */
+/* Send the batches collected in fill->copies to the leader. Retry for as long as it is busy. */
 static enum pyr_err send_copies(struct fill *fill, bool has_more, struct pyr_error *reterr)
 {
     struct client *client = fill->backup->client;
@@ -193,7 +196,8 @@ static enum pyr_err send_copies(struct fill *fill, bool has_more, struct pyr_err
     return PYR_OK;
 }
 
-/* Add the batch to the next request if it is a copy of damaged records. */
+/* Add the current batch of @iter to the next request to the leader, if it covers damaged offsets.
+ * For a compacted segment, compact the batch first. */
 static enum pyr_err collect_copy(struct fill *fill,
                                  const struct batch_iter *iter,
                                  struct pyr_error *reterr)
@@ -255,7 +259,8 @@ static enum pyr_err count_copy(struct fill *fill,
     return PYR_OK;
 }
 
-/* Count the copies for a segment that is not compacted, and check that they are enough. */
+/* For a segment that is not compacted, count the damaged records that the backup has. Fail if it
+ * has none, or if it lacks some and --accept-loss was not given. */
 static enum pyr_err check_coverage(struct fill *fill, struct pyr_error *reterr)
 {
     int64_t first = fill->damage->ranges[0].first;
@@ -280,7 +285,8 @@ static enum pyr_err check_coverage(struct fill *fill, struct pyr_error *reterr)
     return PYR_OK;
 }
 
-/* Add the keys of a copy to the offset map. Any other batch only updates the keys in it. */
+/* Update the map from keys to their latest offsets with the current batch of @iter. Only a batch
+ * that covers damaged offsets adds new keys. */
 static enum pyr_err map_batch(struct fill *fill,
                               const struct batch_iter *iter,
                               struct pyr_error *reterr)
@@ -302,8 +308,9 @@ static enum pyr_err map_batch(struct fill *fill,
     return PYR_OK;
 }
 
-/* Find the latest offset of each key that the backup has for the damage in a compacted segment.
- * Any record that is unknown could have deleted such a key, so no loss can be accepted here. */
+/* For a damaged segment that is compacted, find the latest offset of each key that the backup has
+ * in the damaged range. This needs all later records, because a missing one could have deleted such
+ * a key. So --accept-loss does not apply here. */
 static enum pyr_err map_damaged_keys(struct fill *fill, struct pyr_error *reterr)
 {
     struct io *io = fill->backup->io;
@@ -333,7 +340,7 @@ static enum pyr_err map_damaged_keys(struct fill *fill, struct pyr_error *reterr
 
 /* -- Filling -- */
 
-/* Count the copies, which the node has begun to write. */
+/* Add the records that were sent to the leader to the totals, and warn of those that are lost. */
 static void count_copies(struct fill *fill)
 {
     struct backup *backup = fill->backup;
@@ -350,7 +357,8 @@ static void count_copies(struct fill *fill)
     }
 }
 
-/* Read the backup twice: to check that it has enough copies, and to send them. */
+/* Repair one damaged segment. This reads the backup twice: to check that it has the damaged
+ * records, and to send them to the leader. */
 static enum pyr_err fill_segment(struct fill *fill, struct pyr_error *reterr)
 {
     fill->copied_count = 0;
@@ -368,7 +376,8 @@ static enum pyr_err fill_segment(struct fill *fill, struct pyr_error *reterr)
     return PYR_OK;
 }
 
-/* Fill the segment that waits for copies, if there is one. */
+/* Ask the leader for its next damaged segment, and repair that if there is one. *@ret_is_damaged
+ * says whether the partition had damage, so that the caller must ask again. */
 static enum pyr_err fill_next_segment(struct fill *fill,
                                       bool *ret_is_damaged,
                                       struct pyr_error *reterr)
@@ -403,7 +412,8 @@ static enum pyr_err fill_gaps_of_partition(struct fill *fill, struct pyr_error *
     return PYR_OK;
 }
 
-/* Fill the partitions of the manifest's entry @topic. Return whether they are all intact now. */
+/* Repair the damaged partitions of the manifest's entry @topic. Return whether all its partitions
+ * are intact now. */
 static bool fill_gaps_of_topic(struct backup *backup, const cJSON *topic, struct client_topic *open)
 {
     uint32_t partition_count = client_topic_partitions(backup->client, open);

@@ -59,11 +59,12 @@ struct backup {
 
 /* -- Verifying and fetching -- */
 
-/** Load the manifest of the run that the options select. PYR_ERR_NOT_FOUND: the run lacks a topic
- * that the options name. */
+/** Load the manifest of the backup run that the options select. Returns PYR_ERR_NOT_FOUND if that
+ * run lacks a topic that the options name. */
 MUST_CHECK enum pyr_err backup_load_selected(struct backup *backup, struct pyr_error *reterr);
 
-/** Call backup_load_selected and backup_verify_files. */
+/** Load the manifest of the selected backup run, and verify its files as backup_verify_files
+ * does. */
 MUST_CHECK enum pyr_err backup_verify(struct backup *backup,
                                       bool reports,
                                       struct pyr_error *reterr);
@@ -77,8 +78,9 @@ MUST_CHECK enum pyr_err backup_verify_files(struct backup *backup,
 /** Remove each selected topic that has a damaged or missing file from the manifest. */
 MUST_CHECK enum pyr_err backup_discard_damaged(struct backup *backup, struct pyr_error *reterr);
 
-/** Fetch from the leader of @partition without waiting, with the offset, epoch, size and
- * `cleaned_to` of @fetch. The caller must release @ret_call, even after an error. */
+/** Fetch from the leader of @partition without waiting for new records. @fetch supplies the offset,
+ * the epoch, the size limit and `cleaned_to`. The caller must release @ret_call, even after an
+ * error. */
 MUST_CHECK enum pyr_err backup_fetch(struct backup *backup,
                                      struct client_partition *partition,
                                      struct wire_fetch fetch,
@@ -91,11 +93,12 @@ MUST_CHECK enum pyr_err backup_fetch(struct backup *backup,
  * none. */
 const cJSON *backup_access_file(const struct backup *backup);
 
-/** Copy the users, quotas and ACLs from the cluster. Only warn if the user is no superuser. */
+/** Copy the users, quotas and ACLs from the cluster to the backup. Only a superuser may read them;
+ * for any other user, this warns and succeeds. */
 MUST_CHECK enum pyr_err backup_access_copy(struct backup *backup, struct pyr_error *reterr);
 
-/** Read and check the users, quotas and ACLs, unless --topic is given. If @restores, also store
- * them in the cluster. If @reports, report how many there are. */
+/** Read and check the users, quotas and ACLs in the backup; does nothing if --topic is given. If
+ * @restores, also store them in the cluster. If @reports, report how many there are. */
 MUST_CHECK enum pyr_err backup_access_load(struct backup *backup,
                                            bool restores,
                                            bool reports,
@@ -103,10 +106,11 @@ MUST_CHECK enum pyr_err backup_access_load(struct backup *backup,
 
 /* -- Selecting and reporting -- */
 
-/** Return whether --topic names the topic @name, or is not given. */
+/** Return whether the option --topic names the topic @name. Without that option, return true. */
 bool backup_is_named(const struct backup *backup, const char *name);
 
-/** Like backup_is_named, but the schema registry goes with any topic. */
+/** Like backup_is_named, but also return true for the schema registry's topic, which is processed
+ * along with any other topic unless schemas are skipped. */
 bool backup_is_selected(const struct backup *backup, const char *name);
 
 /** Return whether a restore includes the manifest's entry @topic, which may be NULL. A topic that
@@ -114,7 +118,7 @@ bool backup_is_selected(const struct backup *backup, const char *name);
  * is not restored as a topic. */
 bool backup_is_wanted(const struct backup *backup, const cJSON *topic);
 
-/** Add @done to the progress, and report it. */
+/** Add @done units of work to the progress of the operation, and report the progress. */
 void backup_advance(struct backup *backup,
                     enum backup_activity activity,
                     const char *topic,
@@ -140,7 +144,7 @@ int64_t manifest_number(const cJSON *object, const char *name);
 /** Return the string field @name of @object, or "" if it is missing. */
 const char *manifest_text(const cJSON *object, const char *name);
 
-/** Return whether the field @name of @object is @id. @object may be NULL. */
+/** Return whether the field @name of @object holds @id, in hex digits. @object may be NULL. */
 bool manifest_has_id(const cJSON *object, const char *name, struct wire_uuid id);
 
 /** Set the field @name of @parent to @item, or append @item to the array @parent if @name is NULL.
@@ -150,13 +154,16 @@ cJSON *manifest_set(cJSON *parent, const char *name, cJSON *item);
 /** Set the field @name of @object to @value. */
 void manifest_set_number(cJSON *object, const char *name, int64_t value);
 
-/** Return the `configs` of @topic as a new JSON object. */
+/** Return a new JSON object for the manifest's field "configs" of @topic: its settings as text,
+ * under their Kafka names. */
 cJSON *manifest_of_configs(const struct wire_topic *topic);
 
-/** Return the `settings` of @topic as a new JSON object. */
+/** Return a new JSON object for the manifest's field "settings" of @topic: its replication factor
+ * and the effective values of its main settings, even if they are defaults. */
 cJSON *manifest_of_settings(const struct wire_topic *topic);
 
-/** If the `settings` of @topic have @key, add it to @change, which may then point into @topic. */
+/** Add the setting @key to @change, if the manifest's entry @topic has it in its field "settings".
+ * @change may then point into @topic. */
 void manifest_take_setting(const cJSON *topic,
                            enum topic_config key,
                            struct client_topic_change *change);
@@ -174,36 +181,39 @@ MUST_CHECK enum pyr_err manifest_load_run(const struct backup *backup,
                                           cJSON **ret_manifest,
                                           struct pyr_error *reterr);
 
-/** Durably store the manifest as the file @name. If @is_exclusive, return PYR_ERR_EXISTS instead
- * of replacing a different one. */
+/** Durably store backup->manifest as the file @name. If @is_exclusive and that file exists with
+ * other contents, return PYR_ERR_EXISTS instead of replacing it. */
 MUST_CHECK enum pyr_err manifest_save(const struct backup *backup,
                                       const char *name,
                                       bool is_exclusive,
                                       struct pyr_error *reterr);
 
-/** Store the manifest as a complete run. PYR_ERR_LOCKED: another command has completed that run. */
+/** Complete the current backup run by storing its manifest in runs/. Returns PYR_ERR_LOCKED if
+ * another command has completed a run with the same number first. */
 MUST_CHECK enum pyr_err manifest_commit(const struct backup *backup, struct pyr_error *reterr);
 
 /* -- Data files -- */
 
 enum backup_file_kind { BACKUP_DATA, BACKUP_RUN };
 
-/** Return a request with @verb for the file of @kind that has @number. */
+/** Return an object store request with @verb for the data file or run manifest (@kind) with
+ * @number. */
 struct object_request backup_request(enum object_verb verb,
                                      enum backup_file_kind kind,
                                      int64_t number);
 
 /** Check the checksums of @batches, and that their offsets increase from *@offset on. Advances
  * *@offset past them, and stores the header of the last batch, if any, in @ret_last. Counts the
- * records and bytes in @totals. Returns PYR_ERR_CORRUPT. */
+ * records and bytes in @totals. Returns PYR_ERR_CORRUPT if a check fails. */
 MUST_CHECK enum pyr_err backup_check_batches(struct backup_totals *totals,
                                              struct bytes batches,
                                              int64_t *offset,
                                              struct batch_header *ret_last,
                                              struct pyr_error *reterr);
 
-/** Durably write @batches to a new data file, and add it to @partition in the manifest, with the
- * offset @end that follows them. Releases the lock while it writes. */
+/** Durably write @batches to a new data file, and list that file in the manifest's entry
+ * @partition. @end is the offset that follows the batches. Releases backup->lock while it
+ * writes. */
 MUST_CHECK enum pyr_err backup_file_write(struct backup *backup,
                                           cJSON *partition,
                                           struct bytes_mut batches,
@@ -217,6 +227,7 @@ MUST_CHECK enum pyr_err backup_file_read(const struct backup *backup,
                                          struct bytes_mut *ret_batches,
                                          struct pyr_error *reterr);
 
-/** After manifest_commit(), remove old runs, and then the data files that no run names. If the
- * new run lacks a file, remove nothing and return PYR_ERR_CORRUPT. */
+/** After manifest_commit(), remove the backup runs that are too old to keep, and then the data
+ * files that no remaining run needs. If a data file of the new run is missing, remove nothing and
+ * return PYR_ERR_CORRUPT. */
 MUST_CHECK enum pyr_err backup_remove_unused(const struct backup *backup, struct pyr_error *reterr);

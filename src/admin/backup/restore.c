@@ -49,7 +49,8 @@ static bool has_records_from(const struct batch_header *header, int64_t start)
     return header->record_count > 0 && batch_offset_end(header) > start;
 }
 
-/* Append those of @batches that the restore includes, and then empty batches up to @end. */
+/* Append the batches among @batches that the restore includes to the current partition. Then fill
+ * the remaining offsets up to @end with empty batches. */
 static enum pyr_err supply_batches(struct restore *restore,
                                    struct bytes batches,
                                    int64_t end,
@@ -82,9 +83,10 @@ static enum pyr_err restore_batches(struct restore *restore,
         backup->totals.records += after.records - before.records;
         backup->totals.bytes += after.bytes - before.bytes;
 
+        /* A full disk may be temporary, because the uploads of a tiered topic free space. */
         bool may_retry = err == PYR_ERR_CONDITION || err == PYR_ERR_TIMEOUT ||
                          err == PYR_ERR_BUSY || err == PYR_ERR_NOT_LEADER ||
-                         err == PYR_ERR_DISK_FULL; /* Uploads of a tiered topic free space. */
+                         err == PYR_ERR_DISK_FULL;
         if (!may_retry || io_now_mono_ns(backup->io) >= MAX(deadline_ns, after.deadline_ns)) {
             return err;
         }
@@ -93,7 +95,7 @@ static enum pyr_err restore_batches(struct restore *restore,
     }
 }
 
-/* Return those of @batches that precede the first one after the time of --until. */
+/* Return the leading @batches, up to the first one that is newer than the time of --until. */
 static struct bytes limit_to_time(struct restore *restore, struct bytes batches)
 {
     for (struct batch_iter iter = {.rest = batches}; batch_iter_next(&iter);) {
@@ -119,7 +121,8 @@ static enum pyr_err restore_file(struct restore *restore,
     return err;
 }
 
-/* Restore the manifest's entry @partition into @log, and set its start and end to those of @log. */
+/* Restore the records of the manifest's entry @partition into @log. Then set the entry's "start"
+ * and "end" to the offsets that were actually restored. */
 static enum pyr_err restore_partition(struct restore *restore,
                                       const char *topic,
                                       cJSON *partition,
@@ -204,7 +207,8 @@ static void restore_groups(struct backup *backup,
     free(offsets);
 }
 
-/* Create @topic as a log that syncs every batch, and neither changes nor deletes any. */
+/* Create @topic with temporary settings for the restore: it syncs every batch, and does not
+ * recompress, compact or delete any. */
 static enum pyr_err create_plain(const struct restore *restore,
                                  const cJSON *topic,
                                  struct pyr_error *reterr)
@@ -220,7 +224,9 @@ static enum pyr_err create_plain(const struct restore *restore,
         .unclean_election = manifest_number(settings, "unclean_election") != 0,
         .may_exist = backup->options.may_resume};
 
-    if (change.replication_factor == saved_replicas) { /* Otherwise the quorums are majorities. */
+    /* Keep the saved quorums only with the same replication factor. Otherwise they default to
+     * majorities. */
+    if (change.replication_factor == saved_replicas) {
         manifest_take_setting(topic, TOPIC_CONFIG_WRITE_QUORUM, &change);
         manifest_take_setting(topic, TOPIC_CONFIG_READ_QUORUM, &change);
     }
@@ -233,7 +239,8 @@ static enum pyr_err create_plain(const struct restore *restore,
     return client_topic_create(backup->client, &change, reterr);
 }
 
-/* Convert the settings from @item on into @changes, and return their number. */
+/* Convert the JSON field @item and its later siblings, which are settings, into @changes. Return
+ * their number. */
 static uint32_t changes_of(const cJSON *item, struct wire_config_change changes[CONFIGS_MAX])
 {
     uint32_t count = 0;
@@ -259,7 +266,7 @@ static enum pyr_err apply_settings(struct client *client,
     }
 
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
-        /* The topic was created with its quorums. */
+        /* Skip the quorums, which were set when the topic was created. */
         if (key != TOPIC_CONFIG_WRITE_QUORUM && key != TOPIC_CONFIG_READ_QUORUM) {
             manifest_take_setting(topic, key, &saved);
         }
@@ -306,7 +313,8 @@ static enum pyr_err restore_tiering(struct backup *backup,
     return PYR_OK;
 }
 
-/* Restore only the group offsets of @topic, limited to the records of the attached topic @open. */
+/* Restore only the group offsets of @topic, because `pyralog cluster attach` has already recovered
+ * its records as the topic @open. The offsets are limited to the range of those records. */
 static enum pyr_err restore_attached(struct backup *backup,
                                      const cJSON *topic,
                                      struct client_topic *open,
@@ -360,8 +368,9 @@ static enum pyr_err fill_topic(struct restore *restore,
         TRY(client_find_offset(client, client_topic_partition(client, open, number),
                                CLIENT_POSITION_END, 0, &end, reterr));
     }
-    /* Tiering comes first, because the records may not fit on the disks. But a topic that has
-     * records may be an unrelated one, and must not change until they have been compared. */
+    /* Turn on tiered storage before restoring the records, because they may not fit on the disks.
+     * But a topic that already has records may be an unrelated one, so change it only after its
+     * records have been compared with the backup. */
     if (end == 0) {
         TRY(restore_tiering(backup, topic, reterr));
     }
@@ -375,7 +384,9 @@ static enum pyr_err fill_topic(struct restore *restore,
         TRY(restore_tiering(backup, topic, reterr));
     }
     TRY(apply_settings(client, open, topic, reterr));
-    if (!backup->has_original) { /* Its groups would seem to lag on the copy. */
+    /* If the cluster still has the original of a renamed topic, the groups keep reading that one,
+     * and would seem to lag on the copy. */
+    if (!backup->has_original) {
         restore_groups(backup, topic, open, false);
         restore_groups(backup, topic, open, true);
     }
@@ -418,7 +429,8 @@ static enum pyr_err check_topics(struct backup *backup,
         if (!backup_is_wanted(backup, topic)) {
             continue;
         }
-        /* Only an attached topic keeps its id in another cluster. */
+        /* A topic with the backup's topic id in another cluster must have come from `pyralog
+         * cluster attach`. */
         bool is_attached = manifest_has_id(topic, "id", cluster->topics[index].topic) &&
                            !manifest_has_id(backup->manifest, "cluster", cluster->cluster);
         manifest_set(topic, "is_attached", cJSON_CreateBool(is_attached));
@@ -438,13 +450,14 @@ static enum pyr_err check_topics(struct backup *backup,
     return PYR_OK;
 }
 
-/* Call check_topics, and note what @restore must know about the cluster. */
+/* Read the target cluster's metadata, record its node count and identity in @restore, and check
+ * that the topics to restore do not conflict with its own. */
 static enum pyr_err check_cluster(struct restore *restore,
                                   const char *old_name,
                                   struct pyr_error *reterr)
 {
     struct backup *backup = restore->backup;
-    /* Another node may still list a topic that was deleted a moment ago. */
+    /* Ask the controller, because another node may still list a topic that was just deleted. */
     struct client_call call = {.target = CLIENT_CONTROLLER,
                                .needs_controller = true,
                                .is_idempotent = true};
@@ -461,8 +474,9 @@ static enum pyr_err check_cluster(struct restore *restore,
     return err;
 }
 
-/* The backup does not say who chose the dead-letter settings of @group. They must not get the
- * rights of the user who restores them, so the same request deletes their author (SHR-7). */
+/* Restore the settings of @group. Dead letters are written with the rights of the user who
+ * configured them, and the backup does not say who that was. They must not get the rights of the
+ * user who restores, so the same request clears the author of those settings (SHR-7). */
 static enum pyr_err restore_group_config(struct client *client,
                                          const cJSON *group,
                                          struct pyr_error *reterr)
@@ -482,7 +496,8 @@ static enum pyr_err restore_group_config(struct client *client,
     return client_run(client, NULL, &message, NULL, reterr);
 }
 
-/* Settings belong to a whole group, so a restore of selected topics leaves them alone. */
+/* Restore the settings of all groups. A restore of selected topics skips this, because the settings
+ * apply to all topics of a group. */
 static void restore_group_configs(struct backup *backup)
 {
     const struct client_login login = client_login_of(backup->client);

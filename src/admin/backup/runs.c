@@ -36,7 +36,8 @@ static void add_file_number(struct numbers *numbers, enum backup_file_kind kind,
     }
 }
 
-/* The caller must free @numbers->values, even after an error. */
+/* List the numbers of the backup's files of @kind in @numbers. The caller must free
+ * @numbers->values, even after an error. */
 static enum pyr_err list_files(const struct backup *backup,
                                enum backup_file_kind kind,
                                struct numbers *numbers,
@@ -88,7 +89,8 @@ enum pyr_err manifest_load_run(const struct backup *backup,
                                struct pyr_error *reterr)
 {
     if (run == 0) {
-        /* A crash can leave BACKUP_MANIFEST outdated. */
+        /* Also look in runs/ for the last run, because a crash can leave BACKUP_MANIFEST
+         * outdated. */
         cJSON *copy = NULL;
         TRY(find_last_run(backup, &run, reterr));
         enum pyr_err err = manifest_load(backup, BACKUP_MANIFEST, &copy, reterr);
@@ -130,7 +132,9 @@ enum pyr_err manifest_commit(const struct backup *backup, struct pyr_error *rete
     if (err == PYR_OK) {
         TRY(find_last_run(backup, &last, reterr));
     }
-    if (last > run) { /* The name may have been free only because a later run has removed it. */
+    /* A later run exists. The name of this run's manifest may have been free only because that run
+     * has removed an older file with the same name. */
+    if (last > run) {
         TRY(remove_file(backup, BACKUP_RUN, run, reterr));
     }
     if (last > run || err == PYR_ERR_EXISTS) {
@@ -144,7 +148,8 @@ enum pyr_err manifest_commit(const struct backup *backup, struct pyr_error *rete
     return object_store_call(backup->store, &partial, reterr);
 }
 
-/* Set the element of @is_used, which has @count + 1 elements, for each data file of @owner. */
+/* Set @is_used[N] for each data file N that the manifest's entry @owner lists. @is_used has @count
+ * + 1 elements; the last one stands for all invalid numbers. */
 static void mark_files(const cJSON *owner, bool *is_used, int64_t count)
 {
     for (const cJSON *file = manifest_first(owner, "files"); file; file = file->next) {
@@ -165,7 +170,8 @@ static void mark_run(const cJSON *manifest, bool *is_used, int64_t count)
     }
 }
 
-/* List the data files into @files, which must include all that @is_used marks. */
+/* List the backup's data files in @files. Fail with PYR_ERR_CORRUPT if a file that @is_used marks
+ * is missing. */
 static enum pyr_err list_data(const struct backup *backup,
                               const bool *is_used,
                               struct numbers *files,

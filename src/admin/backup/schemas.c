@@ -63,8 +63,9 @@ static enum pyr_err visit_records(struct backup_schemas *schemas,
     return PYR_OK;
 }
 
-/* Producers set the timestamps of records, so a record from before the time of --until may have a
- * schema from after it. Only the later deletions of schemas are left out. */
+/* Apply one @record of the backed-up registry topic to schemas->saved. With --until, skip only the
+ * later deletions, and keep later schemas: producers set the timestamps of records, so a record
+ * from before that time may use a schema from after it. */
 static void replay_registry_record(struct backup_schemas *schemas, const struct record_view *record)
 {
     bool is_late_deletion =
@@ -102,7 +103,9 @@ static enum pyr_err replay_saved_registry(struct backup_schemas *schemas, struct
     return PYR_OK;
 }
 
-/* Return @err, unless --without-schemas is given, which must get around unreadable schemas. */
+/* Return @err, the result of reading schemas or their ids. With --without-schemas, save @error for
+ * a warning and return PYR_OK instead, because that option must work even if schemas are
+ * unreadable. */
 static enum pyr_err tolerate_unreadable(struct backup_schemas *schemas,
                                         enum pyr_err err,
                                         const struct pyr_error *error)
@@ -126,7 +129,8 @@ enum pyr_err backup_schemas_load(struct backup_schemas *schemas,
     registry_map_init(&schemas->wanted, api->io);
     registry_map_init(&schemas->reserved, api->io);
     TRY(tolerate_unreadable(schemas, replay_saved_registry(schemas, reterr), reterr));
-    /* A restore of records without schemas needs no access to the registry. */
+    /* Do not fail yet if the cluster's registry is unreadable. A restore of records without schemas
+     * does not need it. */
     schemas->own_error.code = import_read_registry(api, &schemas->own, &schemas->own_error);
     return PYR_OK;
 }
@@ -153,7 +157,8 @@ static void want_schema(struct backup_schemas *schemas, int32_t id)
                        bytes_of_text(""));
 }
 
-/* Note the @id of a record that is restored without its schema. */
+/* For --without-schemas: remember the schema @id that a restored record uses, so that it gets
+ * reserved, and check whether it conflicts with a schema of the cluster. */
 static void note_reserved_id(struct backup_schemas *schemas, int32_t id)
 {
     const struct bytes saved = registry_map_get(&schemas->saved, key_of_id("schema", id));
@@ -189,7 +194,9 @@ static void note_field(struct backup_schemas *schemas,
         return;
     }
     int32_t id = framing.id.number;
-    if (id == 0) { /* A GUID stands for the same schema in any registry. */
+    /* The record names its schema by GUID, which is the same in every registry. Look up its id in
+     * the backup. */
+    if (id == 0) {
         id = key_number(registry_map_get(&schemas->saved, key_of_guid(framing.id.guid)));
     }
     if (id == 0 || id == schemas->last_id) {
@@ -236,7 +243,8 @@ static bool is_selected_subject(const struct name_list *topics, struct bytes sub
     return false;
 }
 
-/* Return the id of the version that the entry @key of "reference/" refers to, or 0. */
+/* @key is the key of a registry entry that records a reference from one schema to a subject
+ * version. Return the schema id of that version, or 0. */
 static int32_t referenced_id(const struct kv_map *registry, struct bytes key)
 {
     struct registry_key version = {0};
@@ -251,7 +259,7 @@ static int32_t referenced_id(const struct kv_map *registry, struct bytes key)
     return key_schema_id(bytes_of_text(version.text), registry_map_get(registry, version));
 }
 
-/* Also want the schemas to which the wanted ones refer directly. */
+/* Add the schemas that those in schemas->wanted refer to directly to that set. */
 static void want_references(struct backup_schemas *schemas)
 {
     REGISTRY_MAP_FOREACH (entry, &schemas->saved) {
@@ -262,7 +270,8 @@ static void want_references(struct backup_schemas *schemas)
     }
 }
 
-/* Also want the versions of the topics' subjects, and all that the wanted schemas refer to. */
+/* Extend schemas->wanted, the set of schemas to restore, by all versions of the selected topics'
+ * subjects, and by all schemas that the set refers to, directly or not. */
 static void want_related(struct backup_schemas *schemas)
 {
     struct subject_version version;
@@ -281,7 +290,8 @@ static void want_related(struct backup_schemas *schemas)
     }
 }
 
-/* Copy the entries of the wanted schemas, and the settings of the topics' subjects, to @part. */
+/* Copy the registry entries of the schemas to restore, and the settings of the selected topics'
+ * subjects, from the backup's registry to @part. */
 static void select_entries(struct backup_schemas *schemas, struct kv_map *part)
 {
     want_related(schemas);
@@ -322,7 +332,8 @@ static bool has_subject_version(const struct kv_map *registry,
     return false;
 }
 
-/* Return whether --as renames a topic that has the validation setting @key turned on. */
+/* Return whether --as renames a topic that validates its keys or values against a schema, according
+ * to the setting @key. If so, store the subject's old and new name in @ret_subject. */
 static bool find_renamed_subject(const struct backup_schemas *schemas,
                                  enum topic_config key,
                                  struct renamed_subject *ret_subject)
@@ -344,8 +355,9 @@ static bool find_renamed_subject(const struct backup_schemas *schemas,
     return true;
 }
 
-/* Add to @part the live versions and the settings that the old subject has, under the new name. A
- * subject that the cluster already has stays as it is. */
+/* If --as renames a topic that validates records (setting @key), add the live versions and the
+ * settings of its subject to @part under the subject's new name. If the cluster already has a
+ * subject with that name, it stays as it is. */
 static void copy_renamed_subject(const struct backup_schemas *schemas,
                                  enum topic_config key,
                                  struct kv_map *part)

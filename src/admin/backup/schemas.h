@@ -1,15 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Restores the schemas of the restored records, or refuses the restore.
+ * Restores the schemas that the restored records use. If their ids conflict with the cluster's own
+ * schemas, the restore is refused.
  *
  * A backup has the registry's table like any other topic. A restore replays that copy in memory,
  * notes the schema ids in the records while it verifies them, and merges those schemas into the
  * cluster's registry before it creates any topic.
  *
- * Any key or value that starts with a zero byte may look like it has an id. So an id that neither
- * registry knows is no error.
+ * Any key or value that starts with a zero byte may look as if it had a schema id. So an id that is
+ * in neither the backup's registry nor the cluster's is not an error.
  *
- * With --without-schemas, the restore only reserves the ids, and nothing about schemas stops it.
+ * With --without-schemas, the restore only reserves the ids, so that no other schema gets them, and
+ * schema problems are only warnings.
  */
 #pragma once
 
@@ -34,25 +36,28 @@ struct backup_schemas {
     uint8_t *decompressed; /* Holds the records of one batch. */
 };
 
-/** Read both registries into @schemas. The caller must call backup_schemas_release, even after an
- * error. */
+/** Read the backup's schema registry and the cluster's into @schemas. The caller must call
+ * backup_schemas_release, even after an error. */
 MUST_CHECK enum pyr_err backup_schemas_load(struct backup_schemas *schemas,
                                             struct backup *backup,
                                             struct pyr_client *api,
                                             struct pyr_error *reterr);
 
-/** Note the schema ids in the verified @batches, which will be restored. */
+/** Collect the schema ids that the records in @batches use. The batches have been verified, and
+ * will be restored. */
 MUST_CHECK enum pyr_err backup_schemas_note(struct backup_schemas *schemas,
                                             struct bytes batches,
                                             struct pyr_error *reterr);
 
-/** Merge the schemas into the cluster's registry: all of them or, with --topic, those of the noted
- * ids and of the topics' subjects. @is_same_cluster: the backup is of this cluster. */
+/** Merge the backup's schemas into the cluster's registry. With --topic, merge only the schemas
+ * that the restored records use and those under the topics' subjects. @is_same_cluster says that
+ * the backup was taken from this cluster. */
 MUST_CHECK enum pyr_err backup_schemas_restore(struct backup_schemas *schemas,
                                                bool is_same_cluster,
                                                struct pyr_error *reterr);
 
-/** Reserve the noted ids in the cluster's registry instead, and warn of those that it has. */
+/** For --without-schemas: reserve the schema ids of the restored records in the cluster's registry,
+ * so that no new schema gets one. Warns if the cluster already uses such an id. */
 void backup_schemas_reserve(struct backup_schemas *schemas);
 
 /** Free what @schemas holds. */

@@ -48,7 +48,7 @@ cJSON *manifest_of_settings(const struct wire_topic *topic)
 static bool belongs_in_configs(const struct wire_topic *topic, enum topic_config key)
 {
     if (key == TOPIC_CONFIG_COUNT) {
-        return true; /* The node has a newer version, with more settings. */
+        return true; /* Keep an unknown setting, which comes from a node with a newer version. */
     }
     /* A restore may change the replication factor, so it takes the quorums from `settings`. A
      * restored topic is no longer part of a migration. */
