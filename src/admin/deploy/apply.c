@@ -119,7 +119,7 @@ static enum pyr_err apply_topics(const struct applier *applier, struct pyr_error
         if (err == PYR_OK) {
             report_created(applier, at->configs[TOPIC_CONFIG_TABLE] ? "table" : "topic",
                            bytes_of_text(at->name));
-        } else if (err == PYR_ERR_EXISTS) { /* Another node was faster. */
+        } else if (err == PYR_ERR_EXISTS) { /* Another node has just created the topic. */
             err = client_topic_await_leaders(applier->client, at->name, reterr);
         }
         TRY_WRAP(err, reterr, "%s", at->place);
@@ -129,7 +129,8 @@ static enum pyr_err apply_topics(const struct applier *applier, struct pyr_error
 
 /* -- Users and ACLs -- */
 
-/* The cluster reveals no credentials, so only a login can tell whether a password has changed. */
+/* Warn if the existing @user has another password than the declared one. The cluster reveals no
+ * credentials, so this tries to log in. */
 static void compare_password(const struct applier *applier, const struct declared_user *user)
 {
     const struct deployment_target *target = applier->target;
@@ -178,7 +179,8 @@ static enum pyr_err apply_users(const struct applier *applier, struct pyr_error 
     return PYR_OK;
 }
 
-/* Add the missing ACLs that have @permission. */
+/* Create the declared ACLs that the cluster lacks, but only those that allow, or only those that
+ * deny, according to @permission. */
 static enum pyr_err apply_acls(const struct applier *applier,
                                enum acl_permission permission,
                                struct pyr_error *reterr)
@@ -220,7 +222,7 @@ static int64_t referenced_version(const struct applier *applier, const struct js
     return schema->version;
 }
 
-/* Send @schema to the path that has its subject between @before and @after. */
+/* POST @schema to the registry. The request's path is @before, the schema's subject, and @after. */
 static enum pyr_err post_declared(struct applier *applier,
                                   const struct declared_schema *schema,
                                   const char *before,
@@ -253,7 +255,8 @@ static enum pyr_err post_declared(struct applier *applier,
     return err;
 }
 
-/* Set the `version` of @schema if the registry has it, and else check that it could be added. */
+/* If the registry already has @schema, set schema->version. Otherwise check that the schema is
+ * compatible with its subject. */
 static enum pyr_err check_declared_schema(struct applier *applier,
                                           struct declared_schema *schema,
                                           struct pyr_error *reterr)
@@ -263,7 +266,8 @@ static enum pyr_err check_declared_schema(struct applier *applier,
     schema->version = 0;
     JSON_FOREACH (reference, json_get(schema->request, "references")) {
         if (referenced_version(applier, reference) == 0) {
-            return PYR_OK; /* The registry can judge it only when it has the reference. */
+            /* The registry cannot check the schema before the one that it refers to exists. */
+            return PYR_OK;
         }
     }
     enum pyr_err err = post_declared(applier, schema, "/subjects/", "", &response, reterr);
@@ -323,8 +327,9 @@ static enum pyr_err check_with_cluster(struct applier *applier, struct pyr_error
 static enum pyr_err check_and_create(struct applier *applier, struct pyr_error *reterr)
 {
     TRY(check_with_cluster(applier, reterr));
-    /* Schemas come first, because one with a new reference could not be checked yet. Denials come
-     * before permissions, and users last, so that nobody ever has more rights than declared. */
+    /* Schemas come first, because one that refers to a new schema has not been checked yet and may
+     * still fail. ACLs that deny come before those that allow, and users last, so that nobody ever
+     * has more rights than declared. */
     TRY(apply_schemas(applier, reterr));
     TRY(apply_topics(applier, reterr));
     TRY(apply_acls(applier, ACL_DENY, reterr));

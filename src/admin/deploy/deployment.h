@@ -6,8 +6,8 @@
  * every node applies its own copy at every start, and that copy may be older than an operator's
  * last change. A difference is reported instead.
  *
- * Mistakes are looked for in two steps, both before the first change: deployment_load finds those
- * that need no cluster, and deployment_apply starts with the others.
+ * The deployment is validated in two steps, both before the first change. deployment_load makes the
+ * checks that need no cluster, and deployment_apply begins with those that do.
  *
  * Threads: one at a time. All functions block.
  */
@@ -67,8 +67,9 @@ struct deployment_sources {
     const char *separator; /* The characters that end such an item. NULL: a comma. */
 };
 
-/** Read and check the deployment, including the files that it names, and add its mistakes to
- * @problems. *@ret_deployment is NULL if nothing is declared. Free it with deployment_free. */
+/** Read and check the topics, users, ACLs and schemas that the node's configuration declares,
+ * including the files that it names. Mistakes are added to @problems. *@ret_deployment is NULL if
+ * nothing is declared. Free it with deployment_free. */
 MUST_CHECK enum pyr_err deployment_load(const struct deployment_sources *sources,
                                         struct config_problems *problems,
                                         struct deployment **ret_deployment,
@@ -77,7 +78,7 @@ MUST_CHECK enum pyr_err deployment_load(const struct deployment_sources *sources
 /** Erase the passwords in @deployment, and free it. NULL does nothing. */
 void deployment_free(struct deployment *deployment);
 
-/** Fill @ret_change, which then points into @topic, with the request that creates @topic. */
+/** Fill @ret_change with the request that creates @topic. The result points into @topic. */
 void declared_topic_change(const struct declared_topic *topic,
                            struct client_topic_change *ret_change);
 
@@ -102,15 +103,17 @@ struct deployment_gap {
     struct node_id controller;
 };
 
-/** Compare @deployment with @target, and change nothing. @reporter can only interrupt it. */
+/** Count the items of @deployment that the cluster @target lacks, without changing anything.
+ * @reporter is used only to ask whether to stop. */
 MUST_CHECK enum pyr_err deployment_compare(struct deployment *deployment,
                                            const struct deployment_target *target,
                                            const struct reporter *reporter,
                                            struct deployment_gap *ret_gap,
                                            struct pyr_error *reterr);
 
-/** Create what @target lacks of @deployment. Each new item is a result for @reporter, as a text,
- * and each difference is a warning. After an error, the call can be repeated. */
+/** Create the items of @deployment that the cluster @target lacks. Each created item is reported to
+ * @reporter as a result, which is a string. An existing item that differs from its declaration
+ * causes a warning. After an error, the call can be repeated. */
 MUST_CHECK enum pyr_err deployment_apply(struct deployment *deployment,
                                          const struct deployment_target *target,
                                          const struct reporter *reporter,

@@ -16,7 +16,8 @@ enum pyr_err declare_user(struct deployment_reader *reader,
     TRY(reader_check_object(reader, item, "name, password_file", reterr));
     TRY(reader_text(reader, item, "name", &user->name, reterr));
     TRY(reader_text(reader, item, "password_file", &path, reterr));
-    /* As a deletion, an entry needs only the fields that identify it. */
+    /* Validate the user name. The entry is marked as a deletion, so that it needs no password
+     * hash. */
     const struct wire_access entry = {.is_deletion = true,
                                       .user = bytes_of_text(user->name),
                                       .kind = ACCESS_CREDENTIAL,

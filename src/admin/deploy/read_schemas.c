@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Reads and compiles the schemas of a deployment. They come from the operator, so unlike those of a
- * client they need no confined worker.
+ * Reads and compiles the schemas of a deployment. They come from the operator, so they are compiled
+ * in this process, and not in the sandboxed worker that handles the schemas of clients.
  */
 #include <strings.h>
 
@@ -66,7 +66,8 @@ static enum pyr_err read_schema_type(struct deployment_reader *reader,
     return READER_REFUSE(reader, json_get(item, "type"), reterr, "allowed: avro, protobuf or json");
 }
 
-/* Append the member "references" for @references, an object of names and subjects, or NULL. */
+/* Append the JSON member "references" of a registration request to @out. @references is an object
+ * that maps reference names to subjects, or NULL. */
 static enum pyr_err put_declared_references(struct deployment_reader *reader,
                                             const struct json_node *references,
                                             struct outbuf *out,
@@ -128,7 +129,8 @@ static enum pyr_err compile_declared(struct deployment *deployment,
     return err;
 }
 
-/* Set the `request` of @schema, and compile it. */
+/* Build schema->request, the body of the registration request, from the declaration @item. Also
+ * compile the schema, to check that it is valid. */
 static enum pyr_err read_schema_request(struct deployment_reader *reader,
                                         const struct json_node *item,
                                         struct declared_schema *schema,

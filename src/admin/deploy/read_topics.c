@@ -11,7 +11,8 @@
 static const struct parse_range partition_counts = {1, TOPIC_PARTITIONS_MAX};
 static const struct parse_range replica_counts = {1, REPLICATION_FACTOR_MAX};
 
-/* Check @topic as the controller would, if the cluster has this node's defaults. */
+/* Validate the name and settings of @topic as the controller would, assuming that the cluster has
+ * this node's defaults. */
 static enum pyr_err check_declared_topic(const struct deployment_reader *reader,
                                          const struct declared_topic *topic,
                                          struct pyr_error *reterr)
@@ -52,7 +53,7 @@ static enum pyr_err add_declared_topic(struct deployment_reader *reader,
     return PYR_OK;
 }
 
-/* Parse @text into *@count. An empty text leaves the default. */
+/* Parse @text into *@count. An empty or NULL text gives 0, which selects the default. */
 static enum pyr_err parse_count(const char *text,
                                 struct parse_range range,
                                 uint32_t *count,

@@ -38,7 +38,8 @@ const char *reader_place(struct deployment_reader *reader, const struct json_nod
     size_t index = 0;
     ASSERT(node);
 
-    /* The scanner has one token for each node, in the same order. */
+    /* Find the token of @node, which has its line and column. The scanner made one token for each
+     * JSON value, in the same order. */
     for (const struct json_node *at = reader->root; at != node; at = json_walk(reader->root, at)) {
         index++;
     }
@@ -239,7 +240,8 @@ static bool is_policy_word(const char *text, size_t bytes)
            bytes_equal(word, bytes_of_text("delete"));
 }
 
-/* Like strsep, but the comma in a policy, as in a:1:1:compact,delete, does not end the item. */
+/* Split the next item off *@rest, a list in the format of KAFKA_CREATE_TOPICS, like strsep. The
+ * comma in a cleanup policy, as in a:1:1:compact,delete, does not end the item. */
 static char *take_kafka_item(char **rest, const char *separators)
 {
     char *item = *rest;

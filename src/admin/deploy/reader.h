@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What the readers of a deployment's lists share. Each error names the place of a JSON value.
+ * Helpers for parsing the topics, users, ACLs and schemas that a configuration file declares. Each
+ * error message names the file, line and column of the JSON value at fault.
  */
 #pragma once
 
@@ -18,16 +19,19 @@ struct deployment_reader {
     struct json_node *root;
 };
 
-/** Return where @node is, such as "node.json:4:9: deployment.topics[0]". */
+/** Return the location of the JSON value @node for messages, such as "node.json:4:9:
+ * deployment.topics[0]". */
 const char *reader_place(struct deployment_reader *reader, const struct json_node *node);
 
-/** Put the place of @node before the message in @reterr, unless @err is PYR_OK. Return @err. */
+/** Unless @err is PYR_OK, prefix the message in @reterr with the location of the JSON value @node.
+ * Return @err. */
 enum pyr_err reader_locate(struct deployment_reader *reader,
                            const struct json_node *node,
                            enum pyr_err err,
                            struct pyr_error *reterr);
 
-/** Fail with PYR_ERR_INVALID, and the place of @node before the printf-formatted message. */
+/** Fail with PYR_ERR_INVALID and a printf-formatted message, prefixed with the location of the JSON
+ * value @node. */
 #define READER_REFUSE(reader, node, reterr, ...) \
     reader_locate(reader, node, err_set(reterr, PYR_ERR_INVALID, __VA_ARGS__), reterr)
 
@@ -44,17 +48,19 @@ MUST_CHECK enum pyr_err reader_check_object(struct deployment_reader *reader,
                                             const char *keys,
                                             struct pyr_error *reterr);
 
-/** Read the string @key of @object, which must be there unless *@text has a default. */
+/** Read the string field @key of @object into *@text. A missing field is an error if *@text is
+ * NULL; otherwise *@text keeps its value as the default. */
 MUST_CHECK enum pyr_err reader_text(struct deployment_reader *reader,
                                     const struct json_node *object,
                                     const char *key,
                                     const char **text,
                                     struct pyr_error *reterr);
 
-/** Return @path, which is relative to the directory of the deployment's file. */
+/** Resolve @path relative to the directory of the file that declares the deployment. */
 const char *reader_path(struct deployment_reader *reader, const char *path);
 
-/** Read the file at @path, but no more than one byte beyond @bytes_max. */
+/** Read the file at @path into *@ret_text. At most @bytes_max + 1 bytes are read, so that the
+ * caller can detect a file that is too large. */
 MUST_CHECK enum pyr_err reader_file(struct deployment_reader *reader,
                                     const char *path,
                                     size_t bytes_max,
@@ -71,7 +77,8 @@ item_reader_fn declare_user;
 item_reader_fn declare_acl;
 item_reader_fn declare_schema;
 
-/** Add the topic @item of KAFKA_CREATE_TOPICS, which is modified and kept, to the deployment. */
+/** Add the topic that @item, one entry of the variable KAFKA_CREATE_TOPICS, declares to the
+ * deployment. @item is modified, and the deployment keeps pointers into it. */
 MUST_CHECK enum pyr_err declare_kafka_topic(struct deployment_reader *reader,
                                             char *item,
                                             struct pyr_error *reterr);
