@@ -38,8 +38,9 @@ static const char *const center_requirements[][2] = {
 
 /* -- Clients -- */
 
-/* librdkafka finds some mistakes, such as a missing file, only when it creates a client. This one
- * has no addresses, so it does not connect. */
+/* Check the client properties by creating a test client, because librdkafka finds some mistakes,
+ * such as a missing file, only then. The test client has no broker addresses, so it does not
+ * connect. */
 static enum pyr_err check_properties(const struct center *center, struct pyr_error *reterr)
 {
     const struct librdkafka *rd = &center->rd;
@@ -65,7 +66,7 @@ enum pyr_err center_init(struct center *center, struct pyr_error *reterr)
     TRY(librdkafka_load(&center->rd, reterr));
     center->conf = rd->conf_new();
     for (size_t index = 0; index < COUNT_OF(center_defaults); index++) {
-        /* A build of librdkafka may lack one, such as zstd. */
+        /* Ignore errors: a build of librdkafka may not support a default, such as zstd. */
         (void)librdkafka_set(rd, center->conf, center_defaults[index][0], center_defaults[index][1],
                              NULL);
     }
@@ -158,8 +159,8 @@ enum pyr_err center_open(struct center *center, struct pyr_error *reterr)
     rd_kafka_conf_t *conf = rd->conf_dup(center->conf);
     ASSERT(!center->producer);
 
-    /* None of these can fail. Without transactions, a record never times out, and a refused batch
-     * stops the producer before a later one can overtake it (SAF-2). */
+    /* None of these settings can fail. Without transactions, a record never times out, and a
+     * refused batch stops the producer before a later one can overtake it (SAF-2). */
     (void)librdkafka_set(rd, conf, "enable.idempotence", "true", NULL);
     (void)librdkafka_set(rd, conf, "message.timeout.ms", timeout.text, NULL);
     (void)librdkafka_set(rd, conf, "transactional.id", is_transactional ? center->id : NULL, NULL);
@@ -206,13 +207,14 @@ void center_halve_batches(struct center *center)
 
 void center_hurry(struct center *center)
 {
-    (void)center->rd.flush(center->producer, 1); /* A timeout of 0 would not wake its threads. */
+    /* A timeout of 0 would not wake librdkafka's threads. */
+    (void)center->rd.flush(center->producer, 1);
 }
 
 /* -- Events and errors -- */
 
-/* librdkafka ends a message with times and counts that differ with each attempt. Without them, a
- * repeated failure has the same text, and is reported only once. */
+/* Copy librdkafka's error message @text without its suffix, whose times and counts differ with each
+ * attempt. A repeated failure then has the same text, and is reported only once. */
 static void copy_without_times(char *copy, size_t copy_bytes, const char *text)
 {
     const char *end = strstr(text, " (after ");
@@ -262,7 +264,8 @@ void center_poll(struct center *center, int wait_ms)
 
 bool center_is_refusal(rd_kafka_resp_err_t code)
 {
-    /* The errors of a broker that concern the whole producer, or that pass. */
+    /* These broker errors are temporary or concern the whole producer, so they do not reject
+     * particular records. */
     static const rd_kafka_resp_err_t others[] = {
         RD_KAFKA_RESP_ERR_NO_ERROR,
         RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART,
@@ -358,7 +361,7 @@ enum pyr_err center_reach(struct center *center,
     const struct rd_kafka_metadata *metadata = NULL;
 
     rd_kafka_resp_err_t code = rd->metadata(center->producer, 0, NULL, &metadata, timeout_ms);
-    center_poll(center, 0); /* Read the log. */
+    center_poll(center, 0); /* Process librdkafka's log, which says why a connection has failed. */
     TRY(center_check(center, code, "reach the center", reterr));
     rd->metadata_destroy(metadata);
 
@@ -391,7 +394,8 @@ static rd_kafka_resp_err_t count_center_partitions(struct center *center,
     return code;
 }
 
-/* The topic gets the center's defaults, so that its retention is independent of the site's. */
+/* Create @topic in the target cluster. It gets that cluster's default settings, so that its
+ * retention is independent of the local topic's. */
 static rd_kafka_resp_err_t create_center_topic(struct center *center,
                                                const struct center_topic *topic)
 {
@@ -525,7 +529,8 @@ static rd_kafka_headers_t *build_center_headers(const struct center *center,
     return headers;
 }
 
-/* librdkafka copies @field, although its parameter is not const. */
+/* Return the argument for rd_kafka_produceva() that passes the key or value @field. librdkafka only
+ * copies the data, although its pointer is not const. */
 static rd_kafka_vu_t field_argument(rd_kafka_vtype_t type, struct bytes field)
 {
     rd_kafka_vu_t argument = {.vtype = type, .u.mem.size = field.count};
@@ -576,7 +581,8 @@ enum pyr_err center_read_offsets(struct center *center,
     rd_kafka_resp_err_t code = rd->committed(consumer, partitions, CENTER_CALL_MS);
     rd->destroy_flags(consumer, RD_KAFKA_DESTROY_F_NO_CONSUMER_CLOSE);
     for (int index = 0; index < partitions->cnt && !code; index++) {
-        /* A topic that was deleted has lost the records of any transaction. */
+        /* A deleted topic is not an error: it has lost the records of any transaction, so they must
+         * be sent again. */
         if (partitions->elems[index].err != RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART) {
             code = partitions->elems[index].err;
         }

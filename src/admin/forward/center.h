@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The connection to the center: one idempotent or transactional producer of librdkafka at a time.
+ * The forwarder's connection to the center, the Kafka cluster that receives the records. It uses
+ * one idempotent or transactional producer of librdkafka at a time.
  *
  * A producer is not repaired after a failure. The caller closes it, and opens a new one.
  *
@@ -44,38 +45,43 @@ struct center_record {
     struct bytes schema_headers[2];
 };
 
-/** Load librdkafka, and read the properties. Only `options`, `on_delivery` and `ctx` of @center are
- * set. The caller must call center_deinit, even after an error. */
+/** Load librdkafka, and read the client properties for the target cluster. The caller sets
+ * `options`, `on_delivery` and `ctx` of @center, and zeroes the rest. It must call center_deinit,
+ * even after an error. */
 MUST_CHECK enum pyr_err center_init(struct center *center, struct pyr_error *reterr);
 
 /** Free @center, whose producer must be closed. */
 void center_deinit(struct center *center);
 
-/** Open the producer, without waiting for a connection. PYR_ERR_FAILED: a file that the properties
- * name has become unusable. */
+/** Create the producer for the target cluster, without waiting for a connection. Returns
+ * PYR_ERR_FAILED if a file that the client properties name has become unusable. */
 MUST_CHECK enum pyr_err center_open(struct center *center, struct pyr_error *reterr);
 
-/** Fail all records that are not acknowledged yet. Their deliveries follow in center_poll. */
+/** Fail all records that are not acknowledged yet. center_poll then passes them to the delivery
+ * callback. */
 void center_purge(struct center *center);
 
 /** Close the producer, if it is open. Its topic handles must have been destroyed. */
 void center_close(struct center *center);
 
-/** Wait up to @timeout_ms until a broker responds, and copy the center's id to @ret_cluster_id. */
+/** Wait up to @timeout_ms until a broker of the target cluster responds, and copy that cluster's id
+ * to @ret_cluster_id. */
 MUST_CHECK enum pyr_err center_reach(struct center *center,
                                      int timeout_ms,
                                      struct strbuf *ret_cluster_id,
                                      struct pyr_error *reterr);
 
-/** Report the deliveries so far, after waiting up to @wait_ms for the first. */
+/** Call the delivery callback for each record that has been acknowledged or has failed. Waits up to
+ * @wait_ms for the first event. */
 void center_poll(struct center *center, int wait_ms);
 
-/** Return whether @code means that the center refuses certain records or a topic, and would accept
- * others. */
+/** Return whether the error @code means that the target cluster rejects particular records or a
+ * topic, and would accept others. */
 bool center_is_refusal(rd_kafka_resp_err_t code);
 
-/** Fail with "cannot @action" unless @code is 0: with PYR_ERR_DENIED if it is a refusal, with
- * PYR_ERR_TIMEOUT if the center is silent, and otherwise with PYR_ERR_IO. */
+/** Convert librdkafka's error @code into an error with the message "cannot @action ...". Returns
+ * PYR_OK if @code is 0, PYR_ERR_DENIED if the target cluster has rejected the request,
+ * PYR_ERR_TIMEOUT if it does not respond, and otherwise PYR_ERR_IO. */
 MUST_CHECK enum pyr_err center_check(struct center *center,
                                      rd_kafka_resp_err_t code,
                                      const char *action,
@@ -96,7 +102,8 @@ struct center_topic {
     uint32_t *in_flight;      /* For the caller: the unsettled records of each partition. */
 };
 
-/** Look up @topic, and create it if it does not exist. The errors are those of center_check. */
+/** Look up @topic in the target cluster, and create it there if it does not exist. The errors are
+ * those of center_check. */
 MUST_CHECK enum pyr_err center_open_topic(struct center *center,
                                           struct center_topic *topic,
                                           struct pyr_error *reterr);
@@ -112,16 +119,18 @@ MUST_CHECK enum pyr_err center_send(struct center *center,
                                     void *tag,
                                     struct pyr_error *reterr);
 
-/** Return the size up to which records for one partition form one batch. */
+/** Return the maximum size of a batch that the producer sends to the target cluster. */
 uint32_t center_batch_bytes(const struct center *center);
 
 /** Send the queued records now, instead of waiting for more. This takes a millisecond. */
 void center_hurry(struct center *center);
 
-/** Use smaller batches from the next producer on, because the center has refused one. */
+/** Halve the batch size, because the target cluster has rejected a batch as too large. This takes
+ * effect when the next producer is opened. */
 void center_halve_batches(struct center *center);
 
-/** Read what the group `id` has committed for the @partitions into that list. */
+/** Fill @partitions with the offsets and metadata that the forwarder's group (center->id) has
+ * committed in the target cluster. */
 MUST_CHECK enum pyr_err center_read_offsets(struct center *center,
                                             rd_kafka_topic_partition_list_t *partitions,
                                             struct pyr_error *reterr);

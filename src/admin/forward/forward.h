@@ -60,11 +60,12 @@ struct forward_loss {
 };
 
 /**
- * Forward until the reporter interrupts. Outages of either side are reported, and retried forever.
+ * Forward records until the reporter asks to stop. Outages of either cluster are reported, and
+ * retried forever.
  *
- * PYR_ERR_INVALID: an option is wrong, or does not fit the stored positions. PYR_ERR_FENCED:
- * another forwarder with the same name has started. PYR_ERR_UNSUPPORTED: librdkafka is not
- * installed.
+ * Errors: PYR_ERR_INVALID if an option is wrong or does not match the stored positions,
+ * PYR_ERR_FENCED if another forwarder with the same name has started, and PYR_ERR_UNSUPPORTED if
+ * librdkafka is not installed.
  */
 MUST_CHECK enum pyr_err forward_run(struct pyr_client *api,
                                     const struct forward_options *options,

@@ -70,7 +70,8 @@ static void report_outage(struct forwarder *forwarder, const struct pyr_error *r
     uint64_t now_ns = forward_now_ns(forwarder);
     bool is_new = forwarder->outage.code == PYR_OK;
     bool has_changed = strcmp(forwarder->outage.message, reason->message) != 0;
-    /* The first reason is often only that nothing responds yet. */
+    /* Report a second reason at once, because the first is often only that nothing responds yet.
+     * Further ones are rate-limited. */
     uint64_t repeat_ms = forwarder->has_repeated_outage ? OUTAGE_REPEAT_MS : 0;
 
     if (is_new || (has_changed && now_ns >= forwarder->outage_ns + (repeat_ms * NS_PER_MS))) {
@@ -154,10 +155,11 @@ static enum pyr_err run_periodic_tasks(struct forwarder *forwarder, struct pyr_e
 
     forwarder->has_site_failed = err != PYR_OK;
     if (err != PYR_OK) {
-        forwarder->topics_due_ns = 0; /* Check the site again before the next session. */
+        forwarder->topics_due_ns = 0; /* List the local topics again before the next session. */
     }
     if (err == PYR_ERR_NOT_FOUND) {
-        positions_leave(forwarder); /* The group's coordinator is gone if the site was wiped. */
+        /* Join the group again: its coordinator is gone if the local cluster was wiped. */
+        positions_leave(forwarder);
     }
     if (take_due(forwarder, &forwarder->progress_due_ns, PROGRESS_MS)) {
         report_progress(forwarder);
@@ -181,7 +183,8 @@ static enum pyr_err check_center_id(struct forwarder *forwarder,
     return PYR_OK;
 }
 
-/* Make one attempt. An unreachable center is not a failure, because librdkafka keeps trying. */
+/* Make one attempt to reach the target cluster, and initialize transactions if they are enabled. An
+ * unreachable cluster is not an error, because librdkafka keeps trying. */
 static enum pyr_err connect_to_center(struct forwarder *forwarder, struct pyr_error *reterr)
 {
     struct forward_session *session = &forwarder->session;
@@ -236,7 +239,8 @@ static enum pyr_err end_round(struct forwarder *forwarder, struct pyr_error *ret
     return PYR_OK;
 }
 
-/* Do the next piece of work for the center. Set *@ret_is_idle if there is none right now. */
+/* Take the next step in forwarding: send records of one partition or, once none is in flight, end
+ * the round and commit its transaction. Set *@ret_is_idle if there is nothing to do right now. */
 static enum pyr_err advance_round(struct forwarder *forwarder,
                                   bool *ret_is_idle,
                                   struct pyr_error *reterr)
@@ -259,7 +263,8 @@ static enum pyr_err advance_round(struct forwarder *forwarder,
     return can_end ? end_round(forwarder, reterr) : PYR_OK;
 }
 
-/* Fail if a delivery has failed, or if the center has been silent for too long. */
+/* Fail if the delivery of a record has failed, or if the target cluster has not responded for too
+ * long. */
 static enum pyr_err check_deliveries(struct forwarder *forwarder, struct pyr_error *reterr)
 {
     struct forward_session *session = &forwarder->session;
@@ -282,7 +287,8 @@ static enum pyr_err check_deliveries(struct forwarder *forwarder, struct pyr_err
     return silent_ms < SILENCE_MS_MAX ? PYR_OK : err_set(reterr, err, "%s", error.message);
 }
 
-/* Return whether the forwarder has been interrupted, and need not wait any longer. */
+/* Return whether the forwarder should exit: it was asked to stop, and its records in flight are
+ * acknowledged or have had enough time. */
 static bool may_stop(struct forwarder *forwarder)
 {
     const struct forward_session *session = &forwarder->session;
@@ -296,7 +302,8 @@ static bool may_stop(struct forwarder *forwarder)
            (is_settled || forward_now_ns(forwarder) >= forwarder->stop_due_ns);
 }
 
-/* Returns PYR_OK only if the forwarder has been interrupted. */
+/* Open a producer, and forward records until an error occurs. Returns PYR_OK only if the forwarder
+ * was asked to stop. */
 static enum pyr_err run_session(struct forwarder *forwarder, struct pyr_error *reterr)
 {
     struct forward_session *session = &forwarder->session;
@@ -332,7 +339,8 @@ static void reset_deliveries(struct forwarder *forwarder)
     window_reset(&forwarder->window);
 }
 
-/* Collect the outcome of the records in flight, and release the readers of an open transaction. */
+/* Before the producer is closed, collect the outcome of the records in flight. Also abort any open
+ * transaction, which would block read-committed consumers in the target cluster. */
 static void settle_producer(struct forwarder *forwarder, struct pyr_error *failure)
 {
     enum { ABORT_MS = 2000 };
@@ -344,13 +352,14 @@ static void settle_producer(struct forwarder *forwarder, struct pyr_error *failu
         center_poll(center, IDLE_WAIT_MS);
     }
     if (forwarder->session.transaction_ns > 0) {
-        /* If this fails, the next session or the transaction's timeout aborts it. */
+        /* If this fails, the next producer or the transaction's timeout aborts the transaction. */
         center->rd.error_destroy(center->rd.abort_transaction(center->producer, ABORT_MS));
     }
 }
 
-/* End the session, which has failed with @failure unless its code is PYR_OK. Return whether the
- * reason was that the center has refused some records. */
+/* Close the producer, and rewind all partitions to their confirmed positions. @failure is why the
+ * session has ended, or PYR_OK. Return whether the reason was that the target cluster has refused
+ * some records. */
 static bool end_session(struct forwarder *forwarder, struct pyr_error *failure)
 {
     turn_end(forwarder);
@@ -385,7 +394,8 @@ static void pause_forwarder(struct forwarder *forwarder)
     }
 }
 
-/* Return whether only the operator can resolve @err, which has ended a session. */
+/* Return whether @err, which has ended a producer session, needs an operator, so that the forwarder
+ * must exit instead of retrying. */
 static bool is_final(const struct forwarder *forwarder, enum pyr_err err)
 {
     bool has_unusable_file = err == PYR_ERR_FAILED && !forwarder->has_site_failed;
@@ -409,7 +419,9 @@ static enum pyr_err run_sessions(struct forwarder *forwarder, struct pyr_error *
             pause_forwarder(forwarder);
         }
     }
-    forwarder->outage.code = PYR_OK; /* The stored reason would outlive the process. */
+    /* Clear the outage, or the stored positions would keep reporting it after the process has
+     * exited. */
+    forwarder->outage.code = PYR_OK;
     report_progress(forwarder);
     return forwarder->has_site_failed || !forwarder->group ? PYR_OK
                                                            : positions_save(forwarder, reterr);
@@ -441,7 +453,8 @@ enum pyr_err forward_run(struct pyr_client *api,
     forwarder->center.ctx = forwarder;
     forwarder->deliveries = deliveries;
 
-    /* A transaction must have time to drain several windows. */
+    /* Keep the target latency far below the transaction timeout, so that a transaction has time to
+     * deliver several windows of records. */
     uint64_t target_ms = options->transaction_ms > 0 ? options->transaction_ms / 10 : UINT32_MAX;
     forwarder->window.target_ns = MIN(target_ms, LATENCY_TARGET_MS) * NS_PER_MS;
     forwarder->window.bytes_per_second = options->bytes_per_second;

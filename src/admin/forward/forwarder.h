@@ -1,22 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The state of a forwarder, for the files of this directory.
+ * The state of a forwarder, for the files of this directory. A forwarder copies records from this
+ * cluster, the site, to another Kafka cluster, the center.
  *
  * Positions. Each partition's position is an offset that the forwarder's group has committed at the
- * site, never at the center. It therefore shares the fate of the records: a wiped site or a
- * recreated topic has no position, and starts at its first record. The forwarder is the group's
- * only member, and has a static instance id, so a second one with the same name fences the first.
+ * site, never at the center. A position is therefore lost together with its records: a wiped site
+ * or a recreated topic has no position, and starts at its first record. The forwarder is the
+ * group's only member, and has a static instance id, so a second one with the same name fences the
+ * first.
  *
- * Turns. The forwarder reads one partition at a time, for one batch that fits in the window
- * (window.h). Its memory thus depends neither on the backlog nor on the number of partitions. A
- * partition's next turn waits for the acknowledgement. librdkafka would not send a second batch
- * before that either, and would spin while it waits, which on a slow link is all the time.
+ * Turns. The partitions take turns. In its turn, a partition sends one batch that fits in the
+ * window, the limit on unacknowledged records (window.h). The forwarder's memory thus depends
+ * neither on the backlog nor on the number of partitions. A partition gets its next turn only after
+ * its batch is acknowledged. librdkafka would not send a second batch before that either, and would
+ * busy-wait meanwhile, which on a slow link is all the time.
  *
  * Sessions. A session lasts as long as one producer. After any failure, the forwarder closes that
  * producer, and the next session resends everything after the confirmed positions.
  *
  * Rounds. A round ends when no record is in flight. Under load, that happens only if the forwarder
- * stops reading, as it does to commit a transaction (transaction.c) or to start a trial (trial.c).
+ * stops reading, as it does to commit a transaction (transaction.c) or to start a trial, a round
+ * that retries records which the center has refused (trial.c).
  *
  * Invariants:
  *   SAF-1  a position passes a record only after the center has stored that record, or after the
@@ -195,7 +199,8 @@ static inline uint64_t forward_now_ns(const struct forwarder *forwarder)
     return io_now_mono_ns(forwarder->io);
 }
 
-/** Return whether @partition has records that the center has neither acknowledged nor refused. */
+/** Return whether @partition has sent records that the target cluster has neither acknowledged nor
+ * refused yet. */
 static inline bool forward_is_in_flight(const struct forward_partition *partition)
 {
     return partition->flight.settled_count < partition->flight.sent_count;
@@ -206,7 +211,8 @@ static inline bool forward_is_in_flight(const struct forward_partition *partitio
 /** Report a printf-formatted warning. */
 void forward_warn(struct forwarder *forwarder, const char *format, ...) ERR_PRINTF(2, 3);
 
-/** Note that the center has stored records, or that there are none to send. This ends an outage. */
+/** Record that the target cluster has stored records, or that there are none to send. This ends an
+ * outage and resets the retry delay. */
 void forward_note_success(struct forwarder *forwarder);
 
 /** Report that the offsets @lost of @partition will never be sent, because of @cause. */
@@ -217,110 +223,129 @@ void forward_report_loss(struct forwarder *forwarder,
 
 /* -- site.c -- */
 
-/** Add the topics and partitions that are new at the site, and mark the deleted ones. */
+/** List the topics of the local cluster. Start to forward new topics and partitions, and mark the
+ * deleted ones. */
 MUST_CHECK enum pyr_err site_find_topics(struct forwarder *forwarder, struct pyr_error *reterr);
 
-/** Look up the end offsets of all partitions. */
+/** Look up the end offsets of all forwarded partitions in the local cluster. */
 MUST_CHECK enum pyr_err site_find_ends(struct forwarder *forwarder, struct pyr_error *reterr);
 
 /** Free the deleted topics or, if @is_all, all topics. No record may be in flight. */
 void site_free_topics(struct forwarder *forwarder, bool is_all);
 
-/** Return the client's handle for @partition. It follows the name if the topic is recreated. */
+/** Return the client library's handle for reading @partition in the local cluster. If the topic is
+ * recreated under the same name, the handle refers to the new topic. */
 struct client_partition *site_partition(const struct forwarder *forwarder,
                                         const struct forward_partition *partition);
 
 /* -- positions.c -- */
 
-/** Join the forwarder's group, or stay in it. PYR_ERR_FENCED: another forwarder has taken over. */
+/** Join the consumer group in which the forwarder stores its positions, or renew the membership.
+ * Returns PYR_ERR_FENCED if another forwarder with the same name has taken over. */
 MUST_CHECK enum pyr_err positions_join(struct forwarder *forwarder, struct pyr_error *reterr);
 
-/** Leave the group, if the forwarder is in it. The positions must then be loaded again. */
+/** Leave the forwarder's consumer group, if it is a member. Its positions must then be loaded
+ * again. */
 void positions_leave(struct forwarder *forwarder);
 
-/** Read the stored positions of the @count new @partitions, which are at most POSITIONS_PAGE_MAX.
- * PYR_ERR_FOREIGN: they were stored for another target. */
+/** Read the stored positions (the offsets forwarded so far) of the @count new @partitions. @count
+ * is at most POSITIONS_PAGE_MAX. Returns PYR_ERR_FOREIGN if the positions were stored for another
+ * --to or --prefix. */
 MUST_CHECK enum pyr_err positions_load(struct forwarder *forwarder,
                                        struct forward_partition *const *partitions,
                                        uint32_t count,
                                        struct pyr_error *reterr);
 
-/** Store the positions and notes that have changed, and wait until they are durable. */
+/** Commit the positions (the offsets forwarded so far) that have changed to the forwarder's group,
+ * together with their metadata (struct forward_note). Waits until they are durable. */
 MUST_CHECK enum pyr_err positions_save(struct forwarder *forwarder, struct pyr_error *reterr);
 
 enum { POSITIONS_PAGE_MAX = 128 };
 
 /* -- turn.c -- */
 
-/** Start a turn for the next partition that has records to send, if there is one. */
+/** Choose the next partition that has records to send, if there is one, and start its turn: the
+ * reading and sending of one batch. */
 MUST_CHECK enum pyr_err turn_start(struct forwarder *forwarder, struct pyr_error *reterr);
 
-/** Send some records of the current turn, and end the turn if it is over. */
+/** Read and send some records of the partition whose turn it is. Ends the turn if its batch is full
+ * or it has no more records. */
 MUST_CHECK enum pyr_err turn_send(struct forwarder *forwarder, struct pyr_error *reterr);
 
-/** End the current turn, if there is one. */
+/** Stop reading the partition whose turn it is, if there is one. */
 void turn_end(struct forwarder *forwarder);
 
-/** Handle the delivery of one record. @ctx is the forwarder. */
+/** Handle the acknowledgement or the failure of one sent record. @ctx is the forwarder. */
 center_delivery_fn turn_on_delivery;
 
 /* -- trial.c -- */
 
-/** Stop @partition before the record at @offset, because of @cause, until a trial succeeds. */
+/** Stop forwarding @partition at the record at @offset, which cannot be delivered because of
+ * @cause. The record is retried from time to time, and the partition resumes once that succeeds. */
 void trial_stop_partition(struct forwarder *forwarder,
                           struct forward_partition *partition,
                           int64_t offset,
                           const struct pyr_error *cause);
 
-/** Return a partition whose next records should be tried now, or NULL. */
+/** Return a partition whose refused records are due for another attempt (a trial), or NULL. */
 struct forward_partition *trial_find_due(const struct forwarder *forwarder);
 
 /** Report that @partition is no longer stopped, if it was. */
 void trial_resume_partition(struct forwarder *forwarder, struct forward_partition *partition);
 
-/** Make the next round a trial, if one is due. */
+/** If a partition is due for another attempt at its refused records, make the next round a trial,
+ * which sends only the first half of those records. */
 void trial_start(struct forwarder *forwarder);
 
-/** If the round that has just ended was a trial, clear the records that it has delivered. */
+/** If the round that has just ended was a retry of refused records (a trial), remove the records
+ * that it has delivered from the partition's `suspects`. */
 void trial_judge(struct forwarder *forwarder);
 
-/** Decide which records are suspect, after a session has ended with @failure. Return whether the
- * center has refused any. */
+/** After a producer session has ended with @failure, find the records that may have caused the
+ * failure, and store them as the `suspects` of their partitions. Return whether the target cluster
+ * has refused any record. */
 bool trial_blame(struct forwarder *forwarder, const struct pyr_error *failure);
 
-/** Return the offset before which the current round must stop reading @partition. */
+/** Return the offset at which the forwarder must stop reading @partition for now. Records that the
+ * target cluster may refuse are sent only in a trial, during which no other partition is read. */
 int64_t trial_limit(const struct forwarder *forwarder, const struct forward_partition *partition);
 
 /* -- transaction.c -- */
 
-/** Make @partition a part of the open transaction, and begin one if there is none. */
+/** Add @partition to the open transaction in the target cluster, and begin a transaction if there
+ * is none. Does nothing if transactions are disabled. */
 MUST_CHECK enum pyr_err transaction_add(struct forwarder *forwarder,
                                         struct forward_partition *partition,
                                         struct pyr_error *reterr);
 
-/** Return whether a transaction is open, and should end now. */
+/** Return whether a transaction is open in the target cluster, and is old enough to be
+ * committed. */
 bool transaction_is_due(const struct forwarder *forwarder);
 
 /** Commit the open transaction, if there is one. No record may be in flight. */
 MUST_CHECK enum pyr_err transaction_commit(struct forwarder *forwarder, struct pyr_error *reterr);
 
-/** Find out whether the transactions that left positions in doubt have committed. */
+/** Ask the target cluster about the transactions whose outcome is unknown after a failure, and
+ * advance the positions of the partitions for those that have committed. */
 MUST_CHECK enum pyr_err transaction_resolve(struct forwarder *forwarder, struct pyr_error *reterr);
 
-/** If the center has refused a part of the open transaction, replace @failure with that refusal. */
+/** Make @failure more precise: if the target cluster has refused a part of the open transaction,
+ * replace @failure with that refusal. */
 void transaction_explain(struct forwarder *forwarder, struct pyr_error *failure);
 
 /* -- schemas.c -- */
 
-/** Replace the schema ids in @record with the center's. The result is valid until the next call.
- * After an error, the record must not be sent. */
+/** Replace the local schema ids in @record with the ids that the same schemas have in the target's
+ * registry, registering them there if necessary. The result is valid until the next call. After an
+ * error, the record must not be sent. */
 MUST_CHECK enum pyr_err schemas_translate(struct forwarder *forwarder,
                                           const struct forward_topic *topic,
                                           struct center_record *record,
                                           struct pyr_error *reterr);
 
-/** Forget which ids were not the topics' own, because schemas may have been registered since. */
+/** Drop the cached schema ids that have no translation yet, because their schemas may have been
+ * registered since they were looked up. */
 void schemas_forget_misses(struct forwarder *forwarder);
 
-/** Forget all ids, and disconnect from the registries. */
+/** Drop all cached schema ids, and disconnect from both schema registries. */
 void schemas_close(struct forwarder *forwarder);

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Stores the positions as the offsets of the forwarder's group at the site, each with a note
- * (admin/forwarders.h).
+ * Stores how far each partition has been forwarded (its position) as a committed offset of the
+ * forwarder's consumer group in the local cluster. The offset's metadata holds the rest of the
+ * forwarder's state (admin/forwarders.h).
  */
 #include <stdlib.h>
 
@@ -60,7 +61,8 @@ static enum pyr_err choose_names(struct forwarder *forwarder, struct pyr_error *
     }
     (void)snprintf(forwarder->group_name, sizeof forwarder->group_name, FORWARDER_GROUP_PREFIX "%s",
                    forwarder->site);
-    /* With the cluster's id, two sites that were given one name do not fence each other. */
+    /* Include the local cluster's id in the transactional id, so that forwarders of two clusters
+     * that were given the same name do not fence each other. */
     (void)snprintf(forwarder->center.id, sizeof forwarder->center.id,
                    FORWARDER_RECEIPTS_PREFIX "%s.%s", forwarder->site, short_id);
     return PYR_OK;
@@ -128,8 +130,10 @@ static uint64_t hash_offset_row(const struct wire_group_offset *row)
 
 /* -- Loading -- */
 
-/* On the first run, what was deleted earlier is no loss. Later, a new partition starts at 0, so
- * that its first turn reports what has been deleted since its creation. */
+/* Choose the offset at which to start forwarding @partition, which has no stored position. On the
+ * forwarder's first run, that is the log start, because records deleted earlier do not count as
+ * lost. Later, a new partition starts at 0, so that records deleted since its creation are reported
+ * as lost. */
 static enum pyr_err find_first_offset(struct forwarder *forwarder,
                                       struct forward_partition *partition,
                                       struct pyr_error *reterr)
@@ -222,8 +226,8 @@ struct position_page {
     char notes[POSITIONS_PAGE_MAX][FORWARD_NOTE_BYTES];
 };
 
-/* Add the position of @partition to @page, unless the site has it already. The note of the first
- * partition also describes the whole forwarder. */
+/* Add the position of @partition to the offset commit @page, unless it is stored already. The
+ * metadata of the first partition (@is_first) also describes the state of the whole forwarder. */
 static void add_to_page(const struct forwarder *forwarder,
                         struct forward_partition *partition,
                         bool is_first,
@@ -268,7 +272,8 @@ static enum pyr_err commit_page(struct forwarder *forwarder,
     enum pyr_err err =
         client_group_commit_rows(forwarder->group, page->rows, page->count, 0, reterr);
     for (uint32_t index = 0; index < page->count; index++) {
-        /* After a failure, the site may have either version. */
+        /* After a failure, either the old or the new position may be stored, so commit it again
+         * next time. */
         page->partitions[index]->saved_hash =
             err == PYR_OK ? hash_offset_row(&page->rows[index]) : 0;
     }

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Registers the records' schemas at the center, and translates their ids.
+ * Registers the schemas of the forwarded records in the target cluster's registry, and replaces the
+ * schema ids in the records with the ids that they get there.
  *
- * Any binary data can start with a zero byte and a number. For a number that the site's registry
+ * Any binary data can start with a zero byte and a number. For a number that the local registry
  * knows, two further signs decide whether it is a schema id:
  *
  *     the schema is a version of      the rest of the field
@@ -11,8 +12,8 @@
  *     no                              no                        leave the bytes alone
  *     one of the two                                            refuse the record
  *
- * A key of eight bytes that names a schema of values is taken for a 64-bit number. An id in a
- * header is always meant as one.
+ * A key of eight bytes that seems to name a schema which only values use is taken for a 64-bit
+ * number instead. An id in a record header is always taken for a schema id.
  */
 #include <inttypes.h>
 #include <stdarg.h>
@@ -99,8 +100,8 @@ void schemas_close(struct forwarder *forwarder)
     }
 }
 
-/* A turn reads only records that were written before the last lookup of the ends. What the registry
- * has said since that lookup therefore holds for them. */
+/* The forwarder reads only records that were written before it last looked up the end offsets. So
+ * whatever the registry has answered since that lookup holds for those records. */
 void schemas_forget_misses(struct forwarder *forwarder)
 {
     for (size_t index = 0; forwarder->schemas && index < KNOWN_IDS_MAX; index++) {
@@ -125,7 +126,8 @@ static enum pyr_err get_from_site(struct forwarder *forwarder,
         err = remote_get(site, path, ret_response, reterr);
     }
     if (err != PYR_OK) {
-        site->url[0] = '\0'; /* Another node may answer. */
+        /* Look up the registry's URL again next time, because another node may answer. */
+        site->url[0] = '\0';
     }
     TRY_WRAP(err, reterr, "cannot read a schema at the site");
     return PYR_OK;
@@ -139,7 +141,8 @@ static bool is_value_subject(struct bytes subject)
            bytes_equal(bytes_after(subject, subject.count - suffix.count), suffix);
 }
 
-/* Set the fields `use` and `site_id` of @known. */
+/* Look up the schema id @known in the local registry. Set known->site_id, and known->use according
+ * to the subjects that have the schema. */
 static enum pyr_err look_up_id(struct forwarder *forwarder,
                                struct known_id *known,
                                struct pyr_error *reterr)
@@ -209,7 +212,8 @@ struct pending_schema {
     struct json_node *reference; /* The next one to register; NULL once all are. */
 };
 
-/* Return the printf-formatted text, which lives as long as the site's responses. */
+/* Return the printf-formatted text. It stays valid as long as the responses of the local
+ * registry. */
 static struct bytes ERR_PRINTF(2, 3)
     keep_text(struct forward_schemas *schemas, const char *format, ...)
 {
@@ -222,7 +226,8 @@ static struct bytes ERR_PRINTF(2, 3)
     return region_copy(&schemas->site.region, bytes_of_text(text));
 }
 
-/* Read the schema at @path of the site, and keep only what another registry can use. */
+/* Read the schema at @path of the local registry into @pending, and keep only the fields that are
+ * needed to register it in another registry. */
 static enum pyr_err read_pending_schema(struct forwarder *forwarder,
                                         const char *path,
                                         struct pending_schema *pending,
@@ -244,8 +249,9 @@ static enum pyr_err read_pending_schema(struct forwarder *forwarder,
     return PYR_OK;
 }
 
-/* Set *@ret_version to the center's description of @pending. It is looked up before it is
- * registered, so that reading is the only permission needed for a schema that the center has. */
+/* Register the schema @pending in the target's registry, and set *@ret_version to that registry's
+ * description of it. The schema is looked up first, so that one which already exists there needs
+ * only the permission to read. */
 static enum pyr_err publish_schema(struct forwarder *forwarder,
                                    const struct pending_schema *pending,
                                    struct json_node **ret_version,
@@ -291,7 +297,8 @@ static enum pyr_err read_referenced_schema(struct forwarder *forwarder,
     return read_pending_schema(forwarder, path.text, ret_pending, reterr);
 }
 
-/* Register the schema of @known at the center, after all that it refers to, and set `center_id`. */
+/* Register the schema of @known in the target's registry, after all schemas that it refers to. Set
+ * known->center_id to its id there. */
 static enum pyr_err register_at_center(struct forwarder *forwarder,
                                        struct known_id *known,
                                        struct pyr_error *reterr)
@@ -338,7 +345,8 @@ static enum pyr_err register_at_center(struct forwarder *forwarder,
 
 /* -- Records -- */
 
-/* Decide by the table above whether @field really starts with the id @known. */
+/* Decide whether the key or value @field really starts with the schema id @known, or only looks as
+ * if it did. Fails if the signs conflict; see the table at the top of this file. */
 static enum pyr_err check_framing(struct forwarder *forwarder,
                                   const struct known_id *known,
                                   struct bytes field,
@@ -359,7 +367,8 @@ static enum pyr_err check_framing(struct forwarder *forwarder,
     if (decoder_is_blocked(decoded->error.code)) {
         return err_set(reterr, decoded->error.code, "%s", decoded->error.message);
     }
-    /* A value that exceeds the decoder's limits was valid up to there. */
+    /* A value that exceeds the decoder's limits counts as decoded, because it was valid up to that
+     * point. */
     bool decodes = decoded->is_decoded || decoded->error.code == PYR_ERR_TOO_LARGE;
     if (is_own && !decodes) {
         return err_set(reterr, PYR_ERR_INVALID,
@@ -378,8 +387,9 @@ static enum pyr_err check_framing(struct forwarder *forwarder,
     return PYR_OK;
 }
 
-/* Records can use a subject's versions in any order, but the center checks each against the one
- * before. So a subject that is new there first gets the site's earlier versions. */
+/* If the subject of @known does not exist in the target's registry, first register its earlier
+ * versions from the local registry, in order. Records can use the versions in any order, but the
+ * target checks each new one for compatibility with the one before. */
 static enum pyr_err register_earlier_versions(struct forwarder *forwarder,
                                               const struct known_id *known,
                                               struct pyr_error *reterr)
@@ -412,7 +422,7 @@ static enum pyr_err register_earlier_versions(struct forwarder *forwarder,
         if (earlier.site_id == known->site_id) {
             break;
         }
-        /* A deleted version may be incompatible with the later ones. */
+        /* Skip a deleted version, which may be incompatible with the later ones. */
         if (!json_is(json_get(version, "deleted"), JSON_TRUE)) {
             TRY(register_at_center(forwarder, &earlier, reterr));
         }

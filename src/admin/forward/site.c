@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Follows the site's topics, partitions and end offsets.
+ * Tracks the local cluster's topics, partitions and end offsets.
  *
  * A topic is known by its id. One that is recreated under the same name is thus a new topic, and
  * does not inherit the old one's positions (SAF-1).
@@ -44,7 +44,8 @@ static bool is_row_of(const struct wire_topic *row, const struct forward_topic *
     return memcmp(row->topic.value, topic->id.value, LOG_ID_TOPIC_BYTES) == 0;
 }
 
-/* Return the topic of @row, which is added if it is new. Return NULL if it is not forwarded. */
+/* Return the forwarder's state for the topic that the metadata @row describes, and create it if the
+ * topic is new. Return NULL if the topic is not forwarded. */
 static struct forward_topic *find_or_add_topic(struct forwarder *forwarder,
                                                const struct wire_topic *row)
 {
@@ -53,7 +54,8 @@ static struct forward_topic *find_or_add_topic(struct forwarder *forwarder,
 
     for (struct forward_topic *topic = forwarder->topics; topic; topic = topic->next) {
         if (is_row_of(row, topic)) {
-            /* A topic that was restored is added again once its old state has been freed. */
+            /* A topic that was deleted and then restored is added again once its old state has been
+             * freed. */
             return topic->is_deleted ? NULL : topic;
         }
     }
@@ -106,7 +108,8 @@ static enum pyr_err add_site_partitions(struct forwarder *forwarder,
     forwarder->partition_count += count;
     topic->partition_count += count;
     forwarder->ends_due_ns = 0;
-    forwarder->save_due_ns = 0; /* The backlog shows as lag only once there is a position. */
+    /* Store the new positions at once, because the backlog shows as the group's lag only then. */
+    forwarder->save_due_ns = 0;
     return PYR_OK;
 }
 
@@ -122,7 +125,7 @@ static enum pyr_err grow_topic(struct forwarder *forwarder,
     enum pyr_err err = client_topic_open_fresh(client, topic->name, &call, &handle, reterr);
     client_call_release(client, &call);
     if (err == PYR_ERR_NOT_FOUND) {
-        return PYR_OK; /* The next listing shows that it has just been deleted. */
+        return PYR_OK; /* The topic has just been deleted, which the next listing will show. */
     }
     TRY(err);
     client_topic_close(client, topic->handle);
@@ -202,7 +205,8 @@ enum pyr_err site_find_ends(struct forwarder *forwarder, struct pyr_error *reter
     for (size_t index = 0; index < count && err == PYR_OK; index++) {
         struct forward_partition *partition = forwarder->partitions[index];
         const struct log_id log = client_partition_log(forwarder->client, handles[index]);
-        /* Without an answer, keep the last known end. It tells what a deleted topic has lost. */
+        /* Without an answer, keep the last known end offset. If the topic was deleted, that offset
+         * shows how many records were never forwarded. */
         bool is_answered = ends[index] >= 0 && log_id_equal(&log, &partition->log);
         if (is_answered) {
             partition->end = ends[index];
@@ -249,7 +253,7 @@ void site_free_topics(struct forwarder *forwarder, bool is_all)
             continue;
         }
         *link = topic->next;
-        schemas_close(forwarder); /* Its cache points to the topic. */
+        schemas_close(forwarder); /* The cache of schema ids points to the topic. */
         center_close_topic(&forwarder->center, &topic->center);
         client_topic_close(forwarder->client, topic->handle);
         free(topic);

@@ -1,17 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Exactly once: each round is a transaction at the center.
+ * Exactly-once forwarding: the records are written to the target cluster (the center) in
+ * transactions.
  *
- * The records commit at the center, but the positions are stored at the site. A random number, the
- * receipt, ties the two together (SAF-3):
+ * The records commit at the center, but the positions are stored in the local cluster (the site). A
+ * random number, the receipt, ties the two together (SAF-3):
  *
  *     1. The transaction sends the records, and stores the receipt in a group at the center.
  *     2. The site stores the receipt, and the position that applies if the transaction commits.
  *     3. The transaction commits, and the positions move.
  *
- * After a failure in step 3, the next session first fences the old producer, which settles its
- * transaction. The positions move if the center then has the same receipt. No other site, and no
- * earlier life of this one, can have written that number, so a mistake can only repeat records.
+ * After a failure in step 3, the next session first fences the old producer, which completes or
+ * aborts its transaction. The positions move if the center then has the same receipt. No other
+ * site, and no earlier incarnation of this one, can have written that random number. So an error
+ * here can repeat records, but never skip them.
  */
 #include <inttypes.h>
 
@@ -71,7 +73,8 @@ void transaction_explain(struct forwarder *forwarder, struct pyr_error *failure)
         failure->code == PYR_ERR_DENIED || forwarder->has_site_failed) {
         return;
     }
-    /* In a transaction, this call always fails. If the transaction has failed, it says why. */
+    /* librdkafka has no call that returns the error of a failed transaction. But begin_transaction
+     * always fails while one is open, and then reports that error. */
     rd_kafka_error_t *error = center->rd.begin_transaction(center->producer);
     if (center_check_error(center, error, "write in a transaction at the center", &cause) ==
         PYR_ERR_DENIED) {
@@ -81,7 +84,8 @@ void transaction_explain(struct forwarder *forwarder, struct pyr_error *failure)
 
 /* -- Committing -- */
 
-/* Return the row of @list for the center's side of @partition, which is added if it is missing. */
+/* Return the element of @list for the target partition that receives the records of @partition. Add
+ * it if it is missing. */
 static rd_kafka_topic_partition_t *find_center_row(const struct librdkafka *rd,
                                                    rd_kafka_topic_partition_list_t *list,
                                                    const struct forward_partition *partition)
@@ -142,7 +146,8 @@ enum pyr_err transaction_commit(struct forwarder *forwarder, struct pyr_error *r
             partition->doubtful = partition->next;
         }
     }
-    /* This also stores the outcome of the previous transaction, whose receipt is about to go. */
+    /* This also stores the outcome of the previous transaction, whose receipt the commit below
+     * overwrites in the target cluster. */
     enum pyr_err err = positions_save(forwarder, reterr);
     forwarder->has_site_failed = err != PYR_OK;
     TRY(err);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Finds the record that the center refuses, stops its partition there, and tries it again later.
+ * Finds the record that the target cluster refuses, stops its partition there, and tries it again
+ * later.
  *
  * A broker refuses a whole batch, so at first all its records are suspects. A trial is a round that
  * sends only the first half of them. If that succeeds, the second half remains. Otherwise the
@@ -139,7 +140,8 @@ void trial_start(struct forwarder *forwarder)
     }
 }
 
-/* The center has refused the records that the deliveries of @partition name. */
+/* Handle the records of @partition that the target cluster has refused. If it was a single record,
+ * stop the partition there. Otherwise mark them all as suspects, to be narrowed down by retries. */
 static void blame_refused_records(struct forwarder *forwarder, struct forward_partition *partition)
 {
     const struct forward_flight *flight = &partition->flight;
@@ -159,7 +161,9 @@ static void blame_refused_records(struct forwarder *forwarder, struct forward_pa
     }
 }
 
-/* The center has refused a transaction without naming records, as it does if an ACL is missing. */
+/* Handle a transaction that the target cluster has refused without naming records, as it does if an
+ * ACL is missing. The first unconfirmed record of each partition in the transaction becomes a
+ * suspect. Return whether there was such a partition. */
 static bool blame_transaction(struct forwarder *forwarder, const struct pyr_error *failure)
 {
     bool has_blamed = false;
@@ -180,8 +184,9 @@ static bool blame_transaction(struct forwarder *forwarder, const struct pyr_erro
     return has_blamed;
 }
 
-/* The center has gone silent. A large record may be the reason, and would be again in each session.
- * Return whether the partition was stopped, because that has happened in a trial of the record. */
+/* Handle a timeout while @partition had a large record in flight. That record may be the cause, and
+ * would be again after each reconnect, so it becomes a suspect. If it has timed out when it was
+ * sent alone, stop the partition and return true. */
 static bool blame_large_record(struct forwarder *forwarder, struct forward_partition *partition)
 {
     const struct forward_flight *flight = &partition->flight;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Reads a partition at the site, sends its records, and follows their deliveries.
+ * Reads one local partition at a time, sends its records to the target cluster, and handles their
+ * acknowledgements.
  */
 #include <inttypes.h>
 
@@ -26,8 +27,9 @@ enum {
 
 /* -- Deliveries -- */
 
-/* Without transactions, each acknowledgement moves the position. This also moves it past offsets
- * that have no records, such as the markers of the site's own transactions. */
+/* If @partition has nothing in flight and is in no transaction, advance its confirmed position to
+ * the next offset to read. Unlike an acknowledgement, this also passes offsets without records,
+ * such as local transaction markers. */
 static void confirm_if_settled(struct forward_partition *partition)
 {
     const struct forward_flight *flight = &partition->flight;
@@ -68,7 +70,9 @@ void turn_on_delivery(void *ctx, void *tag, rd_kafka_resp_err_t code, int64_t of
     ASSERT(forwarder->session.in_flight > 0);
 
     if (!code && delivery->sequence != flight->settled_count) {
-        code = RD_KAFKA_RESP_ERR__INCONSISTENT; /* An earlier record may still fail. */
+        /* Treat an acknowledgement out of order as a failure, because an earlier record may still
+         * fail. */
+        code = RD_KAFKA_RESP_ERR__INCONSISTENT;
     }
     flight->settled_count++;
     forwarder->session.in_flight--;
@@ -96,7 +100,7 @@ void turn_on_delivery(void *ctx, void *tag, rd_kafka_resp_err_t code, int64_t of
 
 /* -- Choosing a partition -- */
 
-/* Return the offset before which a turn of @partition would stop. */
+/* Return the offset at which the forwarder would stop if it started to read @partition now. */
 static int64_t find_turn_end(const struct forwarder *forwarder,
                              const struct forward_partition *partition)
 {
@@ -118,8 +122,8 @@ static bool wants_turn(const struct forwarder *forwarder, const struct forward_p
            !forward_is_in_flight(partition);
 }
 
-/* Choose the partition at the center. The choice is stored, so that it outlasts the addition of
- * partitions there (SAF-2). */
+/* Choose the partition of the target topic that receives the records of @partition. The choice is
+ * stored, so that it stays the same if the target topic gets more partitions (SAF-2). */
 static void choose_center_partition(struct forwarder *forwarder,
                                     struct forward_partition *partition)
 {
@@ -136,8 +140,9 @@ static void choose_center_partition(struct forwarder *forwarder,
                      forwarder->group_name);
     }
     if (partition->center_hash != center_hash || (uint32_t)partition->center_partition >= count) {
-        /* With equal counts, a key has the same partition on both sides. Otherwise, spread the
-         * sites. */
+        /* With equal partition counts, keep the partition number, so that a key has the same
+         * partition in both clusters. Otherwise shift it by a hash of the forwarder's name, to
+         * spread the load of many forwarders. */
         uint32_t shift = count == topic->partition_count
                              ? 0
                              : checksum_crc32c(0, bytes_of_text(forwarder->site)) % count;
@@ -224,9 +229,10 @@ static enum pyr_err send_translated(struct forwarder *forwarder,
     const struct record_view *view = &record->view;
     int32_t epoch = client_reader_batch(turn->reader)->epoch;
     char origin[sizeof turn->origin + 40];
-    ASSERT(delivery); /* The window closes first. */
+    ASSERT(delivery); /* The window limits the records in flight to the number of entries. */
 
-    /* If the site loses a record and uses its offset again, the epoch tells the two apart. */
+    /* Include the leader epoch in the origin header. If the local cluster loses a record and reuses
+     * its offset, the epoch tells the two records apart. */
     (void)snprintf(origin, sizeof origin, "%s/%" PRId32 "/%" PRId64, turn->origin, epoch,
                    view->offset);
     record->extra_headers[0] =
@@ -256,7 +262,8 @@ static enum pyr_err send_translated(struct forwarder *forwarder,
     return PYR_OK;
 }
 
-/* Send the record @view, or stop the partition before it. */
+/* Send the record @view to the target cluster. If its schema id cannot be translated or it is
+ * refused, stop its partition at that record. */
 static enum pyr_err send_site_record(struct forwarder *forwarder,
                                      const struct record_view *view,
                                      struct pyr_error *reterr)
@@ -288,7 +295,8 @@ static void move_position(struct forwarder *forwarder, int64_t offset)
     forwarder->save_due_ns = 0;
 }
 
-/* The site's log no longer has the next offset. */
+/* Handle a read that was out of range, because the local log was trimmed or truncated. Report any
+ * loss, and move the partition's position to an offset that exists. */
 static void continue_after_gap(struct forwarder *forwarder)
 {
     struct forward_partition *partition = forwarder->turn.partition;
@@ -296,7 +304,8 @@ static void continue_after_gap(struct forwarder *forwarder)
     int64_t offset = partition->next.offset;
     int64_t start = client_reader_start(reader);
 
-    /* While records are unconfirmed, it is not known where the loss begins. */
+    /* Wait until all sent records are confirmed, because only then is it known where the loss
+     * begins. */
     if (partition->confirmed.offset != offset || partition->flight.is_in_transaction) {
         partition->is_exhausted = true;
         return;
@@ -313,7 +322,8 @@ static void continue_after_gap(struct forwarder *forwarder)
         partition->is_exhausted = true;
         return;
     }
-    /* If the logs' common part is unknown, only sending everything again skips nothing. */
+    /* The log was truncated. If the offset at which it diverged is unknown, start over at the log
+     * start, so that no record is skipped. */
     int64_t common_end = has_diverged ? client_reader_offset(reader) : MAX(start, 0);
     forward_warn(forwarder,
                  "%s-%" PRIu32
@@ -323,7 +333,8 @@ static void continue_after_gap(struct forwarder *forwarder)
     move_position(forwarder, common_end);
 }
 
-/* Handle a read that has returned @error instead of a record. Return whether the turn goes on. */
+/* Handle a read of the current partition that has returned @error instead of a record. Return
+ * whether to keep reading that partition. */
 static bool handle_read_error(struct forwarder *forwarder, struct pyr_error *error)
 {
     struct forward_turn *turn = &forwarder->turn;
@@ -332,7 +343,8 @@ static bool handle_read_error(struct forwarder *forwarder, struct pyr_error *err
     int64_t readable_end = client_reader_committed(turn->reader);
 
     if (offset > partition->next.offset) { /* The reader has passed offsets without records. */
-        /* Beyond the turn's end, the reader may have skipped an aborted batch of another epoch. */
+        /* If the reader has gone beyond turn->end, it may have skipped an aborted batch of another
+         * epoch, so the epoch at @offset is unknown. */
         bool knows_epoch = offset == client_reader_offset(turn->reader);
         int32_t epoch = knows_epoch ? client_reader_epoch_before(turn->reader, offset) : 0;
         partition->next = (struct forward_place){offset, epoch};
@@ -344,7 +356,8 @@ static bool handle_read_error(struct forwarder *forwarder, struct pyr_error *err
         continue_after_gap(forwarder);
         return false;
     }
-    /* An open transaction at the site hides the records after it. */
+    /* An open transaction in the local cluster hides the records after it, so do not wait for
+     * those. */
     bool has_more = readable_end < 0 || offset < readable_end;
     if (error->code == PYR_ERR_TIMEOUT && has_more &&
         forward_now_ns(forwarder) < turn->deadline_ns) {
@@ -359,7 +372,8 @@ static bool handle_read_error(struct forwarder *forwarder, struct pyr_error *err
     return false;
 }
 
-/* Read the next record of the turn. Return false if there is none now; the turn may have ended. */
+/* Read the next record of the partition whose turn it is. Return false if there is none now, in
+ * which case this may have ended the turn. */
 static bool read_site_record(struct forwarder *forwarder, struct record_view *ret_view)
 {
     struct forward_turn *turn = &forwarder->turn;
@@ -384,7 +398,7 @@ static bool read_site_record(struct forwarder *forwarder, struct record_view *re
     return false;
 }
 
-/* Return whether the turn's batch should end before the record @next. */
+/* Return whether the batch that is being sent should end before the record @next. */
 static bool is_batch_full(const struct forwarder *forwarder,
                           const struct record_view *next,
                           uint64_t now_ns)
@@ -396,11 +410,13 @@ static bool is_batch_full(const struct forwarder *forwarder,
         return false;
     }
     /* A broker that does not know a producer accepts any sequence number from it. If it refused a
-     * first batch, it would accept the second. So the first record goes alone (SAF-2). */
+     * first batch, it would still accept the second, out of order. So if the broker may not know
+     * this producer, send only one record until that is acknowledged (SAF-2). */
     if (acked_ns == 0 || now_ns > acked_ns + (SEQUENCE_MEMORY_MS * NS_PER_MS)) {
         return true;
     }
-    /* With two batches in the window, one crosses the link while the other is acknowledged. */
+    /* Limit a batch to half of the window, so that one batch can cross the link while another waits
+     * for its acknowledgement. */
     bool has_used_share =
         forwarder->partition_count > 1 && turn->used_bytes >= forwarder->window.bytes / 2;
     uint64_t batch_bytes = BATCH_HEADER_BYTES + turn->batch_bytes + batch_bytes_of(forwarder, next);

@@ -37,7 +37,8 @@ void window_add(struct window *window, uint64_t bytes)
     }
 }
 
-/* Return the window whose records take one second of the bandwidth after compression. */
+/* Return the largest window that the bandwidth limit allows: as many bytes of records as one second
+ * can send after compression. */
 static uint64_t window_bytes_max(const struct window *window)
 {
     if (window->bytes_per_second == 0 || window->sent_bytes == 0) {
@@ -52,7 +53,8 @@ void window_acknowledge(struct window *window, uint64_t bytes, uint64_t latency_
 {
     ASSERT(bytes <= window->used_bytes);
 
-    /* A trickle says nothing about the link, and must not open the window for a later burst. */
+    /* Grow the window only if it is being used. A low rate of records says nothing about the link,
+     * and must not open the window for a later burst. */
     uint64_t wanted_bytes = window->bytes;
     if (latency_ns > window->target_ns) {
         wanted_bytes -= MIN(bytes / 2, wanted_bytes);

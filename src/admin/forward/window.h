@@ -2,13 +2,13 @@
 /*
  * Decides when the forwarder may hand another record to librdkafka.
  *
- * The window is the memory that unacknowledged records may take. It grows while the center
+ * The window is the memory that unacknowledged records may take. It grows while the target cluster
  * acknowledges records within a target time, and shrinks otherwise. A fast link is thus kept busy,
  * and on a slow one no request or transaction runs into its timeout.
  *
  * The bandwidth limit counts the bytes of the requests that librdkafka has sent, and closes the
- * window until their time is up. It also limits the window to what one second can send, because a
- * whole window leaves in one burst.
+ * window for as long as those bytes take at the allowed rate. It also limits the window to what one
+ * second can send, because a whole window leaves in one burst.
  *
  * All functions are free of I/O.
  */
@@ -46,14 +46,18 @@ void window_reset(struct window *window);
 /** Return whether another record, of any size, may be sent at @now_ns. */
 bool window_is_open(const struct window *window, uint64_t now_ns);
 
-/** Return whether enough of the window is open at @now_ns to start a batch. */
+/** Return whether a new batch may be started at @now_ns: at least a quarter of the window is free,
+ * and the bandwidth limit allows sending. */
 bool window_has_space(const struct window *window, uint64_t now_ns);
 
-/** Count a record that takes @bytes of memory, which include WINDOW_RECORD_BYTES. */
+/** Count a record that was just sent, and takes @bytes of memory until it is acknowledged. @bytes
+ * includes WINDOW_RECORD_BYTES. */
 void window_add(struct window *window, uint64_t bytes);
 
-/** Release a record of @bytes that the center has acknowledged after @latency_ns. */
+/** Release a record of @bytes that was acknowledged after @latency_ns. The window grows or shrinks
+ * according to that latency. */
 void window_acknowledge(struct window *window, uint64_t bytes, uint64_t latency_ns);
 
-/** Note that all requests so far have @sent_bytes. */
+/** Apply the bandwidth limit. @sent_bytes is the total size of all requests that have been sent so
+ * far. */
 void window_count_requests(struct window *window, uint64_t sent_bytes, uint64_t now_ns);
