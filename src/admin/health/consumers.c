@@ -29,7 +29,8 @@ enum {
     FORWARDER_LOSS_MS = 7 * 24 * 3600 * 1000,
 };
 
-/* Return the leader of the selected partition @index if it has a long transaction, or else NULL. */
+/* Return the leader of the selected partition @index if its oldest open transaction is at least
+ * LONG_MS old, or else NULL. */
 static const struct view_replica *held_leader(const struct diagnosis *diagnosis, uint32_t index)
 {
     const struct view_replica *leader =
@@ -47,7 +48,8 @@ static bool contains_producer(const int64_t *producers, uint32_t count, int64_t 
     return false;
 }
 
-/* Return the leader with the oldest long transaction, or NULL. Skip @count @producers. */
+/* Return the partition leader with the oldest long-running transaction, or NULL. Ignore the
+ * transactions of the @count @producers, which have been reported already. */
 static const struct view_replica *find_oldest(const struct diagnosis *diagnosis,
                                               const int64_t *producers,
                                               uint32_t count)
@@ -166,7 +168,8 @@ static void check_group(const struct diagnosis *diagnosis,
     }
 }
 
-/* Report the partitions in which the group @name has lost the most, and is nearest to a loss. */
+/* Report the partition in which retention has deleted the most records that the group @name had not
+ * read, and the partition in which it is closest to deleting unread records. */
 static void check_retention(const struct diagnosis *diagnosis,
                             const char *name,
                             const struct pyr_group *group)
@@ -184,7 +187,8 @@ static void check_retention(const struct diagnosis *diagnosis,
             nearest = row;
         }
     }
-    /* A group that has read everything may stand before one transaction marker. */
+    /* Ignore a single offset: a group that has read everything may still be before a transaction
+     * marker. */
     if (lost->deleted > 1) {
         REPORT(diagnosis, RULE_GROUP_OVERTAKEN, (struct node_id){0}, PRINTABLE(name), lost->topic,
                format_number(lost->partition).text, plural((uint64_t)lost->deleted, "record").text);
@@ -197,7 +201,8 @@ static void check_retention(const struct diagnosis *diagnosis,
     }
 }
 
-/* The coordinators cannot do this check, because the end offsets that they know are not current. */
+/* This check runs in the client, because the group coordinators do not know the current end
+ * offsets. */
 void diagnose_groups(struct pyr_client *client, const struct diagnosis *diagnosis)
 {
     uint64_t deadline_ns = io_now_mono_ns(client->io) + (3 * NS_PER_S);
@@ -205,7 +210,7 @@ void diagnose_groups(struct pyr_client *client, const struct diagnosis *diagnosi
     struct pyr_error error;
 
     if (diagnosis->findings->problem_count > 0) {
-        return; /* The requests might hang. */
+        return; /* In an unhealthy cluster, the requests might hang. */
     }
     if (pyr_groups_read(client, &groups, &error) != PYR_OK) {
         return;
@@ -214,7 +219,8 @@ void diagnose_groups(struct pyr_client *client, const struct diagnosis *diagnosi
          index++) {
         const char *name = groups->groups[index].name;
         struct pyr_group *group = NULL;
-        /* A forwarder's group at the center only stores receipts, and reads nothing. */
+        /* Skip the group in which a forwarder from another cluster records its transactions. That
+         * group consumes nothing. */
         bool is_consumer =
             strncmp(name, FORWARDER_RECEIPTS_PREFIX, strlen(FORWARDER_RECEIPTS_PREFIX)) != 0;
         if (is_consumer && pyr_group_read(client, name, &group, &error) == PYR_OK) {
@@ -282,7 +288,7 @@ void diagnose_forwarders(struct pyr_client *client, struct diagnosis *diagnosis)
     struct pyr_error error;
 
     if (!can_read_groups(diagnosis->now)) {
-        return; /* The requests might hang. */
+        return; /* Without their coordinators, requests for groups might hang. */
     }
     /* After an error, the list has the forwarders that could be read. */
     (void)!forwarders_read(client, &diagnosis->forwarders, &error);

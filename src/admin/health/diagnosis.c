@@ -80,7 +80,8 @@ static void check_snapshots(const struct diagnosis *diagnosis)
     ASSERT(diagnosis->first + diagnosis->count <= diagnosis->now->partition_count + 1);
 
     *diagnosis->findings = (struct findings){.count = 0};
-    if (fills_disk) { /* The cause goes first. */
+    /* Delayed uploads are then the cause of the disk problem, so report them first. */
+    if (fills_disk) {
         diagnose_uploads(diagnosis, true);
     }
     diagnose_nodes(diagnosis);
@@ -91,7 +92,8 @@ static void check_snapshots(const struct diagnosis *diagnosis)
     diagnose_requests(diagnosis);
 }
 
-/* Check the snapshots, and poll again until the findings cannot be transient. */
+/* Diagnose the cluster's snapshots. While the problems found may be transient, take a new snapshot
+ * and diagnose again, for up to CONFIRM_MS. */
 static enum pyr_err confirm_findings(struct client *client,
                                      struct diagnosis *diagnosis,
                                      const char *name,
@@ -107,7 +109,8 @@ static enum pyr_err confirm_findings(struct client *client,
         bool is_final =
             findings->problem_count == 0 || findings->is_certain ||
             diagnosis->now->time_ns - diagnosis->before->time_ns >= CONFIRM_MS * NS_PER_MS;
-        /* A replica also seems to be missing if its topic is deleted during the snapshot. */
+        /* Confirm a missing replica with another snapshot, because a replica also seems to be
+         * missing if its topic is deleted during a snapshot. */
         bool is_missing = findings_contain(findings, RULE_REPLICA_MISSING);
         if (is_final && (!is_missing || was_missing)) {
             return PYR_OK;

@@ -5,13 +5,13 @@
  *
  * This is the only verdict on a cluster's health: it is healthy if all findings are warnings.
  * Elections, new topics and bursts of load look like problems for a moment, so the second poll is
- * repeated for a few seconds while all findings are of a kind that may pass.
+ * repeated for a few seconds while all findings are of a kind that may be transient.
  *
  * Partitions with the same problem share one finding. Causes are listed before consequences: first
  * nodes, disks and network links (nodes.c), then partitions (partitions.c), then the errors that
  * clients get and no other finding explains (nodes.c), and consumers (consumers.c). A deep
- * diagnosis also takes two readings of each node's HTTP pages, and ends with the advice that
- * follows from them (readings.c). rules.def has the texts of all findings.
+ * diagnosis also fetches each node's metrics and settings over HTTP twice, and ends with tuning
+ * advice that is based on them (readings.c). rules.def has the texts of all findings.
  *
  * Threads: no shared state. Memory: heap.
  */
@@ -49,11 +49,12 @@ struct diagnosis_options {
 };
 
 /**
- * Read the cluster's state twice, and set up @diagnosis to examine all partitions. Without a
- * @client, only read the nodes that @diagnosis->readings already has.
+ * Read the cluster's state twice, and set up @diagnosis to examine all partitions. If @client is
+ * NULL, only fetch the metrics of the nodes that @diagnosis->readings lists.
  *
  * Returns the errors of view_open, PYR_ERR_DENIED if the user cannot see all topics, and
- * PYR_ERR_CLOSED if the wait gives up. The caller must call diagnosis_close, even on failure.
+ * PYR_ERR_CLOSED if options.wait returns false. The caller must call diagnosis_close, even on
+ * failure.
  */
 MUST_CHECK enum pyr_err diagnosis_open(struct client *client,
                                        struct diagnosis_options options,
@@ -63,19 +64,21 @@ MUST_CHECK enum pyr_err diagnosis_open(struct client *client,
 /** Free the snapshots, readings and findings of @diagnosis. */
 void diagnosis_close(struct client *client, struct diagnosis *diagnosis);
 
-/** Find the problems of the topic or partition @name (NULL for all) and of the nodes that host it.
- * May replace @diagnosis->now with a later poll. Returns the errors of view_open and view_scope. */
+/** Find the problems of the topic or partition @name (NULL for all) and of the nodes that host it,
+ * and store them in @diagnosis->findings. To rule out transient problems, this may replace
+ * @diagnosis->now with a later snapshot. Returns the errors of view_open and view_scope. */
 MUST_CHECK enum pyr_err diagnose(struct client *client,
                                  struct diagnosis *diagnosis,
                                  const char *name,
                                  struct pyr_error *reterr);
 
-/** If diagnose has found no problem, also look for groups whose offsets are past the end of a
- * partition, or near its retention limit. This takes up to three seconds, and requests for each
- * group. */
+/** If diagnose() has found no problem, also look for consumer groups whose offsets are past the end
+ * of a partition, or whose unread records retention will soon delete. This sends requests for each
+ * group, for up to three seconds. */
 void diagnose_groups(struct pyr_client *client, const struct diagnosis *diagnosis);
 
-/** After diagnose, also read the state of the forwarders, and report those that do not deliver. */
+/** After diagnose(), also read the state of the forwarders, which copy records to another cluster,
+ * and report those that do not deliver. */
 void diagnose_forwarders(struct pyr_client *client, struct diagnosis *diagnosis);
 
 /** Write the verdict and the findings of @diagnosis as fields of a JSON object. */
@@ -93,7 +96,8 @@ struct append_latency {
     uint64_t disk_ns; /* Fsync p50 of the slowest node. */
 };
 
-/** Return the appends that the leaders of the selected partitions handled. */
+/** Return the number and the latency of the appends that the leaders of the selected partitions
+ * handled between the two snapshots of @diagnosis. */
 struct append_latency diagnosis_latency(const struct diagnosis *diagnosis);
 
 /* -- Helpers shared with `pyralog cluster check` -- */
@@ -136,7 +140,8 @@ enum { CONFIRM_MS = 4000, CONFIRM_PAUSE_MS = 500 };
 /* The longest time for which a finding predicts when a disk will be full. */
 enum { FORECAST_MS_MAX = 7 * 24 * 3600 * 1000 };
 
-/* Add a finding of the enum rule_id @rule about @node. The rule's values follow. */
+/* Add a finding about @node to @diagnosis. @rule is an enum rule_id (see rules.def), and the
+ * remaining arguments are the strings for {0}, {1} and so on in its texts. */
 #define REPORT(diagnosis, rule, node, ...)                                 \
     (void)finding_add((diagnosis)->findings, &diagnosis_rules[rule], node, \
                       FINDING_VALUES(__VA_ARGS__))
@@ -145,10 +150,12 @@ enum { FORECAST_MS_MAX = 7 * 24 * 3600 * 1000 };
 const struct snapshot_partition *partition_before(const struct diagnosis *diagnosis,
                                                   const struct snapshot_partition *partition);
 
-/** Report the selected partitions whose uploads are delayed. Pass backlog_fills_disk. */
+/** Report the selected partitions whose uploads to the object store are delayed. @fills_disk is the
+ * result of backlog_fills_disk(). */
 void diagnose_uploads(const struct diagnosis *diagnosis, bool fills_disk);
 
-/** Return whether delayed uploads take much of the space on a disk that is low or full. */
+/** Return whether data that waits for its upload to the object store takes much of the space on a
+ * disk that is nearly or completely full. */
 bool backlog_fills_disk(const struct view *view);
 
 /** Find the problems of the nodes that host the selected partitions. */
@@ -163,12 +170,14 @@ bool node_reports_cause(const struct view_node *node, enum problem_cause cause);
 /** Return whether @partition lacks a leader, or the replicas that appends need. */
 bool partition_lacks_quorum(const struct view *view, const struct snapshot_partition *partition);
 
-/** Return whether most voters of @partition have stopped because a leader lacked their records. */
+/** Return whether most voters of @partition have stopped, because a leader was elected that lacks
+ * records which they have committed. */
 bool partition_majority_has_diverged(const struct snapshot_partition *partition);
 
-/** Report the errors that clients get, unless a finding so far explains them. This also covers the
- * causes that have no rule. */
+/** Report the errors that the nodes return to clients, unless an earlier finding explains them.
+ * This also covers causes for which rules.def has no specific rule. */
 void diagnose_requests(const struct diagnosis *diagnosis);
 
-/** Report the oldest transactions that hold back the selected partitions. */
+/** Report the oldest long-running transactions, which block read-committed consumers of the
+ * selected partitions. */
 void diagnose_transactions(struct client *client, const struct diagnosis *diagnosis);

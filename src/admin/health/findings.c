@@ -52,7 +52,8 @@ void phrase_add(struct phrase *phrase, const char *format, ...)
     va_end(arguments);
 }
 
-/* Copy @pattern, which may be NULL, to @ret_text with its {fields} replaced. */
+/* Copy the rule text @pattern, which may be NULL, to @ret_text. Replace {node} with the id of
+ * @node, and {0}, {1} and so on with @values. */
 static void expand_pattern(const char *pattern,
                            struct node_id node,
                            const char *const *values,

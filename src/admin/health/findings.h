@@ -109,12 +109,13 @@ void phrase_add(struct phrase *phrase, const char *format, ...)
 /* The texts for {0}, {1} and so on in a rule. */
 #define FINDING_VALUES(...) ((const char *const[]){__VA_ARGS__, NULL})
 
-/** Return an empty list with space for all advice about @node_count nodes, or NULL if out of
- * memory. The caller must free it. */
+/** Return an empty list of findings, with space for FINDINGS_MAX problems and for all advice about
+ * @node_count nodes. Returns NULL if out of memory. The caller must free the list. */
 struct findings *findings_create(uint32_t node_count);
 
-/** Add the finding of @rule about @node, with the NULL-terminated @values.
- * Returns NULL if the list is full, and then only counts the finding. Advice always fits. */
+/** Add a finding of @rule about @node. The NULL-terminated @values replace {0}, {1} and so on in
+ * the rule's texts. If the list is full, the finding is only counted, and the result is NULL.
+ * Advice always fits. */
 struct finding *finding_add(struct findings *findings,
                             const struct rule *rule,
                             struct node_id node,
@@ -123,5 +124,6 @@ struct finding *finding_add(struct findings *findings,
 /** Return whether @findings has a finding of the rule @id. */
 bool findings_contain(const struct findings *findings, enum rule_id id);
 
-/** Return whether the cluster is healthy in spite of @finding. */
+/** Return whether @finding is only a warning or advice, and so does not make the cluster
+ * unhealthy. */
 bool finding_is_warning(const struct finding *finding);

@@ -351,7 +351,8 @@ static bool is_missing(const struct diagnosis *diagnosis, const struct view_repl
     return was_missing && !replica->has_response && !replica->partition->row->is_moving;
 }
 
-/* Return whether @replica has committed records that the majority of its partition lacks. */
+/* Return whether @replica has committed records that most other replicas of its partition have
+ * lost. */
 static bool has_lost_records(const struct diagnosis *diagnosis, const struct view_replica *replica)
 {
     const struct snapshot_partition *then = partition_before(diagnosis, replica->partition);
@@ -359,10 +360,13 @@ static bool has_lost_records(const struct diagnosis *diagnosis, const struct vie
     const struct view_replica *leader = view_find_leader(replica->partition);
     bool has_stopped = replica->status.cause == CAUSE_LEADER_LACKS_DATA;
 
-    if (partition_majority_has_diverged(replica->partition)) { /* The odd one has been elected. */
+    /* Most voters have stopped because a replica that lacks their records was elected. Blame the
+     * one replica that is still running. */
+    if (partition_majority_has_diverged(replica->partition)) {
         return !has_stopped && replica->status.is_written && !replica->status.is_learner;
     }
-    /* The replica notices nothing if the others have used its last epoch again. */
+    /* The replica does not notice the loss if the others have reused its last epoch. Its commit
+     * offset is then past the leader's log end. */
     bool is_past_leader =
         before && leader && leader->status.epoch >= before->status.epoch &&
         MIN(before->status.committed, replica->status.committed) > leader->status.end;
@@ -411,7 +415,7 @@ static bool report_lost_writes(const struct diagnosis *diagnosis, const struct v
         const struct snapshot_partition *partition = &view->partitions[index];
         const struct view_replica *replica = view_replica(partition, node->row->node);
         bool is_selected = index >= diagnosis->first && index < diagnosis->first + diagnosis->count;
-        /* Every partition depends on the node's metadata. */
+        /* Always check the metadata log, because every partition depends on it. */
         if (!replica || (!is_selected && partition != view->meta)) {
             continue;
         }
@@ -446,7 +450,8 @@ static void report_replica_problems(const struct diagnosis *diagnosis, const str
 
 /* -- Problems that the nodes report -- */
 
-/* Return the rule for @problem if it is only a warning. The activity of a warning is its kind. */
+/* If @problem is only a warning, return its rule, and otherwise NULL. A node sends a warning with
+ * the rule's kind in the field `activity`. */
 static const struct rule *warning_of(const struct view_problem *problem)
 {
     for (const struct rule *rule = diagnosis_rules; rule->kind; rule++) {
@@ -474,7 +479,8 @@ static enum rule_id rule_of_problem(const struct reported_problem *problem)
     return problem->is_request ? RULE_REQUESTS_FAILING : RULE_WORK_FAILING;
 }
 
-/* Return whether a more specific finding tells why the requests of @problem fail. */
+/* Return whether another finding already explains why the requests of @problem fail: the partition
+ * lacks a quorum, or one of its nodes has a full disk. */
 static bool is_explained(const struct view *view, const struct view_problem *problem)
 {
     const struct snapshot_partition *partition = problem->partition;
@@ -529,7 +535,9 @@ static void report_problem(const struct diagnosis *diagnosis,
            partitions.text, format_span(problem->status.duration_ms).text, problem->status.error);
 }
 
-/* Report @problem, with all others on @node that concern its activity, unless one comes earlier. */
+/* Report @problem as one finding together with all other problems of @node that have the same
+ * activity (the operation that fails). Do nothing if an earlier problem has that activity, because
+ * it has been reported already. */
 static void report_activity(const struct diagnosis *diagnosis,
                             const struct view_node *node,
                             const struct view_problem *problem)
@@ -563,7 +571,8 @@ static void report_activity(const struct diagnosis *diagnosis,
     }
 }
 
-/* Report the problems of @node with requests if @of_requests, or else all others. */
+/* Report the problems that @node lists in its status: those with client requests if @of_requests,
+ * and otherwise those with background work. */
 static void report_problems(const struct diagnosis *diagnosis,
                             const struct view_node *node,
                             bool of_requests)
@@ -575,7 +584,8 @@ static void report_problems(const struct diagnosis *diagnosis,
     }
 }
 
-/* Report the partitions that @node leads without taking writes, even if no client is trying. */
+/* Report the partitions whose leader on @node does not accept writes, even if no client is trying
+ * to write. */
 static void report_refusing_leaders(const struct diagnosis *diagnosis, const struct view_node *node)
 {
     struct affected refusing = {0};
@@ -611,7 +621,8 @@ void diagnose_requests(const struct diagnosis *diagnosis)
 
 /* -- Removals -- */
 
-/* Report the first partition that cannot leave @node, because too few other nodes remain. */
+/* If @node is being decommissioned, report the first partition whose replica cannot move off it
+ * because too few other nodes remain. */
 static void report_blocked_removal(const struct diagnosis *diagnosis, const struct wire_node *node)
 {
     const struct view *view = diagnosis->now;
@@ -656,7 +667,8 @@ void diagnose_nodes(const struct diagnosis *diagnosis)
                    format_count(node->status.shards).text);
         }
         if (report_lost_writes(diagnosis, node)) {
-            continue; /* The node must start over, so its other problems do not matter. */
+            /* The node has to be wiped and rejoin, so its other problems do not matter. */
+            continue;
         }
         report_replica_problems(diagnosis, node);
         bool has_unreachable_peer = report_unreachable_peers(diagnosis, node);

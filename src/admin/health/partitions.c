@@ -21,8 +21,9 @@ static const struct node_id no_node;
 
 /* -- Predicates -- */
 
-/* The only partition of a topic has the topic's rules, as does the metadata log, whose row may lack
- * voters. */
+/* Return the quorum rules of @partition. They are adapted to its current number of replicas, except
+ * for a topic's only partition. That exception includes the metadata log, whose `row` may not list
+ * all voters. */
 static struct quorum_rules rules_of(const struct snapshot_partition *partition)
 {
     const struct wire_topic *topic = partition->topic;
@@ -89,7 +90,8 @@ static const struct view_replica *leader_before(const struct diagnosis *diagnosi
 bool replica_is_in_sync(const struct diagnosis *diagnosis, const struct view_replica *replica)
 {
     const struct view_replica *leader = leader_before(diagnosis, replica->partition);
-    /* A new leader's log can be shorter than that of the previous one. */
+    /* A replica without lag also counts, because a new leader's log can be shorter than that of the
+     * previous one. */
     bool has_caught_up = !leader || replica->status.end >= leader->status.end ||
                          view_lag(replica->partition, replica) == 0;
     return replica->has_response && !replica->cannot_write && has_caught_up;
@@ -352,8 +354,8 @@ static struct phrase name_available(const struct view *view,
     return phrase;
 }
 
-/* Return the nodes that must come back for @partition to have @needed replicas: "one of nodes 2
- * and 3". */
+/* Return a phrase that names the nodes which must come back for @partition to have @needed
+ * replicas, such as "one of nodes 2 and 3". */
 static struct phrase name_needed(const struct view *view,
                                  const struct snapshot_partition *partition,
                                  uint32_t needed)
@@ -382,7 +384,8 @@ static struct phrase name_lost_replicas(const struct snapshot_partition *partiti
     return phrase;
 }
 
-/* Return the nodes whose replica of @partition is unavailable, as an argument: "2,3". */
+/* Return the ids of the nodes whose replica of @partition is unavailable, in the form of a
+ * command-line argument: "2,3". */
 static struct phrase list_unavailable(const struct view *view,
                                       const struct snapshot_partition *partition)
 {
@@ -439,7 +442,8 @@ static struct phrase describe_leaderless(const struct view *view, const struct g
     return phrase;
 }
 
-/* Return the rule for @partition, which has too few replicas for an election. */
+/* Return the rule in rules.def that explains why @partition has too few replicas to elect a
+ * leader. */
 static enum rule_id rule_of_election(const struct view *view,
                                      const struct snapshot_partition *partition)
 {
@@ -449,7 +453,7 @@ static enum rule_id rule_of_election(const struct view *view,
     if (name_lost_replicas(partition).text[0] == '\0') {
         return RULE_ELECTION_LACKS_NODES;
     }
-    /* A forced election needs a replica that survives. */
+    /* Suggest a forced election only if some replica has survived. */
     return available_count(view, partition) > 0 ? RULE_ELECTION_LACKS_DISKS
                                                 : RULE_ELECTION_LACKS_COPY;
 }
@@ -575,7 +579,8 @@ static void report_stalled_appends(const struct diagnosis *diagnosis,
            format_printable(partition->topic->name).text);
 }
 
-/* Return whether delayed uploads take a significant amount of space on a low or full disk. */
+/* Return whether data that waits for its upload takes a significant amount of space on the disk of
+ * @node, and that disk is nearly or completely full. */
 static bool backlog_fills_node(const struct view *view, const struct view_node *node)
 {
     uint64_t bytes = 0;

@@ -94,7 +94,8 @@ static enum pyr_err read_pages(struct node_readings *node, FILE *reading)
                       &node->error));
     (void)fputs(page.text, reading);
     free(page.text);
-    /* The check of the store follows the last reading, which it would otherwise distort. */
+    /* Test the object store only after the second set of metrics has been read, because the test
+     * would distort them. */
     if (node->before && node->store_url[0] && read_json(node, "/debug/store", reading) != PYR_OK) {
         memcpy(node->store_error, node->error.message, sizeof node->store_error);
     }
@@ -117,7 +118,8 @@ static void read_file(struct node_readings *node, const char *path, FILE *readin
     (void)fclose(file);
 }
 
-/* Take the next reading of @node from the file @path, or if that is NULL, from its HTTP port. */
+/* Read the current metrics of @node into node->after, and keep the previous ones in node->before.
+ * They come from the file @path or, if that is NULL, from the node's HTTP port. */
 static void read_node(struct node_readings *node, const char *path)
 {
     size_t bytes = 0;
@@ -145,7 +147,8 @@ void readings_take(struct readings *readings)
     }
 }
 
-/* Return the value of @series, which is "\nname{labels} ", in @reading, or 0 if it is absent. */
+/* Return the value of one metric in the text @reading, or 0 if it is absent. @series is the start
+ * of the metric's line, in the form "\nname{labels} ". */
 static double value_of(const char *reading, const char *series)
 {
     const char *line = strstr(reading, series);
@@ -155,7 +158,7 @@ static double value_of(const char *reading, const char *series)
 static double elapsed_seconds(const struct node_readings *node)
 {
     double ns = value_of(node->after, "\ntime_ns ") - value_of(node->before, "\ntime_ns ");
-    /* A reading from a file has no host clock. */
+    /* Metrics that were read from a file lack `time_ns`, so use the uptime instead. */
     return ns > 0 ? ns / NS_PER_S : value_of(node->after, UPTIME) - value_of(node->before, UPTIME);
 }
 
@@ -212,7 +215,8 @@ static struct formatted first_label(const char *series)
     return label;
 }
 
-/* Add the series that @selector, of @bytes, selects to *@total. Return whether there are any. */
+/* Add the values of the metrics that @selector matches to *@total, and return whether any matched.
+ * @selector is @bytes long; struct rule_operand describes its syntax. */
 static bool add_series(struct outcome *outcome,
                        const struct rule_operand *operand,
                        const char *selector,
@@ -291,7 +295,8 @@ static void add_advice(struct findings *findings,
     finding_add(findings, rule, node->id, values)->address = node->port.address;
 }
 
-/* Add a finding if all measures of @rule hold for @node. */
+/* Add the advice of @rule to @findings, if the metrics of @node meet all of the rule's
+ * conditions. */
 static void apply_rule(const struct rule *rule,
                        const struct node_readings *node,
                        struct findings *findings)

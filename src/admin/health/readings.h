@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The readings of a deep diagnosis, and the advice that follows from them.
+ * Collects the metrics and settings of the nodes for a deep diagnosis, and derives tuning advice
+ * from them.
  *
  * A reading of a node is its /metrics page, with the numbers of /debug/config and /debug/host
  * appended in the same "name value" form. The measured rules in rules.def compare two readings. A
  * rule whose numbers are missing finds nothing.
  *
- * NODE_STATUS cannot replace these pages. A shard answers it, and must not block on /proc or on the
- * object store. Also, an embedded store has no port, and can only save its metrics to files.
+ * The NODE_STATUS request cannot replace these pages, because a shard answers that request, and a
+ * shard must not block on /proc or on the object store. Also, an embedded store has no port, and
+ * can only save its metrics to files.
  *
  * Threads: no shared state; the calls block. Memory: heap.
  */
@@ -39,25 +41,29 @@ struct readings {
     uint32_t seconds; /* The time between the two readings. */
 };
 
-/** Create readings without nodes. The caller must free them with readings_destroy. */
+/** Allocate an empty set of node metrics (struct readings). The caller must free it with
+ * readings_destroy. */
 MUST_CHECK enum pyr_err readings_create(struct readings **ret_readings, struct pyr_error *reterr);
 
 /** Free @readings, which may be NULL. */
 void readings_destroy(struct readings *readings);
 
-/** Add the nodes of @view, with the credentials of @client. */
+/** Add the nodes of @view to those whose metrics @readings collects. Their HTTP ports are called
+ * with the credentials of @client. */
 void readings_add_cluster(struct readings *readings,
                           struct client *client,
                           const struct view *view);
 
-/** Add a node whose two readings are the metrics in the files @older and @newer. */
+/** Add a node to @readings whose earlier and later metrics were saved in the files @older and
+ * @newer. */
 MUST_CHECK enum pyr_err readings_add_files(struct readings *readings,
                                            const char *older,
                                            const char *newer,
                                            struct pyr_error *reterr);
 
-/** Take the next reading of every node, and record the error of a node that cannot be read. */
+/** Fetch the current metrics and settings of every node in @readings, and keep the previous ones
+ * for comparison. If a node cannot be read, its `error` is set. */
 void readings_take(struct readings *readings);
 
-/** Add the advice that follows from the last two readings to @findings. */
+/** Compare the last two sets of metrics of each node, and add the resulting advice to @findings. */
 void readings_advise(struct readings *readings, struct findings *findings);
