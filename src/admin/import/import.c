@@ -62,8 +62,9 @@ struct import_totals import_totals_of(const struct importer *importer)
 
 /* -- The window -- */
 
-/* Count the batch with @header, which the log of @part has. An append that seemed to fail may have
- * succeeded, and is then counted when its source repeats it. */
+/* Add the batch with @header, which is now in the log of @part, to the totals, unless it was
+ * counted before. An append that seemed to fail may have succeeded, and is then counted when the
+ * caller supplies the batch again. */
 static void count_batch(struct importer *importer,
                         struct import_partition *part,
                         const struct batch_header *header)
@@ -110,7 +111,8 @@ static struct bytes_mut window_space(struct importer *importer)
     return (struct bytes_mut){importer->data + importer->bytes, BATCH_BYTES_MAX};
 }
 
-/* Add the batch of @bytes in window_space(). Send the window if it is full. */
+/* Queue the batch of @bytes that was built in window_space() for appending to @part. Send all
+ * queued batches if the buffer is full. */
 static enum pyr_err window_add(struct importer *importer,
                                struct import_partition *part,
                                size_t bytes,
@@ -141,7 +143,7 @@ static enum pyr_err window_add(struct importer *importer,
 
 /* -- Records -- */
 
-/* Add the batch that is being built, if any, to the window. */
+/* Finish the batch that import_record() is building, if any, and queue it for appending. */
 static enum pyr_err seal_batch(struct importer *importer, struct pyr_error *reterr)
 {
     struct import_partition *part = importer->building;
@@ -190,13 +192,15 @@ enum pyr_err import_record(struct importer *importer,
         TRY(seal_batch(importer, reterr));
         builder_init(&importer->builder, window_space(importer));
         importer->building = part;
-        importer->base_offset = part->end; /* The batch also covers a short gap. */
+        /* Start at the partition's end, so that the batch also covers any offsets skipped before
+         * the record. */
+        importer->base_offset = part->end;
         importer->has_append_time = record->has_append_time;
     }
     int32_t delta = (int32_t)(record->offset - importer->base_offset);
     *ret_is_too_large = builder_add_at(&importer->builder, &record->record, delta, NULL) != PYR_OK;
     if (*ret_is_too_large) {
-        /* Such a record has started a new batch, which is still empty. */
+        /* The record was too large even for a new batch, so drop that empty batch. */
         ASSERT(importer->base_offset == part->end);
         importer->building = NULL;
     } else {
@@ -222,7 +226,8 @@ static enum pyr_err fail_foreign(int64_t end, struct pyr_error *reterr)
                    end);
 }
 
-/* Check that the log of @part has @batch, unless that batch is below the log start. */
+/* Check that the partition @part already holds the same records as @batch, and return
+ * PYR_ERR_FOREIGN if not. A batch below the log start offset cannot be checked, and passes. */
 static enum pyr_err compare_batch(struct client *client,
                                   const struct import_partition *part,
                                   struct bytes batch,
@@ -251,7 +256,8 @@ static enum pyr_err compare_batch(struct client *client,
     return err == PYR_ERR_OUT_OF_RANGE ? PYR_OK : err;
 }
 
-/* Add @batch, which starts at the `end` of @part, unless the log has it. */
+/* Queue @batch, which starts at part->end, for appending. Skip it if the partition already has it
+ * from an earlier attempt. */
 static enum pyr_err add_next_batch(struct importer *importer,
                                    struct import_partition *part,
                                    struct bytes batch,
@@ -272,7 +278,7 @@ static enum pyr_err add_next_batch(struct importer *importer,
     TRY(seal_batch(importer, reterr));
     const struct bytes_mut copy = {window_space(importer).data, header.bytes};
     memcpy(copy.data, batch.data, copy.count);
-    /* This cluster issues the same producer ids to other producers. */
+    /* Remove the producer id, because this cluster may give the same id to another producer. */
     header.producer_id = BATCH_PRODUCER_NONE;
     header.producer_epoch = -1;
     header.base_sequence = -1;

@@ -4,7 +4,7 @@
  *
  * A backup supplies whole batches, and a migration supplies single records, which the importer
  * encodes. Empty batches fill the offsets that the source lacks. The batches of any number of
- * partitions are collected in a window, and appended together.
+ * partitions are collected in a buffer, the window, and are then appended together.
  *
  * The end of a log is the only record of progress, so recovery from an error is the same as a
  * restart: look up that end. A source then either continues there (import_continue), or supplies
@@ -55,29 +55,34 @@ struct import_totals import_totals_of(const struct importer *importer);
 
 /* -- Starting and resuming -- */
 
-/** Let the source of @part continue at @log_end, which the caller has just looked up. */
+/** Resume the import of @part at @log_end, the partition's end offset, which the caller has just
+ * looked up. The caller then supplies only records from that offset on. */
 void import_continue(struct import_partition *part, int64_t log_end);
 
-/** Look up the end of @part, whose source will supply all its batches from offset 0. */
+/** Start an import of @part in which the caller supplies all batches from offset 0. Looks up the
+ * partition's end offset, so that the batches which it already has are skipped. */
 MUST_CHECK enum pyr_err import_begin(struct importer *importer,
                                      struct import_partition *part,
                                      struct pyr_error *reterr);
 
-/** After an error, drop the window and look up the end of @part again. Its source must then repeat
- * what it has supplied since `end` was @offset. */
+/** After an error, drop the batches that were not sent yet, and look up the end offset of @part
+ * again. The caller must then supply the batches from @offset on again. @offset is an earlier value
+ * of part->end. */
 MUST_CHECK enum pyr_err import_rewind(struct importer *importer,
                                       struct import_partition *part,
                                       int64_t offset,
                                       struct pyr_error *reterr);
 
-/** After an error, drop the window. The partitions that had batches in it must be resumed. Returns
- * the partition whose append has failed, or NULL if the error had another cause. */
+/** After an error, drop the batches that were not sent yet. The caller must resume each partition
+ * that had such batches. Returns the partition whose append has failed, or NULL if the error had
+ * another cause. */
 struct import_partition *import_discard(struct importer *importer);
 
 /* -- Appending. Any of these may send the window, and return the error of an append. -- */
 
-/** Add a copy of the intact @batch without its producer, after a gap if needed. PYR_ERR_FOREIGN:
- * the log has other records there. */
+/** Queue a copy of the intact @batch for appending to @part, without its producer id. Offsets that
+ * it skips are filled with empty batches. Returns PYR_ERR_FOREIGN if the partition already has
+ * other records at those offsets. */
 MUST_CHECK enum pyr_err import_batch(struct importer *importer,
                                      struct import_partition *part,
                                      struct bytes batch,
@@ -89,23 +94,25 @@ struct import_record {
     struct record record;
 };
 
-/** Add @record, which must not be below the `end` of @part. If no batch can hold it, this succeeds
- * and sets *@ret_is_too_large. */
+/** Queue @record for appending to @part. Its offset must not be below part->end. If the record is
+ * too large for any batch, this sets *@ret_is_too_large and returns PYR_OK. */
 MUST_CHECK enum pyr_err import_record(struct importer *importer,
                                       struct import_partition *part,
                                       const struct import_record *record,
                                       bool *ret_is_too_large,
                                       struct pyr_error *reterr);
 
-/** Add empty batches up to @offset, unless @part has reached it. */
+/** Fill the offsets from part->end up to @offset with empty batches. Does nothing if @part has
+ * reached @offset. */
 MUST_CHECK enum pyr_err import_skip_to(struct importer *importer,
                                        struct import_partition *part,
                                        int64_t offset,
                                        struct pyr_error *reterr);
 
-/** Send the window, and wait for its appends. */
+/** Append all queued batches, and wait for the results. */
 MUST_CHECK enum pyr_err import_flush(struct importer *importer, struct pyr_error *reterr);
 
-/** Return PYR_ERR_FOREIGN if the log of @part was longer than all that its source has supplied. */
+/** Call after supplying all batches of @part. Returns PYR_ERR_FOREIGN if the partition already
+ * extended beyond them, which shows that it has records from elsewhere. */
 MUST_CHECK enum pyr_err import_check_end(const struct import_partition *part,
                                          struct pyr_error *reterr);

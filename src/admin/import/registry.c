@@ -78,7 +78,8 @@ static struct bytes unused_ids_of(const struct kv_map *map)
     return map_value(map, bytes_of_text(UNUSED_IDS_KEY));
 }
 
-/* Return whether a schema has or had @id in @map. */
+/* Return whether the registry in @map has ever assigned @id to a schema, even to one that is now
+ * deleted. */
 static bool has_used_id(const struct kv_map *map, int32_t id)
 {
     return id > 0 && id < registry_map_next_id(map) && !id_ranges_have(unused_ids_of(map), id);
@@ -101,7 +102,8 @@ void registry_map_reserve(struct kv_map *map, struct io *io, int32_t id, struct 
     registry_map_apply(map, bytes_of_text(key_of_id("reserved", id).text), bytes_of_text(value));
 }
 
-/* NEXT_ID_KEY is read first, so that its version shows any change during the scan. */
+/* Read all entries of the registry's table into @map. NEXT_ID_KEY is read first, so that a later
+ * write which is conditional on its version fails if the registry changed during the scan. */
 static enum pyr_err scan_registry(struct pyr_kv_reader *reader,
                                   struct kv_map *map,
                                   struct pyr_error *reterr)
@@ -169,7 +171,8 @@ bool registry_schemas_match(struct io *io, struct bytes left, struct bytes right
     return is_same;
 }
 
-/* Fail because of the target's schema @id, which is described by @problem. */
+/* Return PYR_ERR_FOREIGN, with a message that names the target cluster's schema @id and ends with
+ * @problem. */
 static enum pyr_err refuse_schema(const struct merge_attempt *attempt,
                                   int32_t id,
                                   const char *problem,
@@ -186,7 +189,8 @@ static enum pyr_err refuse_schema(const struct merge_attempt *attempt,
                    use.number, TEXT_ARGS(use.subject), problem);
 }
 
-/* Check that the source's @schema may have the @id, which no schema of the target has (IMP-2). */
+/* Check that the source's @schema may get @id, which no schema of the target has now. The id must
+ * not be reserved for another schema, or have belonged to a deleted one (IMP-2). */
 static enum pyr_err check_vacant_id(const struct merge_attempt *attempt,
                                     int32_t id,
                                     struct bytes schema,
@@ -214,7 +218,8 @@ static enum pyr_err check_vacant_id(const struct merge_attempt *attempt,
     return PYR_OK;
 }
 
-/* Check the @entry of the source against the target (IMP-2). */
+/* Check that one @entry of the source registry does not conflict with the target registry
+ * (IMP-2). */
 static enum pyr_err check_source_entry(const struct merge_attempt *attempt,
                                        const struct kv_view *entry,
                                        struct pyr_error *reterr)
@@ -241,7 +246,8 @@ static enum pyr_err check_source_entry(const struct merge_attempt *attempt,
     return PYR_OK;
 }
 
-/* Return whether the @entry of the target looks like one that the followed source has deleted. */
+/* In a migration that keeps following its source, return whether the source seems to have deleted
+ * the target's @entry: it lacks the entry, but has used its schema id. */
 static bool is_gone_in_source(const struct merge_attempt *attempt, const struct kv_view *entry)
 {
     const struct kv_map *source = attempt->merge->source;
@@ -258,7 +264,8 @@ static enum pyr_err check_conflicts(const struct merge_attempt *attempt, struct 
     if (attempt->is_following) {
         return PYR_OK;
     }
-    /* These versions were not copied from the source, so its deletions must not remove them. */
+    /* On the first merge, the target's versions are its own. Refuse those that a later merge would
+     * mistake for versions that the source has deleted, and remove. */
     REGISTRY_MAP_FOREACH (entry, &attempt->target) {
         if (key_is_of(entry.key, "version") && is_gone_in_source(attempt, &entry)) {
             return refuse_schema(attempt, key_schema_id(entry.key, entry.value),
@@ -284,7 +291,8 @@ static struct pyr_kv_write write_of(struct bytes key, struct bytes value)
                                  .value_bytes = value.count};
 }
 
-/* Send the collected writes with the ids. PYR_ERR_CONDITION: another change came first. */
+/* Send the collected writes to the registry's table, together with the next id and the unused ids.
+ * Returns PYR_ERR_CONDITION if the registry has changed since it was read. */
 static enum pyr_err flush_writes(struct merge_attempt *attempt, struct pyr_error *reterr)
 {
     struct pyr_receipt receipt;
@@ -342,7 +350,8 @@ static bool must_copy_entry(const struct merge_attempt *attempt, const struct kv
     return (is_copied || key_is_of(entry->key, "mode")) && !own.data;
 }
 
-/* Return whether the @entry of the target is a reservation that a schema of the source ends. */
+/* Return whether the target's @entry reserves an id for which the source now supplies the schema,
+ * so that the reservation can be deleted. */
 static bool is_ended_reservation(const struct merge_attempt *attempt, const struct kv_view *entry)
 {
     return key_is_of(entry->key, "reserved") &&
@@ -350,7 +359,8 @@ static bool is_ended_reservation(const struct merge_attempt *attempt, const stru
                .data;
 }
 
-/* In the order of the keys, a schema comes before the versions that make it visible. */
+/* Queue the writes that copy the source's entries to the target, and the deletions that follow from
+ * them. In key order, each schema is written before the subject versions that make it visible. */
 static enum pyr_err queue_entries(struct merge_attempt *attempt, struct pyr_error *reterr)
 {
     if (attempt->merge->followed && !attempt->is_following) {
@@ -401,7 +411,8 @@ static void mark_source_ids_used(struct merge_attempt *attempt)
     mark_ids_used(attempt, (struct id_range){first, registry_map_next_id(source)});
 }
 
-/* An id that a schema has or had gets no reservation, which would let another schema take it. */
+/* Queue the writes that reserve the ids in merge->reserved. An id that a schema has or once had is
+ * not reserved, because a reservation would let another schema take it. */
 static enum pyr_err queue_reservations(struct merge_attempt *attempt, struct pyr_error *reterr)
 {
     REGISTRY_MAP_FOREACH (entry, attempt->merge->reserved) {
@@ -420,8 +431,9 @@ static enum pyr_err queue_reservations(struct merge_attempt *attempt, struct pyr
     return PYR_OK;
 }
 
-/* The first write keeps the registry from giving out the source's ids. Only the last one marks them
- * as used, because a used id without a schema would stop the next attempt. */
+/* Make one attempt at the merge, which may take several writes. The first write raises the next id,
+ * so that the registry cannot give out the source's ids meanwhile. Only the last write marks them
+ * as used, because a used id without a schema would make a repeated attempt fail. */
 static enum pyr_err run_merge_attempt(struct merge_attempt *attempt, struct pyr_error *reterr)
 {
     const struct registry_merge *merge = attempt->merge;

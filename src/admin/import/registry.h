@@ -7,11 +7,11 @@
  * registry itself, and a merge that was interrupted can be repeated. Owners are not copied.
  *
  * Invariants:
- *   IMP-2  A merge never gives an id to a schema if another one has it or, unless the user allows
- *          that, has had it or has it reserved.
+ *   IMP-2  A merge never gives a schema an id that another schema has. Unless the user allows it,
+ *          it also never uses an id that another schema once had, or that is reserved for one.
  *
  * Records that are imported without their schemas reserve their ids. Such an id counts as used, and
- * its entry "reserved/ID" lets a later merge bring the right schema, but no other.
+ * its entry "reserved/ID" lets a later merge assign it to the right schema, but to no other.
  *
  * Threads: one. The functions block. Running out of memory ends the process.
  */
@@ -54,22 +54,26 @@ void registry_map_apply(struct kv_map *map, struct bytes key, struct bytes value
 /** Return the value of @key in @map. Its data is NULL if the key is missing. */
 struct bytes registry_map_get(const struct kv_map *map, struct registry_key key);
 
-/** Return the next id that the registry in @map gives out. */
+/** Return the id that the schema registry in @map would assign to its next new schema. */
 int32_t registry_map_next_id(const struct kv_map *map);
 
-/** Return whether the stored schemas, or reservations, @left and @right are the same schema. */
+/** Return whether the registry entries @left and @right stand for the same schema. Each is a stored
+ * schema or the reservation of an id. */
 bool registry_schemas_match(struct io *io, struct bytes left, struct bytes right);
 
-/** Add to @map the reservation of @id for the stored @schema, which is null if it is unknown. */
+/** Add an entry to @map that reserves the schema @id for @schema, a stored schema from a registry.
+ * The data of @schema is NULL if the schema is unknown. */
 void registry_map_reserve(struct kv_map *map, struct io *io, int32_t id, struct bytes schema);
 
-/** Replace the contents of @map with the registry of the cluster of @api, which may have none. */
+/** Replace the contents of @map with the schema registry of the cluster that @api is connected to.
+ * @map is left empty if that cluster has no registry. */
 MUST_CHECK enum pyr_err import_read_registry(struct pyr_client *api,
                                              struct kv_map *map,
                                              struct pyr_error *reterr);
 
-/** Merge a registry into that of the cluster of @api. PYR_ERR_FOREIGN: an id or a version stands
- * for different schemas in the two. */
+/** Merge the schema registry merge->source into that of the cluster that @api is connected to.
+ * Returns PYR_ERR_FOREIGN if an id or a subject version stands for different schemas in the two
+ * registries. */
 MUST_CHECK enum pyr_err import_merge_registry(struct pyr_client *api,
                                               struct registry_merge *merge,
                                               struct pyr_error *reterr);

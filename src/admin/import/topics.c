@@ -54,7 +54,7 @@ enum pyr_err import_apply_change(struct client *client,
     if (err != PYR_ERR_INVALID || !remove_setting(change, TOPIC_CONFIG_REMOTE_STORAGE)) {
         return err;
     }
-    /* That setting was the cause if the same change succeeds without it. */
+    /* The setting remote.storage.enable was the cause if the same change succeeds without it. */
     const struct pyr_error refusal = *reterr;
     TRY(send_change(client, change, creates, reterr));
     *ret_refusal = refusal;
