@@ -38,13 +38,13 @@ static char *add_difference(struct compare_result *result)
 
 /* -- Comparison -- */
 
-/* In an unreplicated log, everything is committed. */
+/* Return the commit offset of @log. In an unreplicated log, everything is committed. */
 static int64_t committed_end(const struct offline_log *log)
 {
     return log->is_replicated ? log->offset_committed : log->offset_end;
 }
 
-/* Advance @side to its next batch, recording any damage. */
+/* Advance @side, one of the two replicas, to its next batch, and report any damage as a finding. */
 static void side_step(struct comparison *comparison, struct side *side)
 {
     struct cursor_batch *batch = &side->batch;
@@ -245,7 +245,8 @@ static enum pyr_err segments_verify(struct comparison *comparison,
     return PYR_OK;
 }
 
-/* Return the offsets of the replica that @side has read to its end. */
+/* Return the start, end and commit offsets of the replica @side, after it has been read to its
+ * end. */
 static struct compare_range range_of(const struct side *side)
 {
     const struct offline_log *log = side->cursor.log;

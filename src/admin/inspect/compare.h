@@ -47,8 +47,9 @@ struct compare_totals {
     uint64_t alone; /* The number of logs that only one directory has. */
 };
 
-/** Compare the two @directories, which must come from offline_open_batches. Differences and damage
- * are not errors. @totals is set even on failure. */
+/** Compare the logs that both data @directories have, and report the result for each. The
+ * directories must come from offline_open_batches. Differences and damage are reported, and are not
+ * errors. @totals is set even on failure. */
 MUST_CHECK enum pyr_err offline_compare(const struct offline directories[COMPARE_SIDES],
                                         struct reporter reporter,
                                         struct compare_totals *totals,

@@ -28,7 +28,7 @@ struct replica_keys {
     int64_t removed_end; /* Compaction has removed no record at or above this offset. */
 };
 
-/* Note in @keys that @record is the newest one with its key on @side. */
+/* Record in @keys that @record is the newest one with its key in the replica @side (0 or 1). */
 static enum pyr_err key_note(struct kv_map *keys,
                              size_t side,
                              const struct record_view *record,

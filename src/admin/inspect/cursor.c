@@ -184,7 +184,8 @@ void cursor_open(const struct offline *offline,
     }
 }
 
-/* Continue at the recovery point, unless the segments have led past it. */
+/* Switch from reading segments to reading the checkpoint and the WAL. Continue at the end of the
+ * synced segments, unless the cursor is already past it. */
 static void leave_segments(struct cursor *cursor)
 {
     cursor->is_past_segments = true;

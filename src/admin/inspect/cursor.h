@@ -49,8 +49,8 @@ struct cursor {
     char fault[PATH_BYTES_MAX + 256]; /* Why iteration stopped early; empty if it did not. */
 };
 
-/** Start at the beginning of @log. @offline must come from offline_open_batches. Call cursor_close
- * afterward. */
+/** Open @cursor at the first batch of @log. @offline must come from offline_open_batches. The
+ * caller must call cursor_close. */
 void cursor_open(const struct offline *offline,
                  const struct offline_log *log,
                  struct cursor *cursor);

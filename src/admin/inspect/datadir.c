@@ -244,7 +244,8 @@ static enum pyr_err read_shard_wal(struct offline *offline,
     dir_path(&offline->dir, name, wal->dir);
     struct pyr_error error;
     enum pyr_err err = offline_wal_open(offline, index, &wal->inspect, &error);
-    if (err == PYR_ERR_CORRUPT) { /* The segments can be read without it. */
+    /* A corrupt WAL is not an error, because the segments can be read without it. */
+    if (err == PYR_ERR_CORRUPT) {
         wal->end.is_corrupt = true;
         memcpy(wal->end.reason, error.message, sizeof wal->end.reason);
         return PYR_OK;
@@ -295,7 +296,9 @@ static void offline_clear(struct offline *offline)
     offline->quarantined = 0;
 }
 
-/* Record in each WAL its first flush that refers to a missing batch. Returns whether any does. */
+/* Find batches that were written directly to a segment instead of the WAL, and are missing there.
+ * For each WAL, record the first write (flush) that refers to such a batch. Return whether any was
+ * found. */
 static bool find_missing_batches(struct offline *offline)
 {
     bool is_found = false;
@@ -316,8 +319,9 @@ static bool find_missing_batches(struct offline *offline)
     return is_found;
 }
 
-/* A missing batch that bypassed the WAL counts as damage in the flush that refers to it. Whether a
- * later entry truncates the batch is known only at the end, so the WALs are then read again. */
+/* Read the log directories, checkpoints and WALs. If a batch that was written directly to a segment
+ * is missing, the WAL write that refers to it counts as damaged. That is known only at the end,
+ * because a later entry may truncate the batch, so the WALs are then read again. */
 static enum pyr_err offline_read(struct offline *offline, struct pyr_error *reterr)
 {
     offline->wals = calloc(offline->dir.shards, sizeof *offline->wals);

@@ -150,7 +150,8 @@ MUST_CHECK enum pyr_err offline_wal_open(const struct offline *offline,
                                          struct wal_inspect **ret_inspect,
                                          struct pyr_error *reterr);
 
-/** Return the log called @name or with id @id (either may be NULL), or NULL. */
+/** Return the log called @name or, if @name is NULL, the log with @id. Returns NULL if there is
+ * none. */
 struct offline_log *offline_log_find(const struct offline *offline,
                                      const char *name,
                                      const struct log_id *id);
@@ -165,7 +166,8 @@ MUST_CHECK enum pyr_err offline_log_init(struct offline_log *log,
  * synced segments (@log->offset_segments). */
 int64_t offline_record_offset(const struct offline_log *log, int64_t offset);
 
-/** Call bypass_read() for the indirect @entry of @log. */
+/** Read the batches that the WAL @entry of @log refers to, but that were written directly to a
+ * segment. Batches before @offset are skipped; see bypass_read(). */
 MUST_CHECK enum pyr_err offline_bypass_read(const struct offline *offline,
                                             const struct offline_log *log,
                                             const struct wal_entry *entry,
@@ -173,14 +175,15 @@ MUST_CHECK enum pyr_err offline_bypass_read(const struct offline *offline,
                                             struct bypass_read *ret_read,
                                             struct pyr_error *reterr);
 
-/** Apply the next WAL @entry, from the flush with @sequence, to @log. Damage is not an error. */
+/** Replay the next WAL entry of @log, @view, in memory. @sequence is the number of the WAL write
+ * (flush) that holds the entry. Damage is recorded in @log, and is not an error. */
 MUST_CHECK enum pyr_err offline_log_apply(const struct offline *offline,
                                           struct offline_log *log,
                                           uint64_t sequence,
                                           const struct wal_inspect_entry *view,
                                           struct pyr_error *reterr);
 
-/** Call segment_verify_dir() for the directory of @log. */
+/** Verify the segment files of @log against its checkpoint entry; see segment_verify_dir(). */
 MUST_CHECK enum pyr_err offline_log_verify(const struct offline *offline,
                                            const struct offline_log *log,
                                            struct segment_verify_result *ret_result,

@@ -211,7 +211,8 @@ enum pyr_err offline_bypass_read(const struct offline *offline,
     return bypass_read(offline->io, dir, entry, offset, ret_read, reterr);
 }
 
-/* Apply the batches of an @entry that bypassed the WAL, from the flush with @sequence. */
+/* Apply the batches that the WAL @entry refers to, but that were written directly to a segment.
+ * @sequence is the number of the WAL write (flush) that holds the entry. */
 static enum pyr_err apply_indirect(const struct offline *offline,
                                    struct offline_log *log,
                                    uint64_t sequence,

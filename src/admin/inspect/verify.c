@@ -62,7 +62,8 @@ static void copies_verify(struct verification *verification,
     io_free(io, copies[0].data);
     io_free(io, copies[1].data);
 
-    /* An embedded store of 0.3.0 has no second copies, and a crash can interrupt a write. */
+    /* Two differences are not damage: an embedded store of version 0.3.0 has no second copies, and
+     * a crash may have interrupted the write of the second copy. */
     bool is_old_store = errors[1] == ENOENT && !verification->offline->dir.is_node;
     (void)snprintf(path, sizeof path, "%s/%s" IO_MIRROR_SUFFIX SEGMENT_NEW_SUFFIX, dir, name);
     if (!is_same && !is_old_store && io_stat(io, path, &stat) != 0) {
@@ -127,8 +128,7 @@ static enum pyr_err log_verify(struct verification *verification,
     }
     verify_placement(verification, log);
     if (log->is_inline) {
-        verification->totals
-            ->logs++; /* Its batches were verified with the checkpoint and the WAL. */
+        verification->totals->logs++; /* A log without a directory was verified with the WAL. */
         return PYR_OK;
     }
     enum pyr_err err = offline_log_verify(verification->offline, log, verdict, reterr);
