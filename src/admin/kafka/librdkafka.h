@@ -17,10 +17,12 @@ struct librdkafka {
 #undef FUNCTION
 };
 
-/** Fill @rd with the library's functions. PYR_ERR_UNSUPPORTED: it is not installed. */
+/** Fill @rd with the functions of librdkafka. Returns PYR_ERR_UNSUPPORTED if the library is not
+ * installed. */
 MUST_CHECK enum pyr_err librdkafka_load(struct librdkafka *rd, struct pyr_error *reterr);
 
-/** Set the property @name of @conf. PYR_ERR_INVALID: librdkafka refuses the name or the value. */
+/** Set the property @name of @conf to @value. Returns PYR_ERR_INVALID if librdkafka refuses the
+ * name or the value. */
 enum pyr_err librdkafka_set(const struct librdkafka *rd,
                             rd_kafka_conf_t *conf,
                             const char *name,
