@@ -31,7 +31,8 @@ static bool contains(const struct acl_list *list, const struct wire_access *acl)
     return list->count > 0 && bsearch(acl, list->entries, list->count, sizeof *acl, compare_acls);
 }
 
-/* Add @binding to @list. Return false if it denies access, and cannot be copied. */
+/* Add the source's ACL @binding to @list, or warn if it cannot be copied. Return false only if it
+ * cannot be copied and denies access. */
 static bool add_acl(struct migration *migration,
                     const rd_kafka_AclBinding_t *binding,
                     struct acl_list *list)
@@ -49,8 +50,8 @@ static bool add_acl(struct migration *migration,
                               .permission = (uint8_t)rd->AclBinding_permission_type(binding),
                               .host = bytes_of_text(rd->AclBinding_host(binding))};
 
-    /* librdkafka 2.0.2 does not know transactional ids, but logs the types that it does not
-     * know. */
+    /* librdkafka 2.0.2 reports the resource type of a transactional id as unknown, but logs the
+     * number. Use that type if it was the only unknown one in the log. */
     if (acl.type == RD_KAFKA_RESOURCE_UNKNOWN &&
         migration->source.unknown_resources == 1U << ACL_TRANSACTIONAL_ID) {
         acl.type = ACL_TRANSACTIONAL_ID;
@@ -116,7 +117,9 @@ static enum pyr_err read_acls(struct migration *migration,
     TRY(source_await(source, source->responses, "the ACLs", &list->event, reterr));
     const rd_kafka_AclBinding_t **bindings =
         source->rd.DescribeAcls_result_acls(list->event, &count);
-    if (count == 0) { /* librdkafka drops the response's error, so this may be a refusal. */
+    /* librdkafka drops the response's error, so an empty list may mean that permission was
+     * denied. */
+    if (count == 0) {
         source->rd.event_destroy(list->event);
         return err_set(reterr, PYR_ERR_UNSUPPORTED, "the source lists no ACLs");
     }
@@ -129,14 +132,15 @@ static bool widens_access(const struct wire_access *change)
     return (change->permission == ACL_ALLOW) != change->is_deletion;
 }
 
-/* Many changes take several requests, any of which may fail. Those that restrict access go
- * first. */
+/* Order ACL changes so that those which restrict access come first. Many changes take several
+ * requests, and a failure in between must not leave users with too many rights. */
 static int compare_changes(const void *left, const void *right)
 {
     return (int)widens_access(left) - (int)widens_access(right);
 }
 
-/* Store the ACLs that are new in @list, and delete those among @stored that have left it. */
+/* Create the ACLs that are new in @list, the source's current ACLs. Delete those among @stored,
+ * this cluster's ACLs, that were copied earlier and are no longer in @list. */
 static enum pyr_err store_acls(struct migration *migration,
                                const struct acl_list *list,
                                const struct wire_access_response *stored,

@@ -15,7 +15,8 @@ enum {
 
 /* -- Appending -- */
 
-/* Check that the first @item from the source is the last record of the copy @part. */
+/* When copying of @part resumes, check that the first @item from the source equals the last record
+ * that was copied. This detects a source partition that was truncated or recreated. */
 static enum pyr_err check_last(struct copy_partition *part,
                                const struct source_item *item,
                                struct pyr_error *reterr)
@@ -35,7 +36,8 @@ static enum pyr_err check_last(struct copy_partition *part,
                    part->topic->name, part->number, offset);
 }
 
-/* Stop copying @part because of @error, until its source starts at @resume_at. */
+/* Stop copying @part because of @error, until its log start offset in the source has reached
+ * @resume_at. */
 static enum pyr_err suspend(struct migration *migration,
                             struct copy_partition *part,
                             int64_t resume_at,
@@ -72,7 +74,8 @@ static enum pyr_err add_item(struct migration *migration,
         if (check_last(part, item, reterr) != PYR_OK) {
             return suspend(migration, part, INT64_MAX, reterr);
         }
-        /* On a full disk, reading stops again before the next refresh could trim the copy. */
+        /* Delete old records now. On a full disk, the next append fails and stops the reading
+         * before the next refresh could do so. */
         TRY(migrate_tolerate(migration, trim_copy(migration, part, reterr), reterr));
     }
     if (item->is_end) {
@@ -98,12 +101,13 @@ static enum pyr_err add_item(struct migration *migration,
     return PYR_OK;
 }
 
-/* Add to @error, which an append to @part has returned, what it means for a migration. */
+/* Reword @error, which an append to @part has returned, for the user of a migration. */
 static void explain_append(const struct copy_partition *part, struct pyr_error *error)
 {
     const struct pyr_error cause = *error;
 
-    if (cause.code == PYR_ERR_DISK_FULL) { /* The node's advice does not apply to a copy. */
+    /* Replace the node's advice, which does not apply to a topic that is being migrated. */
+    if (cause.code == PYR_ERR_DISK_FULL) {
         (void)err_set(error, cause.code,
                       "in the target, %.*s; add disk space there, or trim the source",
                       (int)strcspn(cause.message, ";"), cause.message);
@@ -112,8 +116,9 @@ static void explain_append(const struct copy_partition *part, struct pyr_error *
     }
 }
 
-/* Send what the importer holds, unless @err says that supplying it has failed. After a failure, the
- * ends of the logs are unknown. */
+/* Append the batches that the importer has queued, unless @err says that queuing them has failed.
+ * After any failure, stop reading the partitions, because their end offsets must be looked up
+ * again. */
 static enum pyr_err window_finish(struct migration *migration,
                                   enum pyr_err err,
                                   struct pyr_error *reterr)
@@ -131,7 +136,8 @@ static enum pyr_err window_finish(struct migration *migration,
         if (&part->copy == failed) {
             explain_append(part, reterr);
         }
-        /* A partition that has delivered nothing yet keeps its turn to be checked and trimmed. */
+        /* On a full disk, keep reading a partition that is still waiting for its first record,
+         * because add_item() then deletes its old records. */
         if (err != PYR_ERR_DISK_FULL || !part->must_check_last) {
             migrate_stop(migration, part);
         }
@@ -139,7 +145,8 @@ static enum pyr_err window_finish(struct migration *migration,
     return err;
 }
 
-/* Add records until there are no more, or a full window has been sent. */
+/* Pass records from the source to the importer, until no more have arrived or the importer has
+ * appended a full buffer of batches. */
 static enum pyr_err fill_window(struct migration *migration, struct pyr_error *reterr)
 {
     uint64_t sent_bytes = import_totals_of(migration->importer).bytes;
@@ -169,7 +176,8 @@ enum pyr_err migrate_copy(struct migration *migration, struct pyr_error *reterr)
 
 /* -- Starting and stopping -- */
 
-/* Look up the offsets at @position, which is RD_KAFKA_OFFSET_BEGINNING or RD_KAFKA_OFFSET_END. */
+/* Look up the start offset (@position is RD_KAFKA_OFFSET_BEGINNING) or the end offset
+ * (RD_KAFKA_OFFSET_END) of all copied partitions in the source cluster. */
 static enum pyr_err find_offsets(struct migration *migration,
                                  int64_t position,
                                  struct pyr_error *reterr)
@@ -261,7 +269,8 @@ static enum pyr_err resume_partition(struct migration *migration,
                        "leader in the target, and that you may read it",
                        part->topic->name, part->number);
     }
-    if (part->source_end < part->copy.end) { /* A deposed leader may also say so. */
+    /* This error is retried, because a deposed leader may also report an old end offset. */
+    if (part->source_end < part->copy.end) {
         migrate_stop(migration, part);
         return err_set(reterr, PYR_ERR_BUSY,
                        "%s-%" PRId32 ": the source ends before offset %" PRId64
@@ -274,7 +283,8 @@ static enum pyr_err resume_partition(struct migration *migration,
                          "%s-%" PRId32 ": the source deleted offsets %" PRId64 " to %" PRId64
                          " before they were copied",
                          part->topic->name, part->number, part->copy.end, part->source_start - 1);
-            TRY(trim_copy(migration, part, reterr)); /* The gap needs disk space. */
+            /* Free disk space first, because skipping the offsets appends batches. */
+            TRY(trim_copy(migration, part, reterr));
         }
         enum pyr_err err =
             import_skip_to(migration->importer, &part->copy, part->source_start, reterr);
@@ -320,7 +330,8 @@ static enum pyr_err find_ends(struct migration *migration, struct pyr_error *ret
 
 enum pyr_err migrate_resume(struct migration *migration, struct pyr_error *reterr)
 {
-    /* The copies' ends come first, since another run may be appending to them. */
+    /* Look up the end offsets in this cluster first. Another migration process may be appending,
+     * and the copies must not seem to be ahead of the source. */
     TRY(find_ends(migration, reterr));
     TRY(migrate_find_bounds(migration, reterr));
     COPY_FOREACH (part, migration) {

@@ -36,7 +36,9 @@ static struct bytes format_key(struct offset_key *key,
     return bytes_of_text(key->text);
 }
 
-/* Drop the rows of @commit that must not replace those in @stored, or need not. */
+/* Remove the offsets from @commit that need no update or must not be applied. @stored has the
+ * group's offsets in this cluster. An offset moves backward only during the cutover, and only if
+ * @may_rewind. */
 static void drop_rows(struct migration *migration,
                       struct commit *commit,
                       const struct wire_offsets_response *stored,
@@ -234,7 +236,7 @@ enum pyr_err migrate_groups(struct migration *migration, struct pyr_error *reter
         migration->copied_group_count = index;
         migrate_progress(migration);
         err = copy_group(migration, groups[index], reterr);
-        /* After a timeout, each further group would probably take as long. */
+        /* Stop after a timeout, because each further group would probably take as long. */
         if (err != PYR_ERR_IO && err != PYR_ERR_TIMEOUT) {
             err = migrate_tolerate(migration, err, reterr);
         }

@@ -2,8 +2,10 @@
 /*
  * Copies a Kafka or Pyralog cluster into this one, with the same offsets.
  *
- * A migration follows the source for as long as needed, and ends with a cutover, or with a
- * promotion if the source is lost. Any stage can be repeated by a new process.
+ * A migration keeps copying new records for as long as needed. Until it ends, the copied topics are
+ * read-only. It ends with a cutover, which copies the last records, verifies the copies and makes
+ * them writable. If the source cluster is lost, it ends with a promotion instead, which makes the
+ * copies writable as they are. A new process can repeat any stage.
  *
  * The reporter receives struct migrate_progress, and a struct migrate_result for each topic that
  * is opened to producers. It receives each warning once.
@@ -61,7 +63,8 @@ struct migrate_result {
 
 struct migration;
 
-/** Return a migration into the cluster of @api. The caller must call migrate_destroy. */
+/** Prepare a migration into the cluster that @api is connected to. The caller must call
+ * migrate_destroy. */
 struct migration *migrate_create(struct pyr_client *api,
                                  const struct migrate_options *options,
                                  struct reporter reporter);
@@ -69,21 +72,26 @@ struct migration *migrate_create(struct pyr_client *api,
 /** Free @migration. */
 void migrate_destroy(struct migration *migration);
 
-/** Open the copies to producers as they are. This needs no source. */
+/** Make the copied topics writable as they are, without contacting the source cluster. This is for
+ * a source that is lost. */
 MUST_CHECK enum pyr_err migrate_promote(struct migration *migration, struct pyr_error *reterr);
 
-/** Connect to the source, which the functions below need. */
+/** Connect to the source cluster. Call this before the functions below. */
 MUST_CHECK enum pyr_err migrate_connect(struct migration *migration, struct pyr_error *reterr);
 
-/** Copy until the reporter interrupts, or until another process has cut over. */
+/** Keep copying from the source cluster until the reporter asks to stop, or until another process
+ * has completed the migration. */
 MUST_CHECK enum pyr_err migrate_follow(struct migration *migration, struct pyr_error *reterr);
 
-/** Return whether all selected topics had already been cut over at the last look. */
+/** Return whether the migration of all selected topics was already complete when the topics were
+ * last listed. */
 bool migrate_is_cut_over(const struct migration *migration);
 
-/** Copy and compare what the source has now, so that the cutover has less to do. */
+/** Copy and verify the records that the source cluster has now, so that migrate_cut_over() has less
+ * to do while the producers are stopped. */
 MUST_CHECK enum pyr_err migrate_prepare(struct migration *migration, struct pyr_error *reterr);
 
-/** Copy the rest, compare both sides, and open the copies to producers. PYR_ERR_LOCKED: the source
- * still has producers or consumers. PYR_ERR_CORRUPT: the checksums differ. */
+/** Complete the migration: copy the remaining records, compare both clusters, and make the copied
+ * topics writable. Returns PYR_ERR_LOCKED if the source still has producers or consumers, and
+ * PYR_ERR_CORRUPT if the checksums differ. */
 MUST_CHECK enum pyr_err migrate_cut_over(struct migration *migration, struct pyr_error *reterr);

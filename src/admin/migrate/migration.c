@@ -91,7 +91,8 @@ void migrate_progress(struct migration *migration)
 
 /* -- Following -- */
 
-/* Copy everything but records. */
+/* Bring everything but the records up to date with the source: topics and their settings, log start
+ * offsets, schemas, group offsets and ACLs. */
 static enum pyr_err refresh(struct migration *migration, struct pyr_error *reterr)
 {
     migration->is_refreshed = true;
@@ -105,7 +106,8 @@ static enum pyr_err refresh(struct migration *migration, struct pyr_error *reter
     return migration->options.topics.count == 0 ? migrate_acls(migration, reterr) : PYR_OK;
 }
 
-/* Copy a window of records. After a failure, refresh at once. */
+/* Copy the records that have arrived from the source. After a failure, make a refresh due at once,
+ * which restarts the reads. */
 static enum pyr_err follow_copy(struct migration *migration, struct pyr_error *reterr)
 {
     enum pyr_err err = migrate_copy(migration, reterr);
@@ -122,10 +124,11 @@ static enum pyr_err follow(struct migration *migration, struct pyr_error *reterr
         uint64_t start_ns = now_ns(migration);
         enum pyr_err err;
         if (start_ns >= migration->refresh_due_ns) {
-            /* If this fails, the partitions that are being read are still copied. */
+            /* If the refresh fails, the partitions that are being read are still copied. */
             err = refresh(migration, reterr);
             uint64_t took_ms = (now_ns(migration) - start_ns) / NS_PER_MS;
-            /* A single slow refresh has probably only waited for a node. */
+            /* Base the pause on the faster of the last two refreshes. A single slow one has
+             * probably only waited for a node. */
             uint64_t pause_ms =
                 err == PYR_OK ? REFRESH_FACTOR * MIN(took_ms, previous_ms) : took_ms;
             previous_ms = took_ms;
@@ -143,7 +146,7 @@ static enum pyr_err follow(struct migration *migration, struct pyr_error *reterr
 
 /* -- The cutover -- */
 
-/* Copy up to the ends that the source has now. */
+/* Copy all partitions up to the end offsets that they have in the source cluster now. */
 static enum pyr_err catch_up(struct migration *migration, struct pyr_error *reterr)
 {
     TRY(refresh(migration, reterr));
@@ -170,7 +173,8 @@ static enum pyr_err verify_early(struct migration *migration, struct pyr_error *
     return migrate_verify(migration, reterr);
 }
 
-/* Check that the source still ends where copying ended or, if @is_verified, verification did. */
+/* Check that no partition has received new records in the source cluster since it was copied or, if
+ * @is_verified, since it was verified. */
 static enum pyr_err check_ends(const struct migration *migration,
                                bool is_verified,
                                struct pyr_error *reterr)
@@ -206,7 +210,7 @@ static enum pyr_err cut_over(struct migration *migration, struct pyr_error *rete
 
 /* -- The stages -- */
 
-/* Repeat @stage after errors that may pass, until it has made no progress for --timeout. */
+/* Repeat @stage after errors that may be temporary, until it has made no progress for --timeout. */
 static enum pyr_err retry(struct migration *migration,
                           enum pyr_err (*stage)(struct migration *, struct pyr_error *),
                           struct pyr_error *reterr)
@@ -283,7 +287,8 @@ struct migration *migrate_create(struct pyr_client *api,
     migration->client = api->client;
     migration->io = api->io;
     migration->source.timeout_ms = (int)options->timeout_ms;
-    client_fail_on_full_disk(api->client); /* retry() waits for space, and says so. */
+    /* Let retry() wait for disk space, because it tells the user why it is waiting. */
+    client_fail_on_full_disk(api->client);
     kv_map_init(&migration->by_name, api->io, 1, UINT64_MAX);
     kv_map_init(&migration->source_offsets, api->io, 1, UINT64_MAX);
     kv_map_init(&migration->warnings, api->io, 1, WARNINGS_BYTES_MAX);

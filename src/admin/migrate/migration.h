@@ -10,9 +10,10 @@
  * ends.
  *
  * Invariants:
- *   MIG-2  Only restored batches take offsets in a copy, and only a migration trims it. Neither
- *          happens after the cutover.
- *   MIG-3  The cutover opens no copy before the checksums of all of them have matched the source's.
+ *   MIG-2  Only the migration appends to a copied topic or deletes its old records, and it does
+ *          neither after the cutover.
+ *   MIG-3  The cutover makes no copied topic writable before the checksums of all of them have
+ *          matched the source's.
  *   MIG-4  While a registry is copied, a record that names a schema id is appended only after that
  *          schema, or after a copy of the registry that began when the source had the record.
  *
@@ -138,7 +139,7 @@ struct migration {
     uint64_t progress_due_ns;
 };
 
-/* Iterates over the partitions of the active topics. */
+/* Iterates over all partitions of the topics that are being copied. */
 #define COPY_FOREACH(part, migration)                                            \
     for (struct copy_partition * (part) = migrate_next(migration, NULL); (part); \
          (part) = migrate_next(migration, part))
@@ -149,8 +150,9 @@ struct migration {
 void migrate_warn(struct migration *migration, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
-/** Return @err in a cutover. Otherwise only warn of @error and mark the lag as unknown, so that
- * one topic, partition or group does not hold back the others. */
+/** Handle the result @err of copying one topic, partition or group. If the migration will end with
+ * a cutover, return @err. Otherwise warn of @error, mark the lag as unknown and return PYR_OK, so
+ * that one failure does not hold back the rest. */
 MUST_CHECK enum pyr_err migrate_tolerate(struct migration *migration,
                                          enum pyr_err err,
                                          const struct pyr_error *error);
@@ -160,27 +162,31 @@ void migrate_progress(struct migration *migration);
 
 /* -- topics.c -- */
 
-/** Return the topic @name, or NULL if the options do not select it. */
+/** Return the migration's state for the topic @name, and create it if necessary. Returns NULL if
+ * the options do not select the topic. */
 struct copy_topic *migrate_topic(struct migration *migration, const char *name);
 
-/** Return the partition of an active topic that follows @part, or the first if it is NULL. */
+/** Return the partition that follows @part among those being copied, or the first if @part is NULL.
+ * Returns NULL after the last. */
 struct copy_partition *migrate_next(const struct migration *migration, struct copy_partition *part);
 
-/** Create and alter the copies to match the source's topics. */
+/** Create and alter topics in this cluster to match the selected topics of the source cluster. */
 MUST_CHECK enum pyr_err migrate_topics(struct migration *migration, struct pyr_error *reterr);
 
-/** Make all selected copies active, without asking the source. */
+/** Open all selected topics that an earlier migration has copied and left read-only, without
+ * contacting the source cluster. */
 MUST_CHECK enum pyr_err migrate_open_copies(struct migration *migration, struct pyr_error *reterr);
 
-/** Make @topic inactive. */
+/** Stop copying @topic, and release its handles in both clusters. */
 void migrate_close_topic(struct migration *migration, struct copy_topic *topic);
 
-/** Open the active topics to producers. */
+/** Make the copied topics writable for producers, and wait until their leaders know that. */
 MUST_CHECK enum pyr_err migrate_release(struct migration *migration, struct pyr_error *reterr);
 
 /* -- copy.c -- */
 
-/** Update `source_start` and `source_end` of all partitions. */
+/** Look up the start and end offsets of all copied partitions in the source cluster (`source_start`
+ * and `source_end`). */
 MUST_CHECK enum pyr_err migrate_find_bounds(struct migration *migration, struct pyr_error *reterr);
 
 /** Start reading @part from the source at @offset. */
@@ -195,7 +201,8 @@ void migrate_stop(struct migration *migration, struct copy_partition *part);
 /** Stop reading all partitions. */
 void migrate_stop_all(struct migration *migration);
 
-/** Trim the copies like the source, and start reading the partitions that are not being read. */
+/** Delete the old records that the source cluster has deleted, and start reading the partitions
+ * that are not being read yet. */
 MUST_CHECK enum pyr_err migrate_resume(struct migration *migration, struct pyr_error *reterr);
 
 /** Wait briefly for records, and append those that have arrived. After an error, the caller must
@@ -205,24 +212,30 @@ MUST_CHECK enum pyr_err migrate_copy(struct migration *migration, struct pyr_err
 
 /* -- registry.c -- */
 
-/** Copy what is new in the registry that the options name, or else in that of a Pyralog source.
- * PYR_ERR_FOREIGN: this cluster has other schemas with the same ids. */
+/** Copy the new schemas from the registry that the options name or, without one, from the registry
+ * of a Pyralog source. Returns PYR_ERR_FOREIGN if this cluster has other schemas with the same
+ * ids. */
 MUST_CHECK enum pyr_err migrate_registry(struct migration *migration, struct pyr_error *reterr);
 
-/** Let this cluster's registry give out ids again, unless only some topics are selected. */
+/** Take this cluster's schema registry out of the mode IMPORT, so that it accepts new schemas
+ * again. If only some topics were selected, it stays in that mode, because others may still be
+ * migrated. */
 void migrate_release_registry(struct migration *migration);
 
 /* -- schema_ids.c -- */
 
-/** Note that the source's schema with the number of @id, or else its GUID, has reached @state. */
+/** Record that the source's schema @id was copied or refused, as @state says. @id is a number or,
+ * if that is 0, a GUID. */
 void migrate_note_schema(struct migration *migration, struct schema_id id, enum schema_state state);
 
-/** Call migrate_registry for the records below the `source_end` of each partition. */
+/** Copy the source's schema registry, and record that this cluster now has the schemas of all
+ * records below the `source_end` of each partition. */
 MUST_CHECK enum pyr_err migrate_refresh_schemas(struct migration *migration,
                                                 struct pyr_error *reterr);
 
-/** Copy the registry if the record @at of @part needs that, and warn of an id that it lacks. If
- * *@ret_may_copy is false, the caller must stop reading @part until the next refresh. */
+/** Call before copying the record @at of @part. If it uses a schema that was not copied yet, copy
+ * the source's registry again, and warn if the schema is still missing. If *@ret_may_copy is false,
+ * the caller must stop reading @part until the topics and schemas are next refreshed. */
 MUST_CHECK enum pyr_err migrate_await_schemas(struct migration *migration,
                                               struct copy_partition *part,
                                               const struct import_record *at,
@@ -234,32 +247,39 @@ MUST_CHECK enum pyr_err migrate_await_schemas(struct migration *migration,
 /** Return the hash of @record at @offset. */
 uint64_t migrate_hash(int64_t offset, const struct record *record);
 
-/** Note the last record of the copy @part in `must_check_last`, if one is near its end. */
+/** Find the last record that has been copied to @part, if one is near its end. Stores its offset
+ * and hash, and sets `must_check_last`, so that it is compared with the source before copying
+ * resumes. */
 MUST_CHECK enum pyr_err migrate_find_last(struct migration *migration,
                                           struct copy_partition *part,
                                           struct pyr_error *reterr);
 
-/** Stop copying, and compare the records that are not verified yet. Compacted topics are skipped
- * unless `is_stopped`. PYR_ERR_CORRUPT: the checksums differ. */
+/** Stop copying, and compare the checksums of the records that are not verified yet in both
+ * clusters. Compacted topics are compared only once the source's clients have stopped
+ * (`is_stopped`). Returns PYR_ERR_CORRUPT if the checksums differ. */
 MUST_CHECK enum pyr_err migrate_verify(struct migration *migration, struct pyr_error *reterr);
 
 /* -- groups.c and acls.c -- */
 
-/** Copy the group offsets of the active topics. PYR_ERR_LOCKED: `is_stopped`, but such a group has
- * members in the source. */
+/** Copy the consumer group offsets for the topics that are being copied. During the cutover
+ * (`is_stopped`), returns PYR_ERR_LOCKED if such a group still has members in the source
+ * cluster. */
 MUST_CHECK enum pyr_err migrate_groups(struct migration *migration, struct pyr_error *reterr);
 
-/** After the cutover, warn of the group offsets in the active topics that the source lacks. */
+/** After the cutover, warn of group offsets that this cluster has for the copied topics, but that
+ * the source cluster does not have. */
 void migrate_warn_extra_offsets(struct migration *migration);
 
-/** Fill the empty @list with those of the source's @count @bindings that can be copied, and warn
- * of the others. If one of the others denies access, leave out all that allow access. */
+/** Convert the source cluster's @count ACL @bindings into the empty @list, and warn of those that
+ * Pyralog cannot represent. If such an ACL denies access, also leave out all ACLs that allow
+ * access, so that no user gains rights. */
 void migrate_acls_convert(struct migration *migration,
                           const rd_kafka_AclBinding_t **bindings,
                           size_t count,
                           struct acl_list *list);
 
-/** Add the source's ACLs, and delete those that the source has lost since the last call. */
+/** Copy the source cluster's ACLs to this cluster, and delete those that were removed from the
+ * source since the last call. */
 MUST_CHECK enum pyr_err migrate_acls(struct migration *migration, struct pyr_error *reterr);
 
 /** Free @list, which may be zeroed. */

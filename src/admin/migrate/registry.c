@@ -92,7 +92,8 @@ static enum pyr_err copy_level(struct migration *migration,
     return json_first(config) ? send_tree(migration, "PUT", path.text, config, reterr) : PYR_OK;
 }
 
-/* Note the @state of the schema @number, and of the GUID with the text @guid, if that is one. */
+/* Record that a schema of the source was copied or refused (@state), both under its id @number and
+ * under @guid, if that text is a valid GUID. */
 static void note_source_schema(struct migration *migration,
                                int32_t number,
                                struct bytes guid,
@@ -175,7 +176,8 @@ static enum pyr_err copy_subject(struct registry_pass *pass,
     struct json_node *all = NULL;
     struct json_node *live = NULL;
 
-    /* In this order, a version that has just been added does not look deleted. */
+    /* List all versions before the live ones, so that a version which is added in between does not
+     * look deleted. */
     TRY(remote_get(source, remote_path("/subjects/", subject, "/versions?deleted=true").text, &all,
                    reterr));
     enum pyr_err err =
@@ -207,7 +209,9 @@ static enum pyr_err run_registry_pass(struct registry_pass *pass, struct pyr_err
     struct remote *source = &migration->source_registry;
     struct json_node *subjects = NULL;
     enum pyr_err err = remote_get(source, "/subjects?deleted=true", &subjects, reterr);
-    struct region list = source->region; /* The list outlives the other responses. */
+    /* Move the list of subjects to its own memory region, because the other responses are freed
+     * after each subject. */
+    struct region list = source->region;
 
     source->region = (struct region){.io = list.io, .bytes_max = list.bytes_max};
     for (const struct json_node *subject = json_first(subjects); subject && err == PYR_OK;
@@ -236,7 +240,8 @@ static enum pyr_err copy_registry(struct migration *migration, struct pyr_error 
         pass = (struct registry_pass){.migration = migration, .is_thorough = is_thorough};
         TRY(run_registry_pass(&pass, reterr));
     } while (pass.refusal.code != PYR_OK && pass.changed_count > 0);
-    if (is_thorough) { /* This comes last, so that a refused migration leaves the level alone. */
+    /* Copy the global compatibility level last, so that a refused migration leaves it unchanged. */
+    if (is_thorough) {
         TRY(copy_level(migration, bytes_of_text(""), reterr));
     }
     migration->has_copied_registry = true;
@@ -340,7 +345,8 @@ static void describe_leftovers(struct migration *migration, struct strbuf *text)
     }
 }
 
-/* Add the ways out to @error, with which the registry has been refused. */
+/* Extend @error, which says why the schema registry cannot be copied, with what the user can do
+ * about it. */
 static void explain_refusal(struct migration *migration, struct pyr_error *error)
 {
     char data[PYR_ERROR_MESSAGE_MAX];
@@ -392,7 +398,8 @@ static enum pyr_err end_import(struct migration *migration, struct pyr_error *re
     enum pyr_err err = client_topic_open(migration->client, REGISTRY_TOPIC, 0, &table, reterr);
 
     client_topic_close(migration->client, table);
-    if (err == PYR_ERR_NOT_FOUND || err == PYR_ERR_DENIED) { /* This user has copied no registry. */
+    /* There is no registry, or this user cannot have copied one. */
+    if (err == PYR_ERR_NOT_FOUND || err == PYR_ERR_DENIED) {
         return PYR_OK;
     }
     TRY(connect_own_registry(migration, reterr));
@@ -417,7 +424,8 @@ void migrate_release_registry(struct migration *migration)
 {
     struct pyr_error error;
 
-    /* The topics are open by now, and nothing must hold up a promotion. */
+    /* Only warn of an error. The topics are already writable, and a registry problem must not stop
+     * a failover. */
     if (end_import(migration, &error) != PYR_OK) {
         migrate_warn(migration,
                      "cannot check the mode of the schema registry: %s; if it is IMPORT, run "

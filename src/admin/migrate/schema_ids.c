@@ -2,15 +2,15 @@
 /*
  * Keeps a record from being copied before its schema (MIG-4).
  *
- * A producer registers a schema before it writes a record with it. So a copy of the registry covers
- * all records that the source had when that copy began. If such a record names an id that was not
- * copied, its bytes only look like an id, or belong to another registry. A backlog therefore needs
- * one copy of the registry, whatever its records contain.
+ * A producer registers a schema before it writes a record with it. So a copy of the registry has
+ * the schemas of (it "covers") all records that the source had when that copy began. If such a
+ * record names an id that was not copied, its bytes only look like an id, or belong to another
+ * registry. A backlog therefore needs one copy of the registry, whatever its records contain.
  *
  * A newer record with an unknown id needs another copy. For a Pyralog source, one request shows
- * that nothing has changed, so the record waits for that. A walk over a REST API is too slow to be
- * repeated for every fetch. If the last one was recent, the partition stops until the next refresh,
- * and the other partitions go on.
+ * that nothing has changed, so the record waits for that. Copying a registry through its REST API
+ * is too slow to be repeated for every fetch. If the last such copy was recent, the partition stops
+ * until the next refresh, and the other partitions go on.
  */
 #include "admin/import/registry.h"
 #include "admin/migrate/migration.h"
@@ -55,7 +55,8 @@ void migrate_note_schema(struct migration *migration, struct schema_id id, enum 
     }
 }
 
-/* Return whether this cluster has a schema with the @number, as far as the user may see. */
+/* Return whether this cluster has a schema with the id @number. Returns false if the user may not
+ * read the registry. */
 static bool target_has_schema(struct migration *migration, int32_t number)
 {
     struct pyr_error error;
@@ -84,7 +85,8 @@ static bool may_copy_registry(const struct migration *migration)
     return copies_registry(migration) || (!migration->is_registry_hidden && !is_excluded);
 }
 
-/* The source may have created its registry since its topics were listed. */
+/* Check again whether the source has a registry topic. It may have created one since its topics
+ * were listed. */
 static enum pyr_err look_for_registry(struct migration *migration, struct pyr_error *reterr)
 {
     enum pyr_err err = source_find_topic(&migration->source, REGISTRY_TOPIC, reterr);
@@ -97,12 +99,14 @@ static enum pyr_err look_for_registry(struct migration *migration, struct pyr_er
     return err;
 }
 
-/* Copy the registry, which then covers each partition up to its `next_covered_end`. */
+/* Copy the source's schema registry. This cluster then has the schemas of all records below each
+ * partition's `next_covered_end`. */
 static enum pyr_err cover_records(struct migration *migration, struct pyr_error *reterr)
 {
     uint64_t start_ns = io_now_mono_ns(migration->io);
 
-    migration->registry_due_ns = UINT64_MAX; /* After a failure, only a refresh tries again. */
+    /* If the copy fails, records must not trigger another; the next refresh retries it. */
+    migration->registry_due_ns = UINT64_MAX;
     if (!copies_registry(migration)) {
         TRY(look_for_registry(migration, reterr));
     }
@@ -130,7 +134,9 @@ enum pyr_err migrate_refresh_schemas(struct migration *migration, struct pyr_err
     return cover_records(migration, reterr);
 }
 
-/* Cover the record at @offset of @waiting, and all others that the latest fetches have reported. */
+/* Copy the source's schema registry, so that this cluster has the schema of the record at @offset
+ * of @waiting. The same copy serves all records below the high watermarks that the latest fetches
+ * have reported. */
 static enum pyr_err cover_fetched_records(struct migration *migration,
                                           struct copy_partition *waiting,
                                           int64_t offset,
@@ -153,7 +159,8 @@ static enum pyr_err cover_fetched_records(struct migration *migration,
 
 /* -- Records -- */
 
-/* Return whether the key of @record, or else its value, names a schema that was not copied. */
+/* Return whether the key (if @is_key) or the value of @record names a schema that was not copied.
+ * If so, store its id in *@ret_id. */
 static bool find_missing_id(const struct migration *migration,
                             const struct record *record,
                             bool is_key,
@@ -177,8 +184,9 @@ static bool find_missing_id(const struct migration *migration,
     return true;
 }
 
-/* Decide about a covered record of @topic whose @id was not copied, and return whether it may be
- * copied. A GUID stands for the same schema in any registry. */
+/* Return whether a record of @topic may be copied although its schema @id was not, even by an
+ * up-to-date copy of the registry. Warns if consumers could decode the record with the wrong
+ * schema. That cannot happen with a GUID, which is the same in every registry. */
 static bool allows_missing_id(struct migration *migration,
                               struct copy_topic *topic,
                               const struct schema_id *id,

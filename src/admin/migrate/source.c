@@ -59,7 +59,7 @@ static enum pyr_err open_clients(struct source *source,
                                  const char *path,
                                  struct pyr_error *reterr)
 {
-    char timeout[16]; /* It also limits admin requests. */
+    char timeout[16]; /* The socket timeout also limits admin requests. */
     (void)snprintf(timeout, sizeof timeout, "%d", MIN(MAX(source->timeout_ms, 2000), 300000));
     TRY(set_property(source, "socket.timeout.ms", timeout, reterr));
     for (size_t index = 0; index < COUNT_OF(defaults); index++) {
@@ -360,7 +360,7 @@ enum pyr_err source_read_all(struct source *source,
         handle && rd->consume_start_queue(handle, 0, RD_KAFKA_OFFSET_BEGINNING, queue) == 0;
     rd_kafka_resp_err_t code = is_reading ? RD_KAFKA_RESP_ERR_NO_ERROR : rd->last_error();
 
-    /* take_message explains why the second code is no error. */
+    /* RD_KAFKA_RESP_ERR_MSG_SIZE_TOO_LARGE is not a real error here; see take_message(). */
     while (!code || code == RD_KAFKA_RESP_ERR_MSG_SIZE_TOO_LARGE) {
         rd_kafka_message_t *message = rd->consume_queue(queue, source->timeout_ms);
         code = message ? message->err : RD_KAFKA_RESP_ERR__TIMED_OUT;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Creates the copies, keeps their settings like the source's, and opens them to producers. */
+/* Creates the migrated topics in this cluster, keeps their settings equal to the source's, and
+ * makes them writable at the end of the migration. */
 
 #include "metadata/topics.h"
 
@@ -106,7 +107,8 @@ static const struct wire_metadata_response *target_metadata(const struct migrati
     return &migration->metadata.response.as.metadata_response;
 }
 
-/* Set the `row` of every topic. */
+/* Read this cluster's metadata, and point the field `row` of each selected topic to its entry
+ * there, or set it to NULL. */
 static enum pyr_err list_copies(struct migration *migration, struct pyr_error *reterr)
 {
     client_call_release(migration->client, &migration->metadata);
@@ -131,8 +133,8 @@ static enum pyr_err list_copies(struct migration *migration, struct pyr_error *r
 
 /* -- Settings -- */
 
-/* Return whether @key is set to @text on @topic in this cluster or, if @text is NULL, is not
- * set. */
+/* Return whether the setting @key of @topic has the value @text in this cluster. If @text is NULL,
+ * return whether it is unset. */
 static bool has_setting(const struct copy_topic *topic, enum topic_config key, const char *text)
 {
     for (uint32_t index = 0; topic->row && index < topic->row->config_count; index++) {
@@ -144,7 +146,8 @@ static bool has_setting(const struct copy_topic *topic, enum topic_config key, c
     return !text;
 }
 
-/* Return whether a copy takes the value of @key, if the source has it from @origin. */
+/* Return whether to copy the topic setting @key from the source cluster. @origin says whether its
+ * value there comes from the topic, the broker or the default. */
 static bool is_copied(enum topic_config key, rd_kafka_ConfigSource_t origin)
 {
     enum topic_config_group group = topic_config_info(key)->group;
@@ -199,7 +202,8 @@ static void read_setting(struct migration *migration,
     settings->values[key] = value;
 }
 
-/* Add the settings in which the copy differs from @resource to @change, and return their hash. */
+/* Add to @change the settings of @topic whose values in this cluster differ from those in the
+ * source, which are in @resource. Return a hash of those changes. */
 static uint64_t plan_settings(struct migration *migration,
                               struct copy_topic *topic,
                               const rd_kafka_ConfigResource_t *resource,
@@ -216,7 +220,9 @@ static uint64_t plan_settings(struct migration *migration,
     }
     const char *policy = settings.values[TOPIC_CONFIG_CLEANUP];
     topic->is_compacted = policy && strstr(policy, "compact");
-    if (policy && !strstr(policy, "delete")) { /* The controller refuses limits without effect. */
+    /* Unset the retention limits, which the controller refuses for a topic that is only
+     * compacted. */
+    if (policy && !strstr(policy, "delete")) {
         settings.values[TOPIC_CONFIG_RETENTION_MS] = NULL;
         settings.values[TOPIC_CONFIG_RETENTION_BYTES] = NULL;
     }
@@ -239,7 +245,7 @@ static uint64_t plan_settings(struct migration *migration,
 
 /* -- Following the source -- */
 
-/* Create or alter the copy of @topic. */
+/* Create @topic in this cluster or, if it exists, alter it, as @change describes. */
 static enum pyr_err apply_change(struct migration *migration,
                                  struct copy_topic *topic,
                                  struct client_topic_change *change,
@@ -253,7 +259,8 @@ static enum pyr_err apply_change(struct migration *migration,
         migrate_warn(migration, "remote.storage.enable is not copied: %s", refusal.message);
         topic->is_tiering_refused = true;
     }
-    /* Another run was faster, or the listing came from a node that lags. */
+    /* Another migration process has just created the topic, or the list of topics came from a node
+     * that lags. Retry in either case. */
     if (err == PYR_ERR_EXISTS && !topic->row) {
         return err_recode(reterr, PYR_ERR_BUSY);
     }
@@ -285,8 +292,9 @@ static enum pyr_err update_topic(struct migration *migration,
     bool needs_partitions = !row || count > row->partition_count;
     change.partition_count = needs_partitions ? count : 0;
     if (change.partition_count > 0) {
-        /* A copy grows only if the request names its source. The version keeps that from undoing
-         * a concurrent cutover. */
+        /* A migrated topic gets more partitions only if the request names its source cluster. The
+         * request also requires the current version, so that it cannot undo a concurrent
+         * cutover. */
         client_topic_set(&change, TOPIC_CONFIG_MIGRATION_SOURCE, listing->cluster_id);
         change.version = row ? row->version : 0;
     }
@@ -307,7 +315,7 @@ static enum pyr_err update_topic(struct migration *migration,
     return PYR_OK;
 }
 
-/* Update the topics that have an `original`. */
+/* Create or alter the copy of each selected topic that exists in the source cluster. */
 static enum pyr_err update_topics(struct migration *migration,
                                   const struct topic_listing *listing,
                                   struct pyr_error *reterr)
@@ -358,8 +366,9 @@ static enum pyr_err update_topics(struct migration *migration,
     return err;
 }
 
-/* Clear the `original` of the topics that exist here, but are not copies from @cluster_id. Fail if
- * there is no such copy at all, since the command may be pointed the wrong way. */
+/* Skip the source's topics whose names are taken in this cluster by topics that are not copies from
+ * the cluster @cluster_id. If there is such a topic and no copy at all, fail instead, because the
+ * user may have swapped source and target. */
 static enum pyr_err skip_foreign(struct migration *migration,
                                  const char *cluster_id,
                                  struct pyr_error *reterr)
@@ -399,7 +408,8 @@ static enum pyr_err skip_foreign(struct migration *migration,
     return PYR_OK;
 }
 
-/* Note whether the source has a registry of its own, which goes with any topic. */
+/* Record whether the source cluster has a Pyralog schema registry. Unless it is excluded, it is
+ * copied whichever topics are selected. */
 static void choose_registry(struct migration *migration, const struct topic_listing *listing)
 {
     bool is_listed = false;
@@ -415,7 +425,8 @@ static void choose_registry(struct migration *migration, const struct topic_list
                    listing->cluster_id);
 }
 
-/* Set the `original` of the topics to copy, and close the others. */
+/* Choose the source's topics to copy, and point their field `original` to their metadata in
+ * @listing. Stop copying all other topics. */
 static enum pyr_err choose_topics(struct migration *migration,
                                   const struct topic_listing *listing,
                                   struct pyr_error *reterr)
@@ -457,7 +468,8 @@ static enum pyr_err choose_topics(struct migration *migration,
     return PYR_OK;
 }
 
-/* Copy the registry before the first copy is created, so that a refusal leaves no topic behind. */
+/* Copy the schema registry before the first topic is created, so that a migration which fails on
+ * conflicting schemas leaves no topic behind. */
 static enum pyr_err copy_registry_first(struct migration *migration,
                                         const struct topic_listing *listing,
                                         struct pyr_error *reterr)
@@ -505,8 +517,9 @@ enum pyr_err migrate_topics(struct migration *migration, struct pyr_error *reter
 
 /* -- Opening to producers -- */
 
-/* Wait until the leader of @part knows of the cutover, since producers do not retry a refusal. The
- * probe is a truncated batch, which a copy refuses as invalid, and any other log as corrupt. */
+/* Wait until the leader of @part knows that the topic is writable, because producers do not retry
+ * if they are refused. The probe is a truncated batch, which is never appended. A read-only topic
+ * rejects it as invalid, and a writable one as corrupt. */
 static void await_leader(struct migration *migration, const struct copy_partition *part)
 {
     struct client *client = migration->client;

@@ -78,7 +78,7 @@ static void checksum_add(struct checksum *checksum, const struct record *record,
     checksum->records++;
 }
 
-/* Add the records of @batches from offset @from up to @end. */
+/* Add the records of @batches with offsets from @from up to @end to @checksum. */
 static enum pyr_err add_batches(struct checksum *checksum,
                                 struct bytes batches,
                                 int64_t from,
@@ -105,7 +105,7 @@ static enum pyr_err add_batches(struct checksum *checksum,
     return kv_replay_end(&replay, &end, reterr);
 }
 
-/* Add the records of the copy @part from @offset on. */
+/* Add the records of @part in this cluster, from @offset to its end, to @checksum. */
 static enum pyr_err read_copy(struct client *client,
                               const struct copy_partition *part,
                               int64_t offset,
@@ -151,7 +151,8 @@ enum pyr_err migrate_find_last(struct migration *migration,
     return err == PYR_ERR_OUT_OF_RANGE ? PYR_OK : err;
 }
 
-/* Compare the copy @part with the complete checksum of its source (MIG-3). */
+/* Compute the checksum of @part in this cluster, and compare it with part->checksum, which is that
+ * of the same offsets in the source (MIG-3). */
 static enum pyr_err compare(struct migration *migration,
                             struct copy_partition *part,
                             struct pyr_error *reterr)
@@ -185,7 +186,8 @@ static enum pyr_err compare(struct migration *migration,
     return PYR_OK;
 }
 
-/* Read the source until the @count partitions that are being read have been compared. */
+/* Read records from the source into the checksums of the @count partitions that are being verified,
+ * and compare each partition once it is complete. */
 static enum pyr_err read_source(struct migration *migration,
                                 uint32_t count,
                                 struct pyr_error *reterr)
@@ -214,17 +216,20 @@ static enum pyr_err read_source(struct migration *migration,
     return PYR_OK;
 }
 
-/* Verify some partitions, with the first *@count of @checksums. That stays 0 if none is left. */
+/* Verify the next group of partitions, using one element of @checksums for each. *@count receives
+ * their number, and stays 0 if all partitions are verified. */
 static enum pyr_err verify_some(struct migration *migration,
                                 struct checksum *checksums,
                                 uint32_t *count,
                                 struct pyr_error *reterr)
 {
     uint32_t compacted = 0;
-    TRY(migrate_find_bounds(migration, reterr)); /* Retention keeps moving the starts. */
+    /* Retention keeps moving the source's start offsets. */
+    TRY(migrate_find_bounds(migration, reterr));
     COPY_FOREACH (part, migration) {
         bool is_by_key = part->topic->is_compacted;
-        /* A record beyond the copy's end could make the source drop one that the copy has. */
+        /* Verify a compacted topic only once its producers have stopped. A newer record could make
+         * the source compact away one that the copy still has. */
         bool must_wait =
             is_by_key && (!migration->is_stopped || compacted == COMPACTED_PARTITIONS_MAX);
         part->verified = MAX(part->verified, part->source_start);
