@@ -60,7 +60,8 @@ static void request_reassignment(struct client *client,
     }
 }
 
-/* Hand @partition to its preferred leader now. The nodes would wait for half a minute. */
+/* Transfer the leadership of @partition to its preferred leader now. The nodes would do that by
+ * themselves, but only after half a minute. */
 static void request_planned_transfer(struct client *client,
                                      struct plan_row *row,
                                      const struct wire_partition *partition)
@@ -164,8 +165,9 @@ static void share_bandwidth(struct plan *plan, const struct rebalance_options *o
     }
 }
 
-/* Return how many moves may be in progress after @elapsed_ns. The nodes pause only between the
- * messages of one move, so a series of small partitions has to be paced here. */
+/* Return how many reassignments may be in progress, @elapsed_ns after the start: 0 if the finished
+ * ones have exceeded the rate limit. The nodes apply that limit only within one reassignment, so a
+ * series of small partitions has to be paced here. */
 static int64_t moves_allowed(const struct plan *plan,
                              const struct rebalance_options *options,
                              uint64_t elapsed_ns)

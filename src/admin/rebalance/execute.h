@@ -23,8 +23,8 @@ struct rebalance_progress {
     uint32_t count;
 };
 
-/** Block until each row of @plan has `is_done` or an `error`. Fails only if the cluster's metadata
- * cannot be read. */
+/** Carry out the reassignments of @plan. Blocks until each row has `is_done` or an `error` set.
+ * Fails only if the cluster's metadata cannot be read. */
 MUST_CHECK enum pyr_err rebalance_execute(struct client *client,
                                           struct plan *plan,
                                           const struct rebalance_options *options,

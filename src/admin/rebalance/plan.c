@@ -41,7 +41,8 @@ struct move {
     struct node_id to;
 };
 
-/* Return the index of @node in planner.loads. Node ids come from the network. */
+/* Return the index of @node in planner.loads, or 0 if its id is out of range. Node ids come from
+ * the network, and cannot be trusted. */
 static int32_t slot_of(struct node_id node)
 {
     return node.value > 0 && node.value < EPOCH_NODES ? node.value : 0;
@@ -84,15 +85,18 @@ static int64_t weight_of(const struct planner *planner, const struct plan_row *r
     return (int64_t)(is_large(planner, row) ? row->bytes : SMALL_BYTES);
 }
 
-/* Return the bytes that @node has to copy for @row. A replica that moves away earns no credit,
- * because it may be deleted only after the others have arrived. */
+/* Return how many bytes @node has to copy to get a replica of the partition @row, which is 0 if it
+ * has a complete one. Moving a replica away does not count as freeing space, because it may be
+ * deleted only after the new replicas have arrived. */
 static int64_t bytes_to_copy(const struct plan_row *row, struct node_id node)
 {
     const struct view_replica *replica = view_replica(row->partition, node);
     return (int64_t)(row->bytes - (replica ? replica->status.bytes : 0));
 }
 
-/* Add @row @to_topic times to the topic loads of its nodes, and @to_total times to their totals. */
+/* Update the loads of the nodes that host the partition @row. @to_topic and @to_total are 1, 0 or
+ * -1, and say whether to add or remove its weight in the load of the current topic and in the total
+ * load. */
 static void count_row(struct planner *planner,
                       const struct plan_row *row,
                       int to_topic,
@@ -106,7 +110,8 @@ static void count_row(struct planner *planner,
     }
 }
 
-/* Put node @to at index @place of @row. If it already has a replica, the two change places. */
+/* Move the replica at index @place of @row to the node @to, and update the loads. If @to already
+ * has a replica, the two swap places, which changes the preferred leader. */
 static void apply_move(struct planner *planner,
                        struct plan_row *row,
                        uint32_t place,
@@ -129,8 +134,10 @@ static bool is_better(const struct move *move, const struct move *best)
     return move->topic != best->topic ? move->topic > best->topic : move->total > best->total;
 }
 
-/* Update @best with the moves of replica @place of @row that improve its topic or, if @for_totals,
- * the totals. The margins keep partitions of similar sizes from moving back and forth. */
+/* Try moving the replica at index @place of @row to each other node, and store the move in @best if
+ * it is better. A move must improve rack diversity, the balance of the topic or, if @for_totals,
+ * that of the nodes' total loads. It must do so by a margin, which keeps partitions of similar
+ * sizes from moving back and forth. */
 static void consider_moves(struct planner *planner,
                            const struct plan_row *row,
                            uint32_t place,
@@ -168,7 +175,8 @@ static void consider_moves(struct planner *planner,
     }
 }
 
-/* Make the best move of @row. Return whether there was one. */
+/* Apply the move of one replica of @row that improves the balance most. Return false if no move
+ * helps. */
 static bool improve_row(struct planner *planner, struct plan_row *row, bool for_totals)
 {
     struct move best = {.topic = INT64_MIN};
@@ -182,8 +190,9 @@ static bool improve_row(struct planner *planner, struct plan_row *row, bool for_
     return best.to.value != 0;
 }
 
-/* If @leader leads @row, add its followers that were not reached yet to the @count nodes in @queue.
- * Return the new count. */
+/* One step of the breadth-first search in find_chain(): if @leader leads the partition @row, append
+ * its followers that were not visited yet to @queue, which has @count nodes. Return the new
+ * count. */
 static uint32_t enqueue_followers(struct planner *planner,
                                   struct plan_row *row,
                                   struct node_id leader,
@@ -201,8 +210,9 @@ static uint32_t enqueue_followers(struct planner *planner,
     return count;
 }
 
-/* Search for a node that leads at least two partitions of the topic fewer than @from, and that a
- * chain of leadership moves can reach from there. Return it, or node 0. */
+/* Search for a node that leads at least two fewer partitions of the current topic than @from, and
+ * that can relieve @from through a chain of leadership moves, each to a follower. Return that node,
+ * or node 0. */
 static struct node_id find_chain(struct planner *planner, struct node_id from)
 {
     struct node_id queue[EPOCH_NODES] = {from};
@@ -219,8 +229,9 @@ static struct node_id find_chain(struct planner *planner, struct node_id from)
     return (struct node_id){0};
 }
 
-/* Take one leadership of the topic from node @from, even if it shares no partition with a node that
- * has too few. Return whether that was possible. */
+/* Make node @from lead one partition fewer of the current topic. This uses a chain of leadership
+ * moves, so it works even if @from shares no partition with a node that leads too few. Return
+ * whether that was possible. */
 static bool shift_leaders(struct planner *planner, struct node_id from)
 {
     if (!planner->loads[slot_of(from)].is_eligible ||
@@ -275,7 +286,7 @@ static bool next_topic(struct planner *planner)
     return planner->first < end;
 }
 
-/* Improve all topics until nothing moves any more. */
+/* Balance all topics repeatedly, until no replica moves or ROUNDS_MAX is reached. */
 static void improve_topics(struct planner *planner, bool for_totals)
 {
     bool has_moved = true;
@@ -302,7 +313,8 @@ static void balance(struct planner *planner, bool is_leaders)
     improve_topics(planner, true);
 }
 
-/* Count the current replicas that are missing from @row. A new replica replaces each of them. */
+/* Return how many of the partition's current replicas are not among the target nodes in @row. That
+ * is also the number of new replicas. */
 static uint32_t count_replaced(const struct plan_row *row)
 {
     uint32_t count = 0;
@@ -407,7 +419,8 @@ void plan_make(const struct view *view, struct plan *ret_plan)
     free(planner);
 }
 
-/* Set the nodes of @row to its current voters. Return whether that changes its target. */
+/* Set the target nodes of @row to the partition's current voters. Return whether that differs from
+ * the target of the reassignment in progress. */
 static bool revert_row(const struct view *view, struct plan_row *row)
 {
     const struct snapshot_partition *partition = row->partition;
@@ -415,7 +428,8 @@ static bool revert_row(const struct view *view, struct plan_row *row)
     for (uint32_t place = 0; place < row->count; place++) {
         const struct view_node *voter = view_find_node(view, view_voter(partition, place)->node);
         row->nodes[place] = partition->replicas[place].node;
-        /* The controller would restart the moves of a decommission at once. */
+        /* Do not move a replica back to a node that is being decommissioned. The controller would
+         * move it away again at once. */
         if (!voter || voter->row->is_leaving) {
             continue;
         }

@@ -45,7 +45,8 @@ struct plan {
  * being decommissioned receive nothing. The caller must call plan_free. */
 void plan_make(const struct view *view, struct plan *ret_plan);
 
-/** Like plan_make, but return each partition that is moving to its current voters. */
+/** Compute a plan that cancels the reassignments in progress: each partition that is moving returns
+ * to its current voters. The caller must call plan_free. */
 void plan_cancel(const struct view *view, struct plan *ret_plan);
 
 /** Free the rows of @plan. */

@@ -31,8 +31,9 @@ struct leader_moves {
     uint32_t count;
 };
 
-/** Transfer the partitions of @view that @options select, and block until each has `is_done` or an
- * `error`. The caller must free() @ret_moves->rows. Fails only if the scope does not exist. */
+/** Transfer the leadership of the partitions in @view that @options select. Blocks until each row
+ * of @ret_moves has `is_done` or an `error` set. The caller must free() @ret_moves->rows. Fails
+ * only if options->scope names no topic or partition. */
 MUST_CHECK enum pyr_err transfer_leaders(struct client *client,
                                          const struct view *view,
                                          const struct transfer_options *options,
