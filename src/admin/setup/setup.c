@@ -75,8 +75,9 @@ struct setup_text setup_address(const struct setup *setup, size_t index, enum se
     return join_address(setup->hosts[index], port_of(setup, index, port));
 }
 
-/* A node listens on all interfaces. On its own machine, its name often resolves to a loopback
- * address, or to the public side of a NAT. */
+/* Return the address on which node @index listens for @port. Unless its host is local, that is all
+ * interfaces: on its own machine, the host name often resolves to a loopback address, or to the
+ * public side of a NAT. */
 static struct setup_text listener(const struct setup *setup, size_t index, enum setup_port port)
 {
     const char *host = setup->hosts[index];
@@ -94,7 +95,8 @@ static void put_servers(struct setup_writer *writer, enum setup_port port)
 
 /* -- Files -- */
 
-/* Begin the file @name. Return whether it must be written. */
+/* Start to build the file @name in writer->text. Return whether it must be written: it is missing,
+ * or is a certificate that is being renewed. */
 static bool file_begin(struct setup_writer *writer, const char *name)
 {
     struct io_stat stat;
@@ -105,7 +107,8 @@ static bool file_begin(struct setup_writer *writer, const char *name)
            (is_renewed || io_stat(writer->io, writer->path, &stat) != 0);
 }
 
-/* Write the file atomically, because a running node may read it at any time. */
+/* Write the file that file_begin() has started. This is atomic, because a running node may read the
+ * file at any time. */
 static void file_end(struct setup_writer *writer)
 {
     if (writer->error.code != PYR_OK) {
@@ -146,7 +149,8 @@ static void pem_read(struct setup_writer *writer, const char *name, char pem[PEM
     }
 }
 
-/* Write the certificate @name for @request, and first its key @key_name, which may exist. */
+/* Issue the certificate for @request, and write it to the file @name. Its private key is in the
+ * file @key_name, which is created first if it is missing. */
 static void write_certificate(struct setup_writer *writer,
                               const char *name,
                               const char *key_name,
@@ -223,7 +227,8 @@ static void write_kafka_client(struct setup_writer *writer, bool is_java)
     file_end(writer);
 }
 
-/* Every certificate also names the loopback interface, for tools on the node's own machine and for
+/* Write the certificate, the key, the CA certificate and the admin password of node @index. Every
+ * certificate also names the loopback interface, for tools on the node's own machine and for
  * forwarded ports. */
 static void write_node_secrets(struct setup_writer *writer, size_t index)
 {

@@ -49,7 +49,8 @@ struct setup_text {
     char text[4 * SETUP_TEXT_BYTES_MAX];
 };
 
-/** Durably write the missing files of @parts, a set of enum setup_part. */
+/** Durably write the certificates and configuration files that @parts selects and that do not exist
+ * yet. @parts is a bit set of enum setup_part. */
 MUST_CHECK enum pyr_err setup_write(const struct setup *setup,
                                     uint32_t parts,
                                     struct pyr_error *reterr);
