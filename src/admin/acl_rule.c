@@ -17,7 +17,8 @@ enum pyr_err acl_rule_add_operation(struct acl_rule *rule,
     return PYR_OK;
 }
 
-/* Return the operations that @rule covers because it is for a producer or a consumer. */
+/* Return the operations on resources of @type that the producer and consumer roles of @rule
+ * imply. */
 static uint32_t role_operations(const struct acl_rule *rule, enum acl_resource type)
 {
     static const uint32_t of_producer[ACL_RESOURCE_END] = {
@@ -59,7 +60,7 @@ bool acl_is_stored(struct access_table table, const struct wire_access *acl)
     return table.count > 0 && has_acl(table.entries, table.count, acl);
 }
 
-/* Append @acl with each of the @operations. */
+/* Append one copy of @acl to @list for each operation in the bit set @operations. */
 static enum pyr_err expand_operations(struct wire_access acl,
                                       uint32_t operations,
                                       const struct access_table *stored,
@@ -83,7 +84,7 @@ static enum pyr_err expand_operations(struct wire_access acl,
     return PYR_OK;
 }
 
-/* Append the @operations on the subjects of the topic that @acl names. */
+/* Append ACLs for @operations on the schema registry subjects of the topic that @acl names. */
 static enum pyr_err expand_subjects(struct wire_access acl,
                                     uint32_t operations,
                                     const struct access_table *stored,

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The ACLs that a short rule stands for, such as "alice may produce to orders". The options of
- * `pyralog acl add` are such a rule. A producer or consumer of a topic also gets the subjects under
- * which serializers register its schemas: TOPIC-key and TOPIC-value.
+ * Expands a short rule, such as "alice may produce to orders", into the ACLs that it stands for.
+ * The options of `pyralog acl add` form such a rule. A producer or consumer of a topic also gets
+ * access to the schema registry subjects under which serializers register its schemas: TOPIC-key
+ * and TOPIC-value.
  *
  * Threads: pure functions.
  */
@@ -29,19 +30,22 @@ struct acl_list {
     struct region *region; /* Holds the names of the topics' subjects. */
 };
 
-/** Add the operation @name to @rule. PYR_ERR_INVALID: there is no such operation. */
+/** Add the operation called @name to @rule. Returns PYR_ERR_INVALID if there is no such
+ * operation. */
 MUST_CHECK enum pyr_err acl_rule_add_operation(struct acl_rule *rule,
                                                const char *name,
                                                struct pyr_error *reterr);
 
-/** Return the operations that @rule covers on the resources of @type, as in its `operations`. */
+/** Return the operations that @rule covers on resources of @type, as one bit per enum
+ * acl_operation. */
 uint32_t acl_rule_operations(const struct acl_rule *rule, enum acl_resource type);
 
 /** Return the user that @principal names, with or without Kafka's prefix "User:". */
 struct bytes acl_principal_user(const char *principal);
 
-/** Append the ACLs that @rule gives @user, a principal, to @list. They point into both. If
- * @stored is not NULL, append only those that it has. PYR_ERR_INVALID: @list is full. */
+/** Expand @rule into ACLs for the principal @user, and append them to @list. The new ACLs point
+ * into @rule and @user. If @stored is not NULL, append only the ACLs that are in that table.
+ * Returns PYR_ERR_INVALID if @list is full. */
 MUST_CHECK enum pyr_err acl_rule_expand(const struct acl_rule *rule,
                                         const char *user,
                                         const struct access_table *stored,

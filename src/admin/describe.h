@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Describes a cluster in JSON, for both the CLI's --json and the HTTP API. The view_put_*
- * functions write into an open object. The listings print a text table to @out if their
- * @json is NULL.
+ * Describes a cluster in JSON, for both the CLI's --json and the HTTP API. The view_put_* functions
+ * add fields to a JSON object that the caller has opened. The functions that list items print a
+ * text table to @out if their @json is NULL.
  */
 #pragma once
 
@@ -24,7 +24,7 @@ const char *topic_sync(const struct wire_topic *topic);
 /** Return the codec with which the leaders of @topic compress batches. */
 enum batch_codec topic_codec(const struct wire_topic *topic);
 
-/** Write the name and settings of @topic into the open object. */
+/** Add the name and settings of @topic to the JSON object that is open in @json. */
 void topic_put_json(struct json *json, const struct wire_topic *topic);
 
 /** Write the JSON field "partitions". Internal topics are left out
@@ -44,15 +44,16 @@ struct tally {
     uint64_t bytes; /* Size of the leaders' segments. */
 };
 
-/** Add @partition to @tally. */
+/** Add @partition to the health counts in @tally. */
 void tally_add(struct tally *tally, const struct snapshot_partition *partition);
 
-/** Return the tally of @topic, whose partitions in @view start at index @first. */
+/** Return the health counts of the partitions of @topic, which start at index @first in @view. */
 struct tally tally_of_topic(const struct view *view,
                             const struct wire_topic *topic,
                             uint32_t first);
 
-/** Write the settings, health and partitions of the only topic of @view. */
+/** Write the settings, health and partitions of a topic as JSON fields. @view must have been opened
+ * for that one topic. */
 void view_put_topic(struct json *json, const struct view *view);
 
 /** Write the settings and health of the topics that @view lists. */

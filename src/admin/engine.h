@@ -3,7 +3,8 @@
  * The interface between an engine (a subdirectory of src/admin) and the program that runs it.
  *
  * An engine takes a struct of options and a reporter. It parses no arguments, uses no terminal and
- * handles no signals. Its header names the types of its progress and of its results.
+ * handles no signals. The header of each engine says which structs it passes to the reporter as
+ * progress and as results.
  *
  * Threads: an engine may call its reporter from any of its threads, but never from two at once.
  */
@@ -38,7 +39,7 @@ struct name_list {
 /** Return whether @name matches one of the shell @patterns. */
 bool name_list_matches(const struct name_list *patterns, const char *name);
 
-/** Report the problem @notice, whose code must not be PYR_OK. */
+/** Pass the warning or failure @notice to @reporter. Its code must not be PYR_OK. */
 void reporter_notify(const struct reporter *reporter,
                      enum notice_kind kind,
                      const struct pyr_error *notice);
@@ -49,7 +50,7 @@ void reporter_progress(const struct reporter *reporter, const void *progress);
 /** Report a finished part of the work. */
 void reporter_result(const struct reporter *reporter, const void *result);
 
-/** Return whether the caller wants the engine to return. */
+/** Return whether the program has asked the engine to stop, for example after Ctrl-C. */
 bool reporter_is_interrupted(const struct reporter *reporter);
 
 /** Block the calling thread for @pause_ms, which must not be 0. */

@@ -24,7 +24,8 @@ struct printable {
     char text[1280];
 };
 
-/** Return @value as in strbuf_put_printable. Use it for any text that a client may have chosen. */
+/** Return @value with unprintable bytes escaped, as strbuf_put_printable does. Use it for any text
+ * that a client may have chosen. */
 struct printable format_printable(struct bytes value);
 
 #define PRINTABLE(string) (format_printable(bytes_of_text(string)).text)
@@ -61,5 +62,6 @@ void format_wrapped(FILE *out, const char *text, int column, int indent);
 /** Write @count bytes of @data to @text as hex digits, followed by a NUL. */
 void format_hex(const uint8_t *data, size_t count, char *text);
 
-/** Write @root to @json, under its own name in an object. Values nested too deep become null. */
+/** Write the cJSON tree @root to @json. If an object is open in @json, @root becomes a field with
+ * its own name. Values that are nested too deeply become null. */
 void format_json_tree(struct json *json, const struct cJSON *root);

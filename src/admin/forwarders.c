@@ -11,7 +11,8 @@
 
 /* -- Notes -- */
 
-/* Write @value, unless it is empty. Replace what JSON would escape, so that any note fits. */
+/* Write the JSON field @name with @value, unless that is empty. Bytes outside printable ASCII
+ * become '?', so that escaping cannot make the text too long for an offset's metadata. */
 static void put_note_text(struct json *json, const char *name, const char *value)
 {
     char plain[PYR_ERROR_MESSAGE_MAX];
@@ -106,7 +107,9 @@ static void merge_note(struct forwarder_status *status, struct bytes text)
     }
 }
 
-/* Merge the notes of @group into @status. An application's group has none. */
+/* Read the metadata of the committed offsets of @group, in which a forwarder stores its state, and
+ * merge it into @status. *@ret_has_notes is set if there is any; an ordinary consumer group has
+ * none. */
 static enum pyr_err read_notes(struct client *client,
                                const char *group,
                                struct forwarder_status *status,
@@ -172,7 +175,8 @@ enum pyr_err forwarders_read(struct pyr_client *client,
                              struct forwarder_list *list,
                              struct pyr_error *reterr)
 {
-    enum { FORWARDERS_MAX = 16 }; /* Any user can create groups with such names. */
+    /* Limit the work, because any user can create groups whose names look like a forwarder's. */
+    enum { FORWARDERS_MAX = 16 };
     struct pyr_groups *groups = NULL;
     enum pyr_err err = PYR_OK;
     size_t read_count = 0;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What a site knows about its forwarders (admin/forward), for `pyralog status` and `pyralog why`.
+ * Reads the state of the forwarders that copy this cluster's records to another cluster
+ * (admin/forward), for `pyralog status` and `pyralog why`.
  *
  * A forwarder commits its positions as the offsets of a group, so its backlog is that group's lag.
  * The metadata of each offset is a note in JSON, with the rest of the forwarder's state.
@@ -39,10 +40,11 @@ struct forward_note {
     int64_t loss_ms; /* When that loss was found, in milliseconds since 1970. */
 };
 
-/** Append @note to @text, which has FORWARD_NOTE_BYTES. */
+/** Append @note, encoded as JSON, to @text, which must have space for FORWARD_NOTE_BYTES. */
 void forward_note_put(struct strbuf *text, const struct forward_note *note);
 
-/** Parse the untrusted @text. A field that is missing or malformed becomes 0 or empty. */
+/** Parse @text, the untrusted metadata of a forwarder's committed offset, into @ret_note. A field
+ * that is missing or malformed becomes 0 or empty. */
 void forward_note_parse(struct bytes text, struct forward_note *ret_note);
 
 struct forwarder_status {

@@ -22,7 +22,8 @@ struct http_page {
     size_t bytes;
 };
 
-/** Return the port at @address, with the credentials of @client. It borrows the TLS context. */
+/** Return a description of the HTTP port at @address, with the credentials of @client. The result
+ * borrows the client's TLS context. */
 struct http_port http_port_of(struct client *client, const char *address);
 
 /** Fetch the page @path. A status other than 200 is an error: PYR_ERR_UNAUTHENTICATED or

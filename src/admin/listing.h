@@ -45,7 +45,8 @@ struct listing {
     const struct listing_column *columns;
 };
 
-/** Open the array @name in @json or, if @json is NULL, print the headings to @out. */
+/** Start a listing with @columns. It is written as the JSON array @name in @json or, if @json is
+ * NULL, as a text table to @out, whose headings are printed now. */
 struct listing listing_begin(FILE *out,
                              struct json *json,
                              const char *name,
@@ -58,5 +59,5 @@ void listing_put_row(const struct listing *listing, const struct listing_cell *c
     listing_put_row(listing, (const struct listing_cell[]){__VA_ARGS__}, \
                     COUNT_OF(((const struct listing_cell[]){__VA_ARGS__})))
 
-/** Close the JSON array, if there is one. */
+/** End @listing. In JSON, this closes its array. */
 void listing_end(const struct listing *listing);

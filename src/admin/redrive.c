@@ -98,7 +98,8 @@ static enum pyr_err open_reader(struct redrive *redrive,
     pyr_consumer_options_init(&options);
     options.fetch_bytes = FETCH_BYTES;
     options.records_max = POLL_RECORDS;
-    options.reads_uncommitted = true; /* A share group does too, by default. */
+    /* Read uncommitted records too, as a share group does by default. */
+    options.reads_uncommitted = true;
     TRY(pyr_consumer_open(redrive->client, &options, ret_consumer, reterr));
     if (redrive->options->budget) {
         (*ret_consumer)->budget = *redrive->options->budget;
@@ -129,8 +130,11 @@ static enum pyr_err open_redrive(struct redrive *redrive, struct pyr_error *rete
     TRY(open_reader(redrive, &redrive->dead_letters, reterr));
     TRY(open_reader(redrive, &redrive->originals, reterr));
     pyr_producer_options_init(&producing);
-    producing.is_idempotent = false; /* A producer ID for each run would displace real ones. */
-    producing.compression = PYR_COMPRESSION_LZ4; /* A record may fit only if it is compressed. */
+    /* Otherwise each run would add a producer id to the partitions' state, and could displace real
+     * ones. */
+    producing.is_idempotent = false;
+    /* A record may fit the topic's size limit only if it is compressed. */
+    producing.compression = PYR_COMPRESSION_LZ4;
     return pyr_producer_open(redrive->client, options->topic, &producing, &redrive->producer,
                              reterr);
 }
@@ -173,7 +177,8 @@ static enum pyr_err poll_reader(struct redrive *redrive,
     return pyr_consumer_poll(consumer, (int64_t)(wait_ns / NS_PER_MS), ret_batch, reterr);
 }
 
-/* Find the record at @offset, which is valid until the next call. It is NULL if there is none. */
+/* Read the original record at @offset of @partition. *@ret_record is valid until the next call, and
+ * is NULL if there is no such record. */
 static enum pyr_err find_original(struct redrive *redrive,
                                   int32_t partition,
                                   int64_t offset,
@@ -216,7 +221,8 @@ static enum pyr_err flush_records(struct redrive *redrive, struct pyr_error *ret
     return pyr_producer_flush(redrive->producer, reterr);
 }
 
-/* Start to send the record of @dead_letter, unless that belongs to another group or topic. */
+/* Start to send the record that @dead_letter stands for back to its topic. Skip a dead letter of
+ * another group or topic. */
 static enum pyr_err send_dead_letter(struct redrive *redrive,
                                      const struct pyr_record *dead_letter,
                                      struct pyr_error *reterr)
@@ -249,7 +255,8 @@ static enum pyr_err send_dead_letter(struct redrive *redrive,
         redrive->result.missing++;
         return PYR_OK;
     }
-    record.timestamp_ms = 0; /* With its old time, retention could delete it at once. */
+    /* Use the current time. With its old timestamp, retention could delete the record at once. */
+    record.timestamp_ms = 0;
     TRY(pyr_producer_start(redrive->producer, partition < 0 ? PYR_PARTITION_ANY : partition,
                            &record, NULL, NULL, reterr));
     redrive->result.sent++;
@@ -321,7 +328,9 @@ static enum pyr_err redrive_partition(struct redrive *redrive,
     struct client_partition *partition = client_topic_partition(client, redrive->dlq, number);
     const char *name = redrive->dlq_name.text;
     int64_t position = 0;
-    int64_t end = 0; /* Fixed now, because a record that is sent back can fail again at once. */
+    /* Look up the end offset only once, because a record that is sent back can fail again and
+     * become a new dead letter. */
+    int64_t end = 0;
 
     TRY(client_find_offset(client, partition, CLIENT_POSITION_START, 0, &position, reterr));
     TRY(client_find_offset(client, partition, client_position_for(CLIENT_POSITION_END, true), 0,
@@ -330,7 +339,8 @@ static enum pyr_err redrive_partition(struct redrive *redrive,
     if (position >= end) {
         return PYR_OK;
     }
-    /* A user who may not store the position would send the same records with each attempt. */
+    /* Commit the position before sending anything. Otherwise a user who lacks the permission to
+     * commit would send the same records with each attempt. */
     TRY(commit_position(redrive, number, position, reterr));
     pyr_consumer_unassign(redrive->dead_letters, name, PYR_PARTITION_ALL);
     TRY(pyr_consumer_assign(redrive->dead_letters, name, (int32_t)number, position, reterr));

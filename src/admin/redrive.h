@@ -2,9 +2,9 @@
 /*
  * Sends a share group's dead letters back to their topic, with the rights of the client's user.
  *
- * The record is read again from its topic, so that it keeps its headers. If it is gone, the copy in
- * the dead letter is sent instead. The caller names the topic, because anyone who may write to the
- * dead-letter topic can forge a dead letter.
+ * Each record is read again from its original topic, so that it keeps its headers. If it is gone,
+ * the copy in the dead letter is sent instead. The caller names the topic, because anyone who may
+ * write to the dead-letter topic can forge a dead letter.
  *
  * The position in the dead-letter topic is the committed offset of the consumer group
  * GROUP.redrive.TOPIC. It is committed after the records are, so a failure can repeat a record but
@@ -33,7 +33,8 @@ struct redrive_result {
     bool has_more;    /* The redrive stopped at its deadline, so dead letters may remain. */
 };
 
-/** Send back the dead letters that exist now and have not been sent back yet. Blocks. */
+/** Send the records that the share group has dead-lettered back to their topic. This covers the
+ * dead letters that exist now and that no earlier call has sent. Blocks. */
 MUST_CHECK enum pyr_err redrive_run(struct pyr_client *client,
                                     const struct redrive_options *options,
                                     struct redrive_result *ret_result,

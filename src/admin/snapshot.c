@@ -53,7 +53,8 @@ static void merge_histogram(const cJSON *object, const char *name, struct histog
     }
 }
 
-/* A role that this version does not know counts as stopped. */
+/* Parse the replica role in the field @name of @object. A role that this version does not know
+ * counts as stopped. */
 static enum reported_role role_of(const cJSON *object, const char *name)
 {
     char text[16];
@@ -91,7 +92,8 @@ static void merge_fields(const cJSON *json,
     for (const struct metric *field = fields; field->help; field++) {
         void *member = (char *)object + field->offset;
         const char *key = metric_wire_key(field, section);
-        /* Of the texts of a node's shards, the first that is not empty counts as the highest. */
+        /* A text field that is merged with MERGE_MAX keeps the first non-empty value among the
+         * node's shards. */
         bool has_text =
             field->storage == METRIC_CHARS && field->merge == MERGE_MAX && *(char *)member;
         if (!key || has_text) {
@@ -136,7 +138,7 @@ static void parse_peers(const cJSON *shard, const struct view *view, struct view
         }
         if (index == cluster->link_count && index < CONFIG_NODES_MAX) {
             cluster->links[cluster->link_count++].is_live =
-                true; /* Until a shard says otherwise. */
+                true; /* The link counts as live until a shard reports otherwise. */
         }
         if (index < cluster->link_count) {
             merge_fields(row, metric_link_table, SECTION_MAIN, &cluster->links[index]);
@@ -167,7 +169,8 @@ static void parse_problems(const cJSON *shard, const struct view *view, struct v
 
 /* -- Replicas -- */
 
-/* Believe the newest leader of the partition, or else the replica with the longest log. */
+/* Take the partition's voters from the status @row of @replica, if it is the best source so far.
+ * The best source is the newest leader or, without one, the replica with the longest log. */
 static void parse_voters(const cJSON *row, const struct view_replica *replica, struct view *view)
 {
     struct snapshot_partition *partition = &view->partitions[replica->partition - view->partitions];
@@ -361,7 +364,8 @@ static void resolve_voters(struct view *view)
         struct view_replica replica = replicas[index];
         /* If no node has reported the voters, assume the nodes with the lowest IDs. */
         if (replica.is_voter || (view->voter_count == 0 && index < METADATA_VOTERS_MAX)) {
-            /* The vote of a learner belongs to its previous disk. */
+            /* A voter that reports itself as a learner has a new disk; the vote belongs to the old
+             * one. */
             replica.status.is_joining |= replica.status.is_learner;
             replicas[index] = replicas[count];
             replicas[count] = replica;
@@ -386,7 +390,8 @@ static bool build_view(struct view *view)
 {
     const struct wire_metadata_response *response = view->response;
     size_t partitions = 1;
-    size_t replicas = response->node_count + (size_t)1; /* For the metadata log, and never 0. */
+    /* Reserve one replica of the metadata log per node, plus one so that the size is never 0. */
+    size_t replicas = response->node_count + (size_t)1;
     for (uint32_t index = 0; index < response->topic_count; index++) {
         const struct wire_topic *topic = &response->topics[index];
         partitions += topic->partition_count;
@@ -546,7 +551,8 @@ enum pyr_err view_find_http_address(struct client *client,
                                     char *ret_address,
                                     struct pyr_error *reterr)
 {
-    /* The metadata tells the client where the nodes are. No topic has the name "-". */
+    /* Request the metadata first, so that the client learns the nodes' addresses. Asking for the
+     * topic "-", which does not exist, keeps the response small. */
     struct wire_topic_name no_topic = {.name = bytes_of_text("-")};
     struct client_request asked = {
         .call = {.target = CLIENT_ANY, .is_idempotent = true},

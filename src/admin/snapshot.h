@@ -99,7 +99,8 @@ struct view {
     uint32_t voter_count;
 };
 
-/** Return the link from @node to @other, or NULL if @node does not report one. */
+/** Return what @node reports about its connection to the node @other, or NULL if it reports
+ * nothing. */
 const struct reported_peer *node_find_peer(const struct view_node *node, struct node_id other);
 
 /** Return whether @node receives heartbeats from @other. */
@@ -119,7 +120,7 @@ MUST_CHECK enum pyr_err view_get_metadata(struct client *client,
                                           struct pyr_error *reterr);
 
 /** Ask the node @id for its HTTP address, without taking a snapshot. @ret_address must have space
- * for ADDRESS_BYTES_MAX + 1 bytes. PYR_ERR_NOT_FOUND: the cluster has no such node. */
+ * for ADDRESS_BYTES_MAX + 1 bytes. Returns PYR_ERR_NOT_FOUND if the cluster has no such node. */
 MUST_CHECK enum pyr_err view_find_http_address(struct client *client,
                                                struct node_id id,
                                                char *ret_address,
@@ -142,8 +143,8 @@ bool view_lists(const struct view *view, const struct wire_topic *topic);
 /** Return the node @id of @view, or NULL. */
 struct view_node *view_find_node(const struct view *view, struct node_id id);
 
-/** Return whether node @id votes in the metadata log, or may do so because the log has no leader or
- * its voters are changing. */
+/** Return whether node @id is a voter of the metadata log, or may be one: the voters are uncertain
+ * while that log has no leader or they are changing. */
 bool view_may_vote(const struct view *view, struct node_id id);
 
 /** Return the partition called @name, "orders-0", or NULL. */
@@ -153,8 +154,9 @@ struct snapshot_partition *view_find_partition(const struct view *view, const ch
  * replica, or NULL if there is none. */
 struct view_replica *view_replica(const struct snapshot_partition *partition, struct node_id id);
 
-/** Return the assigned replica @index of @partition or, if a move has not made it a voter yet, the
- * outgoing replica that votes in its place. */
+/** Return the replica that votes for position @index of the replica list of @partition. That is the
+ * assigned replica or, if a reassignment has not made it a voter yet, the outgoing replica that it
+ * replaces. */
 const struct view_replica *view_voter(const struct snapshot_partition *partition, uint32_t index);
 
 /** Find the range of partitions that @name selects: a whole topic, or one partition such as

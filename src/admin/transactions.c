@@ -138,7 +138,8 @@ enum pyr_err transactions_read(struct client *client,
 {
     struct client_topic *topic = NULL;
     enum pyr_err err = client_topic_open(client, TXN_TOPIC, query->timeout_ms, &topic, reterr);
-    if (err != PYR_OK) { /* The first transactional producer creates the topic. */
+    /* A missing topic is not an error, because only the first transactional producer creates it. */
+    if (err != PYR_OK) {
         return err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
     }
     err = read_coordinators(client, topic, *query, list, reterr);
@@ -204,7 +205,8 @@ void transactions_print(FILE *out, bool is_json, const struct transaction_list *
 
 enum { PROBE_TIMEOUT_MS = 2000 };
 
-/* A cluster that has had no transactions may have nodes that do not know WIRE_PRODUCER_LIST. */
+/* Return whether the cluster has the topic of the transaction coordinators. Without it, no
+ * transaction has ever run, and old nodes might not know the request WIRE_PRODUCER_LIST. */
 static bool has_coordinators(struct client *client)
 {
     struct client_topic *topic = NULL;
@@ -216,7 +218,8 @@ static bool has_coordinators(struct client *client)
     return true;
 }
 
-/* Return false if the leader of @partition does not respond. */
+/* Store the first offset of the oldest open transaction of @partition in *@ret_first. Return false
+ * if the leader does not respond. */
 static bool read_first_open(struct client *client,
                             struct client_partition *partition,
                             int64_t *ret_first)
@@ -410,7 +413,8 @@ enum pyr_err transaction_delete(struct client *client,
     enum pyr_err err = call_coordinator(client, WIRE_TXN_DELETE, id, NULL, reterr);
     if (err == PYR_ERR_CONDITION && may_abort) {
         err = call_coordinator(client, WIRE_TXN_ABORT, id, NULL, reterr);
-        if (err == PYR_OK || err == PYR_ERR_CONDITION) { /* It may just have committed. */
+        /* The transaction was aborted, or has just committed. */
+        if (err == PYR_OK || err == PYR_ERR_CONDITION) {
             err = call_coordinator(client, WIRE_TXN_DELETE, id, NULL, reterr);
         }
     }

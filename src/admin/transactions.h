@@ -27,8 +27,8 @@ struct transaction_list {
     uint32_t unavailable_count; /* The number of coordinators that did not respond. */
 };
 
-/** Fill the zeroed @list with the ids that match @query. The caller must call transactions_release,
- * even on failure. */
+/** Fill the zeroed @list with the transactional ids that match @query, and their state. The caller
+ * must call transactions_release, even on failure. */
 MUST_CHECK enum pyr_err transactions_read(struct client *client,
                                           const struct transaction_query *query,
                                           struct transaction_list *list,
@@ -40,7 +40,8 @@ void transactions_release(struct transaction_list *list);
 /** Write @list to @out, as a text table or a JSON object. */
 void transactions_print(FILE *out, bool is_json, const struct transaction_list *list);
 
-/** Write the latest transaction of @id to @out. PYR_ERR_NOT_FOUND: there is no such id. */
+/** Write the latest transaction of the transactional id @id to @out. Returns PYR_ERR_NOT_FOUND if
+ * there is no such id. */
 MUST_CHECK enum pyr_err transaction_describe(struct client *client,
                                              const char *id,
                                              FILE *out,
@@ -51,20 +52,23 @@ MUST_CHECK enum pyr_err transaction_describe(struct client *client,
  * This is meant for warnings, so it also returns -1 if the cluster does not respond quickly. */
 int64_t transactions_first_open(struct client *client, struct client_partition *partition);
 
-/** Like transactions_first_open(), but return whether any partition of topic @name has one. */
+/** Return whether any partition of the topic @name has an open transaction. This is meant for
+ * warnings, so it returns false if the cluster does not respond quickly. */
 bool transactions_are_open(struct client *client, const char *name);
 
 /** If topic @name has an open transaction, print a note about its @effect to standard error. */
 void transactions_note(struct client *client, const char *name, const char *effect);
 
-/** Abort the ongoing transaction of @id, and fence its producer. PYR_ERR_NOT_FOUND: there is no
- * such id. PYR_ERR_CONDITION: it has no transaction, or its latest one has committed. */
+/** Abort the ongoing transaction of the transactional id @id, and fence its producer. Returns
+ * PYR_ERR_NOT_FOUND if there is no such id, and PYR_ERR_CONDITION if it has no transaction or its
+ * latest one has committed. */
 MUST_CHECK enum pyr_err transaction_abort(struct client *client,
                                           const char *id,
                                           struct pyr_error *reterr);
 
-/** Delete the transactional id @id, as if it had expired. PYR_ERR_NOT_FOUND: there is no such id.
- * PYR_ERR_CONDITION: it has an ongoing transaction, which @may_abort ends instead. */
+/** Delete the transactional id @id, as if it had expired. If it has an ongoing transaction, abort
+ * that if @may_abort, and otherwise return PYR_ERR_CONDITION. Returns PYR_ERR_NOT_FOUND if there is
+ * no such id. */
 MUST_CHECK enum pyr_err transaction_delete(struct client *client,
                                            struct bytes id,
                                            bool may_abort,

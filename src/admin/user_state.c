@@ -41,7 +41,7 @@ enum pyr_err user_state_add(struct user_state *state,
     return PYR_OK;
 }
 
-/* Add an item to the result of @search, if it has the right @account. */
+/* Add an item to the result of @search, if its owner @account is the one being searched for. */
 static enum pyr_err add_owned(const struct owner_search *search,
                               uint64_t account,
                               enum owned_kind kind,
@@ -159,7 +159,8 @@ void user_state_release(struct user_state *state)
 
 /* -- Deleting -- */
 
-/* Unset all settings of @group. PYR_ERR_CONDITION: the group exists, and may depend on them. */
+/* Unset all settings of @group. Returns PYR_ERR_CONDITION instead if the group exists, because it
+ * may depend on them. */
 static enum pyr_err delete_owned_config(struct client *client,
                                         struct bytes group,
                                         struct pyr_error *reterr)
@@ -204,7 +205,8 @@ static enum pyr_err delete_items(struct pyr_client *client,
         "kept: has an open transaction", "kept: has members", "kept: the group exists"};
 
     for (struct owned_item *item = state->first; item; item = item->next) {
-        if (item->kind == OWNED_TOPIC) { /* Other users may depend on its records. */
+        /* Never delete a topic, because other users may depend on its records. */
+        if (item->kind == OWNED_TOPIC) {
             item->state = "kept";
             continue;
         }
@@ -230,7 +232,8 @@ enum pyr_err user_state_purge(struct pyr_client *client,
     struct client_topic *txns = NULL;
     struct client_topic *groups = NULL;
 
-    /* Keep these open, or each deletion waits for their metadata. Either may not exist. */
+    /* Keep the coordinators' topics open, or each deletion would wait for their metadata. Either
+     * topic may not exist. */
     (void)!client_topic_open(client->client, TXN_TOPIC, 0, &txns, NULL);
     (void)!client_topic_open(client->client, GROUPS_TOPIC, 0, &groups, NULL);
     enum pyr_err err = delete_items(client, state, reterr);

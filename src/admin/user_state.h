@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Lists the topics, groups, group settings and transactional ids that one user or client address
- * owns, and deletes all but the topics, for `pyralog user state` and `pyralog user purge`. They
- * outlive the user.
+ * owns, and deletes all but the topics, for `pyralog user state` and `pyralog user purge`. These
+ * items remain after their user is deleted.
  *
  * Only what the caller may describe is found.
  *
@@ -44,14 +44,16 @@ struct user_state {
     bool has_hidden_owners; /* The cluster has items whose owner the caller may not see. */
 };
 
-/** Fill the zeroed @state with what @account owns. The caller must call user_state_release, even on
- * failure. */
+/** Fill the zeroed @state with the topics, groups, group settings and transactional ids that belong
+ * to @account, which stands for a user or a client address. The caller must call
+ * user_state_release, even on failure. */
 MUST_CHECK enum pyr_err user_state_read(struct pyr_client *client,
                                         uint64_t account,
                                         struct user_state *state,
                                         struct pyr_error *reterr);
 
-/** Append an item to @state. @activity must be a constant. */
+/** Append an item of @kind called @name to @state. @activity, a string constant, says what the item
+ * is doing. */
 MUST_CHECK enum pyr_err user_state_add(struct user_state *state,
                                        enum owned_kind kind,
                                        struct bytes name,

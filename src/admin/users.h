@@ -11,14 +11,15 @@
 #include "client/admin/access.h"
 #include "security/credential.h"
 
-/** Read all entries, without their secrets. @ret_table points into @ret_call, which the caller must
- * release, even after an error. */
+/** Read the cluster's credentials, quotas and ACLs, without any secrets. @ret_table points into
+ * @ret_call, which the caller must release, even after an error. */
 MUST_CHECK enum pyr_err users_read(struct client *client,
                                    struct client_call *ret_call,
                                    struct access_table *ret_table,
                                    struct pyr_error *reterr);
 
-/** Return whether @table has a credential of @type for @user. @name is "" except for a token. */
+/** Return whether @table has a credential of @type for @user. @name is the name of a token, or ""
+ * for a password. */
 bool users_have_credential(struct access_table table,
                            const char *user,
                            enum credential_type type,
@@ -30,7 +31,8 @@ MUST_CHECK enum pyr_err users_set_password(struct client *client,
                                            const char *password,
                                            struct pyr_error *reterr);
 
-/** Generate a token for @user, and store its hash. PYR_ERR_EXISTS: @name is taken. */
+/** Generate a token called @name for @user, and store its hash in the cluster. Returns
+ * PYR_ERR_EXISTS if the user already has a token with that name. */
 MUST_CHECK enum pyr_err users_create_token(struct client *client,
                                            const char *user,
                                            const char *name,
@@ -38,7 +40,7 @@ MUST_CHECK enum pyr_err users_create_token(struct client *client,
                                            struct pyr_error *reterr);
 
 /** Delete the token of @user called @token_name or, if that is NULL, all credentials, quotas and
- * ACLs of @user. PYR_ERR_NOT_FOUND: there is nothing to delete. */
+ * ACLs of @user. Returns PYR_ERR_NOT_FOUND if there is nothing to delete. */
 MUST_CHECK enum pyr_err users_delete(struct client *client,
                                      const char *user,
                                      const char *token_name,
