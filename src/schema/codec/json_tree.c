@@ -11,23 +11,40 @@
 
 /* -- Parsing -- */
 
-struct parser {
+struct json_parser {
     struct bytes text;
     size_t at;
-    struct region *region;
+    const struct json_builder *builder;
+    struct json_problem *problem;
     struct json_node *root;
     struct json_node *open; /* The innermost array or object that has not ended. */
     struct json_node *last; /* Its last child so far. */
     uint32_t depth;
 };
 
-static int peek(const struct parser *parser)
+/* Record a problem of @kind at @offset. Always returns false. */
+static bool stop_parsing(struct json_parser *parser,
+                         enum json_problem_kind kind,
+                         size_t offset,
+                         const char *text)
+{
+    *parser->problem = (struct json_problem){.kind = kind, .offset = offset, .text = text};
+    return false;
+}
+
+/* Record that @expected is not at the current offset. Always returns false. */
+static bool fail_expected(struct json_parser *parser, const char *expected)
+{
+    return stop_parsing(parser, JSON_PROBLEM_EXPECTED, parser->at, expected);
+}
+
+static int peek(const struct json_parser *parser)
 {
     return parser->at < parser->text.count ? parser->text.data[parser->at] : -1;
 }
 
 /* Skip the next byte if it is among @choices, and return whether it was. */
-static bool skip_one_of(struct parser *parser, const char *choices)
+static bool skip_one_of(struct json_parser *parser, const char *choices)
 {
     bool is_found = peek(parser) > 0 && strchr(choices, peek(parser));
 
@@ -35,7 +52,7 @@ static bool skip_one_of(struct parser *parser, const char *choices)
     return is_found;
 }
 
-static bool skip_all_of(struct parser *parser, const char *choices)
+static bool skip_all_of(struct json_parser *parser, const char *choices)
 {
     size_t start = parser->at;
 
@@ -44,19 +61,39 @@ static bool skip_all_of(struct parser *parser, const char *choices)
     return parser->at > start;
 }
 
-static bool skip_token(struct parser *parser, const char *token)
+/* Return whether the text continues with @token. */
+static bool is_next(const struct json_parser *parser, const char *token)
 {
-    (void)skip_all_of(parser, " \t\r\n");
-    ASSERT(parser->at <= parser->text.count);
     size_t count = strlen(token);
-    bool is_found = count <= parser->text.count - parser->at &&
-                    (count == 0 || memcmp(parser->text.data + parser->at, token, count) == 0);
 
-    parser->at += is_found ? count : 0;
-    return is_found;
+    return count <= parser->text.count - parser->at &&
+           memcmp(parser->text.data + parser->at, token, count) == 0;
 }
 
-static bool skip_number(struct parser *parser)
+/* Skip white space, and comments if the builder allows them. */
+static void skip_blanks(struct json_parser *parser)
+{
+    (void)skip_all_of(parser, " \t\r\n");
+    while (parser->builder->allows_comments && is_next(parser, "//")) {
+        while (peek(parser) >= 0 && peek(parser) != '\n') {
+            parser->at++;
+        }
+        (void)skip_all_of(parser, " \t\r\n");
+    }
+}
+
+/* Skip blanks. Then skip @token if it is next, and return whether it was. */
+static bool skip_token(struct json_parser *parser, const char *token)
+{
+    skip_blanks(parser);
+    if (!is_next(parser, token)) {
+        return false;
+    }
+    parser->at += strlen(token);
+    return true;
+}
+
+static bool skip_number(struct json_parser *parser)
 {
     static const char digits[] = "0123456789";
 
@@ -100,122 +137,279 @@ static size_t put_utf8(uint8_t *data, uint32_t code)
     return count;
 }
 
-/* Append the escape at the start of @rest to @out. Return its size, or 0 if it is invalid. */
-static size_t decode_escape(struct bytes rest, struct bytes_mut *out)
+/* Append the character of the escape at the start of *@rest to @out, and advance *@rest. Return
+ * NULL, or what is wrong with the escape. */
+static const char *decode_escape(struct bytes *rest, bool rejects_nul, struct bytes_mut *out)
 {
     static const char names[] = "\"\\/bfnrt";
     static const char values[] = "\"\\/\b\f\n\r\t";
-    ASSERT(rest.count >= 2); /* parse_string never ends a string after a lone backslash. */
-    const char *name = memchr(names, rest.data[1], sizeof names - 1);
-    int32_t code = code_unit_of(rest);
+    ASSERT(rest->count >= 2); /* parse_string never ends a string after a lone backslash. */
+    const char *name = memchr(names, rest->data[1], sizeof names - 1);
+    int32_t code = code_unit_of(*rest);
     size_t count = 6;
 
     if (name) {
         out->data[out->count++] = (uint8_t)values[name - names];
-        return 2;
+        *rest = bytes_after(*rest, 2);
+        return NULL;
     }
-    if (code >= 0xd800 && code < 0xdc00 &&
-        code_unit_of(bytes_after(rest, 6)) >> 10 == 0xdc00 >> 10) {
-        code = 0x10000 + ((code & 0x3ff) << 10) + (code_unit_of(bytes_after(rest, 6)) & 0x3ff);
+    if (rest->data[1] != 'u') {
+        return "an unknown escape; allowed: \\\" \\\\ \\/ \\b \\f \\n \\r \\t \\uXXXX";
+    }
+    if (code < 0) {
+        return "\\u must be followed by 4 hexadecimal digits";
+    }
+    if (code == 0 && rejects_nul) {
+        return "a string must not contain \\u0000 (NUL)";
+    }
+    if (code >= 0xd800 && code < 0xe000) {
+        int32_t low = code_unit_of(bytes_after(*rest, 6));
+        bool is_pair = code < 0xdc00 && low >= 0xdc00 && low < 0xe000;
+        if (!is_pair) {
+            return "unpaired UTF-16 surrogate escape; write the character itself";
+        }
+        code = 0x10000 + ((code & 0x3ff) << 10) + (low & 0x3ff);
         count = 12;
     }
-    if (code < 0 || (code >= 0xd800 && code < 0xe000)) {
-        return 0;
-    }
     out->count += put_utf8(out->data + out->count, (uint32_t)code);
-    return count;
+    *rest = bytes_after(*rest, count);
+    return NULL;
 }
 
-static bool decode_escapes(struct parser *parser, struct bytes *text)
+/* Replace @text, which is a part of the parser's text, with a copy that has no escapes. */
+static bool decode_escapes(struct json_parser *parser, struct bytes *text)
 {
-    struct bytes_mut out = {region_alloc(parser->region, text->count, 1), 0};
+    const struct json_builder *builder = parser->builder;
+    struct bytes_mut out = {builder->alloc_text(builder->ctx, text->count), 0};
 
-    for (struct bytes rest = *text; out.data && rest.count > 0;) {
-        size_t count = 1;
-        if (rest.data[0] == '\\') {
-            count = decode_escape(rest, &out);
-        } else {
+    if (!out.data) {
+        return stop_parsing(parser, JSON_PROBLEM_REFUSED, (size_t)(text->data - parser->text.data),
+                            NULL);
+    }
+    for (struct bytes rest = *text; rest.count > 0;) {
+        if (rest.data[0] != '\\') {
             out.data[out.count++] = rest.data[0];
+            rest = bytes_after(rest, 1);
+            continue;
         }
-        if (count == 0) {
-            return false;
+        const char *why = decode_escape(&rest, builder->rejects_nul, &out);
+        if (why) {
+            return stop_parsing(parser, JSON_PROBLEM_MALFORMED,
+                                (size_t)(rest.data - parser->text.data), why);
         }
-        rest = bytes_after(rest, count);
     }
     ASSERT(out.count <= text->count); /* An escape is never shorter than its character. */
     *text = (struct bytes){out.data, out.count};
-    return out.data != NULL;
+    return true;
 }
 
 /* Parse the rest of a string, whose opening quote has been skipped. */
-static bool parse_string(struct parser *parser, struct bytes *ret_text)
+static bool parse_string(struct json_parser *parser, struct bytes *ret_text)
 {
     size_t start = parser->at;
     bool has_escapes = false;
 
-    while (peek(parser) != '"') {
-        if (peek(parser) < ' ') {
-            return false;
-        }
+    while (peek(parser) >= ' ' && peek(parser) != '"') {
         has_escapes |= peek(parser) == '\\';
         parser->at = MIN(parser->at + 1 + (peek(parser) == '\\'), parser->text.count);
     }
+    if (peek(parser) < 0 || peek(parser) == '\n') {
+        return stop_parsing(parser, JSON_PROBLEM_MALFORMED, start - 1,
+                            "the string has no closing quote on this line");
+    }
+    if (peek(parser) != '"') {
+        return stop_parsing(parser, JSON_PROBLEM_MALFORMED, parser->at,
+                            "a control character in a string; write \\uXXXX");
+    }
     *ret_text = (struct bytes){parser->text.data + start, parser->at++ - start};
-    return strbuf_is_utf8(*ret_text) && (!has_escapes || decode_escapes(parser, ret_text));
+    if (!strbuf_is_utf8(*ret_text)) {
+        return stop_parsing(parser, JSON_PROBLEM_MALFORMED, start - 1, "invalid UTF-8 in a string");
+    }
+    return !has_escapes || decode_escapes(parser, ret_text);
 }
 
-/* Parse a scalar, or the opening bracket of an array or object. */
-static bool parse_start(struct parser *parser, struct json_node *node)
+static bool is_word_byte(int byte)
+{
+    bool is_alpha = (byte >= 'a' && byte <= 'z') || (byte >= 'A' && byte <= 'Z') || byte >= 0x80;
+    bool is_digit = byte >= '0' && byte <= '9';
+
+    return is_alpha || is_digit || byte == '+' || byte == '-' || byte == '.' || byte == '_';
+}
+
+struct bytes json_first_word(struct bytes text)
+{
+    size_t count = 0;
+    ASSERT(text.count > 0);
+
+    while (count < text.count && is_word_byte(text.data[count])) {
+        count++;
+    }
+    return (struct bytes){text.data, MAX(count, 1)};
+}
+
+/* Skip the token that starts a value, and return the value's kind. A number has no such token. */
+static enum json_kind skip_kind(struct json_parser *parser)
 {
     static const char *const tokens[] = {
         [JSON_NULL] = "null", [JSON_FALSE] = "false", [JSON_TRUE] = "true", [JSON_NUMBER] = NULL,
         [JSON_STRING] = "\"", [JSON_ARRAY] = "[",     [JSON_OBJECT] = "{"};
 
-    (void)skip_token(parser, "");
-    size_t start = parser->at;
-    node->kind = JSON_NUMBER;
-    for (enum json_kind kind = JSON_NULL; kind <= JSON_OBJECT && parser->at == start; kind++) {
-        node->kind = tokens[kind] && skip_token(parser, tokens[kind]) ? kind : JSON_NUMBER;
+    for (enum json_kind kind = JSON_NULL; kind <= JSON_OBJECT; kind++) {
+        if (tokens[kind] && skip_token(parser, tokens[kind])) {
+            return kind;
+        }
     }
+    return JSON_NUMBER;
+}
+
+/* Parse a scalar, or the opening bracket of an array or object. */
+static bool parse_start(struct json_parser *parser, struct json_node *node)
+{
+    size_t start = parser->at;
+
+    if (peek(parser) < 0) {
+        return fail_expected(parser, "a value");
+    }
+    node->kind = skip_kind(parser);
     if (node->kind == JSON_STRING) {
         return parse_string(parser, &node->text);
     }
-    if (node->kind == JSON_NUMBER && !skip_number(parser)) {
-        return false;
+    if (node->kind < JSON_ARRAY) {
+        /* The whole word is checked, so that an error points to the start of 007 or 64MiB. */
+        bool is_literal = node->kind != JSON_NUMBER || skip_number(parser);
+        if (!is_literal || is_word_byte(peek(parser))) {
+            parser->at = start;
+            return fail_expected(parser, "a value: \"text\", 16, true, false, {...} or [...]");
+        }
     }
     node->text = (struct bytes){parser->text.data + start, parser->at - start};
     return true;
 }
 
-/* Parse the next child of the open node, or else the root. */
-static bool parse_node(struct parser *parser)
+/* Skip the comma that must follow the last child of the open node. */
+static bool skip_comma(struct json_parser *parser)
 {
-    struct json_node *open = parser->open;
-    struct json_node *node = region_alloc(parser->region, 1, sizeof *node);
+    if (!skip_token(parser, ",")) {
+        return fail_expected(parser,
+                             parser->open->kind == JSON_OBJECT ? "',' or '}'" : "',' or ']'");
+    }
+    skip_blanks(parser);
+    if (peek(parser) == '}' || peek(parser) == ']') {
+        return stop_parsing(parser, JSON_PROBLEM_MALFORMED, parser->at,
+                            "trailing comma; remove it");
+    }
+    return true;
+}
 
-    if (!node || (parser->last && !skip_token(parser, ","))) {
+/* Parse the key of a member, and the colon after it. */
+static bool parse_key(struct json_parser *parser, struct bytes *ret_name)
+{
+    if (!skip_token(parser, "\"")) {
+        return fail_expected(parser, "a key in double quotes");
+    }
+    if (!parse_string(parser, ret_name)) {
         return false;
     }
-    if (json_is(open, JSON_OBJECT) &&
-        !(skip_token(parser, "\"") && parse_string(parser, &node->name) &&
-          skip_token(parser, ":"))) {
-        return false;
+    return skip_token(parser, ":") || fail_expected(parser, "':' after the key");
+}
+
+/* Make @node the next child of the open node, or else the root. */
+static void link_node(struct json_parser *parser, struct json_node *node)
+{
+    if (parser->last) {
+        parser->last->next = node;
+    } else if (parser->open) {
+        parser->open->child = node;
+    } else {
+        parser->root = node;
     }
-    if (!parse_start(parser, node)) {
-        return false;
+    if (parser->open) {
+        parser->open->count++;
     }
-    *(parser->last ? &parser->last->next : open ? &open->child : &parser->root) = node;
-    node->parent = open;
+    node->parent = parser->open;
     parser->last = node;
-    if (open) {
-        open->count++;
-    }
     if (node->kind >= JSON_ARRAY) {
         parser->open = node;
         parser->last = NULL;
         parser->depth++;
     }
-    return parser->depth <= JSON_TREE_DEPTH_MAX;
+}
+
+/* Parse the next child of the open node, or else the root. */
+static bool parse_node(struct json_parser *parser)
+{
+    const struct json_builder *builder = parser->builder;
+    struct json_node parsed = {0};
+    struct json_span span;
+
+    if (parser->last && !skip_comma(parser)) {
+        return false;
+    }
+    skip_blanks(parser);
+    span.start = parser->at;
+    if (json_is(parser->open, JSON_OBJECT) && !parse_key(parser, &parsed.name)) {
+        return false;
+    }
+    skip_blanks(parser);
+    span.value_start = parser->at;
+    if (!parse_start(parser, &parsed)) {
+        return false;
+    }
+    span.value_end = parser->at;
+
+    if (parsed.kind >= JSON_ARRAY && parser->depth == builder->depth_max) {
+        return stop_parsing(parser, JSON_PROBLEM_TOO_DEEP, span.value_start, NULL);
+    }
+    struct json_node *node = builder->alloc_node(builder->ctx, parsed.kind, &span);
+    if (!node) {
+        return stop_parsing(parser, JSON_PROBLEM_REFUSED, span.value_start, NULL);
+    }
+    *node = parsed;
+    link_node(parser, node);
+    return true;
+}
+
+struct json_node *json_parse(struct bytes text,
+                             const struct json_builder *builder,
+                             struct json_problem *ret_problem)
+{
+    struct json_parser parser = {.text = text, .builder = builder, .problem = ret_problem};
+    ASSERT(builder->depth_max <= JSON_TREE_DEPTH_MAX);
+
+    if (!parse_node(&parser)) {
+        return NULL;
+    }
+    while (parser.open) {
+        if (skip_token(&parser, parser.open->kind == JSON_ARRAY ? "]" : "}")) {
+            parser.last = parser.open;
+            parser.open = parser.open->parent;
+            parser.depth--;
+        } else if (!parse_node(&parser)) {
+            return NULL;
+        }
+    }
+    skip_blanks(&parser);
+    if (parser.at < text.count) {
+        (void)fail_expected(&parser, "nothing more, because the JSON document has ended");
+        return NULL;
+    }
+    return parser.root;
+}
+
+/* -- Parsing into a region -- */
+
+static struct json_node *alloc_node_in_region(void *region,
+                                              enum json_kind kind,
+                                              const struct json_span *span)
+{
+    (void)kind;
+    (void)span;
+    return region_alloc(region, 1, sizeof(struct json_node));
+}
+
+static uint8_t *alloc_text_in_region(void *region, size_t bytes)
+{
+    return region_alloc(region, bytes, 1);
 }
 
 size_t json_tree_bytes(struct bytes text)
@@ -228,21 +422,15 @@ enum pyr_err json_tree_parse(struct bytes text,
                              struct json_node **ret_root,
                              struct pyr_error *reterr)
 {
-    struct parser parser = {.text = text, .region = region};
-    bool is_valid = parse_node(&parser);
+    const struct json_builder builder = {.alloc_node = alloc_node_in_region,
+                                         .alloc_text = alloc_text_in_region,
+                                         .ctx = region,
+                                         .depth_max = JSON_TREE_DEPTH_MAX};
+    struct json_problem problem = {0};
+    struct json_node *root = json_parse(text, &builder, &problem);
 
-    while (is_valid && parser.open) {
-        if (skip_token(&parser, parser.open->kind == JSON_ARRAY ? "]" : "}")) {
-            parser.last = parser.open;
-            parser.open = parser.open->parent;
-            parser.depth--;
-        } else {
-            is_valid = parse_node(&parser);
-        }
-    }
-    if (is_valid && skip_token(&parser, "") && parser.at == text.count) {
-        ASSERT(parser.root && parser.depth == 0);
-        *ret_root = parser.root;
+    if (root) {
+        *ret_root = root;
         return PYR_OK;
     }
     if (region->has_failed) {
@@ -250,11 +438,11 @@ enum pyr_err json_tree_parse(struct bytes text,
                       "the JSON text has too many values for the memory");
         return PYR_ERR_TOO_LARGE;
     }
-    if (parser.depth > JSON_TREE_DEPTH_MAX) {
+    if (problem.kind == JSON_PROBLEM_TOO_DEEP) {
         (void)err_set(reterr, PYR_ERR_INVALID, "the JSON text is nested more than %d levels deep",
                       JSON_TREE_DEPTH_MAX);
     } else {
-        (void)err_set(reterr, PYR_ERR_INVALID, "malformed JSON at byte %zu", parser.at + 1);
+        (void)err_set(reterr, PYR_ERR_INVALID, "malformed JSON at byte %zu", problem.offset + 1);
     }
     return PYR_ERR_INVALID;
 }

@@ -43,6 +43,49 @@ struct json_node {
 /* The arguments for "%.*s". */
 #define TEXT_ARGS(slice) (int)MIN((slice).count, 200), (const char *)(slice).data
 
+/* The byte offsets of a node in the text. */
+struct json_span {
+    size_t start; /* Where the key starts, or the value if its parent is not an object. */
+    size_t value_start;
+    size_t value_end; /* The end of a scalar, or of the opening bracket of an array or object. */
+};
+
+/* The memory that json_parse uses, and what it accepts. A callback stops it by returning NULL. */
+struct json_builder {
+    /* Return memory for a node of @kind. Nodes are requested in the order of the text. */
+    struct json_node *(*alloc_node)(void *ctx, enum json_kind kind, const struct json_span *span);
+    /* Return memory for a string with escapes. Together, the requests are smaller than the text. */
+    uint8_t *(*alloc_text)(void *ctx, size_t bytes);
+    void *ctx;
+    uint32_t depth_max;   /* Maximum nesting of arrays and objects, up to JSON_TREE_DEPTH_MAX. */
+    bool allows_comments; /* Two slashes start a comment, which ends with its line. */
+    bool rejects_nul;     /* Strings must not contain NUL, so that they can become C strings. */
+};
+
+enum json_problem_kind {
+    JSON_PROBLEM_EXPECTED,  /* Something is missing, and `text` names it. */
+    JSON_PROBLEM_MALFORMED, /* Another syntax error, which `text` describes. */
+    JSON_PROBLEM_TOO_DEEP,  /* The nesting exceeds the builder's `depth_max`. */
+    JSON_PROBLEM_REFUSED,   /* A callback of the builder returned NULL. */
+};
+
+/* Why and where json_parse stopped. */
+struct json_problem {
+    enum json_problem_kind kind;
+    size_t offset;    /* In bytes. It is the size of the text if that ends too early. */
+    const char *text; /* A constant string, or NULL for the last two kinds. */
+};
+
+/** Parse the untrusted @text, and return its root. The nodes point into @text, and into the memory
+ * of @builder. On failure, return NULL and set *@ret_problem. */
+struct json_node *json_parse(struct bytes text,
+                             const struct json_builder *builder,
+                             struct json_problem *ret_problem);
+
+/** Return the word or number at the start of @text, or else its first byte, for an error message.
+ * @text must not be empty. */
+struct bytes json_first_word(struct bytes text);
+
 /** Parse the untrusted @text into @region. The nodes also point into @text. Fails with
  * PYR_ERR_INVALID, or with PYR_ERR_TOO_LARGE if @region is full. */
 MUST_CHECK enum pyr_err json_tree_parse(struct bytes text,
