@@ -4,6 +4,7 @@ base_sources = files(
   'err.c',
   'histogram.c',
   'json.c',
+  'json_node.c',
   'parse.c',
   'prng.c',
   'mpsc_queue.c',
