@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "config/listeners.h"
 
-#include <cjson/cJSON.h>
-
 #include "base/assert.h"
+#include "base/json_node.h"
 #include "config/validate.h"
 #include "config/value.h"
 
@@ -28,46 +27,94 @@ const struct config_table *config_listener_table(void)
 
 /* -- Parsing and printing -- */
 
-static bool read_listener(const cJSON *object, struct config_listener *listener)
+static bool read_listener(const struct json_node *object, struct config_listener *listener)
 {
-    bool is_valid = cJSON_IsObject(object);
     memset(listener, 0, sizeof *listener);
-    for (const cJSON *item = object->child; item && is_valid; item = item->next) {
-        size_t index = 0;
-        is_valid = cJSON_IsString(item) &&
-                   cJSON_GetObjectItemCaseSensitive(object, item->string) == item &&
-                   config_find(config_listener_table(), bytes_of_text(item->string), &index) &&
-                   config_set_string(&listener_fields[index], listener, item->valuestring);
-    }
-    return is_valid;
-}
-
-bool config_set_listeners(const struct config_key *key, void *values, const cJSON *list)
-{
-    struct config_listener trial;
-    if (key->type != CONFIG_TYPE_LISTENERS || !cJSON_IsArray(list) ||
-        cJSON_GetArraySize(list) > LISTENERS_MAX) {
+    if (object->kind != JSON_OBJECT) {
         return false;
     }
-    for (const cJSON *item = list->child; item; item = item->next) {
+    JSON_FOREACH (item, object) {
+        size_t index = 0;
+        bool is_valid = item->kind == JSON_STRING && json_find(object, item->name) == item &&
+                        config_find(config_listener_table(), item->name, &index) &&
+                        config_set_bytes(&listener_fields[index], listener, item->text);
+        if (!is_valid) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Not inlined, because its frame and that of config_parse_listeners together exceed the limit. */
+__attribute__((noinline)) bool config_set_listeners(const struct config_key *key,
+                                                    void *values,
+                                                    const struct json_node *list)
+{
+    struct config_listener trial;
+    if (key->type != CONFIG_TYPE_LISTENERS || list->kind != JSON_ARRAY ||
+        list->count > LISTENERS_MAX) {
+        return false;
+    }
+    JSON_FOREACH (item, list) {
         if (!read_listener(item, &trial)) {
             return false;
         }
     }
     struct config_listeners *all = (void *)((char *)values + key->offset);
     all->count = 0;
-    for (const cJSON *item = list->child; item; item = item->next) {
+    JSON_FOREACH (item, list) {
         (void)read_listener(item, &all->listeners[all->count++]);
     }
     return true;
 }
 
+/* The tree of a list of listeners that is given as a text. It must fit into a stack frame. */
+struct listener_tree {
+    struct json_node nodes[1 + (LISTENERS_MAX * (1 + COUNT_OF(listener_fields)))];
+    size_t node_count;
+    uint8_t strings[2048]; /* The decoded strings that had escapes. Other strings need no space. */
+    size_t string_bytes;
+};
+
+static struct json_node *alloc_listener_node(void *ctx,
+                                             enum json_kind kind,
+                                             const struct json_span *span)
+{
+    struct listener_tree *tree = ctx;
+    (void)kind;
+    (void)span;
+
+    if (tree->node_count == COUNT_OF(tree->nodes)) {
+        return NULL;
+    }
+    return &tree->nodes[tree->node_count++];
+}
+
+static uint8_t *alloc_listener_string(void *ctx, size_t bytes)
+{
+    struct listener_tree *tree = ctx;
+    uint8_t *memory = tree->strings + tree->string_bytes;
+
+    if (bytes > sizeof tree->strings - tree->string_bytes) {
+        return NULL;
+    }
+    tree->string_bytes += bytes;
+    return memory;
+}
+
 bool config_parse_listeners(const struct config_key *key, void *values, const char *text)
 {
-    cJSON *list = cJSON_ParseWithOpts(text[0] ? text : "[]", NULL, true);
-    bool is_set = list && config_set_listeners(key, values, list);
-    cJSON_Delete(list);
-    return is_set;
+    struct listener_tree tree = {0};
+    const struct json_builder builder = {.alloc_node = alloc_listener_node,
+                                         .alloc_text = alloc_listener_string,
+                                         .ctx = &tree,
+                                         .depth_max = 2,
+                                         .rejects_nul = true};
+    struct json_problem problem;
+    const struct json_node *list =
+        json_parse(bytes_of_text(text[0] ? text : "[]"), &builder, &problem);
+
+    return list && config_set_listeners(key, values, list);
 }
 
 static void put_listener(const struct config_listener *listener, struct json *json)

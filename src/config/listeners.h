@@ -8,7 +8,7 @@
 #include "base/json.h"
 #include "config/keys.h"
 
-struct cJSON;
+struct json_node;
 
 enum { LISTENER_MECHANISMS_MAX = 4 };
 
@@ -30,7 +30,7 @@ const struct config_table *config_listener_table(void);
 
 /** Set @key in @values from the JSON array @list. If that is invalid, or @key has another type,
  * return false and change nothing. */
-bool config_set_listeners(const struct config_key *key, void *values, const struct cJSON *list);
+bool config_set_listeners(const struct config_key *key, void *values, const struct json_node *list);
 
 /** Like config_set_listeners, for JSON @text. An empty text is an empty list. */
 bool config_parse_listeners(const struct config_key *key, void *values, const char *text);

@@ -5,12 +5,12 @@ config_lib = static_library('config', files(
   'nodes.c',
   'override.c',
   'docgen.c',
+  'document.c',
   'errors.c',
   'read.c',
-  'json_scan.c',
   'validate.c',
   'validate_node.c',
   'value.c'), implicit_include_directories: false, include_directories: includes,
-  dependencies: [base_dep, dep_cjson], kwargs: cold_module)
+  dependencies: base_dep, kwargs: cold_module)
 config_dep = declare_dependency(link_with: config_lib, include_directories: includes,
-  dependencies: [base_dep, dep_cjson])
+  dependencies: base_dep)

@@ -148,6 +148,15 @@ bool config_set_string(const struct config_key *key, void *values, const char *t
     return false;
 }
 
+bool config_set_bytes(const struct config_key *key, void *values, struct bytes text)
+{
+    char buffer[CONFIG_TEXT_BYTES_MAX];
+    struct strbuf copy = strbuf_of(buffer, sizeof buffer);
+
+    strbuf_put_bytes(&copy, text);
+    return !copy.is_truncated && config_set_string(key, values, buffer);
+}
+
 bool config_parse_value(const struct config_key *key, void *values, const char *text)
 {
     if (key->type == CONFIG_TYPE_FLAG) {

@@ -25,6 +25,9 @@ bool config_set_flag(const struct config_key *key, void *values, bool flag);
  * invalid. */
 bool config_set_string(const struct config_key *key, void *values, const char *text);
 
+/** Like config_set_string, for a @text that neither contains a NUL nor ends with one. */
+bool config_set_bytes(const struct config_key *key, void *values, struct bytes text);
+
 /** Set a key of any type from command-line syntax: true, 16, 64MiB, a word, or a comma-separated
  * list. Return false if @text is invalid. */
 bool config_parse_value(const struct config_key *key, void *values, const char *text);

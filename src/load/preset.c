@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "load/preset.h"
 
-#include <cjson/cJSON.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,7 +10,7 @@
 #include "base/parse.h"
 #include "base/strbuf.h"
 #include "base/time_units.h"
-#include "config/json_scan.h"
+#include "config/document.h"
 #include "record/adaptive_compress.h"
 
 enum kind { KIND_BYTES, KIND_MS, KIND_COUNT, KIND_FLAG, KIND_SYNC, KIND_COMPRESSION };
@@ -72,49 +71,60 @@ static enum pyr_err put_text(enum kind kind,
     return PYR_OK;
 }
 
-/* Store the JSON member @item in the field of @preset that has the same section and name. */
-static enum pyr_err put(struct preset *preset,
-                        const char *section,
-                        const cJSON *item,
-                        struct pyr_error *reterr)
+/* Store the JSON @value of @kind in @field. */
+static enum pyr_err put_value(enum kind kind,
+                              const struct json_node *value,
+                              void *field,
+                              struct pyr_error *reterr)
 {
-    size_t row = 0;
-    while (row < COUNT_OF(rows) &&
-           (strcmp(rows[row].section, section) != 0 || strcmp(rows[row].name, item->string) != 0)) {
-        row++;
+    int64_t number = 0;
+
+    if (kind == KIND_FLAG && (value->kind == JSON_TRUE || value->kind == JSON_FALSE)) {
+        *(bool *)field = value->kind == JSON_TRUE;
+        return PYR_OK;
     }
-    if (row == COUNT_OF(rows)) {
-        return err_set(reterr, PYR_ERR_INVALID, "unknown key '%s.%s'", section, item->string);
+    if (kind == KIND_COUNT && json_int(value, &number) && number >= 0 && number <= UINT32_MAX) {
+        *(uint32_t *)field = (uint32_t)number;
+        return PYR_OK;
     }
-    uint8_t *field = (uint8_t *)preset + rows[row].at;
-    enum kind kind = rows[row].kind;
-    enum pyr_err err = PYR_OK;
-    if (kind == KIND_FLAG && cJSON_IsBool(item)) {
-        bool is_on = cJSON_IsTrue(item);
-        memcpy(field, &is_on, sizeof is_on);
-    } else if (kind == KIND_COUNT && cJSON_IsNumber(item) && item->valueint >= 0) {
-        uint32_t count = (uint32_t)item->valueint;
-        memcpy(field, &count, sizeof count);
-    } else if (kind != KIND_FLAG && kind != KIND_COUNT && cJSON_IsString(item)) {
-        err = put_text(kind, item->valuestring, field, reterr);
-    } else {
-        err = err_set(reterr, PYR_ERR_INVALID, "the value has the wrong type");
+    if (kind != KIND_FLAG && kind != KIND_COUNT && value->kind == JSON_STRING) {
+        char text[CONFIG_TEXT_BYTES_MAX];
+        (void)snprintf(text, sizeof text, "%.*s", TEXT_ARGS(value->text));
+        return put_text(kind, text, field, reterr);
     }
-    if (err != PYR_OK) {
-        err_wrap(reterr, "'%s.%s'", section, item->string);
-    }
-    return err;
+    return err_set(reterr, PYR_ERR_INVALID, "the value has the wrong type");
 }
 
-static enum pyr_err put_all(struct preset *preset, const cJSON *tree, struct pyr_error *reterr)
+/* Store the JSON member @item in the field of @preset that has the same section and name. */
+static enum pyr_err put(struct preset *preset,
+                        const struct json_node *item,
+                        struct pyr_error *reterr)
 {
-    for (const cJSON *part = tree ? tree->child : NULL; part; part = part->next) {
-        if (!cJSON_IsObject(part) || !part->string) {
+    const struct bytes section = item->parent->name;
+
+    for (size_t row = 0; row < COUNT_OF(rows); row++) {
+        if (bytes_equal(section, bytes_of_text(rows[row].section)) &&
+            bytes_equal(item->name, bytes_of_text(rows[row].name))) {
+            TRY_WRAP(put_value(rows[row].kind, item, (uint8_t *)preset + rows[row].at, reterr),
+                     reterr, "'%s.%s'", rows[row].section, rows[row].name);
+            return PYR_OK;
+        }
+    }
+    return err_set(reterr, PYR_ERR_INVALID, "unknown key '%.*s.%.*s'", TEXT_ARGS(section),
+                   TEXT_ARGS(item->name));
+}
+
+static enum pyr_err put_all(struct preset *preset,
+                            const struct json_node *root,
+                            struct pyr_error *reterr)
+{
+    JSON_FOREACH (part, root) {
+        if (root->kind != JSON_OBJECT || part->kind != JSON_OBJECT) {
             return err_set(reterr, PYR_ERR_INVALID,
                            "expected an object with \"store\" and \"table\" objects");
         }
-        for (const cJSON *item = part->child; item; item = item->next) {
-            TRY(put(preset, part->string, item, reterr));
+        JSON_FOREACH (item, part) {
+            TRY(put(preset, item, reterr));
         }
     }
     return PYR_OK;
@@ -122,13 +132,12 @@ static enum pyr_err put_all(struct preset *preset, const cJSON *tree, struct pyr
 
 struct preset_file {
     uint8_t text[CONFIG_FILE_BYTES_MAX];
-    struct config_scan scan;
+    struct config_document document;
 };
 
-/* Read the file at @path and strip its comments. */
-static enum pyr_err scan_file(const char *path,
-                              struct preset_file *reading,
-                              struct pyr_error *reterr)
+static enum pyr_err parse_preset_file(const char *path,
+                                      struct preset_file *reading,
+                                      struct pyr_error *reterr)
 {
     FILE *file = fopen(path, "re");
     if (!file) {
@@ -139,7 +148,8 @@ static enum pyr_err scan_file(const char *path,
     char buffer[CONFIG_PROBLEM_BYTES_MAX];
     struct strbuf why = strbuf_of(buffer, sizeof buffer);
     struct config_position spot = {0};
-    if (config_scan((struct bytes){reading->text, count}, &reading->scan, &spot, &why)) {
+    if (config_parse_document((struct bytes){reading->text, count}, &reading->document, &spot,
+                              &why)) {
         return PYR_OK;
     }
     return err_set(reterr, PYR_ERR_INVALID, "line %u, column %u: %s", spot.line, spot.column,
@@ -156,11 +166,9 @@ enum pyr_err load_preset_read(const char *path,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading '%s'", path);
     }
     struct preset preset = {.store = *store, .table = *table};
-    enum pyr_err err = scan_file(path, reading, reterr);
+    enum pyr_err err = parse_preset_file(path, reading, reterr);
     if (err == PYR_OK) {
-        cJSON *tree = cJSON_ParseWithLength(reading->scan.plain, reading->scan.plain_count);
-        err = put_all(&preset, tree, reterr);
-        cJSON_Delete(tree);
+        err = put_all(&preset, reading->document.root, reterr);
     }
     free(reading);
     if (err != PYR_OK) {

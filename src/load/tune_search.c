@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "load/tune_search.h"
 
-#include <cjson/cJSON.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -54,37 +53,46 @@ bool tune_is_weaker(const struct config *before, const struct config *after)
            after->topic.sync_interval_ms > before->topic.sync_interval_ms;
 }
 
-/* Parse config->text, leave its tokens in search->scan, and return whether a node accepts it. */
+/* Parse config->text, leave its tree in search->document, and return whether a node accepts it. */
 static bool parse(struct tune_search *search, struct tune_config *config)
 {
     struct config_target target = config_init(&config->loaded);
     search->problems.count = 0;
-    enum pyr_err err = config_read(&target, "configuration", bytes_of_text(config->text),
-                                   &search->scan, &search->problems, NULL);
+    config_read(&target, "configuration", bytes_of_text(config->text), &search->document,
+                &search->problems);
     config_validate(&target, &search->problems);
     config_validate_node(&target, &search->problems);
-    return err == PYR_OK && search->problems.count == 0;
+    return search->problems.count == 0;
 }
 
 /* Follow the dotted *@path as far as the file has it. Return that token, and leave the rest. */
-static const struct config_token *find_token(const struct config_scan *scan, const char **path)
+static const struct config_token *find_token(const struct json_node *root, const char **path)
 {
-    cJSON *root = cJSON_ParseWithLength(scan->plain, scan->plain_count);
-    const cJSON *item = root ? root->child : NULL;
-    size_t found = 0;
-    for (size_t index = 1; item;) { /* CFG-4 */
+    const struct json_node *found = root;
+
+    while (**path) {
         size_t bytes = strcspn(*path, ".");
-        if (strlen(item->string) == bytes && memcmp(item->string, *path, bytes) == 0) {
-            *path += bytes + ((*path)[bytes] == '.');
-            found = index++;
-            item = item->child;
-        } else {
-            index = scan->tokens[index].end;
-            item = item->next;
+        const struct json_node *member =
+            json_find(found, (struct bytes){(const uint8_t *)*path, bytes});
+        if (!member) {
+            break;
+        }
+        *path += bytes + ((*path)[bytes] == '.');
+        found = member;
+    }
+    return config_token_of(found);
+}
+
+/* Return the indentation of the first key of @root, or a default if it does not start a line. */
+static int indent_of(const struct json_node *root)
+{
+    if (root->child) {
+        const struct config_position key = config_token_of(root->child)->key;
+        if (key.line > config_token_of(root)->value.line && key.column > 1) {
+            return (int)key.column - 1;
         }
     }
-    cJSON_Delete(root);
-    return &scan->tokens[found];
+    return 2;
 }
 
 /* Apply @change to the best configuration, and return whether the candidate is valid. Editing the
@@ -95,14 +103,11 @@ static bool make_candidate(struct tune_search *search, const struct change *chan
         return false;
     }
     const char *path = change->key;
-    const struct config_token *token = find_token(&search->scan, &path);
-    int start = (int)((const char *)token->source.data - search->scan.plain);
+    const struct config_token *token = find_token(search->document.root, &path);
+    int start = (int)((const char *)token->source.data - search->best.text);
     struct strbuf text = strbuf_of(search->candidate.text, sizeof search->candidate.text);
     strbuf_format(&text, "%.*s", start, search->best.text);
-    /* Indent like the file's first key, if that starts a line. */
-    const char *first = search->scan.plain + strcspn(search->scan.plain, "\"");
-    const char *line = memrchr(search->scan.plain, '\n', (size_t)(first - search->scan.plain));
-    int step = line && line[1] == ' ' ? (int)strspn(line + 1, " ") : 2;
+    int step = indent_of(search->document.root);
     int outer = 0;
     for (const char *at = change->key; at < path; at++) {
         outer += *at == '.';
@@ -118,7 +123,7 @@ static bool make_candidate(struct tune_search *search, const struct change *chan
     for (; depth > outer + 1; depth--) {
         strbuf_format(&text, "\n%*s}", (depth - 1) * step, "");
     }
-    bool has_members = search->scan.tokens + token->end > token + 1;
+    bool has_members = token->node.count > 0;
     strbuf_put(&text, has_members ? "," : "");
     const char *rest = search->best.text + start + token->source.count;
     if (is_new && !strchr("\r\n", rest[strspn(rest, " ")])) {

@@ -60,7 +60,7 @@ struct tune_search {
     struct tune_config best; /* In the end, the original unless a gain was confirmed. */
     struct tune_config candidate;
     struct tune_comparison confirmation;
-    struct config_scan scan;
+    struct config_document document;
     struct config_problems problems;
 };
 

@@ -13,7 +13,7 @@
 #include "server/kafka_variables.h"
 
 static enum pyr_err file_parse(struct settings *settings,
-                               struct config_scan *scan,
+                               struct config_document *document,
                                struct pyr_error *reterr)
 {
     FILE *file = fopen(settings->file_name, "re");
@@ -25,9 +25,10 @@ static enum pyr_err file_parse(struct settings *settings,
     int error = ferror(file) ? errno : 0;
     (void)fclose(file); /* Read-only, so errors do not matter. */
     TRY(err_check_errno(reterr, error, "read the configuration '%s'", settings->file_name));
-    return config_read(&settings->target, settings->file_name,
-                       (struct bytes){settings->file_text, settings->file_bytes}, scan,
-                       &settings->problems, reterr);
+    config_read(&settings->target, settings->file_name,
+                (struct bytes){settings->file_text, settings->file_bytes}, document,
+                &settings->problems);
+    return PYR_OK;
 }
 
 static enum pyr_err file_load(const struct settings_sources *sources,
@@ -43,12 +44,12 @@ static enum pyr_err file_load(const struct settings_sources *sources,
         return err_set(reterr, PYR_ERR_NOT_FOUND, "invalid configuration file path '%s'",
                        sources->file);
     }
-    struct config_scan *scan = calloc(1, sizeof *scan);
-    if (!scan) {
+    struct config_document *document = calloc(1, sizeof *document);
+    if (!document) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory loading the configuration");
     }
-    enum pyr_err err = file_parse(settings, scan, reterr);
-    free(scan);
+    enum pyr_err err = file_parse(settings, document, reterr);
+    free(document);
     return err;
 }
 

@@ -2,10 +2,9 @@
 /*
  * Fuzzes configuration parsing, validation and printing.
  *
- * There must be no out-of-bounds access. cJSON must accept whatever the scanner accepts, with the
- * same structure (CFG-4). Each error must be one line that starts with a file position, and parsing
- * must be deterministic. The input's last line is also tried as a --set option and as an
- * environment variable.
+ * There must be no out-of-bounds access. Each error must be one line that starts with a file
+ * position, and parsing must be deterministic. The input's last line is also tried as a --set
+ * option and as an environment variable.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -20,7 +19,7 @@
 /* Working memory and results of one parse. */
 struct reading {
     struct config_loaded loaded;
-    struct config_scan scan;
+    struct config_document document;
     struct config_problems problems;
     char shown[16384];
 };
@@ -64,9 +63,7 @@ static struct reading *reading_new(struct bytes input)
     struct reading *reading = calloc(1, sizeof *reading);
     ASSERT(reading);
     struct config_target target = config_init(&reading->loaded);
-    enum pyr_err err =
-        config_read(&target, "c.json", input, &reading->scan, &reading->problems, NULL);
-    ASSERT(err == PYR_OK);
+    config_read(&target, "c.json", input, &reading->document, &reading->problems);
     problems_check(&reading->problems, "c.json:");
     apply_last_line(&target, input, &reading->problems);
     problems_check(&reading->problems, "");

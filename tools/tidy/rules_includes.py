@@ -135,7 +135,7 @@ LIBRARY_MODULES = {
     "zstd.h": ["record"],
     "zstd_errors.h": ["record"],
     "snappy-c.h": ["record"],
-    "cjson/": ["admin", "admin/backup", "protocol/http", "cli", "load", "config", "security", "objstore"],
+    "cjson/": ["admin", "admin/backup", "protocol/http", "cli", "load", "security", "objstore"],
     "liburing.h": ["io"],
     "liburing/": ["io"],
     "nng/": ["transport"],

@@ -35,16 +35,9 @@ const char *reader_place(struct deployment_reader *reader, const struct json_nod
 {
     char buffer[CONFIG_PROBLEM_BYTES_MAX];
     struct strbuf place = strbuf_of(buffer, sizeof buffer);
-    size_t index = 0;
     ASSERT(node);
 
-    /* Find the token of @node, which has its line and column. The scanner made one token for each
-     * JSON value, in the same order. */
-    for (const struct json_node *at = reader->root; at != node; at = json_walk(reader->root, at)) {
-        index++;
-    }
-    const struct config_token *token = &reader->scan->tokens[index];
-    const struct config_position position = token->key.line > 0 ? token->key : token->value;
+    const struct config_position position = config_token_of(node)->key;
     strbuf_format(&place, "%s:%u:%u%s", reader->file_name, position.line, position.column,
                   node->parent ? ": " : "");
     json_put_path(&place, node);
@@ -184,14 +177,13 @@ static enum pyr_err parse_text(struct deployment_reader *reader,
     char buffer[CONFIG_PROBLEM_BYTES_MAX];
     struct strbuf why = strbuf_of(buffer, sizeof buffer);
     struct config_position position;
-    const struct config_scan *scan = reader->scan;
 
-    if (!config_scan(text, reader->scan, &position, &why)) {
+    if (!config_parse_document(text, reader->document, &position, &why)) {
         return err_set(reterr, PYR_ERR_INVALID, "%s:%u:%u: %s", reader->file_name, position.line,
                        position.column, buffer);
     }
-    return json_tree_parse((struct bytes){(const uint8_t *)scan->plain, scan->plain_count},
-                           &reader->deployment->region, &reader->root, reterr);
+    reader->root = reader->document->root;
+    return PYR_OK;
 }
 
 static enum pyr_err read_section(struct deployment_reader *reader, struct pyr_error *reterr)
@@ -288,10 +280,10 @@ enum pyr_err deployment_load(const struct deployment_sources *sources,
     struct deployment_reader reader = {.sources = sources,
                                        .deployment = deployment,
                                        .problems = problems,
-                                       .scan = calloc(1, sizeof *reader.scan)};
+                                       .document = calloc(1, sizeof *reader.document)};
     struct pyr_error error;
 
-    ASSERT(deployment && reader.scan);
+    ASSERT(deployment && reader.document);
     deployment->region = (struct region){.io = io, .bytes_max = SIZE_MAX / 2};
     if (read_section(&reader, &error) != PYR_OK) {
         note_problem(&reader, &error);
@@ -299,7 +291,7 @@ enum pyr_err deployment_load(const struct deployment_sources *sources,
     if (sources->create_topics) {
         read_variable(&reader);
     }
-    free(reader.scan);
+    free(reader.document);
 
     const struct config_node *node = &sources->config->node;
     bool is_empty = !deployment->topics && !deployment->users && deployment->acls.count == 0 &&

@@ -6,7 +6,7 @@
 #pragma once
 
 #include "admin/deploy/deployment.h"
-#include "config/json_scan.h"
+#include "config/document.h"
 
 #define WHITE_SPACE " \t\r\n"
 
@@ -15,7 +15,7 @@ struct deployment_reader {
     struct deployment *deployment;
     struct config_problems *problems;
     const char *file_name;
-    struct config_scan *scan; /* Has the line and column of each value. */
+    struct config_document *document; /* Holds the nodes of `root`, and their positions. */
     struct json_node *root;
 };
 

@@ -1,22 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/common/options_file.h"
 
-#include <cjson/cJSON.h>
 #include <errno.h>
 #include <stdlib.h>
 
 #include "base/time_units.h"
-#include "config/json_scan.h"
+#include "config/document.h"
 
 struct options_reader {
     const struct args_command *command;
     const char *path;
     struct options_file *file;
     char text[CONFIG_FILE_BYTES_MAX + 1];
-    struct config_scan scan;
+    struct config_document document;
 };
 
-static enum pyr_err scan_options_file(struct options_reader *reader, struct pyr_error *reterr)
+static enum pyr_err parse_options_file(struct options_reader *reader, struct pyr_error *reterr)
 {
     char data[PYR_ERROR_MESSAGE_MAX / 2];
     struct strbuf problem = strbuf_of(data, sizeof data);
@@ -33,25 +32,25 @@ static enum pyr_err scan_options_file(struct options_reader *reader, struct pyr_
         return err_set(reterr, PYR_ERR_INVALID, "%s: the file has more than %d bytes", reader->path,
                        (int)CONFIG_FILE_BYTES_MAX);
     }
-    if (!config_scan((struct bytes){(const uint8_t *)reader->text, bytes}, &reader->scan, &position,
-                     &problem)) {
+    if (!config_parse_document((struct bytes){(const uint8_t *)reader->text, bytes},
+                               &reader->document, &position, &problem)) {
         return err_set(reterr, PYR_ERR_INVALID, "%s:%u:%u: %s", reader->path, position.line,
                        position.column, data);
     }
-    if (reader->scan.tokens[0].kind != CONFIG_KIND_OBJECT) {
+    if (reader->document.root->kind != JSON_OBJECT) {
         return err_set(reterr, PYR_ERR_INVALID, "%s: expected an object, {...}", reader->path);
     }
     return PYR_OK;
 }
 
 static enum pyr_err find_option_of_key(const struct args_command *command,
-                                       const char *key,
+                                       struct bytes key,
                                        const struct args_option **ret_option,
                                        struct pyr_error *reterr)
 {
     char name[64];
 
-    (void)snprintf(name, sizeof name, "%s", key);
+    (void)snprintf(name, sizeof name, "%.*s", TEXT_ARGS(key));
     for (char *at = strchr(name, '_'); at; at = strchr(at, '_')) {
         *at = '-';
     }
@@ -61,43 +60,45 @@ static enum pyr_err find_option_of_key(const struct args_command *command,
             return PYR_OK;
         }
     }
-    return err_set(reterr, PYR_ERR_INVALID,
-                   "unknown key '%.64s'; the keys are the options in %s --help", key,
-                   command->words);
+    (void)err_set(reterr, PYR_ERR_INVALID,
+                  "unknown key '%.*s'; the keys are the options in %s --help",
+                  (int)MIN(key.count, sizeof name), (const char *)key.data, command->words);
+    return PYR_ERR_INVALID;
 }
 
-/* Add the word for @option with the JSON @value, whose text in the file is @source. */
+/* Add the word for @option with the JSON @value. */
 static enum pyr_err add_option_word(struct options_reader *reader,
                                     const struct args_option *option,
-                                    const cJSON *value,
-                                    struct bytes source,
+                                    const struct json_node *value,
                                     struct pyr_error *reterr)
 {
     struct options_file *file = reader->file;
     char **word = &file->words[file->word_count];
+    const char *text = (const char *)value->text.data;
+    int text_bytes = (int)value->text.count;
     int bytes = 0;
 
     if (file->word_count == OPTIONS_FILE_WORDS_MAX) {
         return err_set(reterr, PYR_ERR_INVALID, "the file has more than %d values",
                        OPTIONS_FILE_WORDS_MAX);
     }
-    if (option->kind == ARGS_FLAG && !cJSON_IsBool(value)) {
+    if (option->kind == ARGS_FLAG && value->kind != JSON_TRUE && value->kind != JSON_FALSE) {
         return err_set(reterr, PYR_ERR_INVALID, "--%s: expected true or false", option->name);
     }
-    if (cJSON_IsFalse(value) && option->kind == ARGS_FLAG) {
+    if (value->kind == JSON_FALSE && option->kind == ARGS_FLAG) {
         return PYR_OK;
     }
     if (option->kind == ARGS_FLAG) {
         bytes = asprintf(word, "--%s", option->name);
-    } else if (cJSON_IsNumber(value)) {
-        bytes =
-            asprintf(word, "--%s=%.*s", option->name, (int)source.count, (const char *)source.data);
-    } else if (cJSON_IsString(value)) {
+    } else if (value->kind == JSON_NUMBER) {
+        bytes = asprintf(word, "--%s=%.*s", option->name, text_bytes, text);
+    } else if (value->kind == JSON_STRING) {
         const char *last_slash = strrchr(reader->path, '/');
-        bool is_relative = strcmp(option->value, "FILE") == 0 && value->valuestring[0] != '/';
+        bool is_absolute = text_bytes > 0 && text[0] == '/';
+        bool is_relative = strcmp(option->value, "FILE") == 0 && !is_absolute;
         int dir_bytes = is_relative && last_slash ? (int)(last_slash + 1 - reader->path) : 0;
-        bytes = asprintf(word, "--%s=%.*s%s", option->name, dir_bytes, reader->path,
-                         value->valuestring);
+        bytes = asprintf(word, "--%s=%.*s%.*s", option->name, dir_bytes, reader->path, text_bytes,
+                         text);
     } else {
         return err_set(reterr, PYR_ERR_INVALID, "--%s: expected %s", option->name,
                        option->kind == ARGS_LIST ? "a list of strings" : "a string");
@@ -125,20 +126,18 @@ static enum pyr_err check_last_word(const struct options_reader *reader, struct 
 }
 
 static enum pyr_err add_member_words(struct options_reader *reader,
-                                     const cJSON *member,
-                                     const struct config_token *token,
+                                     const struct json_node *member,
                                      struct pyr_error *reterr)
 {
     const struct args_option *option = NULL;
 
-    TRY(find_option_of_key(reader->command, member->string, &option, reterr));
-    if (option->kind != ARGS_LIST || !cJSON_IsArray(member)) {
-        TRY(add_option_word(reader, option, member, token->source, reterr));
+    TRY(find_option_of_key(reader->command, member->name, &option, reterr));
+    if (option->kind != ARGS_LIST || member->kind != JSON_ARRAY) {
+        TRY(add_option_word(reader, option, member, reterr));
         return check_last_word(reader, reterr);
     }
-    for (const cJSON *item = member->child; item; item = item->next) {
-        token++; /* An item that has children of its own is refused before the next one. */
-        TRY(add_option_word(reader, option, item, token->source, reterr));
+    JSON_FOREACH (item, member) {
+        TRY(add_option_word(reader, option, item, reterr));
         TRY(check_last_word(reader, reterr));
     }
     return PYR_OK;
@@ -146,22 +145,13 @@ static enum pyr_err add_member_words(struct options_reader *reader,
 
 static enum pyr_err read_option_words(struct options_reader *reader, struct pyr_error *reterr)
 {
-    TRY(scan_options_file(reader, reterr));
-    cJSON *root = cJSON_ParseWithLength(reader->scan.plain, reader->scan.plain_count);
-    enum pyr_err err = PYR_OK;
-    size_t index = 1;
-    ASSERT(root); /* CFG-4 */
-
-    for (const cJSON *member = root->child; member && err == PYR_OK; member = member->next) {
-        const struct config_token *token = &reader->scan.tokens[index];
-        err = add_member_words(reader, member, token, reterr);
-        if (err != PYR_OK) {
-            err_wrap(reterr, "%s:%u:%u", reader->path, token->key.line, token->key.column);
-        }
-        index = token->end;
+    TRY(parse_options_file(reader, reterr));
+    JSON_FOREACH (member, reader->document.root) {
+        const struct config_position key = config_token_of(member)->key;
+        TRY_WRAP(add_member_words(reader, member, reterr), reterr, "%s:%u:%u", reader->path,
+                 key.line, key.column);
     }
-    cJSON_Delete(root);
-    return err;
+    return PYR_OK;
 }
 
 static enum pyr_err parse_with_words(struct cli_session *session,

@@ -19,7 +19,7 @@ enum { LINE_COLUMNS = 96, WORD_BYTES = 64 };
 /* Buffers for reading a configuration file; too large for the stack. */
 struct workspace {
     struct config_loaded loaded;
-    struct config_scan scan;
+    struct config_document document;
     struct config_problems problems;
     uint8_t bytes[CONFIG_FILE_BYTES_MAX + 1];
 };
@@ -65,9 +65,7 @@ enum pyr_err sim_set_configure(struct sim_options *options,
     struct config_target target = config_init(&space->loaded);
     enum pyr_err err = file_read(path, space, &bytes, reterr);
     if (err == PYR_OK) {
-        err = config_read(&target, path, bytes, &space->scan, &space->problems, reterr);
-    }
-    if (err == PYR_OK) {
+        config_read(&target, path, bytes, &space->document, &space->problems);
         config_validate(&target, &space->problems);
         err = config_problems_result(&space->problems, reterr);
     }

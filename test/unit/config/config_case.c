@@ -37,10 +37,7 @@ void config_case_init_other(struct config_case *at)
 
 void config_case_read_bytes(struct config_case *at, struct bytes input)
 {
-    struct pyr_error error = {0};
-    enum pyr_err err = config_read(&at->target, "c.json", input, &at->scan, &at->problems, &error);
-    CHECK_TEXT(error.message, "");
-    CHECK_INT(err, PYR_OK);
+    config_read(&at->target, "c.json", input, &at->document, &at->problems);
 }
 
 void config_case_read(struct config_case *at, const char *text)

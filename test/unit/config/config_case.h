@@ -21,7 +21,7 @@ struct config_case {
     struct config_other other;
     struct config_origin other_origins[1];
     struct config_target target;
-    struct config_scan scan;
+    struct config_document document;
     struct config_problems problems;
 };
 

@@ -18,7 +18,7 @@
 static char buffer[1 << 18];
 
 static struct config_loaded loaded;
-static struct config_scan scan;
+static struct config_document document;
 static struct config_problems problems;
 
 /* Print the errors in the file @name and return their number. */
@@ -34,9 +34,7 @@ static size_t check(const char *name)
     struct config_target target = config_init(&loaded);
     problems = (struct config_problems){0};
     struct bytes input = {(const uint8_t *)buffer, count};
-    if (config_read(&target, name, input, &scan, &problems, NULL) != PYR_OK) {
-        return 1;
-    }
+    config_read(&target, name, input, &document, &problems);
     if (problems.count == 0) {
         config_validate(&target, &problems);
     }

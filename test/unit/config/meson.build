@@ -9,7 +9,7 @@ test('config', executable('test_config',
   'test_validate_node.c',
   'test_value.c',
   include_directories: include_directories('..'), implicit_include_directories: false,
-  dependencies: [config_dep, embed_dep, case_dep, dep_cjson]), protocol: 'tap', suite: 'unit')
+  dependencies: [config_dep, embed_dep, case_dep]), protocol: 'tap', suite: 'unit')
 
 # Checks that the generated documentation is current and that the shipped configurations match the schema.
 test('config_pages', python,

@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Tests parsing of valid and invalid files, including the position and text of each error
- * (config/read.c, config/json_scan.c, config/errors.c).
+ * (config/read.c, config/document.c, config/errors.c).
  */
-#include <cjson/cJSON.h>
 #include <stdio.h>
 
 #include "pyralog.h"
@@ -372,53 +371,4 @@ TEST(config_read, rejects_invalid_strings)
         config_case_check(&one, files[index].problem);
         CHECK_TEXT(one.other.name, "one");
     }
-}
-
-/* -- Memory -- */
-
-/* cJSON allocations that may still succeed, and blocks not yet freed. */
-static int allocations_left;
-static int allocations_out;
-
-static void *counted_malloc(size_t bytes)
-{
-    if (allocations_left == 0) {
-        return NULL;
-    }
-    allocations_left--;
-    allocations_out++;
-    return malloc(bytes);
-}
-
-static void counted_free(void *block)
-{
-    allocations_out -= block ? 1 : 0;
-    free(block);
-}
-
-/* Fail each allocation in turn: nothing may change or leak. */
-TEST(config_read, reports_every_allocation_failure)
-{
-    static const char text[] = "{\"storage\": {\"shards\": 2, \"backend\": \"posix\"}}";
-    cJSON_Hooks hooks = {.malloc_fn = counted_malloc, .free_fn = counted_free};
-    cJSON_InitHooks(&hooks);
-    int failures = 0;
-    enum pyr_err err = PYR_ERR_NO_MEMORY;
-    while (err != PYR_OK && failures < 100) {
-        struct pyr_error error = {0};
-        config_case_init(&one);
-        allocations_left = failures;
-        err = config_read(&one.target, "c.json", bytes_of_text(text), &one.scan, &one.problems,
-                          &error);
-        CHECK_INT(allocations_out, 0);
-        CHECK_INT(one.problems.count, 0);
-        CHECK_INT(one.loaded.config.node.shards, err == PYR_OK ? 2 : 0);
-        if (err != PYR_OK) {
-            CHECK_INT(err, PYR_ERR_NO_MEMORY);
-            CHECK_TEXT(error.message, "cannot read 'c.json': out of memory");
-            failures++;
-        }
-    }
-    cJSON_InitHooks(NULL);
-    CHECK(failures >= 8); /* Four items, three names, one string; some versions take more. */
 }
