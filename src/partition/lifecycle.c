@@ -74,7 +74,7 @@ enum pyr_err shard_wal_open(struct io_loop *loop,
                                   .depth = given->wal_depth,
                                   .flush_ns = given->flush_ns,
                                   .flush_bytes_target = wal_flush_bytes(loop, given->dir),
-                                  .large_flush_bytes = given->bypass_bytes,
+                                  .large_flush_bytes = RUN_WRITE_FACTOR * given->bypass_bytes,
                                   .without_direct = given->without_direct,
                                   .verify = recovery_verify};
     memcpy(options.storage_id, given->dir->storage_id, sizeof options.storage_id);

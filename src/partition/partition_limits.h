@@ -61,6 +61,11 @@
 #define RUN_OPEN_SHARE   16
 #define RUN_BYPASS_SHARE 4
 
+/* Runs open only behind a WAL write of at least this many times `bypass_bytes`. The bypass needs
+ * about three more syncs than a copy. Flash cards, cloud volumes and SSDs all transfer roughly
+ * 256 KiB in that time, so less data is written sooner if it is written twice. */
+#define RUN_WRITE_FACTOR 4
+
 /* Longest time that short runs stay open after the disk has become idle. */
 #define RUN_WAIT_NS_MAX UINT64_C(20000000)
 
