@@ -20,7 +20,7 @@ void disk_scheduler_on_append(struct disk_scheduler *scheduler, uint64_t now_ns)
 
 uint64_t disk_scheduler_bytes_per_s(const struct disk_scheduler *scheduler)
 {
-    uint64_t measured = atomic_load(&scheduler->bytes_per_s);
+    uint64_t measured = scheduler ? atomic_load(&scheduler->bytes_per_s) : 0;
     return measured > 0 ? measured : DISK_BYTES_PER_S_MAX;
 }
 

@@ -58,7 +58,7 @@ void disk_scheduler_on_append(struct disk_scheduler *scheduler, uint64_t now_ns)
 /** Record that a paced write of @bytes took @spent_ns. */
 void disk_scheduler_on_write(struct disk_scheduler *scheduler, uint64_t bytes, uint64_t spent_ns);
 
-/** Return the measured speed of the device. */
+/** Return the measured speed of the device. @scheduler may be NULL. */
 uint64_t disk_scheduler_bytes_per_s(const struct disk_scheduler *scheduler);
 
 /** Return the largest size for a paced write, which is a power of two. */

@@ -459,23 +459,22 @@ static int headers_write(const struct wal_prepare *prepare, bool is_durable)
     return 0;
 }
 
-static int zeros_write(struct wal_prepare *prepare)
+/* Allocate the file up to the length in its new header, and write the job's range of zeros. */
+static int zeros_write(const struct wal_prepare *prepare)
 {
-    int64_t bytes = (int64_t)prepare->header.bytes;
-    ASSERT(prepare->zeros_done < prepare->zeros_end);
-    ASSERT(prepare->zeros_end <= bytes);
+    ASSERT(prepare->zeros_start <= prepare->zeros_end);
+    ASSERT(prepare->zeros_end <= (int64_t)prepare->header.bytes);
 
-    int error = prepare->zeros_done == 0 ? io_allocate(prepare->io, prepare->file, bytes) : 0;
-    error = error == EOPNOTSUPP ? 0 : error;
-    int64_t piece = (int64_t)wal_zero_bytes(&prepare->header.identity);
-    while (error == 0 && prepare->zeros_done < prepare->zeros_end) {
-        int64_t left = prepare->zeros_end - prepare->zeros_done;
-        size_t count = left < piece ? (size_t)left : (size_t)piece;
-        error = io_write_whole(prepare->io, prepare->file, (struct bytes){prepare->zeros, count},
-                               prepare->zeros_done, false);
-        prepare->zeros_done += (int64_t)count;
+    int error = io_allocate(prepare->io, prepare->file, (int64_t)prepare->header.bytes);
+    if (error != 0 && error != EOPNOTSUPP) {
+        return error;
     }
-    return error;
+    int64_t piece = (int64_t)wal_zero_bytes(&prepare->header.identity);
+    for (int64_t at = prepare->zeros_start; at < prepare->zeros_end; at += piece) {
+        const struct bytes zeros = {prepare->zeros, (size_t)MIN(prepare->zeros_end - at, piece)};
+        TRY_ERRNO(io_write_whole(prepare->io, prepare->file, zeros, at, false));
+    }
+    return 0;
 }
 
 static void prepare_path(const struct wal_prepare *prepare,
@@ -490,7 +489,6 @@ static void prepare_path(const struct wal_prepare *prepare,
 static int file_finish(struct wal_prepare *prepare, const char *path_new)
 {
     ASSERT(prepare->file);
-    ASSERT(!wal_prepare_is_partial(prepare)); /* WALX-1 */
 
     char path[PATH_BYTES_MAX];
     prepare_path(prepare, ".wal", path);
@@ -504,42 +502,28 @@ static int file_finish(struct wal_prepare *prepare, const char *path_new)
                              : io_sync_dir(prepare->io, prepare->dir);
 }
 
-void wal_prepare_abort(struct wal_prepare *prepare)
-{
-    ASSERT(prepare->file);
-    ASSERT(!prepare->is_recycling);
-
-    char path_new[PATH_BYTES_MAX];
-    prepare_path(prepare, ".new", path_new);
-    io_close(prepare->io, prepare->file);
-    prepare->file = NULL;
-    /* Ignore errors: the next startup also removes partly created files. */
-    (void)!io_remove(prepare->io, path_new);
-}
-
 static void create_file(struct wal_prepare *prepare)
 {
-    ASSERT(!prepare->is_recycling);
-    ASSERT((prepare->file == NULL) == (prepare->zeros_done == 0));
+    ASSERT(!prepare->is_recycling && !prepare->file);
 
     char path_new[PATH_BYTES_MAX];
     prepare_path(prepare, ".new", path_new);
-    int error = 0;
-    if (!prepare->file) {
-        error = file_open(prepare->io, path_new, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE,
+    int error = file_open(prepare->io, path_new, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE,
                           &prepare->is_direct, &prepare->file);
-    }
     if (error != 0) {
         prepare->err = err_set_errno(&prepare->reason, error, "create '%s'", path_new);
         return;
     }
     error = zeros_write(prepare);
-    if (error == 0 && !wal_prepare_is_partial(prepare)) {
+    if (error == 0) {
         error = file_finish(prepare, path_new);
     }
     if (error != 0) {
         prepare->err = err_set_errno(&prepare->reason, error, "preallocate '%s'", path_new);
-        wal_prepare_abort(prepare);
+        io_close(prepare->io, prepare->file);
+        prepare->file = NULL;
+        /* Ignore errors: the next startup also removes partly created files. */
+        (void)!io_remove(prepare->io, path_new);
     }
 }
 
@@ -574,7 +558,7 @@ bool wal_prepare_begin(struct wal_files *files, uint64_t new_bytes, struct wal_p
     prepare->is_direct = files->is_direct;
     prepare->is_recycling = chosen && !chosen->is_lost;
     prepare->file = chosen ? chosen->file : NULL;
-    prepare->zeros_done = 0;
+    prepare->zeros_start = 0;
     prepare->zeros_end = (int64_t)new_bytes;
     prepare->err = PYR_OK;
     prepare->header = (struct wal_file_header){
@@ -638,19 +622,15 @@ void wal_prepare_end(struct wal_files *files, struct wal_prepare *prepare)
     prepare->file = NULL;
 }
 
-/* Append zeros up to the new length and make that length durable. Return 0 or an errno value. */
-static int file_extend(struct wal_prepare *prepare)
+/* Write the job's zeros. If they are the last, make the new length durable. Return 0 or an errno
+ * value. */
+static int file_extend(const struct wal_prepare *prepare)
 {
-    int64_t old_bytes = prepare->zeros_done;
     int64_t new_bytes = (int64_t)prepare->header.bytes;
-    ASSERT(old_bytes > 0 && old_bytes < new_bytes); /* WAL-2 */
+    ASSERT(prepare->old_bytes > 0 && prepare->old_bytes <= prepare->zeros_start); /* WAL-2 */
 
-    int error = io_allocate(prepare->io, prepare->file, new_bytes);
-    prepare->zeros_end = new_bytes;
-    if (error == 0 || error == EOPNOTSUPP) {
-        error = zeros_write(prepare);
-    }
-    if (error == 0) {
+    int error = zeros_write(prepare);
+    if (error == 0 && prepare->zeros_end == new_bytes) {
         /* Use a synchronous write, because fsync would also flush the file's buffered appends. */
         error =
             io_write_whole(prepare->io, prepare->file, (struct bytes){prepare->zeros, BLOCK_BYTES},
@@ -658,7 +638,7 @@ static int file_extend(struct wal_prepare *prepare)
     }
     if (error != 0) {
         /* Free the space of the failed extension. */
-        (void)!io_truncate(prepare->io, prepare->file, old_bytes);
+        (void)!io_truncate(prepare->io, prepare->file, prepare->old_bytes);
     }
     return error;
 }
@@ -674,10 +654,10 @@ static int file_shrink(const struct wal_prepare *prepare)
 
 void wal_prepare_resize(struct wal_prepare *prepare)
 {
-    bool is_growing = prepare->header.bytes > (uint64_t)prepare->zeros_done;
+    bool is_growing = prepare->header.bytes > (uint64_t)prepare->old_bytes;
     char path[PATH_BYTES_MAX];
     prepare_path(prepare, ".wal", path);
-    if (io_path_is_short(prepare->io, path, prepare->zeros_done)) { /* Growth would hide that. */
+    if (io_path_is_short(prepare->io, path, prepare->old_bytes)) { /* Growth would hide that. */
         prepare->err =
             err_set(&prepare->reason, PYR_ERR_NOT_FOUND, "'%s' was deleted or truncated", path);
         return;
@@ -688,7 +668,8 @@ void wal_prepare_resize(struct wal_prepare *prepare)
     if (error == 0) {
         error = is_growing ? file_extend(prepare) : file_shrink(prepare);
     }
-    bool is_extended = is_growing && error == 0;
+    bool is_extended =
+        is_growing && error == 0 && prepare->zeros_end == (int64_t)prepare->header.bytes;
     if (is_extended) {
         error = headers_write(prepare, true);
     }

@@ -54,7 +54,9 @@ struct wal_file {
     /* The generation of the file's first flush when it was opened, or 0. A recycled file keeps its
      * earlier flushes until it is written again. */
     uint64_t generation_written;
-    uint64_t bytes;     /* Usable length; less than identity.file_bytes until fully grown. */
+    uint64_t bytes; /* Usable length; less than identity.file_bytes until fully grown. */
+    /* Position up to which an unfinished extension has filled the file with zeros, or 0. */
+    uint64_t bytes_zeroed;
     uint64_t bytes_cut; /* How much of that length a truncated file lacks. */
     bool is_damaged;    /* The file has a hole, a bad sector or the wrong length. */
     bool is_kept; /* It has batches that recovery could not use, so it is retired as if damaged. */
@@ -180,26 +182,14 @@ struct wal_prepare {
     bool is_replacing; /* The new file takes the slot of a lost one. */
     bool may_wait;     /* Wait for a free file descriptor. Startup reports the error instead. */
     const char *dir;
-    uint8_t *zeros;          /* An aligned buffer of wal_zero_bytes() zeros; borrowed. */
-    uint8_t *block;          /* Borrowed, aligned buffer of BLOCK_BYTES for the file header. */
-    int64_t zeros_end;       /* This job fills the file with zeros up to here. */
-    int64_t zeros_done;      /* Result: bytes of the file filled with zeros so far. */
+    uint8_t *zeros;      /* An aligned buffer of wal_zero_bytes() zeros; borrowed. */
+    uint8_t *block;      /* Borrowed, aligned buffer of BLOCK_BYTES for the file header. */
+    int64_t old_bytes;   /* The length of a file before it is resized. */
+    int64_t zeros_start; /* The job writes zeros from this position, up to `zeros_end`. */
+    int64_t zeros_end;
     enum pyr_err err;        /* Result. */
     struct pyr_error reason; /* Result. */
 };
-
-/** Return whether @prepare has created a WAL file that is only partly filled with zeros, so that
- * another background job must continue filling it. */
-static inline bool wal_prepare_is_partial(const struct wal_prepare *prepare)
-{
-    ASSERT(prepare->zeros_done <= prepare->zeros_end);
-
-    return prepare->file && !prepare->is_recycling &&
-           (uint64_t)prepare->zeros_done < prepare->header.bytes;
-}
-
-/** Close and remove the partly created file of @prepare. Blocks. */
-void wal_prepare_abort(struct wal_prepare *prepare);
 
 /** Set up @prepare to recycle a FREE WAL file or, if there is none, to create a file of @new_bytes
  * bytes. The file gets the next generation (sequence) number; a recycled one keeps its length, and
@@ -215,8 +205,9 @@ void wal_prepare_run(struct wal_prepare *prepare);
  * failed. */
 void wal_prepare_end(struct wal_files *files, struct wal_prepare *prepare);
 
-/** Grow or shrink the WAL file that @prepare describes from prepare->zeros_done to
- * prepare->header.bytes bytes, and record that in both copies of the file's header. After
+/** Grow or shrink the WAL file that @prepare describes from prepare->old_bytes to
+ * prepare->header.bytes bytes, and record that in both copies of the file's header. If
+ * prepare->zeros_end is short of the new length, only write the zeros up to there. After
  * PYR_ERR_DISK_FULL or PYR_ERR_NO_MEMORY the file is still usable at its old length. Modifies no
  * memory outside @prepare. Blocks; may be called from any thread. */
 void wal_prepare_resize(struct wal_prepare *prepare);

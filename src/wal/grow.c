@@ -1,19 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Grows the first files of a new WAL, so that a lightly used store takes little disk space.
+ * Grows WAL files with the load, so that a lightly used store takes little disk space.
  *
- * Until the WAL has filled its first file, new files are created short. A background job extends
- * them with zeros ahead of the write position, so that WAL writes never change a file's length.
- * The zeroed space is as large as all data written to the WAL so far, up to half a file:
+ * Files are created short. A background job extends them with zeros ahead of the write position, so
+ * that WAL writes never change a file's length. The zeroed space is as large as all data written to
+ * the WAL so far, up to one and a half files:
  *
- *      active file   |########00000000..............|    # written   0 preallocated
- *      next file     |00............................|    . not allocated yet
+ *      active file   |########0000000000000000000000|    # written   0 preallocated
+ *      next file     |00000000000000000000000.......|    . not allocated yet
+ *
+ * The zeros then mostly go to a later file. That matters, because each sync of a file that is
+ * growing also has to commit the file system's journal.
  *
  * The job makes the new length durable and records it in both copies of the file's header before
  * any write may use the new space. WAL positions do not depend on how far a file has grown.
  *
- * The jobs are small and wait for the disk scheduler, until appends have used up half of the zeroed
- * space or an entry might not fit in the rest.
+ * Each write of zeros is a job of its own and waits for the disk scheduler, until appends have used
+ * up half of the zeroed space or an entry might not fit in the rest.
  *
  * On a disk with little free space, files stay short, and the WAL moves to the next one earlier. As
  * the disk fills, the same job shrinks the files: it first records the new length in the header.
@@ -22,15 +25,14 @@
  * check (check.c). Any other error fails the WAL.
  * Reference: docs/internals/write-path.md.
  */
+#include "base/time_units.h"
 #include "wal/internal.h"
 
 #define RETRY_NS UINT64_C(100000000)
 
-/* Maximum bytes by which one job extends a WAL file. This limits how long the job competes with
- * appends for the device. */
-#define STEP_BYTES_MAX (8 * MIB)
-/* The same, while the disk scheduler paces the jobs. */
-#define STEP_BYTES_PACED (4 * WAL_GROWTH_UNIT_BYTES)
+/* A job that is not paced extends a WAL file by at most what the device writes in this time. That
+ * limits how long it competes with appends. */
+#define STEP_MS 64
 
 void wal_set_free_space(struct wal *wal, uint64_t bytes)
 {
@@ -50,10 +52,7 @@ void wal_set_free_space(struct wal *wal, uint64_t bytes)
 
 uint64_t wal_new_file_bytes(const struct wal *wal)
 {
-    uint64_t full =
-        wal->growth.limit_bytes > 0 ? wal->growth.limit_bytes : wal->identity.file_bytes;
-    bool is_in_first_file = !wal->active || wal->active->generation == 1;
-    return is_in_first_file ? MIN(wal->options.file_bytes_initial, full) : full;
+    return MIN(wal->options.file_bytes_initial, wal->identity.file_bytes);
 }
 
 /* Preallocate twice the size of the largest waiting WAL entry. If the entry does not fit in the
@@ -80,7 +79,7 @@ static struct wal_file *choose_file(const struct wal *wal,
 {
     uint64_t most = wal_growth_bytes_max(wal);
     /* WAL positions start at one file's size, so the difference is the total written so far. */
-    uint64_t ahead = MIN(wal->link.position - wal->identity.file_bytes, most / 2);
+    uint64_t ahead = MIN(wal->link.position - wal->identity.file_bytes, most + most / 2);
     uint64_t needed = needed_bytes(wal);
     uint64_t end =
         (uint64_t)wal_file_position_of(&wal->identity, wal->link.position) + MAX(ahead, needed);
@@ -89,7 +88,8 @@ static struct wal_file *choose_file(const struct wal *wal,
     if (file->is_lost) {
         end = WAL_FILE_DATA_POSITION + MAX(ahead, needed);
         file = wal_files_after(&wal->files, file->generation);
-    } else if (file->bytes >= most && end > file->bytes) {
+    }
+    while (file && file->bytes >= most && end > file->bytes) {
         end -= file->bytes;
         file = wal_files_after(&wal->files, file->generation);
     }
@@ -101,28 +101,20 @@ static struct wal_file *choose_file(const struct wal *wal,
     return file;
 }
 
-/* Return by how much to extend a file that lacks @missing_bytes, or 0 to wait for slot_timer. */
-static uint64_t schedule_step(struct wal *wal, uint64_t missing_bytes, uint32_t backlog)
+/* Return whether a paced write of zeros may start now. If not, start slot_timer. */
+static bool has_slot(struct wal *wal, uint32_t backlog, uint64_t now_ns)
 {
     struct wal_growth *growth = &wal->growth;
-    struct disk_scheduler *scheduler = wal->options.scheduler;
-    uint64_t now_ns = io_now_mono_ns(wal->io);
-    uint64_t unit = wal->options.file_bytes_initial;
-    uint64_t bytes = (MIN(missing_bytes, STEP_BYTES_MAX) + unit - 1) / unit * unit;
 
-    io_timer_stop(wal->loop, &growth->slot_timer);
-    if (!growth->is_disk_full && disk_scheduler_is_pacing(scheduler, backlog, now_ns)) {
-        bytes = MIN(bytes, STEP_BYTES_PACED);
-        if (growth->slot_ns == 0) {
-            growth->slot_ns = disk_scheduler_reserve(scheduler, bytes, backlog, now_ns);
-        }
-        if (growth->slot_ns > now_ns) {
-            io_timer_start(wal->loop, &growth->slot_timer, growth->slot_ns);
-            return 0;
-        }
+    if (growth->slot_ns == 0) {
+        growth->slot_ns = disk_scheduler_reserve(wal->options.scheduler,
+                                                 wal_zero_bytes(&wal->identity), backlog, now_ns);
     }
-    growth->slot_ns = 0;
-    return bytes;
+    if (growth->slot_ns > now_ns) {
+        io_timer_start(wal->loop, &growth->slot_timer, growth->slot_ns);
+        return false;
+    }
+    return true;
 }
 
 static void set_file_bytes(struct wal *wal, struct wal_file *file, uint64_t bytes)
@@ -130,6 +122,7 @@ static void set_file_bytes(struct wal *wal, struct wal_file *file, uint64_t byte
     wal->files.short_count -= file->bytes < wal->identity.file_bytes ? 1 : 0;
     wal->files.short_count += bytes < wal->identity.file_bytes ? 1 : 0;
     file->bytes = bytes;
+    file->bytes_zeroed = 0;
 }
 
 static void step_run(struct io_job *job)
@@ -138,36 +131,55 @@ static void step_run(struct io_job *job)
     wal_prepare_resize(&wal->growth.step);
 }
 
-static void step_done(struct io_job *job)
+static void on_step_failure(struct wal *wal)
 {
-    struct wal *wal = job->ctx;
     struct wal_growth *growth = &wal->growth;
     enum pyr_err err = growth->step.err;
 
-    wal->is_preparing = false;
-    growth->is_disk_full = err == PYR_ERR_DISK_FULL;
-    wal->counters.disk_full += growth->is_disk_full ? 1 : 0;
-    set_file_bytes(wal, growth->file,
-                   err == PYR_OK ? growth->step.header.bytes : growth->old_bytes);
-    if (err == PYR_OK) {
-        wal->counters.growth_steps++;
-    } else if (err == PYR_ERR_NOT_FOUND) {
+    if (err == PYR_ERR_NOT_FOUND) {
         wal->is_check_due = true;
     } else if (err != PYR_ERR_DISK_FULL && !err_is_shortage(err)) {
         wal_fail(wal, &growth->step.reason);
     } else if (wal->state == WAL_STATE_OPEN) {
         io_timer_start(wal->loop, &growth->retry_timer, io_now_mono_ns(wal->io) + RETRY_NS);
     }
+}
+
+static void step_done(struct io_job *job)
+{
+    struct wal *wal = job->ctx;
+    struct wal_growth *growth = &wal->growth;
+    const struct wal_prepare *step = &growth->step;
+    enum pyr_err err = step->err;
+
+    wal->is_preparing = false;
+    growth->is_disk_full = err == PYR_ERR_DISK_FULL;
+    wal->counters.disk_full += growth->is_disk_full ? 1 : 0;
+    if (err == PYR_OK && step->zeros_end < (int64_t)step->header.bytes) {
+        growth->file->bytes_zeroed = (uint64_t)step->zeros_end;
+    } else if (err == PYR_OK) {
+        set_file_bytes(wal, growth->file, step->header.bytes);
+        wal->counters.growth_steps++;
+    } else {
+        set_file_bytes(wal, growth->file, (uint64_t)step->old_bytes);
+        on_step_failure(wal);
+    }
     wal_poll(wal);
 }
 
-/* Start the job that changes the length of @file to @bytes. */
-static void start_step(struct wal *wal, struct wal_file *file, uint64_t bytes)
+/* Start a job that changes the length of @file to @bytes. If that takes more than @zero_bytes_max
+ * of zeros, the job only writes that many, and a later one continues. */
+static void start_step(struct wal *wal,
+                       struct wal_file *file,
+                       uint64_t bytes,
+                       uint64_t zero_bytes_max)
 {
     struct wal_growth *growth = &wal->growth;
+    uint64_t zeros_start = MIN(MAX(file->bytes, file->bytes_zeroed), bytes);
 
+    io_timer_stop(wal->loop, &growth->slot_timer);
+    growth->slot_ns = 0;
     growth->file = file;
-    growth->old_bytes = file->bytes;
     growth->step = (struct wal_prepare){
         .io = wal->io,
         .header = {wal->identity, file->slot, file->generation, bytes},
@@ -175,7 +187,9 @@ static void start_step(struct wal *wal, struct wal_file *file, uint64_t bytes)
         .dir = wal->dir,
         .zeros = wal->zeros,
         .block = wal->zeros + wal_zero_bytes(&wal->identity),
-        .zeros_done = (int64_t)file->bytes,
+        .old_bytes = (int64_t)file->bytes,
+        .zeros_start = (int64_t)zeros_start,
+        .zeros_end = (int64_t)MIN(zeros_start + zero_bytes_max, bytes),
     };
     /* Growing a WAL file and recycling one use the same job, prepare_job, so they never run at
      * once. No file can therefore be recycled while its headers are being updated with its new
@@ -207,7 +221,7 @@ static bool start_shrinking(struct wal *wal)
         struct wal_file *file = &wal->files.rows[index];
         uint64_t bytes = shrunk_bytes(wal, file);
         if (file->bytes > wal->growth.oversize_bytes && bytes < file->bytes) {
-            start_step(wal, file, bytes);
+            start_step(wal, file, bytes, 0);
             /* From now on, no flush may use the part that the job cuts off. */
             set_file_bytes(wal, file, bytes);
             return true;
@@ -236,11 +250,18 @@ void wal_growth_start(struct wal *wal)
         growth->is_disk_full = false;
         return;
     }
-    uint64_t step = schedule_step(wal, bytes - file->bytes, backlog);
-    if (step == 0) {
-        return;
+    uint64_t now_ns = io_now_mono_ns(wal->io);
+    uint64_t unit = wal->options.file_bytes_initial;
+    uint64_t most = wal_growth_bytes_max(wal);
+
+    if (growth->is_disk_full ||
+        !disk_scheduler_is_pacing(wal->options.scheduler, backlog, now_ns)) {
+        uint64_t step_max = disk_scheduler_bytes_per_s(wal->options.scheduler) * STEP_MS / MS_PER_S;
+        uint64_t step = (MIN(bytes - file->bytes, step_max) + unit - 1) / unit * unit;
+        start_step(wal, file, MIN(file->bytes + step, most), step);
+    } else if (has_slot(wal, backlog, now_ns)) {
+        start_step(wal, file, MIN(file->bytes + unit, most), wal_zero_bytes(&wal->identity));
     }
-    start_step(wal, file, MIN(file->bytes + step, wal_growth_bytes_max(wal)));
 }
 
 void wal_growth_retry(struct io_timer *timer)

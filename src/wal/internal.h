@@ -102,7 +102,6 @@ struct wal_sync {
 struct wal_growth {
     struct wal_prepare step;
     struct wal_file *file; /* The WAL file that is being resized. */
-    uint64_t old_bytes;    /* Its length before that. */
     /* Size of the largest WAL write that had to wait for a file to be extended. */
     uint64_t entry_bytes_max;
     uint64_t limit_bytes;    /* Files grow to this length; 0 if they may reach their full size. */
@@ -160,10 +159,6 @@ struct wal {
     bool is_preparing;
     bool is_check_due;              /* See wal_check_files(). */
     uint32_t unreported_lost_count; /* See wal_take_lost_count(). */
-    /* Value of counters.waits_spare (appends that had to wait for an empty WAL file) when the
-     * current file became active. */
-    uint64_t waits_spare_before;
-    uint64_t prepare_slot_ns; /* When the disk scheduler allows the next chunk of zeros. */
     struct io_job prepare_job;
     struct wal_prepare prepare;
     struct wal_run run_file; /* The contents of `run`. The job that creates a file updates them. */
@@ -402,7 +397,7 @@ void wal_prealloc_start(struct wal *wal);
 /** Return the length to which WAL files may grow now. */
 uint64_t wal_growth_bytes_max(const struct wal *wal);
 
-/** Resume preallocation after a pause or a full disk. This is the callback of retry_timer. */
+/** Try again to create a WAL file after a failure. This is the callback of retry_timer. */
 void wal_prealloc_on_timer(struct io_timer *timer);
 
 /* -- grow.c -- */

@@ -663,9 +663,6 @@ void wal_destroy(struct wal *wal)
 
     wal_replay_deinit(&wal->replay);
     wal_dual_file_free(wal->io, &wal->checkpoint_file);
-    if (wal_prepare_is_partial(&wal->prepare)) {
-        wal_prepare_abort(&wal->prepare);
-    }
     for (struct wal_flush *flush = wal->order_first; flush; flush = flush->next) {
         wal_bypass_release(wal, flush); /* Only a failed WAL has unfinished flushes. */
     }

@@ -1,17 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Paces the preallocation of spare WAL files.
+ * Keeps spare WAL files ready, by recycling a free file or creating a new one.
  *
- * A new WAL file, unlike a recycled one, must be filled with zeros before use. Writing them all at
- * once would stall appends, because the next fsync waits for every zero in the disk's write cache.
- * A spare is therefore filled gradually, 1.5 times as fast as appends fill the active file:
- *
- *      active   |#########.....................|      written
- *      spare    |0000000000000.................|      zero-filled
- *
- * When the spare is ahead of that target, each chunk waits for the disk scheduler. A file
- * is filled at full speed if an append is waiting for it, or if it will be one of the empty files
- * that the WAL keeps in reserve for entries other than appends, such as truncations (WAL-8).
+ * A new file is short, so creating it delays appends only briefly. grow.c extends it once the write
+ * position comes near.
  *
  * Lack of space, memory or file descriptors is retried; any other error fails the WAL.
  *
@@ -27,19 +19,6 @@
 
 /* Empty WAL files to keep ready: one spare, plus those reserved for entries other than appends. */
 enum { FILES_READY_WANTED = 1 + WAL_FILES_RESERVED };
-
-/* Return how many bytes of the new WAL file should be zero-filled by now. */
-static int64_t fill_target(const struct wal *wal)
-{
-    ASSERT(!wal->is_preparing);
-    ASSERT(wal->counters.waits_spare >= wal->waits_spare_before);
-
-    bool is_urgent = wal->counters.waits_spare > wal->waits_spare_before ||
-                     wal_files_count(&wal->files, WAL_FILE_READY) < WAL_FILES_RESERVED;
-    uint64_t used = (uint64_t)wal_file_position_of(&wal->identity, wal->link.position);
-    return (int64_t)(is_urgent ? wal->identity.file_bytes
-                               : align_down(used + used / 2, BLOCK_BYTES));
-}
 
 /* Count the file that has just been created in `run`, before anything is written to it. Otherwise
  * its deletion would look like the end of the WAL. */
@@ -66,7 +45,7 @@ static void prepare_run(struct io_job *job)
     struct wal_prepare *prepare = job->ctx;
 
     wal_prepare_run(prepare);
-    if (prepare->err == PYR_OK && !prepare->is_recycling && !wal_prepare_is_partial(prepare)) {
+    if (prepare->err == PYR_OK && !prepare->is_recycling) {
         count_new_file(container_of(prepare, struct wal, prepare));
     }
 }
@@ -78,22 +57,6 @@ static void prepare_done(struct io_job *job)
     ASSERT(wal->is_preparing);
 
     wal->is_preparing = false;
-    if (wal_prepare_is_partial(prepare)) {
-        /* Between the writes that zero-fill a new WAL file, extend the active file if needed. Both
-         * tasks share one background job, so the extension would otherwise starve. */
-        wal_growth_start(wal);
-        uint64_t now_ns = io_now_mono_ns(wal->io);
-        if (wal->prepare_slot_ns <=
-            now_ns) { /* A chunk that could not wait leaves its slot to the next. */
-            wal->prepare_slot_ns = disk_scheduler_reserve(
-                wal->options.scheduler, wal_zero_bytes(&wal->identity), 0, now_ns);
-        }
-        if (wal->state == WAL_STATE_OPEN) {
-            io_timer_start(wal->loop, &wal->retry_timer, wal->prepare_slot_ns);
-        }
-        wal_poll(wal);
-        return;
-    }
     enum pyr_err err = prepare->err;
     wal_prepare_end(&wal->files, prepare);
     wal->is_disk_full = err == PYR_ERR_DISK_FULL;
@@ -127,36 +90,22 @@ static bool has_free_lost_file(const struct wal_files *files)
     return false;
 }
 
-/* Return whether a job should run now, to continue zero-filling a new WAL file or to start
- * preparing the next one. */
-static bool prepare_choose(struct wal *wal)
-{
-    bool is_due = wal->is_prepare_due;
-    wal->is_prepare_due = false;
-    if (wal_prepare_is_partial(&wal->prepare)) {
-        return is_due || fill_target(wal) > wal->prepare.zeros_done;
-    }
-    wal->waits_spare_before = wal->counters.waits_spare;
-    if (!is_due) {
-        return false;
-    }
-    bool lacks_spare = wal_files_count(&wal->files, WAL_FILE_READY) < FILES_READY_WANTED;
-    return (lacks_spare || has_free_lost_file(&wal->files)) &&
-           wal_prepare_begin(&wal->files, wal_new_file_bytes(wal), &wal->prepare);
-}
-
 void wal_prealloc_start(struct wal *wal)
 {
-    if (wal->is_preparing || wal->state != WAL_STATE_OPEN || !prepare_choose(wal)) {
+    if (wal->is_preparing || wal->state != WAL_STATE_OPEN || !wal->is_prepare_due) {
         return;
     }
-    io_timer_stop(wal->loop, &wal->retry_timer);
-    int64_t bytes = (int64_t)wal->prepare.header.bytes;
-    int64_t target = fill_target(wal);
-    int64_t end = wal->prepare.zeros_done + (int64_t)wal_zero_bytes(&wal->identity);
-    end = MAX(target, end);
-    wal->prepare.zeros_end = MIN(end, bytes);
+    wal->is_prepare_due = false;
+    bool lacks_spare = wal_files_count(&wal->files, WAL_FILE_READY) < FILES_READY_WANTED;
+    if (!lacks_spare && !has_free_lost_file(&wal->files)) {
+        return;
+    }
+    if (!wal_prepare_begin(&wal->files, wal_new_file_bytes(wal), &wal->prepare)) {
+        return;
+    }
     ASSERT(wal->prepare.header.generation > wal->active->generation);
+
+    io_timer_stop(wal->loop, &wal->retry_timer);
     wal->prepare.zeros = wal->zeros;
     wal->prepare.block = wal->zeros + wal_zero_bytes(&wal->identity);
     wal->prepare.may_wait = true;

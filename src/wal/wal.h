@@ -230,7 +230,7 @@ struct wal_options {
     /* Full size of a file, a multiple of BLOCK_BYTES; 0: the default. Ignored for an existing
      * WAL. */
     uint64_t file_bytes;
-    /* A new WAL's files start at this length and grow in multiples of it, to save disk space. A
+    /* New files start at this length and grow in multiples of it, to save disk space. A
      * multiple of 64 KiB; 0 means WAL_FILE_BYTES_INITIAL. */
     uint64_t file_bytes_initial;
     /* Maximum number of WAL files, not counting the WAL_FILES_RESERVED spares; 0: the default. */

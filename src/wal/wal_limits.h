@@ -6,7 +6,7 @@
 
 #include "base/limits.h"
 
-/* The first files of a new WAL start at this length and grow with the load (wal/grow.c). */
+/* WAL files start at this length and grow with the load (wal/grow.c). */
 #define WAL_FILE_BYTES_INITIAL (1 * MIB)
 
 /* A WAL normally has a dozen files, so each grows only to 1/WAL_FILE_SHARE of the free space. Files

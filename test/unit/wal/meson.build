@@ -9,7 +9,6 @@ wal_tests = static_library('wal_tests',
   'test_holes.c',
   'test_inspect.c',
   'test_replay.c',
-  'test_prealloc.c',
   'test_dual_copy_file.c',
   'test_wal.c',
   dependencies: [wal_dep, unoptimized_dep])

@@ -156,33 +156,82 @@ TEST(growth, loses_nothing_if_the_header_update_is_lost)
     wal_case_deinit(&c);
 }
 
+/* Start a WAL on a @disk that always has appends, and so paces all background work. */
+static void start_paced(struct wal_case *c, struct disk_scheduler *disk)
+{
+    *disk = (struct disk_scheduler){.idle_ns = IO_TIME_NEVER};
+    wal_case_init(c);
+    c->options.scheduler = disk;
+    c->options.file_bytes = 4 * MIB;
+    c->options.file_bytes_initial = MIB;
+    wal_case_start(c);
+    wal_case_wait_for_spares(c);
+}
+
+/* Append until the first file wants to grow, and wait for its first write of zeros. */
+static void start_paced_growth(struct wal_case *c, struct disk_scheduler *disk)
+{
+    disk->free_ns = IO_TIME_NEVER;
+    while (c->wal->growth.slot_ns == 0 && c->wal->active->bytes == MIB) {
+        wal_case_wait(c, wal_case_append(c, "load", 16 * KIB));
+    }
+    uint64_t slot_ns = c->wal->growth.slot_ns;
+    CHECK(slot_ns > 0);
+    while (c->wal->active->bytes_zeroed == 0 && c->wal->active->bytes == MIB) {
+        wal_case_poll(c, DISK_WAIT_NS_MAX);
+    }
+    CHECK(io_now_mono_ns(c->io) >= slot_ns);
+    CHECK_INT(c->wal->active->bytes_zeroed, MIB + WAL_ZERO_BYTES);
+    CHECK_INT(c->wal->active->bytes, MIB);
+}
+
 TEST(growth, waits_for_the_disk_scheduler_until_space_runs_short)
 {
-    struct disk_scheduler busy_disk = {.idle_ns = IO_TIME_NEVER};
+    struct disk_scheduler disk;
     struct wal_case c;
-    wal_case_init(&c);
-    c.options.scheduler = &busy_disk;
-    c.options.file_bytes = 4 * MIB;
-    c.options.file_bytes_initial = MIB;
-    wal_case_start(&c);
-    wal_case_wait_for_spares(&c);
-
-    busy_disk.free_ns = IO_TIME_NEVER;
-    while (c.wal->growth.slot_ns == 0 && c.wal->active->bytes == MIB) {
-        wal_case_wait(&c, wal_case_append(&c, "load", 16 * KIB));
-    }
-    uint64_t slot_ns = c.wal->growth.slot_ns;
-    while (c.wal->active->bytes == MIB) {
-        wal_case_poll(&c, DISK_WAIT_NS_MAX);
-    }
-    CHECK(slot_ns > 0 && io_now_mono_ns(c.io) >= slot_ns);
-    CHECK_INT(c.wal->active->bytes, MIB + 256 * KIB);
+    start_paced(&c, &disk);
+    start_paced_growth(&c, &disk);
 
     /* The file grows in time even if the next slot never comes. */
     c.wal->growth.slot_ns = IO_TIME_NEVER - 1;
-    for (int count = 0; count < 24; count++) {
+    for (int count = 0; count < 16; count++) {
         wal_case_wait(&c, wal_case_append(&c, "load", 16 * KIB));
     }
-    CHECK(c.wal->is_preparing || c.wal->active->bytes > 2 * MIB);
+    CHECK(c.wal->is_preparing || c.wal->active->bytes == 2 * MIB);
+    wal_case_deinit(&c);
+}
+
+/* The file is longer than its headers say, and a part of it has never been written. */
+TEST(growth, may_be_interrupted_between_two_writes_of_zeros)
+{
+    struct disk_scheduler disk;
+    struct wal_case c;
+    start_paced(&c, &disk);
+    start_paced_growth(&c, &disk);
+    wal_case_durable(&c, "before");
+
+    wal_case_kill(&c);
+    wal_case_start(&c);
+    wal_case_wait(&c, wal_case_append(&c, "after", MIB));
+    wal_case_kill(&c);
+
+    wal_case_start(&c);
+    CHECK(strstr(wal_case_texts(&c), "load before after") != NULL);
+    wal_case_deinit(&c);
+}
+
+/* Filling a spare at once would stall appends, and the WAL may never need it. */
+TEST(growth, leaves_a_new_spare_short)
+{
+    struct wal_case c;
+    start_small(&c);
+
+    while (c.wal->active->generation == 1) {
+        wal_case_wait(&c, wal_case_append(&c, "load", FILE_BYTES / 20));
+    }
+    wal_case_wait_for_spares(&c);
+
+    CHECK_INT(c.wal->files.count, 5);
+    CHECK_INT(c.wal->files.rows[4].bytes, INITIAL_BYTES);
     wal_case_deinit(&c);
 }
