@@ -21,6 +21,7 @@ enum {
 struct runs_rig {
     struct shard_fixture fixture;
     int64_t requests; /* Sent so far. */
+    int64_t in_flight_max;
 };
 
 /* Open the shard and the logs, after shard_case_init(). */
@@ -51,6 +52,7 @@ static void rig_start(struct runs_rig *rig)
         segment_log_set_only_copy(fixture->logs[index]->segments, true);
     }
     rig->requests = 0;
+    rig->in_flight_max = IN_FLIGHT;
 }
 
 static void rig_open(struct runs_rig *rig, struct sim_disk *disk, uint64_t seed)
@@ -124,7 +126,7 @@ static void produce(struct runs_rig *rig, int64_t requests)
 
     for (int turn = 0; rig->requests < end; turn++) {
         CHECK(turn < TICKS_MAX);
-        if (rig->requests - acknowledged(rig) < IN_FLIGHT) {
+        if (rig->requests - acknowledged(rig) < rig->in_flight_max) {
             send_request(rig);
         }
         tick(rig);
@@ -172,6 +174,22 @@ TEST(runs, small_batches_are_written_once_if_the_disk_is_the_limit)
     rig_open_slow(&rig, sim_disk_create(), 1);
 
     CHECK(bypassed_percent(&rig) >= 85);
+    shard_case_destroy(&rig.fixture);
+}
+
+/* The syncs of a run take so long that the next requests would always find the disk busy. */
+TEST(runs, end_when_little_data_waits_for_the_disk)
+{
+    static struct runs_rig rig;
+    rig_open_slow(&rig, sim_disk_create(), 1);
+    open_a_run(&rig);
+
+    rig.in_flight_max = 2;
+    for (int turn = 0; turn < 200; turn++) {
+        produce(&rig, 1);
+        tick(&rig);
+        CHECK(turn < 20 || rig.fixture.shard->runs.count == 0);
+    }
     shard_case_destroy(&rig.fixture);
 }
 
