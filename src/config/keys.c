@@ -121,6 +121,25 @@ bool config_is_rejected(const struct config_target *target, const char *path)
     return target->origins[config_index(path)].is_rejected;
 }
 
+const struct config_table *config_removed_table(void)
+{
+    static const struct config_key removed[] = {
+        {.path = "groups.classic_members_max"},     {.path = "groups.consumer_members_max"},
+        {.path = "groups.consumer_session_ms_max"}, {.path = "groups.share_locks_max"},
+        {.path = "groups.share_session_ms_max"},    {.path = "topics.defaults.write_through"},
+    };
+    static const struct config_table table = {removed, COUNT_OF(removed)};
+
+    return &table;
+}
+
+bool config_is_removed(struct bytes path)
+{
+    size_t index = 0;
+
+    return config_find(config_removed_table(), path, &index);
+}
+
 struct candidate {
     struct bytes name;
     size_t distance;

@@ -244,6 +244,15 @@ void config_mark_rejected(struct config_target *target, struct bytes path);
 /** Return whether the key @path is affected by a configuration error that was already reported. */
 bool config_is_rejected(const struct config_target *target, const char *path);
 
+/* What an error says about a removed key, in place of a suggestion of a similar one. */
+#define CONFIG_REMOVED_ADVICE "version 0.4.0 removed it, so delete it"
+
+/** Return the table of the keys that version 0.3.0 still had. Its rows have only a path. */
+const struct config_table *config_removed_table(void);
+
+/** Return whether @path is a key of config_removed_table(). */
+bool config_is_removed(struct bytes path);
+
 /** Suggest a key or section for the misspelled @path. Return false if none is close. *@ret_path
  * points into the table. */
 bool config_suggest_key(const struct config_table *table,

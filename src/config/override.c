@@ -82,6 +82,18 @@ static size_t distance_to(const struct config_key *key, struct bytes name)
     return bytes_equal(own, name) ? 0 : MAX(edit_distance(own, name), 1);
 }
 
+static bool is_removed_variable(struct bytes name)
+{
+    const struct config_table *removed = config_removed_table();
+
+    for (size_t index = 0; index < removed->count; index++) {
+        if (distance_to(&removed->keys[index], name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void apply_variable(struct config_target *target,
                            const char *variable,
                            struct config_problems *problems)
@@ -115,7 +127,9 @@ static void apply_variable(struct config_target *target,
         return;
     }
     strbuf_put(&where, ": unknown variable");
-    if (best <= DISTANCE_MAX) {
+    if (is_removed_variable(name)) {
+        strbuf_put(&where, "; " CONFIG_REMOVED_ADVICE);
+    } else if (best <= DISTANCE_MAX) {
         target->origins[best_index].is_rejected = true;
         strbuf_put(&where, "; did you mean '");
         config_put_variable(&target->table->keys[best_index], &where);
@@ -167,6 +181,8 @@ void config_override(struct config_target *target,
     struct bytes nearest;
     if (config_is_section(target->table, path)) {
         strbuf_put(&where, ": is a section, not a key; set one of its keys with section.key=value");
+    } else if (config_is_removed(path)) {
+        strbuf_put(&where, ": unknown key; " CONFIG_REMOVED_ADVICE);
     } else if (config_suggest_key(target->table, path, &nearest)) {
         config_mark_rejected(target, nearest);
         strbuf_put(&where, ": unknown key; did you mean '");

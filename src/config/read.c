@@ -48,7 +48,9 @@ static void report_unknown_key(struct reader *reader, const struct config_token 
     struct bytes nearest;
 
     strbuf_put(&what, "unknown key");
-    if (config_suggest_key(reader->target->table, path, &nearest)) {
+    if (config_is_removed(path)) {
+        strbuf_put(&what, "; " CONFIG_REMOVED_ADVICE);
+    } else if (config_suggest_key(reader->target->table, path, &nearest)) {
         config_mark_rejected(reader->target, nearest);
         bool is_same = bytes_equal(nearest, path);
         strbuf_put(&what, is_same ? "; key names cannot contain dots, use nested objects for '"

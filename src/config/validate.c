@@ -15,7 +15,6 @@ static const struct {
     {"replication.quorum.write_quorum", "replication.quorum.replication_factor"},
     {"replication.quorum.read_quorum", "replication.quorum.replication_factor"},
     {"replication.heartbeat_ms", "replication.election_timeout_ms"},
-    {"topics.defaults.write_through", "topics.defaults.sync"},
     {"storage.segment_config.sync_on_write", "topics.defaults.sync"},
     {"node.node_id", "node.cluster_nodes"},
     {"network.peer_address", "network.allow_insecure"},
@@ -130,25 +129,17 @@ static void resolve_sync(struct config_target *target, struct config_problems *p
     }
 }
 
-const struct config_bounds config_bounds[CONFIG_BOUNDS_COUNT] = {
-    {"groups.classic_session_ms_min", "groups.classic_session_ms_max"},
-    {"groups.consumer_session_ms_min", "groups.consumer_session_ms_max"},
-    {"groups.share_session_ms_min", "groups.share_session_ms_max"},
-};
-
-static void validate_bounds(const struct config_target *target,
-                            const struct config_bounds *bounds,
-                            struct config_problems *problems)
+static void validate_session_bounds(const struct config_target *target,
+                                    struct config_problems *problems)
 {
-    const struct config_key *keys = target->table->keys;
-    int64_t least = config_number(&keys[config_index(bounds->min_path)], target->values);
-    int64_t most = config_number(&keys[config_index(bounds->max_path)], target->values);
+    const struct config *config = target->values;
+    int64_t most = config->node.classic_session_ms_max;
     char buffer[CONFIG_PROBLEM_BYTES_MAX];
     struct strbuf what = strbuf_of(buffer, sizeof buffer);
 
-    if (least > most) {
-        strbuf_format(&what, "at most %s, which is %" PRId64, bounds->max_path, most);
-        config_report_invalid(target, bounds->min_path, what.data, problems);
+    if (config->node.classic_session_ms_min > most) {
+        strbuf_format(&what, "at most groups.classic_session_ms_max, which is %" PRId64, most);
+        config_report_invalid(target, "groups.classic_session_ms_min", what.data, problems);
     }
 }
 
@@ -156,14 +147,7 @@ void config_validate(struct config_target *target, struct config_problems *probl
 {
     ASSERT(target->table == config_table());
 
-    const struct config *config = target->values;
     validate_quorums(target, problems);
     resolve_sync(target, problems);
-    for (size_t index = 0; index < CONFIG_BOUNDS_COUNT; index++) {
-        validate_bounds(target, &config_bounds[index], problems);
-    }
-    if (config->topic.write_through && config->topic.sync != PYR_SYNC_OS) {
-        config_report_invalid(target, "topics.defaults.write_through",
-                              "false; true requires topics.defaults.sync = \"os\"", problems);
-    }
+    validate_session_bounds(target, problems);
 }

@@ -45,13 +45,3 @@ int64_t config_kafka_port(int64_t client_port);
 
 /** Return whether @node listens for Kafka clients. */
 bool config_has_kafka(const struct config_node *node);
-
-/* Two settings that form a range. The minimum must not exceed the maximum. */
-struct config_bounds {
-    const char *min_path;
-    const char *max_path;
-};
-
-enum { CONFIG_BOUNDS_COUNT = 3 };
-
-extern const struct config_bounds config_bounds[CONFIG_BOUNDS_COUNT];

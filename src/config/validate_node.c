@@ -249,10 +249,6 @@ void config_validate_node(struct config_target *target, struct config_problems *
     } else {
         fill_addresses(&config->node);
     }
-    if (config->topic.write_through) {
-        config_report_invalid(target, "topics.defaults.write_through",
-                              "false: only an embedded store supports this key", problems);
-    }
     check_tls(target, problems);
     check_oauth(target, problems);
     check_named_listeners(target, problems);

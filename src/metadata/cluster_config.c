@@ -465,16 +465,12 @@ static enum pyr_err check_topic_defaults(const struct controller_ctx *ctx,
         &topic, &(struct topic_edit){.defaults = &base, .is_creation = true}, reterr);
 }
 
-/* Return the value that the cluster setting @path has on the controller's node. */
+/* Return the value that the cluster setting @key has on the controller's node. */
 static int64_t value_in_effect(const struct controller_ctx *ctx,
                                const struct cluster_config *config,
-                               const char *path,
+                               enum cluster_config_key key,
                                int64_t otherwise)
 {
-    enum cluster_config_key key = 0;
-    enum pyr_err err = find_key(bytes_of_text(path), &key, NULL);
-
-    ASSERT(err == PYR_OK);
     return cluster_config_or(config, key,
                              ctx->node_config ? cluster_config_or(ctx->node_config, key, otherwise)
                                               : otherwise);
@@ -485,17 +481,14 @@ static enum pyr_err check_bounds(const struct controller_ctx *ctx,
                                  const struct cluster_config *config,
                                  struct pyr_error *reterr)
 {
-    for (size_t index = 0; index < CONFIG_BOUNDS_COUNT; index++) {
-        const struct config_bounds *bounds = &config_bounds[index];
-        int64_t least = value_in_effect(ctx, config, bounds->min_path, 0);
-        int64_t most = value_in_effect(ctx, config, bounds->max_path, INT64_MAX);
+    int64_t least = value_in_effect(ctx, config, CLUSTER_CONFIG_CLASSIC_SESSION_MS_MIN, 0);
+    int64_t most = value_in_effect(ctx, config, CLUSTER_CONFIG_CLASSIC_SESSION_MS_MAX, INT64_MAX);
 
-        if (least > most) {
-            return err_set(reterr, PYR_ERR_INVALID,
-                           "%s (%" PRId64 ") must not exceed %s (%" PRId64
-                           "); change both in one request",
-                           bounds->min_path, least, bounds->max_path, most);
-        }
+    if (least > most) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "groups.classic_session_ms_min (%" PRId64 ") must not exceed "
+                       "groups.classic_session_ms_max (%" PRId64 "); change both in one request",
+                       least, most);
     }
     return PYR_OK;
 }

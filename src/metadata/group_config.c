@@ -20,34 +20,31 @@ struct group_setting_row {
     const char *words[2]; /* The names of range.min and of the next number, or NULL. */
     enum topic_config_type type;
     enum cluster_config_key default_key; /* Replaces `standard`, unless it is 0. */
-    /* The offsets of the fields that narrow `range`, unless they are 0. */
-    size_t min_at;
-    size_t max_at;
+    size_t min_at; /* The offset of the field that replaces range.min, unless it is 0. */
 };
 
 #define AT(field)           offsetof(struct group_config, field)
 #define NUMBER(least, most) .range = {least, most}, .type = TOPIC_CONFIG_TYPE_INT
 #define TIME(least, key)    NUMBER(least, GROUP_SESSION_MS_MAX), .default_key = CLUSTER_CONFIG_##key
-#define SESSION_RANGE       NUMBER(GROUP_SESSION_MS_LOWEST, INT32_MAX)
-#define SESSION(key)        SESSION_RANGE, .default_key = CLUSTER_CONFIG_##key
+#define SESSION(key)        TIME(GROUP_SESSION_MS_LOWEST, key)
 #define WORDS(...)          .words = {__VA_ARGS__}, .type = TOPIC_CONFIG_TYPE_STRING
 #define BOOLEAN             .words = {"false", "true"}, .type = TOPIC_CONFIG_TYPE_BOOLEAN
 
 /* The metadata log stores the positions, so add new rows at the end. */
 static const struct group_setting_row rows[GROUP_CONFIG_COUNT] = {
     {"consumer.session.timeout.ms", AT(consumer_session_ms), 45000, SESSION(CONSUMER_SESSION_MS),
-     .min_at = AT(consumer.session_ms_min), .max_at = AT(consumer.session_ms_max)},
+     .min_at = AT(consumer.session_ms_min)},
     {"consumer.heartbeat.interval.ms", AT(consumer_heartbeat_ms), 5000,
      TIME(GROUP_HEARTBEAT_MS_MIN, CONSUMER_HEARTBEAT_MS), .min_at = AT(consumer.heartbeat_ms_min)},
     {"share.session.timeout.ms", AT(share_session_ms), 45000, SESSION(SHARE_SESSION_MS),
-     .min_at = AT(share.session_ms_min), .max_at = AT(share.session_ms_max)},
+     .min_at = AT(share.session_ms_min)},
     {"share.heartbeat.interval.ms", AT(share_heartbeat_ms), 5000,
      TIME(GROUP_HEARTBEAT_MS_MIN, SHARE_HEARTBEAT_MS), .min_at = AT(share.heartbeat_ms_min)},
     {"share.record.lock.duration.ms", AT(lock_ms), 30000, TIME(SHARE_LOCK_MS_MIN, SHARE_LOCK_MS)},
     {"share.delivery.count.limit", AT(delivery_limit), SHARE_DELIVERIES_DEFAULT,
      NUMBER(1, SHARE_DELIVERIES_LIMIT_MAX), .default_key = CLUSTER_CONFIG_SHARE_DELIVERIES},
     {"share.partition.max.record.locks", AT(locks_max), SHARE_LOCKS_DEFAULT,
-     NUMBER(1, SHARE_LOCKS_LIMIT_MAX), .default_key = CLUSTER_CONFIG_SHARE_LOCKS},
+     NUMBER(1, SHARE_LOCKS_LIMIT_MAX)},
     {"share.auto.offset.reset", AT(reset_ms), SHARE_RESET_LATEST, .range.min = SHARE_RESET_EARLIEST,
      WORDS("earliest", "latest")},
     {"share.isolation.level", AT(reads_committed), 0, WORDS("read_uncommitted", "read_committed")},
@@ -65,15 +62,11 @@ static const struct {
 } cluster_fields[] = {
     {AT(classic.session_ms_min), CLUSTER_CONFIG_CLASSIC_SESSION_MS_MIN, GROUP_SESSION_MS_MIN},
     {AT(classic.session_ms_max), CLUSTER_CONFIG_CLASSIC_SESSION_MS_MAX, GROUP_SESSION_MS_MAX},
-    {AT(classic.members_max), CLUSTER_CONFIG_CLASSIC_MEMBERS_MAX, GROUP_MEMBERS_MAX},
     {AT(consumer.session_ms_min), CLUSTER_CONFIG_CONSUMER_SESSION_MS_MIN, GROUP_SESSION_MS_MIN},
-    {AT(consumer.session_ms_max), CLUSTER_CONFIG_CONSUMER_SESSION_MS_MAX, GROUP_SESSION_MS_MAX},
     {AT(consumer.heartbeat_ms_min), CLUSTER_CONFIG_CONSUMER_HEARTBEAT_MS_MIN,
      GROUP_HEARTBEAT_MS_MIN},
-    {AT(consumer.members_max), CLUSTER_CONFIG_CONSUMER_MEMBERS_MAX, GROUP_MEMBERS_MAX},
     {AT(consumer.assignment_ms), CLUSTER_CONFIG_CONSUMER_ASSIGNMENT_MS, 0},
     {AT(share.session_ms_min), CLUSTER_CONFIG_SHARE_SESSION_MS_MIN, GROUP_SESSION_MS_MIN},
-    {AT(share.session_ms_max), CLUSTER_CONFIG_SHARE_SESSION_MS_MAX, GROUP_SESSION_MS_MAX},
     {AT(share.heartbeat_ms_min), CLUSTER_CONFIG_SHARE_HEARTBEAT_MS_MIN, GROUP_HEARTBEAT_MS_MIN},
     {AT(share.members_max), CLUSTER_CONFIG_SHARE_MEMBERS_MAX, GROUP_MEMBERS_MAX},
     {AT(share.assignment_ms), CLUSTER_CONFIG_SHARE_ASSIGNMENT_MS, 0},
@@ -126,7 +119,7 @@ static struct parse_range allowed_range(struct group_config *config,
                                         const struct group_setting_row *row)
 {
     return (struct parse_range){row->min_at ? *number_at(config, row->min_at) : row->range.min,
-                                row->max_at ? *number_at(config, row->max_at) : row->range.max};
+                                row->range.max};
 }
 
 /* Check @text as the value of @row, and store it in @config. */
@@ -179,7 +172,8 @@ struct group_config group_config_resolve(struct bytes overrides,
                                          const struct cluster_config *cluster,
                                          const struct cluster_config *node)
 {
-    struct group_config config = {0};
+    struct group_config config = {.classic.members_max = GROUP_MEMBERS_MAX,
+                                  .consumer.members_max = GROUP_MEMBERS_MAX};
 
     for (size_t index = 0; index < COUNT_OF(cluster_fields); index++) {
         enum cluster_config_key key = cluster_fields[index].key;

@@ -39,7 +39,7 @@ enum { MIGRATION_BIDIRECTIONAL, MIGRATION_UPGRADE, MIGRATION_DOWNGRADE, MIGRATIO
 /* What the cluster's settings allow in one kind of group. */
 struct group_bounds {
     int64_t session_ms_min;
-    int64_t session_ms_max;
+    int64_t session_ms_max; /* Used only in a classic group. */
     int64_t members_max;
 
     /* These are unused in a classic group. */

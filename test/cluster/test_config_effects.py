@@ -444,7 +444,6 @@ for kind in "consumer", "share":
     key(f"groups.{kind}_session_ms", 7000)(group_default(f"{kind}.session.timeout.ms"))
     key(f"groups.{kind}_heartbeat_ms", 7000)(group_default(f"{kind}.heartbeat.interval.ms"))
 key("groups.share_lock_ms", 7000)(group_default("share.record.lock.duration.ms"))
-key("groups.share_locks_max", 7000)(group_default("share.partition.max.record.locks"))
 key("groups.share_deliveries_max", 7)(group_default("share.delivery.count.limit", 7))
 
 
@@ -509,10 +508,8 @@ def delays_the_second_assignment(kind):
 for kind in "consumer", "share":
     key(f"groups.{kind}_assignment_ms", 600000)(delays_the_second_assignment(kind))
     key(f"groups.{kind}_session_ms_min", 8000)(refuses_group_setting(f"{kind}.session.timeout.ms"))
-    key(f"groups.{kind}_session_ms_max", 6000)(refuses_group_setting(f"{kind}.session.timeout.ms"))
     key(f"groups.{kind}_heartbeat_ms_min", 8000)(refuses_group_setting(f"{kind}.heartbeat.interval.ms"))
-for kind in "classic", "consumer", "share":
-    key(f"groups.{kind}_members_max", 1)(joins_give([0, 81], kind, kind))
+key("groups.share_members_max", 1)(joins_give([0, 81], "share", "share"))
 key("groups.classic_session_ms_min", 8000)(joins_give([26], "classic"))
 key("groups.classic_session_ms_max", 6000)(joins_give([26], "classic"))
 key("groups.migration_policy", "downgrade")(joins_give([0, 69], "classic", "consumer"))
@@ -583,7 +580,6 @@ key("storage.backend", "posix", beside={"storage.backend": "uring"})(says("backe
 key("storage.must_exist", True)(says("pyralog: serve: .*data"))
 key("storage.shards", 2, beside={"storage.shards": 1})(has_files("data/wal/*", 2))
 key("topics.defaults.segment_bytes", 16 * KIB)(has_files("data/t-0/*.log", 3, kib=10, times=5))
-key("topics.defaults.write_through", True, beside={"topics.defaults.sync": "os"})(says("write_through.*: only an embedded store "))
 
 
 @key("storage.segment_config.use_mmap", True, beside=SEGMENTS)

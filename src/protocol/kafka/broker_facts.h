@@ -9,7 +9,7 @@
 #include "metadata/topics.h"
 #include "protocol/kafka/call.h"
 
-enum { KAFKA_FACTS_MAX = 80 };
+enum { KAFKA_FACTS_MAX = 85 };
 
 struct kafka_fact {
     const char *name;

@@ -90,22 +90,14 @@ static const struct expected_key expected_keys[] = {
      "2147483647", INT32_MAX, "99", "2147483648"},
     {"groups.classic_session_ms_max", AT(node.classic_session_ms_max), "\"30m\"", "100",
      "2147483647", INT32_MAX, "99", "2147483648"},
-    {"groups.classic_members_max", AT(node.classic_members_max), "1024", "1", "1023", 1023, "0",
-     "1025"},
-    {"groups.consumer_session_ms_min", AT(node.consumer_session_ms_min), "\"1s\"", "100",
-     "2147483647", INT32_MAX, "99", "2147483648"},
-    {"groups.consumer_session_ms_max", AT(node.consumer_session_ms_max), "\"30m\"", "100",
-     "2147483647", INT32_MAX, "99", "2147483648"},
+    {"groups.consumer_session_ms_min", AT(node.consumer_session_ms_min), "\"1s\"", "100", "1800000",
+     1800000, "99", "1800001"},
     {"groups.consumer_heartbeat_ms_min", AT(node.consumer_heartbeat_ms_min), "\"50ms\"", "50",
      "30m", 1800000, "49", "31m"},
-    {"groups.consumer_members_max", AT(node.consumer_members_max), "1024", "1", "1023", 1023, "0",
-     "1025"},
     {"groups.consumer_assignment_ms", AT(node.consumer_assignment_ms), "\"0ms\"", "0", "30m",
      1800000, "-1", "31m"},
-    {"groups.share_session_ms_min", AT(node.share_session_ms_min), "\"1s\"", "100", "2147483647",
-     INT32_MAX, "99", "2147483648"},
-    {"groups.share_session_ms_max", AT(node.share_session_ms_max), "\"30m\"", "100", "2147483647",
-     INT32_MAX, "99", "2147483648"},
+    {"groups.share_session_ms_min", AT(node.share_session_ms_min), "\"1s\"", "100", "1800000",
+     1800000, "99", "1800001"},
     {"groups.share_heartbeat_ms_min", AT(node.share_heartbeat_ms_min), "\"50ms\"", "50", "30m",
      1800000, "49", "31m"},
     {"groups.share_members_max", AT(node.share_members_max), "1024", "1", "1023", 1023, "0",
@@ -113,7 +105,6 @@ static const struct expected_key expected_keys[] = {
     {"groups.share_assignment_ms", AT(node.share_assignment_ms), "\"0ms\"", "0", "30m", 1800000,
      "-1", "31m"},
     {"groups.share_deliveries_max", AT(node.share_deliveries_max), "5", "1", "25", 25, "0", "26"},
-    {"groups.share_locks_max", AT(node.share_locks_max), "2000", "1", "10000", 10000, "0", "10001"},
     {"groups.share_sessions_max", AT(node.share_sessions_max), "0", "0", "2147483647", INT32_MAX,
      "-1", "2147483648"},
     {"groups.classic_delay_ms", AT(node.classic_delay_ms), "\"200ms\"", "0", "30m", 1800000, "-1",
@@ -208,7 +199,6 @@ static const struct expected_key expected_keys[] = {
      "ALWAYS"},
     {"topics.defaults.sync_interval_ms", AT(topic.sync_interval_ms), "\"5ms\"", "1", "4294967295",
      4294967295, "0", "4294967296"},
-    {"topics.defaults.write_through", AT(topic.write_through), FLAG("false", "true", 1)},
     {"topics.defaults.cleanup_policy", AT(topic.cleanup_policy), "\"delete\"", "compact",
      "compact,delete", 2, "none", "delete,"},
     {"topics.defaults.min_compaction_lag_ms", AT(topic.min_compaction_lag_ms), "\"0ms\"", "0",
@@ -311,7 +301,6 @@ TEST(config_keys, have_the_defaults_of_the_embedded_log)
     CHECK_INT(config->topic.sync_on_write, log.sync_on_write);
     CHECK_INT(config->topic.sync, log.sync);
     CHECK_INT(config->topic.sync_interval_ms, log.sync_interval_ms);
-    CHECK_INT(config->topic.write_through, log.write_through);
     CHECK_INT(config->topic.cleanup_policy > 0, log.is_compacted);
     CHECK_INT(config->topic.compression, log.compression);
     CHECK_INT(config->topic.segment_ms, log.segment_ms);

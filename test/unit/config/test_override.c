@@ -128,3 +128,19 @@ TEST(config_override, rejects_invalid_and_unknown_keys)
         CHECK_INT(one.loaded.config.node.shards, 0);
     }
 }
+
+/* A suggestion would name groups.share_session_ms_min, which has the opposite effect. */
+TEST(config_override, says_that_a_key_was_removed)
+{
+    static const char *const environment[] = {"PYRALOG_GROUPS_SHARE_SESSION_MS_MAX=9000", NULL};
+
+    config_case_init(&one);
+    config_apply_environment(&one.target, environment, &one.problems);
+    config_case_check(&one, "PYRALOG_GROUPS_SHARE_SESSION_MS_MAX: unknown variable; version 0.4.0 "
+                            "removed it, so delete it");
+    config_case_init(&one);
+    config_override(&one.target, "groups.share_session_ms_max=9000", &one.problems);
+    config_case_check(&one,
+                      "--set: groups.share_session_ms_max: unknown key; version 0.4.0 removed "
+                      "it, so delete it");
+}

@@ -108,6 +108,9 @@ static const struct bad_file bad_files[] = {
      "c.json:3:2: storage: duplicate key; first set on line 1"},
     {"{\"storage\": {\"shards\": 1, \"shar\\u0064s\": 2}}",
      "c.json:1:27: storage.shards: duplicate key; first set on line 1"},
+    {"{\"groups\": {\"share_session_ms_max\": 9000}}",
+     "c.json:1:13: groups.share_session_ms_max: unknown key; version 0.4.0 removed it, so delete "
+     "it"},
     /* Values. */
     {"{\"storage\": {\"shards\": 65}}",
      "c.json:1:24: storage.shards: found 65; allowed: a whole number from 0 to 64"},

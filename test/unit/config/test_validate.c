@@ -55,10 +55,10 @@ TEST(config_validate, defaults_to_one_replica_per_node_up_to_three)
 TEST(config_validate, requires_a_minimum_of_at_most_the_maximum)
 {
     parse_and_validate(
-        "{\"groups\": {\"share_session_ms_min\": 9000, \"share_session_ms_max\": 9000}}");
+        "{\"groups\": {\"classic_session_ms_min\": 9000, \"classic_session_ms_max\": 9000}}");
     CHECK_INT(one.problems.count, 0);
     parse_and_validate(
-        "{\"groups\": {\"share_session_ms_min\": 9001, \"share_session_ms_max\": 9000}}");
+        "{\"groups\": {\"classic_session_ms_min\": 9001, \"classic_session_ms_max\": 9000}}");
     CHECK_INT(one.problems.count, 1);
 }
 
@@ -96,16 +96,6 @@ TEST(config_validate, names_the_key_and_where_it_came_from)
     config_validate(&one.target, &one.problems);
     config_case_check(&one, "--set: replication.quorum.write_quorum: found 2; allowed: at most "
                             "replication_factor, which is 1");
-}
-
-/* The embedded store rejects the same combinations. */
-TEST(config_validate, refuses_policies_that_exclude_each_other)
-{
-    parse_and_validate("{\"topics\": {\"defaults\": {\"write_through\":\ntrue}}}");
-    config_case_check(&one, "c.json:2:1: topics.defaults.write_through: found true; allowed: "
-                            "false; true requires topics.defaults.sync = \"os\"");
-    parse_and_validate("{\"topics\": {\"defaults\": {\"write_through\": true, \"sync\": \"os\"}}}");
-    config_case_check(&one, NULL);
 }
 
 TEST(config_validate, derives_the_sync_policy_from_sync_on_write)

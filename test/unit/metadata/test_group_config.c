@@ -52,6 +52,7 @@ TEST(group_config, changes_affect_one_setting_of_one_group)
     CHECK_INT(set(cluster, "g", GROUP_CONFIG_DEAD_LETTER_TOPIC, "failed"), PYR_OK);
     CHECK_INT(set(cluster, "g", "consumer.session.timeout.ms", "3000"), PYR_OK);
     CHECK_INT(set(cluster, "g", LOCK, "999"), PYR_ERR_INVALID);
+    CHECK_INT(set(cluster, "g", "share.session.timeout.ms", "1800001"), PYR_ERR_INVALID);
     CHECK_INT(set(cluster, "g", GROUP_CONFIG_DEAD_LETTER_TOPIC, "__offsets"), PYR_ERR_INVALID);
     CHECK_INT(set(cluster, "g", "unknown", "1"), PYR_ERR_INVALID);
     fixture_compact(cluster);
@@ -73,11 +74,11 @@ TEST(group_config, bounds_refuse_new_values_and_limit_stored_ones)
 
     CHECK_INT(set(cluster, "g", "share.session.timeout.ms", "999"), PYR_ERR_INVALID);
     CHECK_INT(set(cluster, "g", "share.session.timeout.ms", "9000"), PYR_OK);
-    narrowed.is_set[CLUSTER_CONFIG_SHARE_SESSION_MS_MAX] = true;
-    narrowed.numbers[CLUSTER_CONFIG_SHARE_SESSION_MS_MAX] = 8000;
+    narrowed.is_set[CLUSTER_CONFIG_SHARE_SESSION_MS_MIN] = true;
+    narrowed.numbers[CLUSTER_CONFIG_SHARE_SESSION_MS_MIN] = 10000;
     const struct bytes overrides =
         metadata_image_group_config(cluster->meta, bytes_of_text("g")).overrides;
-    CHECK_INT(group_config_resolve(overrides, &narrowed, &unset).share_session_ms, 8000);
+    CHECK_INT(group_config_resolve(overrides, &narrowed, &unset).share_session_ms, 10000);
     fixture_destroy(cluster);
 }
 
