@@ -14,26 +14,33 @@
 
 enum { ID_BYTES = 2 * CLUSTER_ID_BYTES, TAIL_BYTES_MAX = 2048, READ_ATTEMPTS = 5 };
 
-/* An object that fails its check is downloaded again, because the download may have been garbled,
- * and not the object. */
+/* An object that fails verification is downloaded again, because it may be intact in the store and
+ * only corrupted in transit. */
 enum { DOWNLOAD_ATTEMPTS = 2 };
 
-/* Each owner of a store is assumed to give out fewer schema ids than this. */
+/* Each cluster that has owned the object store is assumed to have assigned fewer than
+ * SCHEMA_IDS_PER_OWNER schema ids. */
 enum { SCHEMA_IDS_PER_OWNER = 1000000, SCHEMA_ID_RANGES_MAX = 1000 };
 
-/* What the listing of the store has shown of a partition. */
+/* What the object store's list of keys shows about one partition. */
 struct listed_partition {
     enum { LISTED_NOTHING, LISTED_ONLY_OBJECTS, LISTED_MANIFEST } content;
-    struct tier_stamp manifest; /* The stamp of the newest manifest, or zero. */
+    /* The unique part of the key of the partition's newest manifest, or zero if it has none. */
+    struct tier_stamp manifest;
 };
 
 struct saved_topic {
     struct saved_topic *next;
     struct topic_id id;
-    struct listed_partition *listed; /* What the store's listing has, by partition number. */
+    /* What the object store's list of keys shows, by partition number. */
+    struct listed_partition *listed;
     int32_t listed_count;
-    uint32_t generation; /* The highest generation among its partitions' manifests. */
-    uint32_t phase;      /* The highest phase among the manifests of that generation. */
+    /* Identifies the last cluster that wrote a manifest of this topic, by its number in the
+     * sequence of the object store's owners. */
+    uint32_t generation;
+    /* How often tiering had been turned on or off, according to the newest of the manifests that
+     * the last owner of the object store wrote. */
+    uint32_t phase;
     bool is_deleted;
     bool is_ours;                 /* A leader of this cluster has written a manifest. */
     const struct wire_topic *row; /* The topic with this id in the cluster, or NULL. */
@@ -41,7 +48,9 @@ struct saved_topic {
     char name[TOPIC_NAME_BYTES_MAX + 1]; /* The topic's name; empty if no manifest is intact. */
     const char *target;                  /* The name to attach it under, or NULL to leave it out. */
     struct pyr_error obstacle;
-    char tail[TAIL_BYTES_MAX]; /* The newest name=value lines, each ended by a NUL. */
+    /* The topic's description from its newest manifest, as name=value strings that each end with a
+     * NUL. */
+    char tail[TAIL_BYTES_MAX];
 };
 
 struct attach {
@@ -52,12 +61,17 @@ struct attach {
     struct reporter reporter;
     const struct attach_options *options;
     struct object_store *store;
-    uint32_t generation; /* The generation of this cluster's claim, which may not exist yet. */
+    /* This cluster's number in the sequence of the object store's owners. It is chosen before the
+     * cluster has become the owner. */
+    uint32_t generation;
     bool is_owner;
     struct saved_topic *topics;
     struct attach_scan scan;
-    bool has_transactions; /* A topic to attach has transactions. */
-    bool has_own_schemas;  /* This field and the next are copied to struct attach_outcome. */
+    /* At least one of the topics to attach contains transactional records. */
+    bool has_transactions;
+    /* The cluster already had schemas. This field and the next are copied to struct
+     * attach_outcome. */
+    bool has_own_schemas;
     struct pyr_error schema_error;
     char id[ID_BYTES + 1];
     char keys[OBJECT_LIST_MAX][OBJECT_KEY_BYTES];
@@ -82,8 +96,9 @@ static enum pyr_err read_owners(struct attach *attach, struct pyr_error *reterr)
         if (generation == 0) {
             continue;
         }
-        /* A later cluster has claimed the store. As a former owner, this cluster would resume its
-         * own topics, and delete what its successor has written. */
+        /* Another cluster has taken over the object store since this one owned it. Attaching again
+         * is unsafe: this cluster would resume its own old topics, and delete what the other
+         * cluster has written. */
         if (attach->is_owner) {
             return err_set(reterr, PYR_ERR_FOREIGN,
                            "another cluster has taken over %s from this one; only a new cluster "
@@ -123,7 +138,8 @@ static bool is_newer(const char *tail, const char *other)
     return tail_number(tail, name) > tail_number(other, name);
 }
 
-/* Return the stamp of the last manifest among the first @count listed keys, or else @stamp. */
+/* Return the stamp (the unique part of an object's key) of the last manifest among the first @count
+ * keys of the store's listing. Return @stamp if there is no manifest among them. */
 static struct tier_stamp last_listed_stamp(const struct attach *attach,
                                            size_t count,
                                            struct tier_stamp stamp)
@@ -137,8 +153,8 @@ static struct tier_stamp last_listed_stamp(const struct attach *attach,
     return stamp;
 }
 
-/* Download the manifest of @log that has @stamp. If a cluster that is still running has replaced
- * it, download the newer one. */
+/* Download the manifest of @log whose key contains @stamp. If the cluster that wrote it is still
+ * running and has replaced it, download the newer one. */
 static enum pyr_err get_manifest(struct attach *attach,
                                  const struct log_id *log,
                                  struct tier_stamp stamp,
@@ -197,9 +213,9 @@ static enum pyr_err read_manifest(struct attach *attach,
                    get.key);
 }
 
-/* Return whether the object @key records the deletion of @topic. A deletion by an earlier owner of
- * the store does not count, because that cluster may not delete a topic which another has attached
- * since. */
+/* Return whether the object @key records the deletion of @topic. Ignore a deletion by a cluster
+ * that owned the store earlier, because it has no right to delete a topic that another cluster has
+ * attached since. */
 static bool is_deletion_key(const struct saved_topic *topic, const char *key)
 {
     const struct log_id log = cluster_log_id(&topic->id, 0);
@@ -228,7 +244,9 @@ static void add_key(struct attach *attach, const char *key, char *after)
     const struct topic_id id = cluster_log_topic(&parsed.log, &number);
     memcpy(after, key, OBJECT_KEY_BYTES);
     if (parsed.kind == TIER_KEY_DATA) {
-        tier_key_prefix(after, &parsed.log, 'm'); /* Skip the partition's other objects. */
+        /* Continue the listing at this partition's manifests, and skip its remaining data
+         * objects. */
+        tier_key_prefix(after, &parsed.log, 'm');
     }
     if (number < 0 || number >= TOPIC_PARTITIONS_MAX) {
         return;
@@ -296,8 +314,8 @@ static enum pyr_err read_tail(struct attach *attach,
     return PYR_OK;
 }
 
-/* Set the name of each topic found in the store, and sort the topics by name. If this cluster
- * already has a topic, its name here takes precedence over the one in the manifest. */
+/* Set the name of each topic found in the object store, and sort the topics by name. If this
+ * cluster already has the topic, use its current name instead of the one in the manifest. */
 static void sort_topics(struct attach *attach)
 {
     const struct wire_metadata_response *cluster = attach->view->response;
@@ -337,8 +355,9 @@ static enum pyr_err read_topics(struct attach *attach, struct pyr_error *reterr)
     } while (list.count == OBJECT_LIST_MAX);
     for (struct saved_topic *topic = attach->topics; topic; topic = topic->next) {
         TRY(read_tail(attach, topic, reterr));
-        /* A copy of a store may lack the objects under owner/, so also choose a generation above
-         * that of every manifest. */
+        /* Each new owner of the object store needs a higher generation number than all earlier
+         * ones. Those are recorded under owner/, but a copy of the store may lack these objects. So
+         * also exceed the generation of every manifest. */
         if (!attach->is_owner) {
             attach->generation = MAX(topic->generation + 1, attach->generation);
         }
@@ -497,8 +516,9 @@ static uint32_t newest_generation_below(const struct saved_topic *topic, uint32_
     return newest;
 }
 
-/* Return the owner generation of the lost cluster: the highest among the manifests that have yet to
- * be attached, or 0 if there is none. */
+/* Return the lost cluster's generation, which is its number in the sequence of the object store's
+ * owners. That is the highest generation among the manifests that have yet to be attached, or 0 if
+ * there is none. */
 static uint32_t find_lost_generation(const struct attach *attach)
 {
     uint32_t lost = 0;
@@ -566,7 +586,8 @@ static enum pyr_err copy_manifest(struct attach *attach,
     struct object_request put = {
         .data = {attach->copy, tier_index_bytes(index.count, index.tail.count)}};
     struct tier_entry *entries = saved_index_entries(&index);
-    /* The copy must sort after every manifest of the former owner (TIR-5). */
+    /* The copied manifest's key must sort after those of all manifests from the cluster that owned
+     * the store before (TIR-5). */
     ASSERT(index.stamp.generation < attach->generation);
 
     index.stamp = (struct tier_stamp){.generation = attach->generation};
@@ -641,14 +662,15 @@ static enum pyr_err verify_all_objects(struct attach *attach, struct pyr_error *
     return PYR_OK;
 }
 
-/* Return the entry of the last upload in @index. */
+/* Return the entry of @index that describes the partition's most recently uploaded data. */
 static struct tier_entry last_upload_of(const struct tier_index *index)
 {
     return index->count > 0 ? tier_index_entry(index, index->count - 1)
                             : (struct tier_entry){.timestamp_max = -1};
 }
 
-/* Report what the store has of partition @number of @topic, and which transactions are hidden. */
+/* Report which offsets of partition @number of @topic are in the object store, and which
+ * transactions are hidden because they were only partly uploaded. */
 static void report_partition(const struct attach *attach,
                              const char *topic,
                              int32_t number,
@@ -758,9 +780,9 @@ static enum pyr_err attach_topic(struct attach *attach,
     return PYR_OK;
 }
 
-/* Taking over the store cannot be undone, so first check that the cluster will be able to use it. A
- * dry run of an upgrade serves as the permission check, because it needs the same permission as
- * attaching. */
+/* Check that this cluster will be able to use the object store, because becoming the store's owner
+ * cannot be undone. To test the user's permission, request a dry run of a cluster upgrade, which
+ * needs the same permission as attaching. */
 static enum pyr_err check_target_cluster(struct attach *attach, struct pyr_error *reterr)
 {
     const struct wire_metadata_response *cluster = attach->view->response;
@@ -781,9 +803,9 @@ static enum pyr_err check_target_cluster(struct attach *attach, struct pyr_error
     return PYR_OK;
 }
 
-/* Make the registry skip the schema ids that the store's former owners may have given out, because
- * the attached records may contain them. Those ids stay unused, so that their schemas can still be
- * restored from a backup. */
+/* Make the schema registry skip the ids that earlier owners of the object store may have assigned,
+ * because the attached records may contain them. Those ids stay unused, so that their schemas can
+ * still be restored from a backup. */
 static enum pyr_err skip_former_schema_ids(struct attach *attach, struct pyr_error *reterr)
 {
     uint32_t former_count = MIN(attach->generation - 1, (uint32_t)SCHEMA_ID_RANGES_MAX);
@@ -802,7 +824,9 @@ static enum pyr_err skip_former_schema_ids(struct attach *attach, struct pyr_err
             attach->has_own_schemas = true;
         }
     }
-    kv_map_clear(&registry); /* Merge an empty registry, which only raises the next id. */
+    /* Merge an empty registry into the cluster's. The only effect is to raise the next schema
+     * id. */
+    kv_map_clear(&registry);
     TRY(err);
     return is_skipped ? PYR_OK : import_merge_registry(attach->api, &merge, reterr);
 }
@@ -816,7 +840,8 @@ static enum pyr_err attach_all(struct attach *attach, struct pyr_error *reterr)
     enum pyr_err err = plan(attach, false, reterr);
     const struct pyr_error refusal = *reterr;
     if (err != PYR_OK && attach->options->is_confirmed) {
-        return err; /* Only a preview continues after this error, to show the other topics. */
+        /* A dry run continues after this error, to show the other topics. A real run stops here. */
+        return err;
     }
     if (attach->options->verifies) {
         TRY(verify_all_objects(attach, reterr));

@@ -47,19 +47,28 @@ struct attach_result {
             int64_t end;
             /* The highest timestamp in the last upload, or -1 if there is none. */
             int64_t timestamp_ms;
-            uint64_t hidden_count; /* The number of committed transactions that are left out. */
-            int64_t hidden_first;  /* The offset at which the first of them starts. */
-            const char *doubt;     /* Why transactions may be recovered in part, or NULL. */
+            /* The number of committed transactions that are hidden because they were only partly
+             * uploaded. */
+            uint64_t hidden_count;
+            /* The first offset of the earliest transaction that is hidden because it was only
+             * partly uploaded. */
+            int64_t hidden_first;
+            /* Why some transactions may be recovered only in part, or NULL. */
+            const char *doubt;
         } partition;
     } as;
 };
 
 struct attach_outcome {
-    bool has_transactions; /* A topic to attach has transactions. */
-    bool has_broken_ring;  /* A transaction also wrote to a partition whose markers are unknown. */
+    /* At least one of the topics to attach contains transactional records. */
+    bool has_transactions;
+    /* A transaction could not be checked for completeness, because it also wrote to a partition
+     * whose commit markers cannot be read. */
+    bool has_broken_ring;
     /* The cluster already had schemas, whose ids may clash with those in the attached records. */
     bool has_own_schemas;
-    /* Why the schema ids of the store's former owners were not skipped, or PYR_OK. */
+    /* Why the schema registry could not be made to skip the ids that earlier owners of the object
+     * store may have assigned, or PYR_OK. */
     struct pyr_error schema_error;
 };
 

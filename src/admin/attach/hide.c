@@ -145,8 +145,8 @@ static enum pyr_err copy_path(const struct attach_scan *scan,
     return PYR_OK;
 }
 
-/* Return the first offset from @from on that lies within a transaction that must be hidden, or
- * INT64_MAX. */
+/* Return the first offset at or after @from that belongs to an incompletely uploaded transaction,
+ * which must be hidden from consumers. Return INT64_MAX if there is none. */
 static int64_t find_hidden_offset(const struct attach_scan *scan,
                                   const struct saved_partition *partition,
                                   int64_t from)

@@ -20,7 +20,8 @@ enum {
 struct object_scan {
     struct attach_scan *scan;
     struct saved_partition *partition;
-    cJSON *open_offsets; /* Where each transaction without a marker starts. */
+    /* Maps each producer with an open transaction to that transaction's first offset. */
+    cJSON *open_offsets;
     cJSON *open_raw_offsets;
     int64_t first_marker_ms; /* The time of the first marker found; 0 until there is one. */
 };
@@ -163,7 +164,8 @@ static bool is_listed_as_aborted(struct bytes rows, const struct batch_header *h
 }
 
 /* Update the lists of open and committed transactions for the current batch of @iter, which is
- * transactional data or a marker. @offset is the batch's record offset. */
+ * transactional data or a marker. @offset is the batch's offset as consumers see it, which does not
+ * count internal log entries. */
 static void note_saved_batch(struct object_scan *pass,
                              const struct tier_index *object,
                              const struct batch_iter *iter,
@@ -216,8 +218,8 @@ static void scan_object(struct object_scan *pass, const struct saved_step *objec
     }
 }
 
-/* Read the transactions in the partition's objects, from the object that holds the record @offset
- * to the last one that has any. */
+/* Read the transactions in the partition's uploaded objects. Start at the object that holds
+ * @offset, and stop after the last object that has transactional data. */
 static enum pyr_err scan_objects(struct object_scan *pass, int64_t offset, struct pyr_error *reterr)
 {
     const struct saved_partition *partition = pass->partition;
@@ -230,8 +232,8 @@ static enum pyr_err scan_objects(struct object_scan *pass, int64_t offset, struc
         if (err == PYR_OK && path.depth > 0) {
             object = &path.steps[path.depth - 1];
         }
-        /* Scan only the lost cluster's objects. A copy made by attach_hide() counts too, because
-         * its index keeps the original's stamp. */
+        /* Scan only objects that the lost cluster wrote. That includes objects that attach_hide()
+         * has rewritten, because their index still names the original writer. */
         if (object && object->index.stamp.generation == pass->scan->lost_generation) {
             scan_object(pass, object);
         }
@@ -282,8 +284,9 @@ static enum pyr_err scan_since(struct object_scan *pass, int64_t from_ms, struct
         summary->stable < summary->end ? MIN(summary->stable, oldest.first) : oldest.first;
     TRY(scan_objects(pass, MAX(start, offset), reterr));
 
-    /* A missing marker proves nothing if retention may have deleted it. So record the time from
-     * which the store has all markers of this partition. */
+    /* Record the time from which the object store has all commit markers of this partition. Before
+     * that time, a missing marker does not prove a transaction incomplete, because retention may
+     * have deleted it. */
     partition->checkable_ms = summary->stable_ms - MARKER_SKEW_MS;
     if (start > 0 && (oldest.first <= start || partition->manifest.count == 0)) {
         int64_t kept_ms = pass->first_marker_ms != 0 ? pass->first_marker_ms
@@ -339,8 +342,9 @@ void attach_scan_add(struct attach_scan *scan, const struct tier_index *manifest
         partition->doubt =
             "it is from an older cluster than other selected topics; attach it separately";
     }
-    /* If this cluster has already continued the partition, `stable_ms` is a time of this cluster,
-     * and says nothing about the lost cluster's transactions. */
+    /* If this cluster has already uploaded data of its own to the partition, the summary's
+     * `stable_ms` comes from this cluster. It then says nothing about which of the lost cluster's
+     * transactions are complete. */
     if (manifest->stamp.generation > scan->lost_generation && manifest->stamp.serial > 0) {
         summary->stable_ms = 0;
     }
@@ -360,9 +364,9 @@ struct saved_partition *attach_scan_find(const struct attach_scan *scan, const s
                : NULL;
 }
 
-/* Return the time from which the markers of @partition must be read. They are needed to check its
- * own transactions against the partitions that their markers name, and to check the transactions of
- * other partitions against it. */
+/* Return the time from which the commit markers of @partition must be read. Each marker names
+ * another partition of its transaction, where a matching marker is then looked up. So the time must
+ * be early enough both for the lookups that start in @partition and for those that end there. */
 static int64_t find_needed_ms(const struct attach_scan *scan,
                               const struct saved_partition *partition)
 {
@@ -378,8 +382,9 @@ static int64_t find_needed_ms(const struct attach_scan *scan,
     return stable_ms - (2 * (int64_t)MARKER_SKEW_MS);
 }
 
-/* Each commit marker in @partition names the next partition of its transaction. If the store lacks
- * that partition's marker, add the transaction to those that are left out (scan->cut). */
+/* Find transactions that were only partly uploaded. Each commit marker in @partition names the next
+ * partition that its transaction wrote to. If the object store lacks the matching marker there, add
+ * the transaction to those that are left out (scan->cut). */
 static void check_next_partitions(struct attach_scan *scan, const struct saved_partition *partition)
 {
     for (size_t index = 0; index < partition->txn_count; index++) {
@@ -416,8 +421,8 @@ enum pyr_err attach_scan_run(struct attach_scan *scan, struct pyr_error *reterr)
     for (size_t index = 0; index < scan->count; index++) {
         check_next_partitions(scan, &scan->partitions[index]);
     }
-    /* The transactions that are left out may have written to any partition, so read them all from
-     * the time of the oldest one. */
+    /* The incomplete transactions may have written to any partition. So scan every partition from
+     * the time of the oldest such transaction. */
     for (size_t index = 0; index < scan->count && scan->cut->child; index++) {
         TRY(scan_partition(scan, &scan->partitions[index], MAX(scan->cut_ms, 0) - MARKER_SKEW_MS,
                            reterr));

@@ -28,7 +28,8 @@ struct saved_txn {
     /* The transaction's marker. If the store lacks it, only the producer id and `first` are set. */
     struct marker marker;
     bool has_marker;
-    struct offset_pair last; /* The marker's position, or the end of the saved records. */
+    /* The offset of the transaction's marker or, without one, the end of the uploaded records. */
+    struct offset_pair last;
     int64_t time_ms;
 };
 
@@ -36,11 +37,16 @@ struct saved_partition {
     struct tier_index manifest; /* The decoded manifest, which points into `encoded`. */
     struct bytes_mut encoded;
     struct tier_txn_summary summary;
-    bool is_readable;     /* The partition's transaction markers in the store are known. */
-    const char *doubt;    /* Why some of its transactions may be recovered in part, or NULL. */
-    int64_t scanned_ms;   /* The scan has read the objects that are newer than this. */
-    int64_t checkable_ms; /* The time from which `latest` covers all markers that the store has. */
-    cJSON *latest;        /* The latest transaction number of each producer. */
+    /* The scan can find out which transaction markers the object store has for this partition. */
+    bool is_readable;
+    /* Why some of the partition's transactions may be recovered only in part, or NULL. */
+    const char *doubt;
+    int64_t scanned_ms; /* The scan has read the objects that are newer than this. */
+    /* The time from which the store has all commit markers of this partition, so that a missing
+     * marker proves a transaction incomplete. */
+    int64_t checkable_ms;
+    /* For each producer, the number of its latest committed transaction in this partition. */
+    cJSON *latest;
     struct saved_txn *txns;
     size_t txn_count;
     size_t txn_capacity;
@@ -50,20 +56,27 @@ struct saved_partition {
 struct attach_scan {
     struct io *io;
     struct object_store *store;
-    uint32_t generation; /* The generation of this cluster's claim on the store. */
-    /* The generation of the lost cluster. Only its objects are scanned, because other clusters used
-     * the same producer ids. */
+    /* This cluster's number in the sequence of clusters that have owned the object store. */
+    uint32_t generation;
+    /* Identifies the lost cluster: its number in the sequence of clusters that have owned the
+     * object store. Only its objects are scanned, because earlier clusters used the same producer
+     * ids for other producers. */
     uint32_t lost_generation;
 
     struct saved_partition *partitions;
     size_t count;
     size_t capacity;
     cJSON *cut;
-    int64_t cut_ms;       /* When the oldest transaction in the cut ended. */
-    bool has_broken_ring; /* A marker names a partition whose markers are not known. */
+    /* The end time of the oldest transaction that is left out because it was only partly
+     * uploaded. */
+    int64_t cut_ms;
+    /* A commit marker says that its transaction also wrote to a partition whose markers cannot be
+     * read, so that transaction cannot be checked. */
+    bool has_broken_ring;
 };
 
-/* The way from a manifest to one of its objects: first the pages, and last the object. */
+/* The path through a partition's index tree in the object store, from the manifest to one data
+ * object. It lists the index pages in order, and then the object. */
 struct saved_path {
     uint32_t depth;
 
@@ -87,22 +100,23 @@ MUST_CHECK enum pyr_err attach_scan_run(struct attach_scan *scan, struct pyr_err
  * after attach_scan_run(). */
 struct saved_partition *attach_scan_find(const struct attach_scan *scan, const struct log_id *log);
 
-/** Return whether the records of @txn must be hidden from consumers, because the object store has
- * only a part of it or of an earlier transaction of its producer. */
+/** Return whether the records of @txn must be hidden from consumers. That is the case if the object
+ * store has only a part of @txn, or only a part of an earlier transaction of the same producer. */
 bool attach_scan_hides(const struct attach_scan *scan, const struct saved_txn *txn);
 
 /** Free the memory of @scan. */
 void attach_scan_release(struct attach_scan *scan);
 
-/** Hide the incomplete transactions of @partition: upload copies of its objects that list them as
- * aborted, and update the partition's manifest in memory to refer to the copies. Repeating the call
- * writes the same objects. */
+/** Hide from consumers the transactions of @partition that were only partly uploaded. To do so,
+ * upload copies of the affected objects, in which these transactions are listed as aborted. Then
+ * update the partition's manifest in memory to refer to the copies. Repeating the call writes the
+ * same objects. */
 MUST_CHECK enum pyr_err attach_hide(const struct attach_scan *scan,
                                     struct saved_partition *partition,
                                     struct pyr_error *reterr);
 
-/** Replace the manifest of @partition with a copy of @manifest whose entries are replaced by
- * @entries. */
+/** Set the manifest of @partition to a copy of @manifest that lists @entries instead of its own
+ * entries. */
 void saved_partition_set_manifest(struct saved_partition *partition,
                                   const struct tier_index *manifest,
                                   const struct tier_entry *entries);
