@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Backs up and restores users, quotas and ACLs. They are kept in a data file of their own, as one
- * frame of the native protocol, so that the manifest holds no secrets.
+ * Backs up and restores users, quotas and ACLs. They are kept in a separate data file, so that the
+ * manifest holds no secrets. That file is encoded as one message of Pyralog's native protocol.
  */
 #include "client/admin/access.h"
 

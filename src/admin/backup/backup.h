@@ -21,13 +21,15 @@ struct backup_options {
     struct object_store_options store;
     struct name_list topics; /* The topics to process; empty for all topics. */
     bool skips_schemas;      /* Leave out the schema registry. */
-    int64_t run;             /* The run to verify or restore. 0: the last one. */
+    /* The number of the backup version to verify or restore; 0 for the latest. */
+    int64_t run;
 
     /* For backup_create. */
     int64_t file_bytes;
     int64_t thread_count;
     int64_t txn_wait_ns;
-    int64_t keep_count; /* The number of runs to keep; 0: as in the previous run. */
+    /* The number of backup versions to keep; 0: the same number as last time. */
+    int64_t keep_count;
     bool may_replace;
     bool may_repair;
 
@@ -41,11 +43,12 @@ struct backup_options {
     bool may_resume;
     bool keeps_attached;
     bool includes_deleted;
-    /* Allow restoring a schema under an id that the cluster has deleted permanently. */
+    /* Allow restoring a schema under an id that belonged to a permanently deleted schema in the
+     * cluster. */
     bool may_reuse_schema_ids;
 
     /* For backup_fill. */
-    bool accepts_loss; /* Drop the damaged records that the backup lacks. */
+    bool accepts_loss; /* Give up corrupt records that the backup lacks, instead of failing. */
 };
 
 enum backup_activity {
@@ -58,8 +61,9 @@ enum backup_activity {
 struct backup_progress {
     enum backup_activity activity;
     const char *topic;
-    uint64_t bytes; /* The bytes processed since the last result. */
-    uint64_t done;  /* The work done so far, in the same unit as `total`. */
+    /* The bytes processed since the last result, such as a finished topic, was reported. */
+    uint64_t bytes;
+    uint64_t done; /* The work done so far, in the same unit as `total`. */
     uint64_t total;
 };
 
@@ -73,7 +77,8 @@ enum backup_action {
     BACKUP_VERIFIED,
     BACKUP_RESTORED,
     BACKUP_RESUMED, /* An interrupted restore was completed. The totals omit what it had written. */
-    /* Only the group offsets were restored, because the topic was attached. */
+    /* Only the group offsets were restored, because `pyralog cluster attach` had already recovered
+     * the topic's records from tiered storage. */
     BACKUP_RESTORED_OFFSETS,
     BACKUP_LISTED,
     BACKUP_FILLED,
@@ -100,7 +105,7 @@ struct backup_result {
 
         struct backup_run_result {
             int64_t number;
-            int64_t time_ms; /* When the run completed, or 0 if that is unknown. */
+            int64_t time_ms; /* When this backup version was completed, or 0 if that is unknown. */
             uint32_t topic_count;
         } run;
     } as;

@@ -11,7 +11,8 @@
 
 enum { SCAN_BYTES_MAX = 4 << 20, SCAN_POLL_MS = 50 };
 
-/* A read of one partition that includes markers and open transactions. */
+/* The state of a scan that reads one partition, including its transaction markers and its
+ * uncommitted records. */
 struct marker_scan {
     struct commit_search *search;
     const struct wire_topic *topic;
@@ -20,16 +21,20 @@ struct marker_scan {
     cJSON *commits; /* The member "commits" of `entry`. */
     int64_t copy_end;
     int64_t offset;
-    int64_t end; /* The offset from which the scan looks only at markers. */
+    /* From this offset on, the scan ignores data batches and looks only at transaction markers. */
+    int64_t end;
     bool has_gaps;
-    cJSON *writers;           /* The producers that have a batch beyond the copy. */
-    cJSON *open;              /* The producers in `writers` whose marker is still awaited. */
+    /* The producers that have written a batch after the end of the backed-up records. */
+    cJSON *writers;
+    /* The producers in `writers` whose commit or abort marker has not been read yet. */
+    cJSON *open;
     struct bytes_mut markers; /* The markers that have not been written to a file yet. */
 };
 
 /* -- The start of a run -- */
 
-/* Store the end of each partition of @name in @ret_ends, or -1 if its leader does not respond. */
+/* Store the end offset of each partition of the topic @name in @ret_ends. A partition whose leader
+ * does not respond gets -1. */
 static enum pyr_err read_partition_ends(struct client *client,
                                         const char *name,
                                         uint32_t count,
@@ -107,8 +112,8 @@ void commits_expect(cJSON *entry)
 /* -- Reading markers -- */
 
 /* Return whether the transaction coordinator has confirmed that the open transaction of @producer
- * was still undecided when the copying ended. Its batches were then above the last stable offset,
- * so the backup has none of them. */
+ * had not begun to commit or abort when the backup finished copying. If so, all its batches were
+ * above the last stable offset, and the backup has none of them. */
 static bool was_undecided(const struct commit_search *search, int64_t producer)
 {
     bool is_listed = false;
@@ -205,9 +210,10 @@ static enum pyr_err scan_response(struct marker_scan *scan,
     return PYR_OK;
 }
 
-/* Continue @scan at @start, because the log start offset has moved past the scan. The deleted
- * records must not be restored, because their markers may be lost. If records beyond the copy were
- * deleted, the run cannot tell which transactions they belonged to, and must copy again. */
+/* Continue @scan at the new log start offset @start, because the records that it was about to read
+ * have been deleted. Exclude those records from any restore, because their commit markers may be
+ * lost. If the deletion reaches past the end of the backed-up records, the backup cannot tell which
+ * transactions are incomplete, and must copy again. */
 static void scan_skip_deleted(struct marker_scan *scan, int64_t start)
 {
     manifest_set_number(scan->entry, "start", MIN(start, scan->copy_end));
@@ -351,7 +357,7 @@ static bool has_commits(const struct commit_search *search)
 }
 
 /* Return the number of the last transaction of @producer that has a batch in any backed-up
- * partition, or 0. */
+ * partition, or 0. Commit markers number each producer's transactions. */
 static int64_t find_latest(const struct commit_search *search, int64_t producer)
 {
     int64_t latest = 0;
@@ -417,9 +423,10 @@ static enum pyr_err scan_topic_end(struct commit_search *search,
     return err;
 }
 
-/* Leave out the transactions that may still be open in some partition. Without its marker there,
- * such a transaction may be the one that its producer has last committed in other partitions. @open
- * maps each such producer to its last transaction that did commit in that partition. */
+/* Make a restore skip the transactions that may still be open in some partition. Such a transaction
+ * has no commit marker there yet, so its number is unknown. It may be the one that its producer has
+ * most recently committed in other partitions. @open maps each such producer to the number of its
+ * last transaction that did commit in that partition. */
 static void cut_open_transactions(struct commit_search *search, const cJSON *open)
 {
     for (const cJSON *item = open->child; item; item = item->next) {
@@ -432,8 +439,9 @@ static void cut_open_transactions(struct commit_search *search, const cJSON *ope
     }
 }
 
-/* Return whether @partition was compacted after one of the transactions that @cut leaves out. The
- * values that this transaction replaced may then be gone. */
+/* Return whether compaction has processed, in @partition, one of the incomplete transactions in
+ * @cut. A restore skips those transactions, but compaction may already have removed the older
+ * values that they overwrote. */
 static bool is_compacted_past_cut(const cJSON *partition, const cJSON *cut)
 {
     const cJSON *compacted = manifest_get(manifest_get(partition, "commits"), "compacted");

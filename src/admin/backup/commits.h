@@ -28,17 +28,21 @@ struct commit_search {
     struct backup *backup;
     const struct wire_metadata_response *cluster;
     const cJSON *live; /* Maps the names of topics to their indexes in `cluster`. */
-    /* The high watermarks that the copies must reach, by index in `cluster` and then by partition.
-     * A topic's element may be NULL. */
+    /* The high watermark up to which each partition must be backed up, indexed by the topic's
+     * position in `cluster` and then by partition number. A topic's element may be NULL. */
     int64_t **goals;
     cJSON **copied; /* The manifest entries of the topics copied so far. The caller adds them. */
     size_t copied_count;
-    /* The transactional ids when the copying ended. The list may be incomplete. */
+    /* The cluster's transactional ids and their states, read after the records were copied. The
+     * list may be incomplete. */
     struct transaction_list ids;
     uint64_t deadline_ns; /* When to stop waiting for open transactions. */
     cJSON *cut;
-    bool offsets_may_be_ahead; /* The restored output of a job may end before its group offsets. */
-    struct pyr_error obstacle; /* Why the run must copy more before it can complete, or PYR_OK. */
+    /* The saved group offsets may be ahead of the saved records: a stream job could skip input
+     * whose output is not in the backup. */
+    bool offsets_may_be_ahead;
+    /* Why the backup must copy more records before it is consistent, or PYR_OK. */
+    struct pyr_error obstacle;
 };
 
 /** Read the high watermarks that the backup must reach in the selected partitions. The caller sets

@@ -45,7 +45,7 @@ struct topic_copy {
     uint32_t done_count;
     struct backup_totals totals;
     bool replaces; /* Discard the topic's old copy. */
-    /* Why the copy failed. PYR_ERR_CONDITION: the topic does not continue its old copy.
+    /* Why the copy failed. PYR_ERR_CONDITION: the topic has diverged from its earlier backup.
      * PYR_ERR_NOT_FOUND: the topic was just deleted. */
     struct pyr_error error;
 };
@@ -54,14 +54,15 @@ struct creation {
     struct backup *backup;
     struct pyr_client *api;
     struct client_call metadata; /* Holds the cluster's topics for the whole run. */
-    cJSON *group_offsets;        /* Maps each topic to the rows for its field "groups". */
-    cJSON *share_offsets;        /* Maps each topic to the rows for its field "share_groups". */
-    cJSON *live;                 /* Maps each topic of the cluster to its index in the metadata. */
-    cJSON *previous;             /* The manifest of the last complete run, or NULL. */
+    /* Maps each topic's name to its consumer groups' offsets, as JSON. */
+    cJSON *group_offsets;
+    cJSON *share_offsets; /* Maps each topic's name to its share groups' offsets, as JSON. */
+    cJSON *live;          /* Maps each topic of the cluster to its index in the metadata. */
+    cJSON *previous;      /* The manifest of the last complete run, or NULL. */
     struct commit_search search;
     uint64_t save_due_ns;
     uint64_t txn_deadline_ns; /* No partition waits for an open transaction after this time. */
-    /* The topics to copy, with space for each topic twice, because of --replace. */
+    /* The topics to copy. It has two slots per topic, because --replace may queue a topic again. */
     struct topic_copy *queue;
     uint32_t queued_count;
     uint32_t started_count; /* The number of topics whose partitions have all been started. */
@@ -79,7 +80,7 @@ struct copy {
     bool has_transactions;   /* This run has copied a batch that may belong to a transaction. */
     int64_t goal;            /* The high watermark after the group offsets were read, or -1. */
     struct wire_fetch fetch; /* The next fetch. */
-    int64_t batch_end;       /* No new batch may start below this offset. */
+    int64_t batch_end;       /* The end offset of the last batch that was copied. */
     bool has_target;         /* A response has set the next two fields. */
     int64_t target;          /* Copy up to this offset. */
     int64_t log_end;         /* The end of the log when `target` was set. */
@@ -112,7 +113,7 @@ static enum pyr_err copy_flush(struct creation *creation,
 {
     struct backup *backup = creation->backup;
     struct bytes_mut batches = copy->pending;
-    /* The next run continues at this offset, and must not copy a pending batch again. */
+    /* The next backup resumes at the fetch offset, so that must lie past all batches saved here. */
     ASSERT(batches.count == 0 || copy->fetch.offset >= copy->batch_end);
 
     if (batches.count > 0) {
@@ -135,7 +136,7 @@ static enum pyr_err copy_flush(struct creation *creation,
     return PYR_OK;
 }
 
-/* Handle a fetch that was out of range. Fails if the log no longer continues the backup. */
+/* Handle an out-of-range fetch. Fails if the log has diverged from the records in the backup. */
 static enum pyr_err copy_out_of_range(struct backup *backup,
                                       struct copy *copy,
                                       const struct wire_fetch_response *response,
@@ -211,8 +212,8 @@ static enum pyr_err copy_accept(struct copy *copy,
         copy->fetch.epoch = next == copy->batch_end ? last.epoch : 0;
         copy->fetch.cleaned_to = response->cleaned_to;
     }
-    /* Compaction may have removed a record because of one that was appended during this run. A
-     * compacted log is therefore read until a single response reaches its high watermark. */
+    /* Compaction may have removed a record in favor of one that was appended during this backup. So
+     * keep reading a compacted log until one response reaches its current high watermark. */
     if (!copy->has_target || copy->is_compacted) {
         copy->has_target = true;
         copy->target = response->offset_committed;
@@ -286,8 +287,8 @@ static enum pyr_err copy_to_stable_offset(struct creation *creation,
     return PYR_OK;
 }
 
-/* Wait for open transactions to end, and copy up to the offset copy->goal. After an open
- * transaction, there may be committed output of a job whose input offsets are in the backup. */
+/* Wait for open transactions to end, and copy up to copy->goal. An open transaction may hide later,
+ * committed output of a stream job whose input offsets are already in the backup. */
 static enum pyr_err await_transactions(struct creation *creation,
                                        struct copy *copy,
                                        struct pyr_error *reterr)
@@ -429,7 +430,7 @@ static void topic_complete(struct creation *creation, cJSON *topic, const struct
     backup_report(backup, BACKUP_COPIED, topic);
 }
 
-/* After the last partition of @topic: complete it, or report why it is skipped or copied again. */
+/* Call after the last partition of @topic. Completes the topic, or reports why it cannot yet. */
 static void topic_end(struct creation *creation, const struct topic_copy *topic)
 {
     struct backup *backup = creation->backup;
@@ -625,7 +626,7 @@ static bool rewind_topic_offsets(const cJSON *topic, const cJSON *old)
     return has_moved;
 }
 
-/* Use the previous run's group offsets, because the backup has all output that goes with those. */
+/* Revert to the previous backup's group offsets, because all output up to those is backed up. */
 static void rewind_group_offsets(const struct creation *creation)
 {
     const cJSON *old_topics = manifest_get(creation->previous, "topics");
@@ -705,7 +706,7 @@ static enum pyr_err manifest_begin(struct backup *backup,
     return manifest_save(backup, BACKUP_PARTIAL, false, reterr);
 }
 
-/* Load the manifest that this run extends, and the last complete run's into *@ret_previous. */
+/* Load the manifest to extend, and that of the last completed backup into *@ret_previous. */
 static enum pyr_err manifest_open(struct backup *backup,
                                   struct wire_uuid cluster,
                                   cJSON **ret_previous,
@@ -719,7 +720,7 @@ static enum pyr_err manifest_open(struct backup *backup,
     if (err != PYR_OK && err != PYR_ERR_NOT_FOUND) {
         return err;
     }
-    /* Ignore the partial manifest of an older run: it may name files that have been removed. */
+    /* Ignore a partial manifest left by an older backup: its data files may have been removed. */
     if (*ret_previous && manifest_number(backup->manifest, "run") != last + 1) {
         cJSON_Delete(backup->manifest);
         backup->manifest = cJSON_Duplicate(*ret_previous, true);
@@ -760,8 +761,8 @@ static void prune_partition(cJSON *partition)
     manifest_set_number(partition, "first", start);
 }
 
-/* Leave the topics and records that the cluster has deleted out of this run's manifest. Earlier
- * runs keep them. */
+/* Remove from the new manifest the topics and records that the cluster has deleted. Earlier
+ * versions of the backup keep them. */
 static void prune_topics(const struct backup *backup, cJSON *topics, const cJSON *live)
 {
     for (cJSON *topic = topics->child, *next = NULL; topic; topic = next) {
@@ -778,7 +779,7 @@ static void prune_topics(const struct backup *backup, cJSON *topics, const cJSON
     }
 }
 
-/* Complete the run. @live has a field for each topic of the cluster. */
+/* Finalize and store the manifest. @live has a field for each topic that the cluster has now. */
 static enum pyr_err manifest_complete(struct backup *backup,
                                       cJSON *previous,
                                       const cJSON *live,
@@ -791,7 +792,8 @@ static enum pyr_err manifest_complete(struct backup *backup,
             cJSON *old = cJSON_DetachItemFromObjectCaseSensitive(manifest_get(previous, "topics"),
                                                                  topic->string);
             cJSON_Delete(cJSON_DetachItemViaPointer(topics, topic));
-            (void)cJSON_AddItemToArray(topics, old); /* It keeps its name, and may be NULL. */
+            /* Use the previous backup's entry, if there is one. */
+            (void)cJSON_AddItemToArray(topics, old);
         }
     }
     for (cJSON *topic = topics->child; topic; topic = topic->next) {

@@ -32,7 +32,7 @@ struct until_search {
     struct backup_cut *cut;
     int64_t start;
     bool has_reached_time;
-    cJSON *offsets; /* Maps each producer to the offset of its first batch that is not restored. */
+    cJSON *offsets; /* Maps each producer to the offset of its first batch past the --until time. */
 };
 
 static void note_later_batch(void *ctx, const struct batch_iter *iter)

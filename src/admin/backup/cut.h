@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Makes a restore skip the transactions that the backup has only in part (its cut; see
- * admin/txn_cut.h). With --until, each partition is restored only up to a time, so the restore also
- * skips the transactions that have a batch after that point in any partition.
+ * Makes a restore skip the transactions that the backup has only in part (admin/txn_cut.h). With
+ * --until, each partition is restored only up to a given time. The restore then also skips each
+ * transaction that has a batch after that time in any partition.
  */
 #pragma once
 
@@ -11,11 +11,16 @@
 
 struct backup_cut {
     struct backup *backup;
-    cJSON *until;   /* The transactions that --until splits. */
-    cJSON *offsets; /* In the current partition, where each producer's excluded batches start. */
-    /* The offsets of the current partition for which the backup has the markers. */
+    cJSON *until; /* The transactions that have batches both before and after the --until time. */
+    /* Maps each producer to the offset in the current partition from which the restore skips its
+     * transactional batches. */
+    cJSON *offsets;
+    /* The range of offsets in the current partition for which the backup has the transaction commit
+     * markers. */
     int64_t known_first, known_end;
-    bool has_unknown;      /* A restored transaction is outside that range. */
+    /* A restored transaction lies outside the offsets for which the backup has commit markers, so
+     * it may be incomplete. */
+    bool has_unknown;
     bool has_reached_time; /* --until has ended a partition. */
 };
 
@@ -33,8 +38,9 @@ MUST_CHECK enum pyr_err cut_select(struct backup_cut *cut,
                                    const cJSON *partition,
                                    struct pyr_error *reterr);
 
-/** Return whether the restore must skip the batch with @header, because its transaction is left
- * out. The batch is in the partition that was last passed to cut_select(). */
+/** Return whether the restore must skip the batch with @header, because it belongs to a transaction
+ * that cannot be restored completely. The batch is in the partition that was last passed to
+ * cut_select(). */
 bool cut_excludes(struct backup_cut *cut, const struct batch_header *header);
 
 /** After the restore, warn if transactions or group offsets may be inconsistent because the backup

@@ -143,8 +143,8 @@ static enum pyr_err manifest_download(const struct backup *backup,
                        ", but this version of pyralog reads only format %d",
                        backup->store->url, request.key, format, BACKUP_FORMAT);
     }
-    /* A manifest without a run number is from version 0.2.0. Check only BACKUP_MANIFEST, because
-     * the first partial manifest of a new backup has no run number either. */
+    /* A manifest without the field "run" was written by version 0.2.0. Apply this test only to
+     * BACKUP_MANIFEST, because the manifest of an unfinished first backup lacks that field too. */
     if (strcmp(name, BACKUP_MANIFEST) == 0 && !manifest_get(manifest, "run")) {
         cJSON_Delete(manifest);
         return err_set(reterr, PYR_ERR_VERSION,

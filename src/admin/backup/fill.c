@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Restores damaged records that no replica has intact from a backup (backup_fill).
+ * Repairs a partition from a backup, when some of its records are corrupt on every replica
+ * (backup_fill).
  *
  * The leader first scans its whole log, so that no damage is overlooked.
  *
@@ -33,24 +34,27 @@ struct fill {
     struct client_route route;
     bool has_requested_check;
 
-    /* The backup's copies of the batches that are damaged in one segment. */
+    /* The fields below track the repair of one corrupt segment. This one is the size of the
+     * backup's batches that were sent to the leader so far. */
     int64_t sent_bytes;
-    uint8_t *copies; /* The batches for the next request. */
+    uint8_t *copies; /* The backup's batches for the next repair request to the leader. */
     size_t copies_bytes;
     size_t copies_capacity;
-    int64_t copied_count; /* The number of damaged records that the copies replace. */
+    int64_t copied_count; /* The number of corrupt records that the backup's batches replace. */
     int64_t lost_count;   /* The number of damaged records that the backup lacks. */
-    /* The damage of that segment, and what compacts the copies if the segment is compacted. */
+    /* The corrupt offsets of the segment being repaired, as reported by the leader. If that segment
+     * is compacted, `rewrite` compacts the backup's batches in the same way. */
     const struct wire_fill_loss_response *damage;
     struct segment_rewrite rewrite;
 };
 
-/* Handles the verified batch at which @iter stands. */
+/* A callback for the current batch of @iter, whose checksum has been verified. */
 typedef enum pyr_err fill_batch_fn(struct fill *fill,
                                    const struct batch_iter *iter,
                                    struct pyr_error *reterr);
 
-/* Return how many of the damaged offsets in @damage lie in the range from @first up to @end. */
+/* Return how many of the corrupt offsets that the leader has listed in @damage lie in the range
+ * from @first up to @end. */
 static int64_t count_damaged(const struct wire_fill_loss_response *damage,
                              int64_t first,
                              int64_t end)
@@ -64,7 +68,8 @@ static int64_t count_damaged(const struct wire_fill_loss_response *damage,
     return count;
 }
 
-/* Return how many of the damaged offsets the backup's batch with @header covers. */
+/* Return how many offsets of the corrupt range being repaired lie in the backup's batch with
+ * @header. */
 static int64_t count_copied(const struct fill *fill, const struct batch_header *header)
 {
     if (header->record_count == 0) {
@@ -96,7 +101,7 @@ static enum pyr_err visit_verified(struct fill *fill,
 }
 
 /* Call @visit for the batches of the backup's data files that overlap the range from the first
- * damaged offset up to @end. */
+ * corrupt offset being repaired up to @end. */
 static enum pyr_err visit_backup(struct fill *fill,
                                  int64_t end,
                                  fill_batch_fn *visit,
@@ -196,8 +201,8 @@ static enum pyr_err send_copies(struct fill *fill, bool has_more, struct pyr_err
     return PYR_OK;
 }
 
-/* Add the current batch of @iter to the next request to the leader, if it covers damaged offsets.
- * For a compacted segment, compact the batch first. */
+/* Add the backup's current batch in @iter to the next repair request to the leader, if it overlaps
+ * the corrupt offsets. If the segment being repaired is compacted, compact the batch first. */
 static enum pyr_err collect_copy(struct fill *fill,
                                  const struct batch_iter *iter,
                                  struct pyr_error *reterr)
@@ -286,7 +291,8 @@ static enum pyr_err check_coverage(struct fill *fill, struct pyr_error *reterr)
 }
 
 /* Update the map from keys to their latest offsets with the current batch of @iter. Only a batch
- * that covers damaged offsets adds new keys. */
+ * that overlaps the corrupt range being repaired adds new keys; other batches just update existing
+ * ones. */
 static enum pyr_err map_batch(struct fill *fill,
                               const struct batch_iter *iter,
                               struct pyr_error *reterr)
@@ -308,16 +314,16 @@ static enum pyr_err map_batch(struct fill *fill,
     return PYR_OK;
 }
 
-/* For a damaged segment that is compacted, find the latest offset of each key that the backup has
- * in the damaged range. This needs all later records, because a missing one could have deleted such
- * a key. So --accept-loss does not apply here. */
+/* For a corrupt segment that is compacted, find the latest offset of each key that the backup has
+ * in the corrupt range. This needs all later records, because any missing one could be a tombstone
+ * for such a key. So a gap is an error even with --accept-loss. */
 static enum pyr_err map_damaged_keys(struct fill *fill, struct pyr_error *reterr)
 {
     struct io *io = fill->backup->io;
     int64_t compacted_end = fill->damage->compacted_end;
     int64_t backup_end = manifest_number(fill->partition, "end");
 
-    /* A backup has only committed records, so all transactions are settled as committed. */
+    /* A backup has only committed records, so tell compaction that no transaction was aborted. */
     fill->rewrite = (struct segment_rewrite){.io = io, .aborts.range_end = INT64_MAX};
     if (offset_map_init(&fill->rewrite.map, io, 0, io_random_seed(io)) != PYR_OK) {
         return fill_no_memory(reterr);
@@ -376,8 +382,9 @@ static enum pyr_err fill_segment(struct fill *fill, struct pyr_error *reterr)
     return PYR_OK;
 }
 
-/* Ask the leader for its next damaged segment, and repair that if there is one. *@ret_is_damaged
- * says whether the partition had damage, so that the caller must ask again. */
+/* Ask the partition's leader for its next corrupt segment, and repair that segment from the backup.
+ * *@ret_is_damaged is set if the partition had corrupt data, in which case the caller must call
+ * this again. */
 static enum pyr_err fill_next_segment(struct fill *fill,
                                       bool *ret_is_damaged,
                                       struct pyr_error *reterr)

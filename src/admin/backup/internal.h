@@ -45,15 +45,19 @@ struct backup {
     bool is_superuser;
     pthread_mutex_t lock;
     cJSON *manifest;
-    bool has_original; /* With --as: the cluster also has the topic under its old name. */
-    /* Whether each data file, by number below `file_count`, was verified as part of a newer run. */
+    /* With --as, which restores a topic under a new name: the cluster still has the topic under its
+     * old name. */
+    bool has_original;
+    /* Indexed by data file number, below `file_count`: whether the file was already verified as
+     * part of a newer backup version. */
     const bool *is_verified;
     uint64_t file_count;
     /* Collects schema ids while a restore verifies the records; otherwise NULL. */
     struct backup_schemas *schemas;
 
-    struct backup_totals totals; /* The amounts processed since the last backup_report. */
-    uint64_t progress_done;      /* The work done so far, in any unit. */
+    /* The records and bytes processed since the last call of backup_report(). */
+    struct backup_totals totals;
+    uint64_t progress_done; /* The work done so far, in any unit. */
     uint64_t progress_total;
 };
 
@@ -175,7 +179,8 @@ MUST_CHECK enum pyr_err manifest_load(const struct backup *backup,
                                       cJSON **ret_manifest,
                                       struct pyr_error *reterr);
 
-/** Like manifest_load(), for the complete run @run, or for the last one if @run is 0. */
+/** Like manifest_load(), for the completed backup version number @run, or for the latest one if
+ * @run is 0. */
 MUST_CHECK enum pyr_err manifest_load_run(const struct backup *backup,
                                           int64_t run,
                                           cJSON **ret_manifest,
@@ -188,16 +193,16 @@ MUST_CHECK enum pyr_err manifest_save(const struct backup *backup,
                                       bool is_exclusive,
                                       struct pyr_error *reterr);
 
-/** Complete the current backup run by storing its manifest in runs/. Returns PYR_ERR_LOCKED if
- * another command has completed a run with the same number first. */
+/** Complete the new backup version (run) by storing its manifest in runs/. Returns PYR_ERR_LOCKED
+ * if another command has completed a version with the same number first. */
 MUST_CHECK enum pyr_err manifest_commit(const struct backup *backup, struct pyr_error *reterr);
 
 /* -- Data files -- */
 
 enum backup_file_kind { BACKUP_DATA, BACKUP_RUN };
 
-/** Return an object store request with @verb for the data file or run manifest (@kind) with
- * @number. */
+/** Return an object store request with @verb for one file of the backup. @kind says whether it is a
+ * data file or a manifest, and @number is the number in its name. */
 struct object_request backup_request(enum object_verb verb,
                                      enum backup_file_kind kind,
                                      int64_t number);
@@ -227,7 +232,7 @@ MUST_CHECK enum pyr_err backup_file_read(const struct backup *backup,
                                          struct bytes_mut *ret_batches,
                                          struct pyr_error *reterr);
 
-/** After manifest_commit(), remove the backup runs that are too old to keep, and then the data
- * files that no remaining run needs. If a data file of the new run is missing, remove nothing and
- * return PYR_ERR_CORRUPT. */
+/** After manifest_commit(), remove the backup versions (runs) that are too old to keep, and then
+ * the data files that no remaining version needs. If a data file of the new version is missing,
+ * remove nothing and return PYR_ERR_CORRUPT. */
 MUST_CHECK enum pyr_err backup_remove_unused(const struct backup *backup, struct pyr_error *reterr);

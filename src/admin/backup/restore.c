@@ -2,9 +2,9 @@
 /*
  * Restores a backup, by supplying its batches to an importer (admin/import/import.h).
  *
- * A topic is created as a plain log that deletes nothing, and gets its real settings, which may
- * make it a table, once it has all its records. The same backup always yields the same batches, so
- * a restore can be resumed, or a file repeated, by supplying them again.
+ * A topic is first created with retention and compaction turned off. It gets its real settings,
+ * which may make it a key-value table, once it has all its records. The same backup always yields
+ * the same batches, so an interrupted restore can be resumed by supplying them again.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -24,7 +24,8 @@
 #include "metadata/topics.h"
 
 enum {
-    /* Maximum settings of a topic in a backup. A newer version may have more than this one. */
+    /* Maximum number of settings of a topic in a backup. It allows for backups from newer
+     * versions, which may have more settings. */
     CONFIGS_MAX = 2 * TOPIC_CONFIG_COUNT,
     RETRY_PAUSE_MS = 20,
 };
@@ -38,8 +39,9 @@ struct restore {
 
     /* The current partition. */
     struct import_partition part;
-    int64_t start;         /* The log start offset to restore. */
-    bool has_reached_time; /* A batch was newer than --until. */
+    int64_t start; /* The log start offset to restore. */
+    /* The restore has reached a batch that is newer than the time given with --until. */
+    bool has_reached_time;
 };
 
 /* -- Partitions -- */
@@ -167,8 +169,8 @@ static void warn_about_group(struct backup *backup, const char *topic, struct py
     backup_warn(backup, error, true);
 }
 
-/* Commit the group offsets of @topic, limited to the restored range. One request covers the
- * consecutive partitions of a group. */
+/* Commit the backed-up group offsets of @topic, clamped to the range of offsets that was restored.
+ * A group's offsets for consecutive partitions go in one request. */
 static void restore_groups(struct backup *backup,
                            const cJSON *topic,
                            struct client_topic *open,
@@ -224,8 +226,8 @@ static enum pyr_err create_plain(const struct restore *restore,
         .unclean_election = manifest_number(settings, "unclean_election") != 0,
         .may_exist = backup->options.may_resume};
 
-    /* Keep the saved quorums only with the same replication factor. Otherwise they default to
-     * majorities. */
+    /* Keep the topic's saved write and read quorum sizes only if the replication factor is
+     * unchanged. Otherwise both default to a majority. */
     if (change.replication_factor == saved_replicas) {
         manifest_take_setting(topic, TOPIC_CONFIG_WRITE_QUORUM, &change);
         manifest_take_setting(topic, TOPIC_CONFIG_READ_QUORUM, &change);
@@ -266,7 +268,8 @@ static enum pyr_err apply_settings(struct client *client,
     }
 
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
-        /* Skip the quorums, which were set when the topic was created. */
+        /* Skip the settings for the write and read quorum sizes, which were applied when the topic
+         * was created. */
         if (key != TOPIC_CONFIG_WRITE_QUORUM && key != TOPIC_CONFIG_READ_QUORUM) {
             manifest_take_setting(topic, key, &saved);
         }
@@ -384,8 +387,8 @@ static enum pyr_err fill_topic(struct restore *restore,
         TRY(restore_tiering(backup, topic, reterr));
     }
     TRY(apply_settings(client, open, topic, reterr));
-    /* If the cluster still has the original of a renamed topic, the groups keep reading that one,
-     * and would seem to lag on the copy. */
+    /* Do not restore the group offsets if the topic was restored under a new name and the original
+     * still exists. The groups keep reading the original, and would seem to lag on the copy. */
     if (!backup->has_original) {
         restore_groups(backup, topic, open, false);
         restore_groups(backup, topic, open, true);
@@ -411,8 +414,9 @@ static enum pyr_err restore_topic(struct restore *restore,
     return err;
 }
 
-/* Check that no topic to restore exists in @cluster, unless an option allows it. @old_name is the
- * backup's name of a renamed topic, or NULL. */
+/* Check that none of the topics to restore already exists in @cluster, unless an option allows
+ * that. If a topic is restored under a new name, @old_name is its name in the backup; otherwise it
+ * is NULL. */
 static enum pyr_err check_topics(struct backup *backup,
                                  const struct wire_metadata_response *cluster,
                                  const char *old_name,
@@ -474,9 +478,10 @@ static enum pyr_err check_cluster(struct restore *restore,
     return err;
 }
 
-/* Restore the settings of @group. Dead letters are written with the rights of the user who
- * configured them, and the backup does not say who that was. They must not get the rights of the
- * user who restores, so the same request clears the author of those settings (SHR-7). */
+/* Restore the settings of @group. A share group writes dead letters with the permissions of the
+ * user who configured its dead-letter topic, but the backup does not record that user. The
+ * permissions of the restoring user must not be used instead, so the same request clears the
+ * setting's author (SHR-7). */
 static enum pyr_err restore_group_config(struct client *client,
                                          const cJSON *group,
                                          struct pyr_error *reterr)
@@ -536,7 +541,8 @@ static enum pyr_err restore_topics(struct restore *restore, struct pyr_error *re
     return PYR_OK;
 }
 
-/* Verify the backup, give a topic its new name, and check the cluster. Then restore the schemas. */
+/* Verify the backup, apply the new topic name from --as, if any, and check the cluster for
+ * conflicts. Then restore the schemas. */
 static enum pyr_err prepare_restore(struct restore *restore, struct pyr_error *reterr)
 {
     struct backup *backup = restore->backup;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Finds, commits, lists and removes the complete runs of a backup.
+ * Finds, commits, lists and removes the runs of a backup. A run is one restorable version, created
+ * by one `pyralog backup create`.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -11,7 +12,7 @@
 
 static const char *const directories[] = {[BACKUP_DATA] = "data/", [BACKUP_RUN] = "runs/"};
 
-/* The numbers of the files of one kind, in ascending order. */
+/* The numbers in the names of a backup's data files, or of its manifests, in ascending order. */
 struct numbers {
     int64_t *values;
     size_t count;
@@ -89,8 +90,8 @@ enum pyr_err manifest_load_run(const struct backup *backup,
                                struct pyr_error *reterr)
 {
     if (run == 0) {
-        /* Also look in runs/ for the last run, because a crash can leave BACKUP_MANIFEST
-         * outdated. */
+        /* To find the latest backup version, also list the manifests in runs/. BACKUP_MANIFEST is
+         * only a copy of the latest one, and a crash can leave it outdated. */
         cJSON *copy = NULL;
         TRY(find_last_run(backup, &run, reterr));
         enum pyr_err err = manifest_load(backup, BACKUP_MANIFEST, &copy, reterr);
@@ -132,8 +133,9 @@ enum pyr_err manifest_commit(const struct backup *backup, struct pyr_error *rete
     if (err == PYR_OK) {
         TRY(find_last_run(backup, &last, reterr));
     }
-    /* A later run exists. The name of this run's manifest may have been free only because that run
-     * has removed an older file with the same name. */
+    /* Another `backup create` has already completed a later run (backup version), so withdraw this
+     * one. Creating this run's manifest may have succeeded only because that command had pruned an
+     * earlier manifest with the same number. */
     if (last > run) {
         TRY(remove_file(backup, BACKUP_RUN, run, reterr));
     }

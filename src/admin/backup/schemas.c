@@ -6,10 +6,12 @@
 #include "metadata/topics.h"
 #include "record/compress.h"
 
-/* A registry hardly reaches this id, so a field with a higher one is probably other binary data. */
+/* No real schema registry is likely to reach this id. A key or value that seems to start with a
+ * higher one is probably other binary data. */
 enum { PLAUSIBLE_ID_MAX = 1 << 24 };
 
-/* Limits the reservations for ids that the backup's registry lacks, which may be any bytes. */
+/* The maximum number of schema ids to reserve that are not in the backup's registry. Such ids may
+ * be arbitrary binary data that only looks like a schema id. */
 enum { RESERVED_COUNT_MAX = 1000 };
 
 typedef void record_visit_fn(struct backup_schemas *schemas, const struct record_view *record);
@@ -63,9 +65,9 @@ static enum pyr_err visit_records(struct backup_schemas *schemas,
     return PYR_OK;
 }
 
-/* Apply one @record of the backed-up registry topic to schemas->saved. With --until, skip only the
- * later deletions, and keep later schemas: producers set the timestamps of records, so a record
- * from before that time may use a schema from after it. */
+/* Apply one @record of the backed-up schema registry topic to schemas->saved. With --until, ignore
+ * deletions after that time, but keep schemas registered after it. Producers choose the timestamps
+ * of records, so a record with an earlier timestamp may still use such a schema. */
 static void replay_registry_record(struct backup_schemas *schemas, const struct record_view *record)
 {
     bool is_late_deletion =
@@ -259,7 +261,7 @@ static int32_t referenced_id(const struct kv_map *registry, struct bytes key)
     return key_schema_id(bytes_of_text(version.text), registry_map_get(registry, version));
 }
 
-/* Add the schemas that those in schemas->wanted refer to directly to that set. */
+/* For each schema in schemas->wanted, add the schemas that it directly references to that set. */
 static void want_references(struct backup_schemas *schemas)
 {
     REGISTRY_MAP_FOREACH (entry, &schemas->saved) {
@@ -270,8 +272,9 @@ static void want_references(struct backup_schemas *schemas)
     }
 }
 
-/* Extend schemas->wanted, the set of schemas to restore, by all versions of the selected topics'
- * subjects, and by all schemas that the set refers to, directly or not. */
+/* Extend schemas->wanted, the set of schemas to restore. Add all versions of the subjects TOPIC-key
+ * and TOPIC-value of the selected topics, and then all schemas that are referenced, directly or
+ * not. */
 static void want_related(struct backup_schemas *schemas)
 {
     struct subject_version version;
@@ -290,8 +293,9 @@ static void want_related(struct backup_schemas *schemas)
     }
 }
 
-/* Copy the registry entries of the schemas to restore, and the settings of the selected topics'
- * subjects, from the backup's registry to @part. */
+/* Copy the entries that the restore needs from the backup's schema registry to @part. Those are the
+ * schemas to restore, and the settings of the subjects TOPIC-key and TOPIC-value of each selected
+ * topic. */
 static void select_entries(struct backup_schemas *schemas, struct kv_map *part)
 {
     want_related(schemas);
@@ -308,13 +312,15 @@ static void select_entries(struct backup_schemas *schemas, struct kv_map *part)
 
 /* -- The subjects of a renamed topic -- */
 
-/* The subject that a topic's setting requires, before and after --as. */
+/* The old and the new name of the schema registry subject of a topic that is restored under a new
+ * name (--as). */
 struct renamed_subject {
     char old_name[SUBJECT_BYTES_MAX + 1];
     char new_name[SUBJECT_BYTES_MAX + 1];
 };
 
-/* Return whether @registry has a version of @subject, which must be live unless @with_deleted. */
+/* Return whether @registry has a version of @subject. Deleted versions count only if
+ * @with_deleted. */
 static bool has_subject_version(const struct kv_map *registry,
                                 const char *subject,
                                 bool with_deleted)
@@ -332,8 +338,9 @@ static bool has_subject_version(const struct kv_map *registry,
     return false;
 }
 
-/* Return whether --as renames a topic that validates its keys or values against a schema, according
- * to the setting @key. If so, store the subject's old and new name in @ret_subject. */
+/* Return whether a topic that is restored under a new name (--as) has schema validation enabled by
+ * the setting @key. If so, store the old and the new name of its schema registry subject in
+ * @ret_subject. */
 static bool find_renamed_subject(const struct backup_schemas *schemas,
                                  enum topic_config key,
                                  struct renamed_subject *ret_subject)
@@ -355,9 +362,10 @@ static bool find_renamed_subject(const struct backup_schemas *schemas,
     return true;
 }
 
-/* If --as renames a topic that validates records (setting @key), add the live versions and the
- * settings of its subject to @part under the subject's new name. If the cluster already has a
- * subject with that name, it stays as it is. */
+/* Handle a topic that is restored under a new name (--as) and has schema validation enabled by the
+ * setting @key. Add the undeleted versions and the settings of its schema registry subject to
+ * @part, under the subject's new name. If the cluster already has a subject with that name, leave
+ * it unchanged. */
 static void copy_renamed_subject(const struct backup_schemas *schemas,
                                  enum topic_config key,
                                  struct kv_map *part)
@@ -387,8 +395,9 @@ static void copy_renamed_subject(const struct backup_schemas *schemas,
                        registry_map_get(&schemas->saved, key_of_subject("config", old_name)));
 }
 
-/* Warn if the renamed topic will reject all records, since neither the cluster nor the @added
- * entries have the subject that its setting @key requires. */
+/* Warn if a topic that is restored under a new name will reject all records. That happens if its
+ * schema validation setting @key needs a registry subject that is neither in the cluster nor among
+ * the @added entries. */
 static void warn_of_missing_subject(const struct backup_schemas *schemas,
                                     enum topic_config key,
                                     const struct kv_map *added)

@@ -21,18 +21,26 @@
 struct backup_schemas {
     struct backup *backup;
     struct pyr_client *api;
-    struct name_list topics;     /* What --topic names, before --as has renamed it. */
-    struct kv_map saved;         /* The backup's registry. */
-    struct kv_map own;           /* The cluster's registry. */
-    struct pyr_error own_error;  /* Why the cluster's registry could not be read, or PYR_OK. */
-    struct kv_map wanted;        /* Has the key "schema/ID" of each schema to restore. */
-    struct kv_map reserved;      /* With --without-schemas: the ids in the records. */
-    struct pyr_error read_error; /* With --without-schemas: why some ids are unknown, or PYR_OK. */
-    int32_t reserved_id_max; /* With --without-schemas: the highest plausible id in the records. */
-    int32_t last_id;         /* The schema id that was most recently found in a record. */
+    /* The topics that --topic selects, under their names in the backup. */
+    struct name_list topics;
+    struct kv_map saved;        /* The contents of the schema registry in the backup. */
+    struct kv_map own;          /* The cluster's registry. */
+    struct pyr_error own_error; /* Why the cluster's registry could not be read, or PYR_OK. */
+    struct kv_map wanted;       /* Has the key "schema/ID" of each schema to restore. */
+    /* With --without-schemas: the schema ids found in the restored records. */
+    struct kv_map reserved;
+    /* With --without-schemas: the error that kept some schemas or their ids from being read, or
+     * PYR_OK. */
+    struct pyr_error read_error;
+    /* With --without-schemas: the highest schema id in the records, ignoring implausibly high
+     * ones. */
+    int32_t reserved_id_max;
+    int32_t last_id; /* The schema id that was most recently found in a record. */
     /* A schema id in the records that may mean a different schema in this cluster, or 0. */
     int32_t foreign_id;
-    int32_t unknown_id;    /* The highest plausible id that neither registry has, or 0. */
+    /* The highest schema id in the records that is in neither the backup's nor the cluster's
+     * registry, or 0. Implausibly high ids are ignored. */
+    int32_t unknown_id;
     uint8_t *decompressed; /* Holds the records of one batch. */
 };
 
@@ -49,15 +57,17 @@ MUST_CHECK enum pyr_err backup_schemas_note(struct backup_schemas *schemas,
                                             struct bytes batches,
                                             struct pyr_error *reterr);
 
-/** Merge the backup's schemas into the cluster's registry. With --topic, merge only the schemas
- * that the restored records use and those under the topics' subjects. @is_same_cluster says that
- * the backup was taken from this cluster. */
+/** Merge the backup's schemas into the cluster's schema registry. With --topic, merge only the
+ * schemas that the restored records use, and those registered under the subjects TOPIC-key and
+ * TOPIC-value of the selected topics. @is_same_cluster says that the backup was taken from this
+ * cluster. */
 MUST_CHECK enum pyr_err backup_schemas_restore(struct backup_schemas *schemas,
                                                bool is_same_cluster,
                                                struct pyr_error *reterr);
 
-/** For --without-schemas: reserve the schema ids of the restored records in the cluster's registry,
- * so that no new schema gets one. Warns if the cluster already uses such an id. */
+/** For a restore with --without-schemas: reserve the schema ids that occur in the restored records,
+ * so that the cluster's registry does not assign them to new schemas. Warns if the cluster already
+ * uses such an id. */
 void backup_schemas_reserve(struct backup_schemas *schemas);
 
 /** Free what @schemas holds. */

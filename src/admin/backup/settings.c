@@ -4,11 +4,11 @@
  */
 #include "admin/backup/internal.h"
 
-/* The settings whose numbers are saved even if the topic has only inherited them, so that the
- * defaults of another cluster do not change the restored topic. */
+/* The numeric topic settings that are saved even if they have their default value, so that another
+ * cluster's defaults do not change the restored topic. */
 static const struct {
     const char *name;
-    int64_t bias; /* The manifest holds the setting's number plus this. */
+    int64_t bias; /* Added to the setting's numeric value when it is stored in the manifest. */
 } saved_numbers[TOPIC_CONFIG_COUNT] = {
     [TOPIC_CONFIG_CLEANUP] = {.name = "cleanup_policy"},
     [TOPIC_CONFIG_RETENTION_MS] = {.name = "retention_ms"},
@@ -50,8 +50,9 @@ static bool belongs_in_configs(const struct wire_topic *topic, enum topic_config
     if (key == TOPIC_CONFIG_COUNT) {
         return true; /* Keep an unknown setting, which comes from a node with a newer version. */
     }
-    /* A restore may change the replication factor, so it takes the quorums from `settings`. A
-     * restored topic is no longer part of a migration. */
+    /* Leave out the write and read quorum sizes. They depend on the replication factor, which a
+     * restore may change, so they are saved separately in `settings`. Also leave out the migration
+     * source, because a restored topic is no longer being migrated. */
     bool is_quorum = key == TOPIC_CONFIG_WRITE_QUORUM || key == TOPIC_CONFIG_READ_QUORUM;
     if (is_quorum || key == TOPIC_CONFIG_MIGRATION_SOURCE || topic_config_info(key)->is_internal) {
         return false;
@@ -59,7 +60,8 @@ static bool belongs_in_configs(const struct wire_topic *topic, enum topic_config
     const struct topic_setting setting = topic_setting_of(topic, key);
     bool is_retention = key == TOPIC_CONFIG_RETENTION_MS || key == TOPIC_CONFIG_RETENTION_BYTES;
     if (is_retention && !setting.has_effect) {
-        return false; /* A restore cannot set a limit that the cleanup policy disables. */
+        /* The topic's cleanup policy disables retention, so a restore could not set this limit. */
+        return false;
     }
     return setting.is_set || !saved_numbers[key].name;
 }
