@@ -20,7 +20,8 @@ struct applier {
     struct client *client;
     struct remote registry;
 
-    /* What the cluster had at the start, and the calls that hold it. */
+    /* The cluster's state before any change. The client calls among the next fields own its
+     * memory. */
     const struct wire_metadata_response *cluster;
     struct access_table access;
     struct client_call cluster_call;
@@ -222,7 +223,8 @@ static int64_t referenced_version(const struct applier *applier, const struct js
     return schema->version;
 }
 
-/* POST @schema to the registry. The request's path is @before, the schema's subject, and @after. */
+/* POST @schema to the schema registry. The request's path is the concatenation of @before, the
+ * schema's subject, and @after. */
 static enum pyr_err post_declared(struct applier *applier,
                                   const struct declared_schema *schema,
                                   const char *before,
@@ -327,9 +329,9 @@ static enum pyr_err check_with_cluster(struct applier *applier, struct pyr_error
 static enum pyr_err check_and_create(struct applier *applier, struct pyr_error *reterr)
 {
     TRY(check_with_cluster(applier, reterr));
-    /* Schemas come first, because one that refers to a new schema has not been checked yet and may
-     * still fail. ACLs that deny come before those that allow, and users last, so that nobody ever
-     * has more rights than declared. */
+    /* Create schemas first, because a schema that references another new one could not be validated
+     * in advance, and may still fail. Then create ACLs that deny before those that allow, and users
+     * last, so that nobody ever has more rights than declared. */
     TRY(apply_schemas(applier, reterr));
     TRY(apply_topics(applier, reterr));
     TRY(apply_acls(applier, ACL_DENY, reterr));

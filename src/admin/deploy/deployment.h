@@ -20,7 +20,8 @@
 #include "metadata/topic_settings.h"
 #include "schema/codec/json_tree.h"
 
-/* In each of these, `place` is where the item was declared, for messages. */
+/* In each of the following structs, `place` is the item's location in the configuration, for error
+ * messages. */
 
 struct declared_topic {
     struct declared_topic *next;
@@ -64,7 +65,8 @@ struct deployment_sources {
     struct bytes config_text; /* The contents of the configuration file. */
     /* KAFKA_CREATE_TOPICS, or NULL: items of the form NAME:PARTITIONS:REPLICAS[:POLICY]. */
     const char *create_topics;
-    const char *separator; /* The characters that end such an item. NULL: a comma. */
+    /* The characters that separate the items of `create_topics`. NULL: a comma. */
+    const char *separator;
 };
 
 /** Read and check the topics, users, ACLs and schemas that the node's configuration declares,
