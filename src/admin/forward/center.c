@@ -8,9 +8,11 @@
 #include "record/schema_id.h"
 
 enum {
-    BATCH_BYTES_DEFAULT = 1000000, /* That of librdkafka, just below Kafka's default limit. */
+    /* librdkafka's default batch.size, which is just below Kafka's default limit. */
+    BATCH_BYTES_DEFAULT = 1000000,
     BATCH_BYTES_MIN = KIB,
-    /* A new topic is looked up this often, until all brokers know it. */
+    /* Maximum number of metadata requests while waiting for a new topic to appear on the target
+     * cluster's brokers. */
     NEW_TOPIC_LOOKUPS = 50,
     NEW_TOPIC_PAUSE_MS = 100,
 };
@@ -30,7 +32,8 @@ static const char *const center_defaults[][2] = {
 static const char *const center_requirements[][2] = {
     {"allow.auto.create.topics", "false"},
     {"isolation.level", "read_committed"},
-    {"message.max.bytes", "33554432"}, /* The center decides which records are too large. */
+    /* Leave it to the target cluster to reject records that are too large. */
+    {"message.max.bytes", "33554432"},
     {"delivery.report.only.error", "false"},
     {"log.queue", "true"},
     {"log_level", "6"},
@@ -159,8 +162,9 @@ enum pyr_err center_open(struct center *center, struct pyr_error *reterr)
     rd_kafka_conf_t *conf = rd->conf_dup(center->conf);
     ASSERT(!center->producer);
 
-    /* None of these settings can fail. Without transactions, a record never times out, and a
-     * refused batch stops the producer before a later one can overtake it (SAF-2). */
+    /* Setting these properties cannot fail. Without transactions, they ensure that a record never
+     * times out, and that a refused batch stops the producer before a later batch can overtake it
+     * (SAF-2). */
     (void)librdkafka_set(rd, conf, "enable.idempotence", "true", NULL);
     (void)librdkafka_set(rd, conf, "message.timeout.ms", timeout.text, NULL);
     (void)librdkafka_set(rd, conf, "transactional.id", is_transactional ? center->id : NULL, NULL);
@@ -581,8 +585,8 @@ enum pyr_err center_read_offsets(struct center *center,
     rd_kafka_resp_err_t code = rd->committed(consumer, partitions, CENTER_CALL_MS);
     rd->destroy_flags(consumer, RD_KAFKA_DESTROY_F_NO_CONSUMER_CLOSE);
     for (int index = 0; index < partitions->cnt && !code; index++) {
-        /* A deleted topic is not an error: it has lost the records of any transaction, so they must
-         * be sent again. */
+        /* It is not an error if the topic was deleted in the target cluster. The transaction's
+         * records are then gone even if it committed, so they must be sent again. */
         if (partitions->elems[index].err != RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART) {
             code = partitions->elems[index].err;
         }

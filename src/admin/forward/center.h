@@ -26,9 +26,11 @@ struct center {
     const struct forward_options *options;
     center_delivery_fn *on_delivery;
     void *ctx;
-    rd_kafka_conf_t *conf;    /* The properties that all clients share. */
-    char id[CENTER_ID_BYTES]; /* The transactional id, and the group that stores receipts. */
-    uint32_t batch_bytes;     /* Replaces the property batch.size, unless it is 0. */
+    rd_kafka_conf_t *conf; /* The properties that all clients share. */
+    /* The transactional id. It also names the consumer group in which the forwarder records which
+     * transaction committed last. */
+    char id[CENTER_ID_BYTES];
+    uint32_t batch_bytes; /* Replaces the property batch.size, unless it is 0. */
     _Atomic uint64_t sent_bytes;
 
     /* These are NULL or empty while no producer is open. */
@@ -41,7 +43,8 @@ struct center {
 struct center_record {
     struct record_view view;
     struct record_header extra_headers[2];
-    /* If not null, these replace the values of the key's and the value's schema header. */
+    /* Replacement values for the record headers that hold the key's and the value's schema id. A
+     * null element leaves its header unchanged. */
     struct bytes schema_headers[2];
 };
 
@@ -93,13 +96,16 @@ MUST_CHECK enum pyr_err center_check_error(struct center *center,
                                            const char *action,
                                            struct pyr_error *reterr);
 
-/* A topic at the center. */
+/* A topic in the target cluster. */
 struct center_topic {
     char name[2 * (TOPIC_NAME_BYTES_MAX + 1)];
     rd_kafka_topic_t *handle; /* NULL until center_open_topic has succeeded with this producer. */
-    uint32_t partition_count; /* Before that, the count with which to create the topic. */
-    bool is_compacted;        /* Whether to create the topic as a compacted one. */
-    uint32_t *in_flight;      /* For the caller: the unsettled records of each partition. */
+    /* The topic's number of partitions. Until the topic is opened, this is the number with which to
+     * create it. */
+    uint32_t partition_count;
+    bool is_compacted; /* Whether to create the topic as a compacted one. */
+    /* For the caller's use: the number of unacknowledged records in each partition. */
+    uint32_t *in_flight;
 };
 
 /** Look up @topic in the target cluster, and create it there if it does not exist. The errors are

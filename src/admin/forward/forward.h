@@ -17,37 +17,44 @@ enum { FORWARD_SITE_BYTES_MAX = 64 };
 
 /* The strings must outlive the call of forward_run. */
 struct forward_options {
-    const char *to;               /* The addresses of the center's brokers. */
+    const char *to;               /* The addresses of the target cluster's brokers. */
     const char *to_config;        /* The path of a file of librdkafka properties, or NULL. */
-    const char *registry_url;     /* The center's schema registry, or NULL. */
+    const char *registry_url;     /* The URL of the target cluster's schema registry, or NULL. */
     const char *registry_ca_file; /* May be NULL. */
-    const char *site;             /* NULL derives a name from the id of this cluster. */
-    const char *prefix;      /* For the names of topics and subjects at the center. Not NULL. */
+    /* The forwarder's name. NULL derives one from the id of this cluster. */
+    const char *site;
+    /* Prepended to the names of topics and schema registry subjects in the target cluster. Not
+     * NULL. */
+    const char *prefix;
     struct name_list topics; /* Shell patterns; empty for all topics. */
     struct name_list excluded;
     struct name_list raw_topics; /* The topics whose records are not searched for schema ids. */
-    /* The timeout of the center's transactions. 0 uses none, and delivers at least once. */
+    /* The timeout of transactions in the target cluster. 0 disables transactions, so records are
+     * delivered at least once. */
     uint32_t transaction_ms;
-    uint64_t bytes_per_second; /* Limit on the compressed requests to the center; 0 for none. */
-    bool keeps_positions; /* Accept the positions that were stored for another `to` or `prefix`. */
+    /* The bandwidth limit toward the target cluster, after compression; 0 for none. */
+    uint64_t bytes_per_second;
+    /* Resume from the saved offsets even if they were saved with another --to or --prefix. */
+    bool keeps_positions;
 };
 
 enum forward_state {
     FORWARD_CONNECTING,
     FORWARD_CONNECTED,
-    FORWARD_WAITING, /* The center or the site has failed, and the forwarder is retrying. */
+    FORWARD_WAITING, /* The local or the target cluster has failed; the forwarder is retrying. */
     FORWARD_STOPPING,
 };
 
-/* The counts are those of this process. */
+/* The progress of a forwarder. The counts start at zero when this process starts. */
 struct forward_progress {
     const char *site;
     enum forward_state state;
     uint64_t partition_count;
     uint64_t stopped_count; /* Partitions whose next record cannot be delivered. */
-    uint64_t records;       /* Records that the center has acknowledged, including repeated ones. */
-    uint64_t sent_bytes;    /* The size of the requests to the center, after compression. */
-    uint64_t lost;          /* Offsets that were deleted before they had been sent. */
+    /* Records that the target cluster has acknowledged, including duplicates. */
+    uint64_t records;
+    uint64_t sent_bytes; /* The size of the requests to the target cluster, after compression. */
+    uint64_t lost;       /* Offsets that were deleted before they had been sent. */
     uint64_t lag;
     bool is_lag_known;
 };

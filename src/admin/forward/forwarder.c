@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The forwarder's loop: sessions, rounds, periodic tasks and retries.
+ * The forwarder's main loop. It connects to the target cluster, sends records, runs periodic tasks,
+ * and reconnects after failures.
  */
 #include "admin/forward/forwarder.h"
 
@@ -17,18 +18,21 @@ enum {
     TOPICS_MS = 5000,
     ENDS_MS = 500,
     ENDS_MS_MAX = 10000,
-    ENDS_REST_FACTOR = 20, /* Looking up the ends takes at most a twentieth of the time. */
-    SAVE_MS = 5000,        /* The interval between two commits of the positions. */
+    /* The pause between lookups of the local end offsets is extended by this multiple of the time
+     * that a lookup takes. */
+    ENDS_REST_FACTOR = 20,
+    SAVE_MS = 5000, /* The interval between two commits of the forwarded offsets. */
 
     REACH_MS_MIN = 1000,
     REACH_MS_MAX = 8000,
     BACKOFF_MS_MIN = 250,
     BACKOFF_MS_MAX = 16000,
-    SILENCE_MS = 10000,      /* A center that has not answered for this long counts as an outage. */
-    SILENCE_MS_MAX = 120000, /* After this long, a new session starts with a small window. */
-    OUTAGE_REPEAT_MS =
-        600000,     /* During an outage, another reason is reported at most this often. */
-    STOP_MS = 5000, /* How long an interrupted forwarder waits for acknowledgements. */
+    SILENCE_MS = 10000, /* Report an outage if the target cluster is silent for this long. */
+    /* If the target cluster is silent for this long, reconnect, and start again with few records in
+     * flight. */
+    SILENCE_MS_MAX = 120000,
+    OUTAGE_REPEAT_MS = 600000, /* Minimum time between reports of new outage causes. */
+    STOP_MS = 5000,            /* How long an interrupted forwarder waits for acknowledgements. */
     PURGE_POLLS_MAX = 50,
     LATENCY_TARGET_MS = 2000,
 };
@@ -70,8 +74,8 @@ static void report_outage(struct forwarder *forwarder, const struct pyr_error *r
     uint64_t now_ns = forward_now_ns(forwarder);
     bool is_new = forwarder->outage.code == PYR_OK;
     bool has_changed = strcmp(forwarder->outage.message, reason->message) != 0;
-    /* Report a second reason at once, because the first is often only that nothing responds yet.
-     * Further ones are rate-limited. */
+    /* Report the second error of an outage at once, because the first often says only that the
+     * target does not respond yet. Further errors are rate-limited. */
     uint64_t repeat_ms = forwarder->has_repeated_outage ? OUTAGE_REPEAT_MS : 0;
 
     if (is_new || (has_changed && now_ns >= forwarder->outage_ns + (repeat_ms * NS_PER_MS))) {
@@ -155,7 +159,8 @@ static enum pyr_err run_periodic_tasks(struct forwarder *forwarder, struct pyr_e
 
     forwarder->has_site_failed = err != PYR_OK;
     if (err != PYR_OK) {
-        forwarder->topics_due_ns = 0; /* List the local topics again before the next session. */
+        /* List the local topics again before the next attempt to forward. */
+        forwarder->topics_due_ns = 0;
     }
     if (err == PYR_ERR_NOT_FOUND) {
         /* Join the group again: its coordinator is gone if the local cluster was wiped. */
@@ -239,8 +244,9 @@ static enum pyr_err end_round(struct forwarder *forwarder, struct pyr_error *ret
     return PYR_OK;
 }
 
-/* Take the next step in forwarding: send records of one partition or, once none is in flight, end
- * the round and commit its transaction. Set *@ret_is_idle if there is nothing to do right now. */
+/* Take the next step in forwarding. Either send records of one partition or, once no record is in
+ * flight, commit the open transaction in the target cluster. Set *@ret_is_idle if there is nothing
+ * to do right now. */
 static enum pyr_err advance_round(struct forwarder *forwarder,
                                   bool *ret_is_idle,
                                   struct pyr_error *reterr)
@@ -357,9 +363,9 @@ static void settle_producer(struct forwarder *forwarder, struct pyr_error *failu
     }
 }
 
-/* Close the producer, and rewind all partitions to their confirmed positions. @failure is why the
- * session has ended, or PYR_OK. Return whether the reason was that the target cluster has refused
- * some records. */
+/* Close the producer to the target cluster, and rewind each partition to the end of the records
+ * that the target has confirmed. @failure is the error that made this necessary, or PYR_OK. Return
+ * whether the cause was that the target refused some records. */
 static bool end_session(struct forwarder *forwarder, struct pyr_error *failure)
 {
     turn_end(forwarder);
@@ -394,7 +400,7 @@ static void pause_forwarder(struct forwarder *forwarder)
     }
 }
 
-/* Return whether @err, which has ended a producer session, needs an operator, so that the forwarder
+/* Return whether the producer's error @err can only be fixed by an operator, so that the forwarder
  * must exit instead of retrying. */
 static bool is_final(const struct forwarder *forwarder, enum pyr_err err)
 {
@@ -419,8 +425,8 @@ static enum pyr_err run_sessions(struct forwarder *forwarder, struct pyr_error *
             pause_forwarder(forwarder);
         }
     }
-    /* Clear the outage, or the stored positions would keep reporting it after the process has
-     * exited. */
+    /* Clear the error that says why forwarding is interrupted. It is saved with the committed
+     * offsets, where status commands would keep showing it after this process has exited. */
     forwarder->outage.code = PYR_OK;
     report_progress(forwarder);
     return forwarder->has_site_failed || !forwarder->group ? PYR_OK
@@ -453,8 +459,8 @@ enum pyr_err forward_run(struct pyr_client *api,
     forwarder->center.ctx = forwarder;
     forwarder->deliveries = deliveries;
 
-    /* Keep the target latency far below the transaction timeout, so that a transaction has time to
-     * deliver several windows of records. */
+    /* Keep the acknowledgement latency that flow control aims for far below the transaction
+     * timeout, so that one transaction has time for several round trips. */
     uint64_t target_ms = options->transaction_ms > 0 ? options->transaction_ms / 10 : UINT32_MAX;
     forwarder->window.target_ns = MIN(target_ms, LATENCY_TARGET_MS) * NS_PER_MS;
     forwarder->window.bytes_per_second = options->bytes_per_second;

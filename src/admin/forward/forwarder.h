@@ -38,10 +38,10 @@
 #include "client/consumer/group_member.h"
 #include "io/io.h"
 
-/* A place in a partition at the site. */
+/* A position in a partition of the local cluster. */
 struct forward_place {
     int64_t offset; /* The next offset. */
-    int32_t epoch;  /* The leader epoch of the record before it; 0 if unknown. */
+    int32_t epoch;  /* The leader epoch of the record before `offset`; 0 if unknown. */
 };
 
 /* The offsets from `first` up to `end`, which is excluded. */
@@ -56,25 +56,36 @@ struct forward_topic {
     char name[TOPIC_NAME_BYTES_MAX + 1];
     struct client_topic *handle;
     uint32_t partition_count; /* The partitions that the forwarder has added so far. */
-    bool is_raw[2];           /* Its keys, and its values, are not searched for schema ids. */
-    bool is_deleted;          /* It is kept only until its records in flight are settled. */
+    /* Whether to skip schema id translation for the topic's keys, and for its values. */
+    bool is_raw[2];
+    /* The topic was deleted. This struct is kept only until its records in flight have been
+     * acknowledged or have failed. */
+    bool is_deleted;
     struct center_topic center;
 };
 
-/* What the current session has done with a partition. */
+/* The delivery state of one partition's records since the producer to the target cluster was
+ * opened. */
 struct forward_flight {
     uint64_t sent_count;
-    uint64_t settled_count; /* The records whose delivery has been reported. */
-    uint64_t acked_ns;      /* When the center last acknowledged a record; 0 if it has not. */
-    bool has_failed;        /* A delivery has failed, so later ones must not confirm anything. */
+    /* The number of sent records that have been acknowledged or have failed. */
+    uint64_t settled_count;
+    /* When the target cluster last acknowledged a record; 0 if it has not. */
+    uint64_t acked_ns;
+    /* A record could not be delivered, so acknowledgements of later records must not advance the
+     * forwarded offset. */
+    bool has_failed;
     bool is_in_transaction;
-    int64_t center_end; /* The center's offset after the last acknowledged record. */
+    /* The offset in the target partition that follows the last acknowledged record. */
+    int64_t center_end;
 
-    /* The oldest unacknowledged record that is large enough to time out on a slow link. */
-    uint64_t large_bytes; /* Its size; 0 if there is none. */
+    /* The size of the oldest unacknowledged record that is large enough to time out on a slow link,
+     * or 0 if there is none. The next field is its offset. */
+    uint64_t large_bytes;
     int64_t large_offset;
 
-    /* The records that the center has refused, and its reason for the first. */
+    /* The number of records that the target cluster has refused. The next fields are their offsets,
+     * and the error for the first one. */
     uint64_t refused_count;
     struct forward_range refused;
     rd_kafka_resp_err_t refusal;
@@ -84,59 +95,83 @@ struct forward_partition {
     struct forward_topic *topic;
     uint32_t number;
     struct log_id log;
-    struct forward_place confirmed; /* The center has everything before it (SAF-1). */
-    struct forward_place next;      /* The forwarder has sent everything before it. */
-    int64_t end;                    /* The end offset at the last lookup; -1 if unknown. */
-    bool is_exhausted;              /* Nothing more can be read until the next lookup. */
+    /* The target cluster has stored all records before this position (SAF-1). */
+    struct forward_place confirmed;
+    /* All records before this position have been sent to the target cluster. */
+    struct forward_place next;
+    int64_t end; /* The end offset at the last lookup; -1 if unknown. */
+    /* Nothing more can be read until the partition's end offset is next looked up. */
+    bool is_exhausted;
     struct forward_flight flight;
 
-    /* What is stored with the position; see struct forward_note. */
+    /* The following fields are stored in the metadata of the partition's committed offset; see
+     * struct forward_note. */
     uint32_t target_hash;
     uint32_t center_hash;
     int32_t center_partition;
-    uint64_t receipt;              /* Not 0 while the outcome of a transaction is unknown. */
-    struct forward_place doubtful; /* The position if that transaction has committed. */
-    uint64_t saved_hash;           /* Of the offset and the note that the site has stored. */
+    /* A random id of the last transaction in the target cluster while its outcome is unknown;
+     * otherwise 0. */
+    uint64_t receipt;
+    /* The position up to which the partition has been forwarded if the transaction with the unknown
+     * outcome did commit. */
+    struct forward_place doubtful;
+    /* A hash of the offset and metadata that were last committed for this partition, to skip
+     * unchanged commits. */
+    uint64_t saved_hash;
 
-    /* The records among which the center has refused one. The range is usually empty. */
+    /* A range of offsets that contains a record which the target cluster refuses. Retries narrow it
+     * down. It is usually empty. */
     struct forward_range suspects;
-    char *problem;         /* Why the partition is stopped at the first of them, or NULL. */
-    uint64_t stopped_ns;   /* When the partition was stopped. */
-    uint64_t retry_due_ns; /* The earliest time for its next trial. */
+    /* Why forwarding has stopped at the first record in `suspects`, or NULL. */
+    char *problem;
+    /* When forwarding of the partition stopped at a record that cannot be delivered. */
+    uint64_t stopped_ns;
+    /* The earliest time at which to retry the record that the target cluster has refused. */
+    uint64_t retry_due_ns;
 };
 
-/* A record that the center has not acknowledged yet. */
+/* A record that was sent to the target cluster, and has not been acknowledged yet. */
 struct forward_delivery {
     struct forward_partition *partition;
     struct forward_delivery *next_free;
     struct forward_place after;
-    uint64_t sequence; /* Its number among the partition's records of this session. */
+    /* The record's number among those of its partition that the current producer has sent. */
+    uint64_t sequence;
     uint64_t sent_ns;
-    uint64_t bytes; /* What it takes of the window. */
+    /* The memory that the record counts against the limit on unacknowledged bytes. */
+    uint64_t bytes;
 };
 
 struct forward_turn {
-    struct forward_partition *partition; /* NULL between turns. */
+    struct forward_partition *partition; /* The partition being read; NULL if there is none. */
     struct client_reader *reader;
     int64_t end;          /* The offset at which the reader stops. */
     uint64_t batch_bytes; /* An upper bound on the size of the batch so far. */
-    uint64_t used_bytes;  /* What those records take of the window. */
-    uint64_t deadline_ns; /* The turn ends if the site has returned no record by then. */
-    char origin[64];      /* The start of the header that identifies a record. */
+    /* How much of the limit on unacknowledged bytes the current batch uses. */
+    uint64_t used_bytes;
+    /* If no record has been read from the local partition by this time, move on to the next
+     * partition. */
+    uint64_t deadline_ns;
+    /* The part of the header "pyralog.origin" that is the same for all records of the partition. */
+    char origin[64];
 };
 
 struct forward_session {
     bool is_connected;
-    int reach_ms;         /* How long the next attempt to reach the center may take. */
-    uint32_t center_hash; /* Of the center's cluster id. */
+    int reach_ms;         /* The timeout of the next attempt to connect to the target cluster. */
+    uint32_t center_hash; /* A hash of the target cluster's id. */
     uint64_t in_flight;   /* The number of records whose delivery has not been reported. */
-    /* When the center last answered, or was last not expected to. */
+    /* When the target cluster last responded or, if that is later, when no response was
+     * outstanding. Timeouts are measured from this time. */
     uint64_t answered_ns;
     rd_kafka_resp_err_t failure; /* The code of the first delivery that has failed. */
     uint64_t transaction_ns;     /* When the open transaction began; 0 if there is none. */
 
-    struct forward_partition *trial; /* The only partition of this round, or NULL. */
-    int64_t trial_end;               /* The offset before which the trial ends. */
+    /* While records that the target cluster has refused are retried: their partition, which is then
+     * the only one being read. Otherwise NULL. */
+    struct forward_partition *trial;
+    /* While refused records are retried: the offset before which the retry stops. */
+    int64_t trial_end;
 };
 
 struct forward_schemas;
@@ -152,21 +187,28 @@ struct forwarder {
 
     char site[FORWARD_SITE_BYTES_MAX + 1];
     char group_name[sizeof FORWARDER_GROUP_PREFIX + FORWARD_SITE_BYTES_MAX];
-    char cluster_id[32];  /* The site's, as Kafka's clients see it. */
-    uint32_t target_hash; /* Of the options `to` and `prefix`. */
+    char cluster_id[32];  /* The local cluster's id, in the form that Kafka clients see. */
+    uint32_t target_hash; /* A hash of the options --to and --prefix. */
     struct client_group *group;
-    bool has_lost_group; /* Another forwarder may have changed the stored positions. */
-    bool is_first_run;   /* The group had no positions. */
+    /* The forwarder has lost its group membership, so another one may have changed the committed
+     * offsets. */
+    bool has_lost_group;
+    bool is_first_run; /* The forwarder's consumer group had no committed offsets yet. */
 
     struct forward_topic *topics;
     struct forward_partition **partitions;
     size_t partition_count;
-    size_t turn_index;    /* The partition that has had the last turn. */
-    bool needs_round_end; /* A topic was deleted, or a position is in doubt. */
-    bool is_stopping;     /* The reporter has interrupted. */
-    uint64_t stop_due_ns; /* Until then, a stopping forwarder waits for its records in flight. */
-    bool has_site_failed; /* The last request to the site has failed. */
-    uint32_t backoff_ms;  /* The last pause between two sessions; 0 after a success. */
+    /* The index of the partition that was read last. Partitions are read round-robin. */
+    size_t turn_index;
+    /* Stop reading until no record is in flight. This is needed after a topic was deleted, or when
+     * the outcome of a transaction is unknown. */
+    bool needs_round_end;
+    bool is_stopping; /* The user has asked the forwarder to stop. */
+    /* The time until which a forwarder that is stopping waits for acknowledgements. */
+    uint64_t stop_due_ns;
+    bool has_site_failed; /* The last request to the local cluster has failed. */
+    /* The last delay before reconnecting to the target cluster; 0 after a success. */
+    uint32_t backoff_ms;
     bool has_warned_of_center;
     bool has_listed_topics;
 
@@ -174,8 +216,10 @@ struct forwarder {
     struct forward_session session;
     struct forward_turn turn;
     struct window window;
-    struct forward_schemas *schemas; /* NULL until a record of this session seems to have an id. */
-    struct forward_delivery *deliveries; /* An array of WINDOW_RECORDS_MAX. */
+    /* The state for translating schema ids. NULL until a record seems to contain one. */
+    struct forward_schemas *schemas;
+    /* A pool of WINDOW_RECORDS_MAX entries, one for each record in flight. */
+    struct forward_delivery *deliveries;
     struct forward_delivery *free_deliveries;
 
     /* When each periodic task is due. */
@@ -183,14 +227,23 @@ struct forwarder {
     uint64_t ends_due_ns;
     uint64_t save_due_ns;
     uint64_t progress_due_ns;
-    uint64_t retry_due_ns; /* The earliest time for a trial of any stopped partition. */
+    /* The earliest time at which any partition may retry a record that the target cluster has
+     * refused. */
+    uint64_t retry_due_ns;
 
-    /* These are stored with the first partition's position, for `pyralog why`. */
-    struct pyr_error outage;          /* Why the forwarder is waiting; PYR_OK if it is not. */
-    uint64_t outage_ns;               /* When that reason was reported. */
-    bool has_repeated_outage;         /* That was not the first reason for this outage. */
-    char loss[PYR_ERROR_MESSAGE_MAX]; /* The latest loss; empty if there was none. */
-    int64_t loss_ms;                  /* Its wall-clock time. */
+    /* Why forwarding is interrupted, or PYR_OK. This field and `loss` are stored in the first
+     * partition's offset metadata, where `pyralog why` reads them. */
+    struct pyr_error outage;
+    /* When the error in `outage` was last reported to the user. */
+    uint64_t outage_ns;
+    /* More than one error has been reported during the current outage. */
+    bool has_repeated_outage;
+    /* A message about the latest records that were deleted locally before they could be forwarded;
+     * empty if that has not happened. */
+    char loss[PYR_ERROR_MESSAGE_MAX];
+    /* The wall-clock time at which the forwarder last found records deleted before it could send
+     * them. */
+    int64_t loss_ms;
 };
 
 /** Return the monotonic time. */
@@ -244,8 +297,8 @@ struct client_partition *site_partition(const struct forwarder *forwarder,
  * Returns PYR_ERR_FENCED if another forwarder with the same name has taken over. */
 MUST_CHECK enum pyr_err positions_join(struct forwarder *forwarder, struct pyr_error *reterr);
 
-/** Leave the forwarder's consumer group, if it is a member. Its positions must then be loaded
- * again. */
+/** Leave the forwarder's consumer group, if it is a member. The group's committed offsets must then
+ * be loaded again before forwarding continues. */
 void positions_leave(struct forwarder *forwarder);
 
 /** Read the stored positions (the offsets forwarded so far) of the @count new @partitions. @count
@@ -268,11 +321,12 @@ enum { POSITIONS_PAGE_MAX = 128 };
  * reading and sending of one batch. */
 MUST_CHECK enum pyr_err turn_start(struct forwarder *forwarder, struct pyr_error *reterr);
 
-/** Read and send some records of the partition whose turn it is. Ends the turn if its batch is full
- * or it has no more records. */
+/** Read and send some records of the partition that is currently being forwarded. Partitions take
+ * turns, one batch each. Ends this partition's turn if its batch is full or it has no more
+ * records. */
 MUST_CHECK enum pyr_err turn_send(struct forwarder *forwarder, struct pyr_error *reterr);
 
-/** Stop reading the partition whose turn it is, if there is one. */
+/** Stop reading the partition that is currently being forwarded, if there is one. */
 void turn_end(struct forwarder *forwarder);
 
 /** Handle the acknowledgement or the failure of one sent record. @ctx is the forwarder. */
@@ -287,27 +341,30 @@ void trial_stop_partition(struct forwarder *forwarder,
                           int64_t offset,
                           const struct pyr_error *cause);
 
-/** Return a partition whose refused records are due for another attempt (a trial), or NULL. */
+/** Return a partition that is due to retry records which the target cluster has refused, or
+ * NULL. */
 struct forward_partition *trial_find_due(const struct forwarder *forwarder);
 
-/** Report that @partition is no longer stopped, if it was. */
+/** If forwarding of @partition was stopped at an undeliverable record, report that it has
+ * resumed. */
 void trial_resume_partition(struct forwarder *forwarder, struct forward_partition *partition);
 
-/** If a partition is due for another attempt at its refused records, make the next round a trial,
- * which sends only the first half of those records. */
+/** If a partition is due to retry a range of records that the target cluster has refused, start
+ * that retry. It sends only the first half of the range, to narrow down which record is refused. */
 void trial_start(struct forwarder *forwarder);
 
-/** If the round that has just ended was a retry of refused records (a trial), remove the records
- * that it has delivered from the partition's `suspects`. */
+/** If the records just delivered were a retry of a range that the target cluster had refused,
+ * remove them from that range (the partition's `suspects`). */
 void trial_judge(struct forwarder *forwarder);
 
-/** After a producer session has ended with @failure, find the records that may have caused the
- * failure, and store them as the `suspects` of their partitions. Return whether the target cluster
- * has refused any record. */
+/** After the producer has failed with @failure, find the records that may have caused it. Store
+ * their offsets in the field `suspects` of their partitions, so that they are retried separately.
+ * Return whether the target cluster has refused any record. */
 bool trial_blame(struct forwarder *forwarder, const struct pyr_error *failure);
 
 /** Return the offset at which the forwarder must stop reading @partition for now. Records that the
- * target cluster may refuse are sent only in a trial, during which no other partition is read. */
+ * target cluster may refuse are held back until a separate retry, during which no other partition
+ * is read. */
 int64_t trial_limit(const struct forwarder *forwarder, const struct forward_partition *partition);
 
 /* -- transaction.c -- */
@@ -325,8 +382,8 @@ bool transaction_is_due(const struct forwarder *forwarder);
 /** Commit the open transaction, if there is one. No record may be in flight. */
 MUST_CHECK enum pyr_err transaction_commit(struct forwarder *forwarder, struct pyr_error *reterr);
 
-/** Ask the target cluster about the transactions whose outcome is unknown after a failure, and
- * advance the positions of the partitions for those that have committed. */
+/** Ask the target cluster about the transactions whose outcome is unknown after a failure. If one
+ * has committed, mark its records as forwarded, so that they are not sent again. */
 MUST_CHECK enum pyr_err transaction_resolve(struct forwarder *forwarder, struct pyr_error *reterr);
 
 /** Make @failure more precise: if the target cluster has refused a part of the open transaction,
@@ -343,8 +400,8 @@ MUST_CHECK enum pyr_err schemas_translate(struct forwarder *forwarder,
                                           struct center_record *record,
                                           struct pyr_error *reterr);
 
-/** Drop the cached schema ids that have no translation yet, because their schemas may have been
- * registered since they were looked up. */
+/** Forget the cached schema ids that have no counterpart in the target's registry yet. Their
+ * schemas may have been registered since they were looked up. */
 void schemas_forget_misses(struct forwarder *forwarder);
 
 /** Drop all cached schema ids, and disconnect from both schema registries. */

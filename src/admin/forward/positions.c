@@ -13,7 +13,9 @@
 
 enum {
     JOIN_MS = 10000,
-    STEP_MS_MAX = 600000, /* Calls to the center can keep the forwarder from its group this long. */
+    /* The rebalance timeout of the forwarder's consumer group. Calls to the target cluster can keep
+     * the forwarder from polling the group for this long. */
+    STEP_MS_MAX = 600000,
 };
 
 /* -- The group -- */
@@ -218,7 +220,8 @@ enum pyr_err positions_load(struct forwarder *forwarder,
 
 /* -- Saving -- */
 
-/* The rows of one commit. */
+/* One request that commits the forwarded offsets of several partitions to the forwarder's consumer
+ * group. */
 struct position_page {
     uint32_t count;
     struct wire_group_offset rows[POSITIONS_PAGE_MAX];
@@ -226,8 +229,9 @@ struct position_page {
     char notes[POSITIONS_PAGE_MAX][FORWARD_NOTE_BYTES];
 };
 
-/* Add the position of @partition to the offset commit @page, unless it is stored already. The
- * metadata of the first partition (@is_first) also describes the state of the whole forwarder. */
+/* Add the offset up to which @partition has been forwarded to the offset commit request @page,
+ * unless that offset is committed already. The metadata of the first partition (@is_first) also
+ * describes the state of the whole forwarder. */
 static void add_to_page(const struct forwarder *forwarder,
                         struct forward_partition *partition,
                         bool is_first,

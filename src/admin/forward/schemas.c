@@ -26,35 +26,42 @@
 
 enum {
     KNOWN_IDS_MAX = 256,
-    SCHEMAS_BYTES_MAX = 4 * MIB, /* For the decoder, and for each registry's responses. */
+    /* The memory limit for the schema decoder, and for the responses from each schema registry. */
+    SCHEMAS_BYTES_MAX = 4 * MIB,
     REFERENCE_DEPTH_MAX = 32,
     FORWARD_SUBJECT_BYTES = 1024,
 };
 
 enum id_use {
     ID_UNREGISTERED,
-    ID_OF_OTHER_VALUES, /* The schema has only subjects of the form TOPIC-value, but not this
-                           field's. */
+    /* The schema is registered only under subjects of the form TOPIC-value, and none of them is the
+     * subject of this topic's key or value being checked. */
+    ID_OF_OTHER_VALUES,
     ID_OF_OTHER_SUBJECT,
     ID_OF_OWN_SUBJECT,
 };
 
-/* What an id means in the keys or the values of one topic. */
+/* A cache entry for a schema id found in the keys or the values of one topic: whether it really is
+ * a schema id, and its id in the target cluster. */
 struct known_id {
-    const struct forward_topic *topic; /* NULL if the entry is free. */
+    /* The topic in which the schema id was found; NULL if this cache entry is free. */
+    const struct forward_topic *topic;
     enum field_kind kind;
     struct schema_id id;
     enum id_use use;
     int32_t site_id;
-    int32_t center_id; /* 0 until the schema is registered at the center. */
+    int32_t center_id; /* The schema's id in the target cluster; 0 until it is registered there. */
 };
 
 struct forward_schemas {
     struct remote site;
     struct remote center;
     struct decoder *decoder;
-    struct outbuf rewritten[FIELD_KIND_COUNT]; /* The last translated field or header. */
-    struct known_id known[KNOWN_IDS_MAX];      /* Each id has one possible place, by its hash. */
+    /* For the key and for the value: a buffer for its latest copy, or its schema header's, with the
+     * target cluster's schema id. */
+    struct outbuf rewritten[FIELD_KIND_COUNT];
+    /* A direct-mapped cache of schema ids, indexed by a hash. */
+    struct known_id known[KNOWN_IDS_MAX];
 };
 
 static const char *const field_names[] = {[FIELD_KEY] = "key", [FIELD_VALUE] = "value"};
@@ -100,8 +107,9 @@ void schemas_close(struct forwarder *forwarder)
     }
 }
 
-/* The forwarder reads only records that were written before it last looked up the end offsets. So
- * whatever the registry has answered since that lookup holds for those records. */
+/* Calling this after each lookup of the end offsets is enough. The forwarder reads only records
+ * below those offsets, and their schemas were registered before them. So any later answer from the
+ * registry is valid for all of those records. */
 void schemas_forget_misses(struct forwarder *forwarder)
 {
     for (size_t index = 0; forwarder->schemas && index < KNOWN_IDS_MAX; index++) {
@@ -205,15 +213,17 @@ static enum pyr_err find_known_id(struct forwarder *forwarder,
 
 /* -- The center's registry -- */
 
-/* A schema that waits until those that it refers to are registered. */
+/* A schema that cannot be registered in the target cluster until the schemas that it references
+ * are. */
 struct pending_schema {
     struct json_node *schema;
-    struct bytes subject;        /* At the center. */
-    struct json_node *reference; /* The next one to register; NULL once all are. */
+    struct bytes subject; /* At the center. */
+    /* The next referenced schema to register; NULL once all are registered. */
+    struct json_node *reference;
 };
 
-/* Return the printf-formatted text. It stays valid as long as the responses of the local
- * registry. */
+/* Format a string like printf. It is allocated with the local schema registry's responses, and is
+ * freed with them. */
 static struct bytes ERR_PRINTF(2, 3)
     keep_text(struct forward_schemas *schemas, const char *format, ...)
 {
@@ -345,8 +355,10 @@ static enum pyr_err register_at_center(struct forwarder *forwarder,
 
 /* -- Records -- */
 
-/* Decide whether the key or value @field really starts with the schema id @known, or only looks as
- * if it did. Fails if the signs conflict; see the table at the top of this file. */
+/* Decide whether the key or value @field really starts with the schema id @known, or is other data
+ * that looks like one. Two things are tested: whether the schema belongs to this topic's subject,
+ * and whether @field decodes with it. Fails if only one of them holds; see the table at the top of
+ * this file. */
 static enum pyr_err check_framing(struct forwarder *forwarder,
                                   const struct known_id *known,
                                   struct bytes field,
@@ -367,8 +379,8 @@ static enum pyr_err check_framing(struct forwarder *forwarder,
     if (decoder_is_blocked(decoded->error.code)) {
         return err_set(reterr, decoded->error.code, "%s", decoded->error.message);
     }
-    /* A value that exceeds the decoder's limits counts as decoded, because it was valid up to that
-     * point. */
+    /* If a value exceeds the decoder's size limits, assume that it matches the schema, because it
+     * decoded without error up to the limit. */
     bool decodes = decoded->is_decoded || decoded->error.code == PYR_ERR_TOO_LARGE;
     if (is_own && !decodes) {
         return err_set(reterr, PYR_ERR_INVALID,
@@ -387,9 +399,10 @@ static enum pyr_err check_framing(struct forwarder *forwarder,
     return PYR_OK;
 }
 
-/* If the subject of @known does not exist in the target's registry, first register its earlier
- * versions from the local registry, in order. Records can use the versions in any order, but the
- * target checks each new one for compatibility with the one before. */
+/* If the schema @known belongs to a subject that the target's registry does not have yet, first
+ * register the subject's earlier versions there, oldest first. Records may use the versions in any
+ * order, but the registry checks each new version for compatibility with the one registered before
+ * it. */
 static enum pyr_err register_earlier_versions(struct forwarder *forwarder,
                                               const struct known_id *known,
                                               struct pyr_error *reterr)
@@ -405,7 +418,9 @@ static enum pyr_err register_earlier_versions(struct forwarder *forwarder,
         remote_get(&schemas->center, remote_path("/subjects/", center_subject, "/versions").text,
                    NULL, reterr);
     if (err != PYR_ERR_NOT_FOUND) {
-        return PYR_OK; /* Any other error recurs when the schema itself is registered. */
+        /* The subject exists, or the lookup failed. A failure is reported later, when the schema
+         * itself is registered. */
+        return PYR_OK;
     }
     TRY(get_from_site(forwarder,
                       remote_path("/subjects/", site_subject, "/versions?deleted=true").text,

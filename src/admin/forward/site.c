@@ -11,7 +11,8 @@
 #include "metadata/topics.h"
 #include "wire/topic_row.h"
 
-/* A partition without a leader delays the lookup of all ends by this much. */
+/* The timeout for looking up the local end offsets. One partition without a leader delays the whole
+ * lookup by this much. */
 enum { ENDS_TIMEOUT_MS = 2000 };
 
 struct client_partition *site_partition(const struct forwarder *forwarder,
@@ -54,8 +55,8 @@ static struct forward_topic *find_or_add_topic(struct forwarder *forwarder,
 
     for (struct forward_topic *topic = forwarder->topics; topic; topic = topic->next) {
         if (is_row_of(row, topic)) {
-            /* A topic that was deleted and then restored is added again once its old state has been
-             * freed. */
+            /* If the topic was deleted and has been undeleted since, skip it for now. It is added
+             * again after the forwarder has freed its old state. */
             return topic->is_deleted ? NULL : topic;
         }
     }
@@ -77,7 +78,8 @@ static struct forward_topic *find_or_add_topic(struct forwarder *forwarder,
     return topic;
 }
 
-/* Add the next @count partitions of @topic, which @row describes, with their stored positions. */
+/* Start to forward @count more partitions of @topic, whose metadata is @row. Load the offsets up to
+ * which they were forwarded before. */
 static enum pyr_err add_site_partitions(struct forwarder *forwarder,
                                         struct forward_topic *topic,
                                         const struct wire_topic *row,
@@ -108,7 +110,8 @@ static enum pyr_err add_site_partitions(struct forwarder *forwarder,
     forwarder->partition_count += count;
     topic->partition_count += count;
     forwarder->ends_due_ns = 0;
-    /* Store the new positions at once, because the backlog shows as the group's lag only then. */
+    /* Commit the new partitions' offsets at once. Until then, their unforwarded records do not show
+     * up in the lag of the forwarder's group. */
     forwarder->save_due_ns = 0;
     return PYR_OK;
 }

@@ -20,9 +20,9 @@
 #include "admin/forward/forwarder.h"
 #include "base/time_units.h"
 
-/* A transaction takes new records for this part of its timeout. The rest is for a link that slows
- * down or is briefly cut. A smaller part would waste the link, which is idle for several round
- * trips at each commit. */
+/* A transaction accepts new records for the first third of its timeout. The remaining time is a
+ * margin for a link that slows down or is briefly interrupted. Shorter transactions would waste
+ * bandwidth, because the link is idle for several round trips at each commit. */
 enum { TRANSACTION_FILL_DIVISOR = 3 };
 
 struct receipt_text {
@@ -146,8 +146,9 @@ enum pyr_err transaction_commit(struct forwarder *forwarder, struct pyr_error *r
             partition->doubtful = partition->next;
         }
     }
-    /* This also stores the outcome of the previous transaction, whose receipt the commit below
-     * overwrites in the target cluster. */
+    /* Save the forwarded offsets before committing. This also records the outcome of the previous
+     * transaction, which could not be looked up later: the commit below overwrites that
+     * transaction's random id (its receipt) in the target cluster. */
     enum pyr_err err = positions_save(forwarder, reterr);
     forwarder->has_site_failed = err != PYR_OK;
     TRY(err);

@@ -16,9 +16,10 @@
 #include "admin/forward/forwarder.h"
 #include "base/time_units.h"
 
-/* A stopped partition waits for a tenth of the time that it has been stopped, within these limits,
- * because each trial may send a large record over a metered link. After a failed trial, the
- * shortest pause also applies to all other stopped partitions. */
+/* Before retrying a record that the target cluster has refused, a partition waits for a tenth of
+ * the time that it has been stuck, within these limits. The wait grows because each retry may send
+ * a large record over a metered link. After a failed retry, all other stuck partitions also wait
+ * for the minimum. */
 enum { TRIAL_RETRY_MS_MIN = 10000, TRIAL_RETRY_MS_MAX = 3600000, TRIAL_RETRY_DIVISOR = 10 };
 
 static bool has_suspects(const struct forward_partition *partition)
@@ -161,9 +162,9 @@ static void blame_refused_records(struct forwarder *forwarder, struct forward_pa
     }
 }
 
-/* Handle a transaction that the target cluster has refused without naming records, as it does if an
- * ACL is missing. The first unconfirmed record of each partition in the transaction becomes a
- * suspect. Return whether there was such a partition. */
+/* Handle a transaction that the target cluster has refused without naming a record, as it does if
+ * an ACL is missing. In each partition of the transaction, mark the first unconfirmed record to be
+ * retried alone. Return whether there was such a partition. */
 static bool blame_transaction(struct forwarder *forwarder, const struct pyr_error *failure)
 {
     bool has_blamed = false;
@@ -184,9 +185,9 @@ static bool blame_transaction(struct forwarder *forwarder, const struct pyr_erro
     return has_blamed;
 }
 
-/* Handle a timeout while @partition had a large record in flight. That record may be the cause, and
- * would be again after each reconnect, so it becomes a suspect. If it has timed out when it was
- * sent alone, stop the partition and return true. */
+/* Handle a timeout while @partition had a large record in flight. That record may have caused the
+ * timeout, and would do so again after each reconnect, so mark it to be retried alone. If it was
+ * already sent alone, stop forwarding the partition and return true. */
 static bool blame_large_record(struct forwarder *forwarder, struct forward_partition *partition)
 {
     const struct forward_flight *flight = &partition->flight;

@@ -16,12 +16,16 @@
 
 enum {
     TURN_FETCH_BYTES = 256 * KIB,
-    TURN_STEP_RECORDS = 256, /* After this many, the loop collects deliveries. */
+    /* Maximum number of records to send before the main loop polls for acknowledgements. */
+    TURN_STEP_RECORDS = 256,
     LARGE_RECORD_BYTES = 2 * WINDOW_BYTES_MIN,
-    ADDED_HEADERS_BYTES = 100, /* An upper bound, without the site's name. */
+    /* An upper bound on the size of the headers that the forwarder adds to a record, not counting
+     * the forwarder's name. */
+    ADDED_HEADERS_BYTES = 100,
     TURN_READ_MS = 20,
     TURN_READ_MS_MAX = 30000,
-    /* A broker remembers a producer's sequence numbers for far longer than this. */
+    /* How long after an acknowledgement the target broker is assumed to remember this producer's
+     * sequence numbers. Brokers really keep them far longer. */
     SEQUENCE_MEMORY_MS = 60000,
 };
 
@@ -104,7 +108,8 @@ void turn_on_delivery(void *ctx, void *tag, rd_kafka_resp_err_t code, int64_t of
 static int64_t find_turn_end(const struct forwarder *forwarder,
                              const struct forward_partition *partition)
 {
-    /* If the log has become shorter than the position, a read tells where to continue. */
+    /* If the local log now ends before the next offset to forward, it was truncated. Read anyway,
+     * because the error response says where to continue. */
     bool has_shrunk = partition->end < partition->next.offset;
     int64_t end = has_shrunk ? partition->next.offset + 1 : partition->end;
 
@@ -304,8 +309,9 @@ static void continue_after_gap(struct forwarder *forwarder)
     int64_t offset = partition->next.offset;
     int64_t start = client_reader_start(reader);
 
-    /* Wait until all sent records are confirmed, because only then is it known where the loss
-     * begins. */
+    /* Records were deleted before they could be forwarded. Before reporting them as lost, wait
+     * until the target cluster has confirmed all records in flight. Only then is the first lost
+     * offset known. */
     if (partition->confirmed.offset != offset || partition->flight.is_in_transaction) {
         partition->is_exhausted = true;
         return;
@@ -318,7 +324,8 @@ static void continue_after_gap(struct forwarder *forwarder)
         return;
     }
     if (!has_diverged && offset <= client_reader_committed(reader)) {
-        /* The offset was past the log's end, but the log has grown since. Read it again later. */
+        /* The offset was past the log's end when it was read, but the log has grown since. Read it
+         * again later. */
         partition->is_exhausted = true;
         return;
     }
@@ -409,14 +416,15 @@ static bool is_batch_full(const struct forwarder *forwarder,
     if (turn->used_bytes == 0) {
         return false;
     }
-    /* A broker that does not know a producer accepts any sequence number from it. If it refused a
-     * first batch, it would still accept the second, out of order. So if the broker may not know
-     * this producer, send only one record until that is acknowledged (SAF-2). */
+    /* A broker accepts any sequence number from a producer that it does not know. If it refused
+     * such a producer's first batch, it would still accept the second, which would reorder the
+     * records (SAF-2). So if the broker may not know this producer, send only one record, and wait
+     * for its acknowledgement. */
     if (acked_ns == 0 || now_ns > acked_ns + (SEQUENCE_MEMORY_MS * NS_PER_MS)) {
         return true;
     }
-    /* Limit a batch to half of the window, so that one batch can cross the link while another waits
-     * for its acknowledgement. */
+    /* Limit a batch to half of the allowed unacknowledged bytes, so that one batch can be in
+     * transit while another waits for its acknowledgement. */
     bool has_used_share =
         forwarder->partition_count > 1 && turn->used_bytes >= forwarder->window.bytes / 2;
     uint64_t batch_bytes = BATCH_HEADER_BYTES + turn->batch_bytes + batch_bytes_of(forwarder, next);
@@ -434,7 +442,8 @@ enum pyr_err turn_send(struct forwarder *forwarder, struct pyr_error *reterr)
             break;
         }
         if (is_batch_full(forwarder, &view, now_ns)) {
-            turn_end(forwarder); /* The next turn reads this record again. */
+            /* The partition's next batch starts by reading this record again. */
+            turn_end(forwarder);
             center_hurry(&forwarder->center);
             break;
         }

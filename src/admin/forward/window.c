@@ -4,7 +4,8 @@
 #include "base/assert.h"
 #include "base/time_units.h"
 
-/* Unused bandwidth is saved for this long, so that waking up late does not lower the rate. */
+/* Unused bandwidth can be made up for during this long, so that a thread that wakes up late does
+ * not lower the average rate. */
 #define SAVED_NS (NS_PER_S / 2)
 
 void window_reset(struct window *window)
@@ -37,8 +38,8 @@ void window_add(struct window *window, uint64_t bytes)
     }
 }
 
-/* Return the largest window that the bandwidth limit allows: as many bytes of records as one second
- * can send after compression. */
+/* Return the largest flow control window that the bandwidth limit allows. That is the uncompressed
+ * size of the records that can be sent in one second. */
 static uint64_t window_bytes_max(const struct window *window)
 {
     if (window->bytes_per_second == 0 || window->sent_bytes == 0) {
@@ -53,8 +54,8 @@ void window_acknowledge(struct window *window, uint64_t bytes, uint64_t latency_
 {
     ASSERT(bytes <= window->used_bytes);
 
-    /* Grow the window only if it is being used. A low rate of records says nothing about the link,
-     * and must not open the window for a later burst. */
+    /* Raise the limit on unacknowledged bytes only if it is being used. A low rate of records says
+     * nothing about the link's capacity, and must not allow a large burst later. */
     uint64_t wanted_bytes = window->bytes;
     if (latency_ns > window->target_ns) {
         wanted_bytes -= MIN(bytes / 2, wanted_bytes);

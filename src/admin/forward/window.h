@@ -23,7 +23,8 @@
 enum {
     WINDOW_BYTES_MIN = 16 * KIB,
     WINDOW_BYTES_MAX = 2 * MIB,
-    WINDOW_RECORD_BYTES = 512, /* The memory of a record in librdkafka, beyond its content. */
+    /* The memory overhead of each record that is queued in librdkafka. */
+    WINDOW_RECORD_BYTES = 512,
     WINDOW_RECORDS_MAX = (WINDOW_BYTES_MAX / WINDOW_RECORD_BYTES) + 1,
 };
 
@@ -32,12 +33,15 @@ struct window {
     uint64_t target_ns;        /* The time within which a record should be acknowledged. */
     uint64_t bytes_per_second; /* The bandwidth limit; 0 for none. */
 
-    uint64_t bytes;       /* The size of the window. */
-    uint64_t used_bytes;  /* The memory of the records that are not acknowledged yet. */
-    bool is_in_use;       /* They have filled half of the window since there were last none. */
-    uint64_t acked_bytes; /* The memory of all records that were acknowledged. */
-    uint64_t sent_bytes;  /* The size of all requests. */
-    uint64_t reopen_ns;   /* The time until which those requests have used up the bandwidth. */
+    uint64_t bytes;      /* The current limit on the memory of unacknowledged records. */
+    uint64_t used_bytes; /* The memory of the records that are not acknowledged yet. */
+    /* Unacknowledged records have filled at least half of the window at some point since it was
+     * last empty. */
+    bool is_in_use;
+    uint64_t acked_bytes; /* The total memory size of all records acknowledged so far. */
+    uint64_t sent_bytes;  /* The total size of the requests sent to the target cluster so far. */
+    /* The time before which nothing more may be sent, because of the bandwidth limit. */
+    uint64_t reopen_ns;
 };
 
 /** Forget the records in flight, and start again with the smallest window. */
