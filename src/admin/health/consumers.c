@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Finds what holds consumers back: open transactions, offsets past the end of a partition, and
- * retention that overtakes a group. Also finds the forwarders that do not deliver.
+ * retention that deletes records before a group has read them. Also finds forwarders, which copy
+ * records to another cluster, that are failing to do so.
  *
  * A partition's leader knows only the producer id of its oldest open transaction, so the
  * coordinators supply the transactional id and the client.
@@ -20,7 +21,8 @@ enum {
     /* The age at which an open transaction gets a warning. It is no problem yet, because some
      * stream processors commit only every few minutes. */
     LONG_MS = 5000,
-    /* A transaction is a problem once it has outlived its timeout by this much. */
+    /* How long to keep reporting that records were deleted before a forwarder could copy them to
+     * another cluster. */
     OVERDUE_MS = 30000,
     /* A group gets a warning once an unread record has used up this much of its retention. */
     RETENTION_WARNING_PERCENT = 75,
@@ -169,7 +171,7 @@ static void check_group(const struct diagnosis *diagnosis,
 }
 
 /* Report the partition in which retention has deleted the most records that the group @name had not
- * read, and the partition in which it is closest to deleting unread records. */
+ * read. Also report the partition in which retention will soonest delete unread records. */
 static void check_retention(const struct diagnosis *diagnosis,
                             const char *name,
                             const struct pyr_group *group)
@@ -187,8 +189,8 @@ static void check_retention(const struct diagnosis *diagnosis,
             nearest = row;
         }
     }
-    /* Ignore a single offset: a group that has read everything may still be before a transaction
-     * marker. */
+    /* Do not report the loss of a single offset. It may be only a transaction marker, because a
+     * group that has read every record can still be positioned before one. */
     if (lost->deleted > 1) {
         REPORT(diagnosis, RULE_GROUP_OVERTAKEN, (struct node_id){0}, PRINTABLE(name), lost->topic,
                format_number(lost->partition).text, plural((uint64_t)lost->deleted, "record").text);

@@ -80,7 +80,8 @@ static void check_snapshots(const struct diagnosis *diagnosis)
     ASSERT(diagnosis->first + diagnosis->count <= diagnosis->now->partition_count + 1);
 
     *diagnosis->findings = (struct findings){.count = 0};
-    /* Delayed uploads are then the cause of the disk problem, so report them first. */
+    /* If data that awaits its upload to the object store is filling a disk, report the delayed
+     * uploads first, because they are the cause of the disk problem. */
     if (fills_disk) {
         diagnose_uploads(diagnosis, true);
     }
@@ -155,7 +156,8 @@ static void put_finding(struct json *json, const struct finding *finding, bool i
         json_put_text(json, "address", finding->address ? finding->address : "");
         json_put_text(json, "source", finding->rule->source ? finding->rule->source : "status");
         json_put_text(json, "effect", finding->effect);
-        /* Scripts that call `pyralog doctor` know the texts by these names. */
+        /* The JSON output of `pyralog doctor` uses these field names, and scripts depend on
+         * them. */
         json_put_text(json, "title", finding->what);
         json_put_text(json, "evidence", finding->why);
         json_put_text(json, "change", finding->next);

@@ -26,23 +26,25 @@
 
 /* The state of a cluster at two moments, to show what is changing. Starts zeroed. */
 struct diagnosis {
-    /* The earlier snapshot. Both snapshots are NULL if only readings are examined. */
+    /* The earlier snapshot of the cluster. Both snapshots are NULL if only the nodes' metrics are
+     * examined. */
     struct view *before;
     struct view *now;
     uint32_t first; /* The index of the first partition to examine. */
     uint32_t count;
-    /* The nodes' metrics and settings; NULL unless the diagnosis is deep. */
+    /* The nodes' metrics and settings; NULL unless a deep diagnosis, which adds tuning advice, was
+     * requested. */
     struct readings *readings;
     struct findings *findings;        /* The results, set by diagnose. */
     struct forwarder_list forwarders; /* The forwarders' states, set by diagnose_forwarders. */
 };
 
-/* The pause between two polls that is long enough to measure rates. */
+/* The time between two polls of the nodes' status. It is long enough to measure rates. */
 enum { DIAGNOSIS_PAUSE_MS = 1000 };
 
 struct diagnosis_options {
     uint32_t pause_ms;
-    bool is_deep; /* Also take readings of the cluster's nodes. */
+    bool is_deep; /* Also fetch the nodes' metrics and settings, to give tuning advice. */
     /** Wait for @ms, and return false to give up. If this is NULL, the thread sleeps. */
     bool (*wait)(void *ctx, uint32_t ms);
     void *ctx;
@@ -81,7 +83,8 @@ void diagnose_groups(struct pyr_client *client, const struct diagnosis *diagnosi
  * and report those that do not deliver. */
 void diagnose_forwarders(struct pyr_client *client, struct diagnosis *diagnosis);
 
-/** Write the verdict and the findings of @diagnosis as fields of a JSON object. */
+/** Write whether the cluster is healthy, and the findings of @diagnosis, as fields of a JSON
+ * object. */
 void diagnosis_put_findings(struct json *json, const struct diagnosis *diagnosis);
 
 /** Write the whole result of @diagnosis as a JSON object. */
@@ -93,7 +96,7 @@ struct append_latency {
     uint64_t appends;
     uint64_t p50_ns;  /* Median append latency of the slowest node. */
     uint64_t p99_ns;  /* The p99 append latency of the slowest node. */
-    uint64_t disk_ns; /* Fsync p50 of the slowest node. */
+    uint64_t disk_ns; /* Median fsync latency of the slowest node. */
 };
 
 /** Return the number and the latency of the appends that the leaders of the selected partitions
@@ -134,10 +137,11 @@ bool node_is_seen_by_peers(const struct view *view, struct node_id node);
 
 /* -- For the files of this directory -- */
 
-/* How long a transient finding must last to be a problem, and how often it is checked. */
+/* A symptom that may be transient counts as a problem only if it lasts for CONFIRM_MS. It is
+ * checked again every CONFIRM_PAUSE_MS. */
 enum { CONFIRM_MS = 4000, CONFIRM_PAUSE_MS = 500 };
 
-/* The longest time for which a finding predicts when a disk will be full. */
+/* A report predicts when a disk will be full only if that is at most this far in the future. */
 enum { FORECAST_MS_MAX = 7 * 24 * 3600 * 1000 };
 
 /* Add a finding about @node to @diagnosis. @rule is an enum rule_id (see rules.def), and the
@@ -170,8 +174,8 @@ bool node_reports_cause(const struct view_node *node, enum problem_cause cause);
 /** Return whether @partition lacks a leader, or the replicas that appends need. */
 bool partition_lacks_quorum(const struct view *view, const struct snapshot_partition *partition);
 
-/** Return whether most voters of @partition have stopped, because a leader was elected that lacks
- * records which they have committed. */
+/** Return whether most voters of @partition have stopped because the elected leader lacks records
+ * that they know to be committed. */
 bool partition_majority_has_diverged(const struct snapshot_partition *partition);
 
 /** Report the errors that the nodes return to clients, unless an earlier finding explains them.

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The rules of a diagnosis (rules.def), and the list of findings that they produce.
+ * The rules for diagnosing a cluster's health (rules.def), and the list of findings that they
+ * produce.
  *
  * A rule has a finding's kind, severity and texts. Either it also has its condition, as thresholds
  * on a node's metrics, or a check in this directory decides when it applies.
@@ -22,8 +23,8 @@ enum rule_id {
 enum severity {
     SEVERITY_PROBLEM,   /* The cluster is unhealthy. */
     SEVERITY_TRANSIENT, /* The cluster is unhealthy if the finding lasts for a few seconds. */
-    SEVERITY_WARNING,   /* Clients are served, so the finding does not change the verdict. */
-    SEVERITY_ADVICE,    /* A recommendation of a deep diagnosis. It does not change the verdict. */
+    SEVERITY_WARNING,   /* Clients are still served, so the cluster counts as healthy. */
+    SEVERITY_ADVICE,    /* Tuning advice. The cluster still counts as healthy. */
 };
 
 /*
@@ -33,13 +34,14 @@ enum severity {
  */
 struct rule_operand {
     const char *series;
-    bool is_delta; /* Use the change between the readings instead of the latest value. */
-    bool is_rate;  /* Use the change per second. */
+    /* Use the metric's change between the two samples instead of its latest value. */
+    bool is_delta;
+    bool is_rate; /* Use the metric's change per second between the two samples. */
     bool is_top;
 };
 
 enum rule_unit {
-    UNIT_NONE, /* Ends the measures of a rule. */
+    UNIT_NONE, /* Marks the end of a rule's list of measures. */
     UNIT_COUNT,
     UNIT_DECIMAL,
     UNIT_PERCENT,
@@ -61,11 +63,12 @@ enum { RULE_MEASURES_MAX = 6 };
 struct rule {
     const char *kind; /* Machine-readable name, such as "node_down". */
     enum severity severity;
-    const char *what;   /* The problem and its duration. */
+    const char *what;   /* The text that states the problem and how long it has lasted. */
     const char *why;    /* The cause and consequences, or the evidence. */
     const char *next;   /* The suggested action. */
-    const char *effect; /* For advice: what to expect from the action. */
-    const char *source; /* For advice: "metrics", "config" or "host". */
+    const char *effect; /* For tuning advice: the expected effect of the suggested action. */
+    /* For tuning advice: what it is based on, which is "metrics", "config" or "host". */
+    const char *source;
     bool is_node_warning;
     struct rule_measure measures[RULE_MEASURES_MAX];
 };
@@ -76,12 +79,12 @@ extern const struct rule diagnosis_rules[];
 /* The maximum number of problems and warnings, and the size of each text. */
 enum { FINDINGS_MAX = 64, FINDING_BYTES = 640 };
 
-/* A rule that applies, with its texts filled in. */
+/* One result of a health check: a rule whose condition is met, with its message texts filled in. */
 struct finding {
     const struct rule *rule;
     /* The node that the finding is about; 0 if it is not about one known node. */
     struct node_id node;
-    const char *address; /* For advice: the node's HTTP address. */
+    const char *address; /* For tuning advice: the node's HTTP address. */
     char what[FINDING_BYTES];
     char why[FINDING_BYTES];
     char next[FINDING_BYTES];
@@ -97,7 +100,8 @@ struct findings {
     struct finding rows[];
 };
 
-/* A part of a sentence, which a check builds as a value for a rule. */
+/* A part of a sentence. A health check builds it to fill a placeholder, such as {0}, in a rule's
+ * message. */
 struct phrase {
     char text[FINDING_BYTES];
 };
@@ -114,8 +118,8 @@ void phrase_add(struct phrase *phrase, const char *format, ...)
 struct findings *findings_create(uint32_t node_count);
 
 /** Add a finding of @rule about @node. The NULL-terminated @values replace {0}, {1} and so on in
- * the rule's texts. If the list is full, the finding is only counted, and the result is NULL.
- * Advice always fits. */
+ * the rule's texts. If the list is full, the finding is only counted, and the result is NULL. That
+ * never happens to tuning advice, for which space is reserved. */
 struct finding *finding_add(struct findings *findings,
                             const struct rule *rule,
                             struct node_id node,

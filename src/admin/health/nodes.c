@@ -48,7 +48,7 @@ static void report_node_down(const struct diagnosis *diagnosis, const struct vie
 {
     const struct view *view = diagnosis->now;
     if (node->row->is_leaving && node->replicas == 0 && !view_may_vote(view, node->row->node)) {
-        return; /* The node was decommissioned, and the operator was told to stop it. */
+        return; /* The node has been decommissioned, so it is expected to be down. */
     }
     uint64_t since_ms = silent_ms(view, node->row->node);
     bool is_refused = node->refusal == CLIENT_REFUSED_BY_HOST;
@@ -351,8 +351,8 @@ static bool is_missing(const struct diagnosis *diagnosis, const struct view_repl
     return was_missing && !replica->has_response && !replica->partition->row->is_moving;
 }
 
-/* Return whether @replica has committed records that most other replicas of its partition have
- * lost. */
+/* Return whether @replica holds committed records that are missing from most other replicas of its
+ * partition. */
 static bool has_lost_records(const struct diagnosis *diagnosis, const struct view_replica *replica)
 {
     const struct snapshot_partition *then = partition_before(diagnosis, replica->partition);
@@ -360,13 +360,14 @@ static bool has_lost_records(const struct diagnosis *diagnosis, const struct vie
     const struct view_replica *leader = view_find_leader(replica->partition);
     bool has_stopped = replica->status.cause == CAUSE_LEADER_LACKS_DATA;
 
-    /* Most voters have stopped because a replica that lacks their records was elected. Blame the
-     * one replica that is still running. */
+    /* Most voters have stopped, because a leader was elected that lacks their committed records.
+     * Report the replica that is still running, since it is the one that lost data. */
     if (partition_majority_has_diverged(replica->partition)) {
         return !has_stopped && replica->status.is_written && !replica->status.is_learner;
     }
-    /* The replica does not notice the loss if the others have reused its last epoch. Its commit
-     * offset is then past the leader's log end. */
+    /* If the other replicas have lost records and then reused this replica's last epoch, it does
+     * not notice that their logs differ. The sign is then that its commit offset is past the
+     * leader's log end. */
     bool is_past_leader =
         before && leader && leader->status.epoch >= before->status.epoch &&
         MIN(before->status.committed, replica->status.committed) > leader->status.end;
@@ -450,8 +451,8 @@ static void report_replica_problems(const struct diagnosis *diagnosis, const str
 
 /* -- Problems that the nodes report -- */
 
-/* If @problem is only a warning, return its rule, and otherwise NULL. A node sends a warning with
- * the rule's kind in the field `activity`. */
+/* If @problem is only a warning, return its rule in rules.def, and otherwise NULL. A node marks a
+ * warning by putting the name of that rule in the field `activity`. */
 static const struct rule *warning_of(const struct view_problem *problem)
 {
     for (const struct rule *rule = diagnosis_rules; rule->kind; rule++) {
@@ -516,7 +517,8 @@ static bool problem_matters(const struct diagnosis *diagnosis,
     return node->status.omits_problems || is_selected;
 }
 
-/* Report @problem, which @other_count more partitions on @node have too. */
+/* Report @problem, an error that @node has with one partition. @other_count further partitions on
+ * that node have the same problem. */
 static void report_problem(const struct diagnosis *diagnosis,
                            const struct view_node *node,
                            const struct view_problem *problem,

@@ -21,9 +21,10 @@ static const struct node_id no_node;
 
 /* -- Predicates -- */
 
-/* Return the quorum rules of @partition. They are adapted to its current number of replicas, except
- * for a topic's only partition. That exception includes the metadata log, whose `row` may not list
- * all voters. */
+/* Return the quorum sizes of @partition, which are configured per topic. A reassignment can give
+ * one partition of several another replica count than its topic, so the sizes are adapted to that
+ * count. They are not adapted if the topic has only one partition. That includes the metadata log,
+ * whose `row` may not list all voters. */
 static struct quorum_rules rules_of(const struct snapshot_partition *partition)
 {
     const struct wire_topic *topic = partition->topic;
@@ -36,8 +37,8 @@ static struct quorum_rules rules_of(const struct snapshot_partition *partition)
                : rules;
 }
 
-/* Return how many replicas must have a write with acks=all: the write quorum or, if that is more,
- * min.insync.replicas. */
+/* Return how many replicas must store a write with acks=all: the topic's configured write quorum or
+ * min.insync.replicas, whichever is larger. */
 static uint32_t copies_needed(const struct snapshot_partition *partition)
 {
     const struct wire_topic *topic = partition->topic;
@@ -90,8 +91,8 @@ static const struct view_replica *leader_before(const struct diagnosis *diagnosi
 bool replica_is_in_sync(const struct diagnosis *diagnosis, const struct view_replica *replica)
 {
     const struct view_replica *leader = leader_before(diagnosis, replica->partition);
-    /* A replica without lag also counts, because a new leader's log can be shorter than that of the
-     * previous one. */
+    /* A replica that has caught up with the current leader also counts as in sync. The leader may
+     * have changed since the earlier snapshot, and the new one's log can be shorter. */
     bool has_caught_up = !leader || replica->status.end >= leader->status.end ||
                          view_lag(replica->partition, replica) == 0;
     return replica->has_response && !replica->cannot_write && has_caught_up;
@@ -233,8 +234,8 @@ static bool has_stopped_voter(const struct snapshot_partition *partition)
     return false;
 }
 
-/* Return a node that a recovering replica of @partition is waiting for, preferring an unavailable
- * one; 0 if there is none. */
+/* Return a node that a replica of @partition needs to hear from before it can finish its recovery,
+ * or 0 if there is none. Prefer a node that is unavailable. */
 static int32_t awaited_node(const struct view *view, const struct snapshot_partition *partition)
 {
     int32_t node = 0;
@@ -539,7 +540,8 @@ bool partition_majority_has_diverged(const struct snapshot_partition *partition)
     return 2 * count > partition->row->replica_count;
 }
 
-/* Report the failed replicas of @partition, except those that a finding about their node covers. */
+/* Report the failed replicas of @partition. Skip a replica if a problem that was reported for its
+ * whole node explains the failure. */
 static void report_failed_replicas(const struct diagnosis *diagnosis,
                                    const struct snapshot_partition *partition)
 {
@@ -565,7 +567,8 @@ static void report_stalled_appends(const struct diagnosis *diagnosis,
     const struct view_replica *before = leader_before(diagnosis, partition);
     bool is_stuck = leader && before && leader->status.committed == before->status.committed &&
                     before->status.end > before->status.committed;
-    /* With a relaxed sync policy, records are committed only when their fsync is due. */
+    /* If the topic's sync policy delays fsync, records stay uncommitted until the next fsync is
+     * due, which is not a stall. */
     const struct wire_topic *topic = partition->topic;
     bool may_wait = topic_number_of(topic, TOPIC_CONFIG_SYNC) != 0 &&
                     topic_number_of(topic, TOPIC_CONFIG_SYNC_INTERVAL_MS) > CONFIRM_MS / 2;
@@ -579,8 +582,8 @@ static void report_stalled_appends(const struct diagnosis *diagnosis,
            format_printable(partition->topic->name).text);
 }
 
-/* Return whether data that waits for its upload takes a significant amount of space on the disk of
- * @node, and that disk is nearly or completely full. */
+/* Return whether the disk of @node is nearly or completely full, and a significant part of it holds
+ * data that has yet to be uploaded to the object store. */
 static bool backlog_fills_node(const struct view *view, const struct view_node *node)
 {
     uint64_t bytes = 0;

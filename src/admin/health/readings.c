@@ -22,7 +22,8 @@ enum { TEXT_BYTES = 512, READING_BYTES_MAX = 32 << 20 };
 /* The evaluation of one rule on one node. */
 struct outcome {
     const struct node_readings *node;
-    struct formatted top_label; /* The first label of the series that a TOP operand has selected. */
+    /* The first label of the largest metric series, if the rule asks for the largest (`is_top`). */
+    struct formatted top_label;
 };
 
 /* -- Readings -- */
@@ -102,7 +103,7 @@ static enum pyr_err read_pages(struct node_readings *node, FILE *reading)
     return PYR_OK;
 }
 
-/* Append the file @path to @reading. */
+/* Append the metrics that were saved in the file @path to the stream @reading. */
 static void read_file(struct node_readings *node, const char *path, FILE *reading)
 {
     char chunk[TEXT_BYTES];
@@ -252,7 +253,8 @@ static bool add_series(struct outcome *outcome,
     return is_found;
 }
 
-/* Return the value of @operand, or NaN if one of its selectors matches nothing. */
+/* Compute the value of @operand from a node's metrics. Return NaN if a metric that it names is
+ * missing. */
 static double evaluate(struct outcome *outcome, const struct rule_operand *operand)
 {
     double total = 0;

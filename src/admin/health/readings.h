@@ -38,7 +38,7 @@ struct node_readings {
 struct readings {
     struct node_readings nodes[CONFIG_NODES_MAX];
     uint32_t count;
-    uint32_t seconds; /* The time between the two readings. */
+    uint32_t seconds; /* The time between the two samples of the nodes' metrics. */
 };
 
 /** Allocate an empty set of node metrics (struct readings). The caller must free it with
