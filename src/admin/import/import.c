@@ -24,8 +24,9 @@ struct importer {
     struct import_totals totals;
     struct import_partition *failed; /* The partition whose append failed; see import_discard. */
 
-    /* The batch that import_record is building, behind the window's data. */
-    struct import_partition *building; /* Its partition, or NULL. */
+    /* The partition of the batch that import_record() is building, or NULL if there is none. That
+     * batch follows the queued ones in the buffer. The next fields describe it. */
+    struct import_partition *building;
     struct builder builder;
     int64_t base_offset;
     bool has_append_time;
@@ -35,7 +36,8 @@ struct importer {
     size_t bytes;
     struct client_request requests[WINDOW_BATCHES_MAX];
     struct import_partition *parts[WINDOW_BATCHES_MAX];
-    /* The window's batches, followed by space to build one more batch and to compress it. */
+    /* The batches that are queued for appending, followed by space to build one more batch and to
+     * compress it. */
     uint8_t data[WINDOW_BYTES + 2 * BATCH_BYTES_MAX];
     _Alignas(COMPRESS_WORKSPACE_ALIGNMENT) uint8_t workspace[];
 };
@@ -102,7 +104,7 @@ static enum pyr_err window_send(struct importer *importer, struct pyr_error *ret
     return err;
 }
 
-/* Return the memory for the next batch. */
+/* Return the free space in the importer's buffer, in which the next batch is built. */
 static struct bytes_mut window_space(struct importer *importer)
 {
     ASSERT(!importer->building);

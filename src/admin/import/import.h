@@ -28,23 +28,26 @@ struct import_partition {
     struct client_partition *log;
     int64_t end; /* The end offset of the records supplied so far, which may not be appended yet. */
     int64_t found; /* The log's end at the last lookup. */
-    /* The offset below which batches are already in the totals, or are not from this importer. */
+    /* Batches below this offset must not be added to the importer's totals, because they were
+     * counted before or were appended by someone else. */
     int64_t counted_end;
     struct client_stream stream;
 };
 
-/* What has been appended, including the empty batches. */
+/* The totals of what an importer has appended. They include the empty batches with which it fills
+ * gaps in the offsets. */
 struct import_totals {
     uint64_t records;
     uint64_t bytes;
-    /* The time of the latest append plus the client's timeout; 0 before the first append. */
+    /* When a caller should stop retrying for lack of progress: the time of the latest append plus
+     * the client's timeout. 0 before the first append. */
     uint64_t deadline_ns;
 };
 
 struct importer;
 
-/** Return an importer into the cluster of @client. It compresses the batches that import_record
- * builds with @codec. The caller must call import_destroy. */
+/** Create an importer that appends to the cluster that @client is connected to. Batches that
+ * import_record() builds are compressed with @codec. The caller must call import_destroy. */
 struct importer *import_create(struct client *client, enum batch_codec codec);
 
 /** Free @importer, and drop the batches that it has not sent. */

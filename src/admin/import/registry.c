@@ -8,12 +8,14 @@
 #include "schema/codec/json_tree.h"
 #include "schema/codec/logical.h"
 
-/* The table accepts 1 MiB in one write. A larger entry than this is written alone. */
+/* The size up to which registry entries are combined into one write. The registry's table accepts 1
+ * MiB per write. An entry that exceeds this size is written alone. */
 enum { MERGE_WRITE_BYTES = 128 << 10 };
 
 #define GLOBAL_MODE_KEY "mode/"
 
-/* The reservation of an id whose schema is unknown, or whose records have different schemas. */
+/* The value stored for a reserved schema id that no schema may claim. It is used if the id's schema
+ * is unknown, or if imported records use the id for different schemas. */
 #define RESERVED_FOR_NONE "{}"
 
 /* One attempt at a merge. */
@@ -21,8 +23,10 @@ struct merge_attempt {
     struct pyr_client *api;
     struct registry_merge *merge;
     struct kv_map target;
-    char import_mode[128]; /* The global mode of a registry that follows the source. */
-    bool is_following;     /* The target has that mode already. */
+    /* The value of the registry's global mode setting while the source's changes are being copied
+     * continuously. */
+    char import_mode[128];
+    bool is_following; /* The target registry's global mode already equals `import_mode`. */
 
     struct pyr_kv *kv;
     struct outbuf writes; /* An array of struct pyr_kv_write, which point into the maps. */
@@ -189,8 +193,9 @@ static enum pyr_err refuse_schema(const struct merge_attempt *attempt,
                    use.number, TEXT_ARGS(use.subject), problem);
 }
 
-/* Check that the source's @schema may get @id, which no schema of the target has now. The id must
- * not be reserved for another schema, or have belonged to a deleted one (IMP-2). */
+/* Check that the source's @schema may be stored under @id, which is currently unused in the target
+ * registry. The id must not be reserved for another schema, or have belonged to a deleted one
+ * (IMP-2). */
 static enum pyr_err check_vacant_id(const struct merge_attempt *attempt,
                                     int32_t id,
                                     struct bytes schema,
@@ -246,8 +251,9 @@ static enum pyr_err check_source_entry(const struct merge_attempt *attempt,
     return PYR_OK;
 }
 
-/* In a migration that keeps following its source, return whether the source seems to have deleted
- * the target's @entry: it lacks the entry, but has used its schema id. */
+/* Return whether the source cluster seems to have deleted the target registry's @entry. That is the
+ * case if the source lacks the entry, but has assigned its schema id in the past. This is for
+ * migrations that copy continuously. */
 static bool is_gone_in_source(const struct merge_attempt *attempt, const struct kv_view *entry)
 {
     const struct kv_map *source = attempt->merge->source;
@@ -291,8 +297,9 @@ static struct pyr_kv_write write_of(struct bytes key, struct bytes value)
                                  .value_bytes = value.count};
 }
 
-/* Send the collected writes to the registry's table, together with the next id and the unused ids.
- * Returns PYR_ERR_CONDITION if the registry has changed since it was read. */
+/* Send the collected writes to the schema registry's table, together with its updated next id and
+ * its list of unused ids. Returns PYR_ERR_CONDITION if the registry has changed since it was
+ * read. */
 static enum pyr_err flush_writes(struct merge_attempt *attempt, struct pyr_error *reterr)
 {
     struct pyr_receipt receipt;
@@ -350,8 +357,8 @@ static bool must_copy_entry(const struct merge_attempt *attempt, const struct kv
     return (is_copied || key_is_of(entry->key, "mode")) && !own.data;
 }
 
-/* Return whether the target's @entry reserves an id for which the source now supplies the schema,
- * so that the reservation can be deleted. */
+/* Return whether the target registry's @entry is a placeholder that reserves a schema id, and the
+ * source now supplies the schema with that id. The placeholder can then be deleted. */
 static bool is_ended_reservation(const struct merge_attempt *attempt, const struct kv_view *entry)
 {
     return key_is_of(entry->key, "reserved") &&
@@ -359,8 +366,9 @@ static bool is_ended_reservation(const struct merge_attempt *attempt, const stru
                .data;
 }
 
-/* Queue the writes that copy the source's entries to the target, and the deletions that follow from
- * them. In key order, each schema is written before the subject versions that make it visible. */
+/* Queue the writes that copy the source registry's entries to the target, and the deletions of
+ * entries that they make obsolete. Entries are written in key order, which puts each schema before
+ * the subject versions that refer to it. */
 static enum pyr_err queue_entries(struct merge_attempt *attempt, struct pyr_error *reterr)
 {
     if (attempt->merge->followed && !attempt->is_following) {
@@ -411,8 +419,9 @@ static void mark_source_ids_used(struct merge_attempt *attempt)
     mark_ids_used(attempt, (struct id_range){first, registry_map_next_id(source)});
 }
 
-/* Queue the writes that reserve the ids in merge->reserved. An id that a schema has or once had is
- * not reserved, because a reservation would let another schema take it. */
+/* Queue the writes that reserve the schema ids in merge->reserved for schemas that may be imported
+ * later. Skip an id that belongs or once belonged to a schema, because reserving it would allow a
+ * different schema to get it. */
 static enum pyr_err queue_reservations(struct merge_attempt *attempt, struct pyr_error *reterr)
 {
     REGISTRY_MAP_FOREACH (entry, attempt->merge->reserved) {
@@ -431,9 +440,10 @@ static enum pyr_err queue_reservations(struct merge_attempt *attempt, struct pyr
     return PYR_OK;
 }
 
-/* Make one attempt at the merge, which may take several writes. The first write raises the next id,
- * so that the registry cannot give out the source's ids meanwhile. Only the last write marks them
- * as used, because a used id without a schema would make a repeated attempt fail. */
+/* Make one attempt to merge the source's schemas into the registry, which may take several writes.
+ * The first write raises the registry's next id, so that it cannot assign the source's ids
+ * meanwhile. Only the last write marks those ids as used. If an interruption left an id marked as
+ * used without its schema, the next attempt would refuse to store that schema. */
 static enum pyr_err run_merge_attempt(struct merge_attempt *attempt, struct pyr_error *reterr)
 {
     const struct registry_merge *merge = attempt->merge;

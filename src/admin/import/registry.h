@@ -23,15 +23,19 @@
 
 struct registry_merge {
     const struct kv_map *source;
-    /* `source` is a whole registry, so the ids of its deleted schemas become used here too. */
+    /* `source` is a complete registry, not a selection. The ids of its deleted schemas are then
+     * marked as used in this cluster too. */
     bool is_whole;
-    /* Allow copying a schema to an id that this cluster has deleted permanently. */
+    /* Allow copying a schema to an id that belonged to a permanently deleted schema in this
+     * cluster. */
     bool may_reuse_ids;
     int32_t next_id_min; /* The lowest schema id that this cluster may assign after the merge. */
-    /* The ids to reserve, from registry_map_reserve, or NULL. All are below `next_id_min`. */
+    /* Schema ids that the registry must not assign to new schemas, or NULL. registry_map_reserve()
+     * builds this map. All of the ids are below `next_id_min`. */
     const struct kv_map *reserved;
-    /* The id of the source's cluster if it is still running, or NULL. The registry then stays in
-     * the mode IMPORT, and later merges also copy the source's changes and deletions. */
+    /* The id of the source cluster if its changes will keep being copied, or NULL. If it is set,
+     * the registry stays in the mode IMPORT, and later merges also copy the source's changes and
+     * deletions. */
     const char *followed;
 
     /* Output: the merge adds the number of entries that it writes to this field, and their size to
@@ -57,8 +61,8 @@ struct bytes registry_map_get(const struct kv_map *map, struct registry_key key)
 /** Return the id that the schema registry in @map would assign to its next new schema. */
 int32_t registry_map_next_id(const struct kv_map *map);
 
-/** Return whether the registry entries @left and @right stand for the same schema. Each is a stored
- * schema or the reservation of an id. */
+/** Return whether the schema registry entries @left and @right stand for the same schema. Each is
+ * either a stored schema, or a placeholder that reserves an id for a schema. */
 bool registry_schemas_match(struct io *io, struct bytes left, struct bytes right);
 
 /** Add an entry to @map that reserves the schema @id for @schema, a stored schema from a registry.
