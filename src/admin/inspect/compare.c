@@ -26,7 +26,8 @@ struct comparison {
     struct compare_totals totals;
 };
 
-/* Return the buffer for the next finding. When full, the last buffer is reused. */
+/* Return the buffer for the description of the next difference. If all buffers are used, the last
+ * one is overwritten. */
 static char *add_difference(struct compare_result *result)
 {
     result->finding_count = MIN(result->finding_count + 1, COMPARE_FINDINGS_MAX);
@@ -227,7 +228,7 @@ static enum pyr_err keys_compare(struct comparison *comparison, struct pyr_error
 
 /* -- Logs -- */
 
-/* Add the damage in the segments of @cursor's log to the findings. */
+/* Check the segments of @cursor's log for corruption, and add any to the comparison's result. */
 static enum pyr_err segments_verify(struct comparison *comparison,
                                     const struct cursor *cursor,
                                     struct pyr_error *reterr)

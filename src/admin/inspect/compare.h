@@ -23,7 +23,8 @@
 
 enum { COMPARE_SIDES = 2, COMPARE_FINDINGS_MAX = 8 };
 
-/* The record offsets of one replica. */
+/* The start, end and commit offsets of one replica, as consumers see them: internal log entries are
+ * not counted. */
 struct compare_range {
     int64_t start;
     int64_t end;
@@ -36,9 +37,12 @@ struct compare_result {
     struct compare_range ranges[COMPARE_SIDES];
     char findings[COMPARE_FINDINGS_MAX][2 * PATH_BYTES_MAX + 256];
     size_t finding_count;
-    uint64_t same;       /* Number of identical batches. */
-    bool has_diverged;   /* Uncommitted data differs, which is not a finding. */
-    int64_t diverged_at; /* The record offset at which it starts to differ. */
+    uint64_t same; /* Number of identical batches. */
+    /* The replicas' uncommitted records differ, which is normal and no error. */
+    bool has_diverged;
+    /* The offset, as consumers see it, at which the replicas' uncommitted records start to
+     * differ. */
+    int64_t diverged_at;
 };
 
 struct compare_totals {

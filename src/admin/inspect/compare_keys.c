@@ -86,8 +86,8 @@ static enum pyr_err keys_collect(struct cursor *cursor,
     return PYR_OK;
 }
 
-/* @newest is a key's latest record in @replica, and @had is the same key's latest record in @other.
- * Return whether lag, retention or compaction explains the difference. */
+/* @newest is a key's latest record in @replica, and @had is the same key's latest record in the
+ * replica @other. Return whether lag, retention or compaction explains why @other lacks @newest. */
 static bool may_lack(const struct replica_keys *replica,
                      struct newest newest,
                      const struct replica_keys *other,
@@ -98,7 +98,9 @@ static bool may_lack(const struct replica_keys *replica,
         return true;
     }
     if (newest.is_transactional && newest.offset_end <= other->removed_end) {
-        return true; /* The record may have been aborted. */
+        /* The record's transaction may have been aborted, in which case compaction has removed it
+         * from @other. */
+        return true;
     }
     /* A key may be missing from @other because it was deleted and compaction then dropped the
      * tombstone. Either @newest is that tombstone, or @replica has not committed the tombstone yet,

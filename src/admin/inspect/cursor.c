@@ -77,7 +77,8 @@ static bool segment_advance(struct cursor *cursor)
     const struct offline_log *log = cursor->log;
     while (cursor->base_next + 1 < log->segments &&
            log->bases[cursor->base_next + 1] <= log->offset_start) {
-        cursor->base_next++; /* Skip this segment: retention is about to remove it. */
+        /* Skip this segment, because it lies entirely below the log start offset. */
+        cursor->base_next++;
     }
     if (cursor->base_next == log->segments || is_in_wal(log, log->bases[cursor->base_next])) {
         return false;

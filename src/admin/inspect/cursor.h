@@ -42,7 +42,7 @@ struct cursor {
     struct cursor_file file;
     size_t position;  /* Byte position in the current segment. */
     bool is_cleaned;  /* Compaction has rewritten the current segment. */
-    bool was_cleaned; /* Compaction has rewritten one of the segments so far. */
+    bool was_cleaned; /* At least one of the segments read so far has been compacted. */
     bool has_digest;
     uint64_t digest;                  /* Running hash of all batches before `offset`. */
     int64_t offset;                   /* Offset of the next batch; -1 until it is known. */

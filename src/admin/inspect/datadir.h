@@ -29,9 +29,11 @@ struct offline_batch {
     bool is_in_wal;
 };
 
-/* A batch that bypassed the WAL and cannot be read from its segment. */
+/* A batch that was written directly to a segment instead of the WAL, but cannot be read from that
+ * segment. */
 struct offline_missing {
-    uint64_t sequence; /* The WAL flush that refers to the batch; 0 if nothing is missing. */
+    /* The number of the WAL write that refers to the batch; 0 if nothing is missing. */
+    uint64_t sequence;
     char reason[PYR_ERROR_MESSAGE_MAX];
 };
 
@@ -42,7 +44,9 @@ struct offline_log {
     char name[LOG_NAME_BYTES_MAX];
     uint32_t shard;
     bool has_dir;
-    bool is_inline;    /* The log needs no directory; see partition/shard/inline_log.h. */
+    /* The log is so small that the checkpoint and the WAL hold all its records, so it has no
+     * directory (partition/shard/inline_log.h). */
+    bool is_inline;
     bool is_deleted;   /* The log's directory is awaiting removal. */
     bool has_row;      /* The log's state was found in a checkpoint or a deleted.state file. */
     bool is_misplaced; /* The log is listed in the checkpoint of the wrong shard. */
@@ -50,7 +54,8 @@ struct offline_log {
     char name_wanted[LOG_NAME_BYTES_MAX];
     char name_deleted[LOG_NAME_BYTES_MAX]; /* The original name of a deleted log, or empty. */
     int64_t offset_start;
-    int64_t record_start;     /* The log start as a record offset. */
+    /* The log start offset as consumers see it, which does not count internal log entries. */
+    int64_t record_start;
     int64_t offset_segments;  /* End of the synced segments, according to the checkpoint. */
     int64_t offset_end;       /* Log end offset after WAL replay. */
     int64_t offset_committed; /* Last recorded high watermark of a replica. */
@@ -65,8 +70,8 @@ struct offline_log {
     /* The checkpoint covers this log's WAL entries up to this sequence number. */
     uint64_t entry_checkpointed;
     bool has_gap; /* Some of the log's WAL entries are missing. */
-    /* The WAL flush that refers to a missing batch at `offset_end`, or 0 if none is missing. The
-     * next field is that batch's segment. */
+    /* If a batch at `offset_end` was written directly to a segment and is missing there: the number
+     * of the WAL write that refers to it. Otherwise 0. The next field identifies that segment. */
     uint64_t missing_sequence;
     int64_t missing_segment;
     bool is_replicated;
@@ -76,14 +81,15 @@ struct offline_log {
     struct segment_epoch *epochs;
     size_t epoch_count;
     size_t epoch_capacity;
-    uint64_t digest; /* Running digest at offset_segments. */
+    uint64_t digest; /* The running hash of the log's batches up to `offset_segments`. */
 
     /* If true, replay fills `batches` and `copied_batches`; otherwise they stay empty. */
     bool keeps_batches;
     struct offline_batch *batches; /* Where the replayed batches are, in offset order. */
     size_t batch_count;
     size_t batch_capacity;
-    /* A copy of this log's batches that are in the checkpoint or bypassed the WAL. */
+    /* A copy of those batches of this log that are not in the WAL: they are stored in the
+     * checkpoint, or were written directly to a segment. */
     struct bytes_mut copied_batches;
     size_t copied_capacity;
 };

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Computes the state that one log would have after recovery, from the checkpoint and the WAL.
+ * Computes, without writing anything, the state that one log would have after crash recovery from
+ * the checkpoint and the WAL.
  *
  * It first takes the batches that the checkpoint holds because they are in no segment yet, and then
  * applies the WAL's entries as partition/recovery/replay_rules.h decides.
@@ -81,7 +82,8 @@ static enum pyr_err batches_copy(struct offline_log *log,
     return PYR_OK;
 }
 
-/* Append the batch with @header, and remember that it is found at @place. */
+/* Advance the replayed state of @log past the batch with @header. @place says where the batch is
+ * stored. */
 static enum pyr_err apply_batch(struct offline_log *log,
                                 const struct batch_header *header,
                                 struct offline_batch place,
@@ -106,7 +108,8 @@ static enum pyr_err apply_batch(struct offline_log *log,
     return batch_keep(log, place, reterr);
 }
 
-/* Append @batches, which come from the checkpoint or bypassed the WAL. */
+/* Replay @batches into @log. They come from the checkpoint, or were written directly to a segment
+ * instead of the WAL. */
 static enum pyr_err apply_batches(struct offline_log *log,
                                   struct bytes batches,
                                   struct pyr_error *reterr)

@@ -39,7 +39,8 @@ static void report(struct verification *verification, const char *log, const cha
     verification->totals->findings++;
 }
 
-/* Report the file @name in @dir, which belongs to @log, if its two copies differ (io/mirror.h). */
+/* Report a problem if the two redundant copies of the file @name in @dir differ (io/mirror.h). The
+ * file belongs to @log. */
 static void copies_verify(struct verification *verification,
                           const char *log,
                           const char *dir,
@@ -62,8 +63,9 @@ static void copies_verify(struct verification *verification,
     io_free(io, copies[0].data);
     io_free(io, copies[1].data);
 
-    /* Two differences are not damage: an embedded store of version 0.3.0 has no second copies, and
-     * a crash may have interrupted the write of the second copy. */
+    /* The file's two copies may differ without corruption in two cases. Version 0.3.0 wrote no
+     * second copy when it was used as an embedded library. And a crash may have interrupted the
+     * write of the second copy. */
     bool is_old_store = errors[1] == ENOENT && !verification->offline->dir.is_node;
     (void)snprintf(path, sizeof path, "%s/%s" IO_MIRROR_SUFFIX SEGMENT_NEW_SUFFIX, dir, name);
     if (!is_same && !is_old_store && io_stat(io, path, &stat) != 0) {
@@ -128,7 +130,9 @@ static enum pyr_err log_verify(struct verification *verification,
     }
     verify_placement(verification, log);
     if (log->is_inline) {
-        verification->totals->logs++; /* A log without a directory was verified with the WAL. */
+        /* This log is so small that it has no segment files. Its records are in the checkpoint and
+         * the WAL, so only count it. */
+        verification->totals->logs++;
         return PYR_OK;
     }
     enum pyr_err err = offline_log_verify(verification->offline, log, verdict, reterr);

@@ -16,7 +16,8 @@
 struct verify_result {
     enum {
         VERIFY_RESULT_FINDING,
-        VERIFY_RESULT_LOG, /* The summary of a log, which follows the findings in its segments. */
+        /* The summary of one log. It is reported after the problems in that log's segments. */
+        VERIFY_RESULT_LOG,
     } kind;
 
     const char *log; /* The log's name; NULL for a finding in a WAL. */
