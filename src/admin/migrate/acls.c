@@ -50,8 +50,8 @@ static bool add_acl(struct migration *migration,
                               .permission = (uint8_t)rd->AclBinding_permission_type(binding),
                               .host = bytes_of_text(rd->AclBinding_host(binding))};
 
-    /* librdkafka 2.0.2 reports the resource type of a transactional id as unknown, but logs the
-     * number. Use that type if it was the only unknown one in the log. */
+    /* librdkafka 2.0.2 reports the ACL resource type "transactional id" as unknown, but logs its
+     * number. If that is the only unknown type that it has logged, this ACL must have it. */
     if (acl.type == RD_KAFKA_RESOURCE_UNKNOWN &&
         migration->source.unknown_resources == 1U << ACL_TRANSACTIONAL_ID) {
         acl.type = ACL_TRANSACTIONAL_ID;

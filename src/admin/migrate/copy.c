@@ -1,15 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Copies records. librdkafka returns single records, in runs from one partition. The importer
- * encodes and appends them, while librdkafka fetches the next ones.
+ * Copies the records of a migration. librdkafka returns the source's records one at a time, usually
+ * many in a row from the same partition. The importer (admin/import/import.h) packs them into
+ * batches and appends those, while librdkafka fetches the next ones.
  */
 #include "admin/migrate/migration.h"
 #include "client/consumer/fetcher.h"
 
 enum {
-    POLL_MS = 100,     /* How long to wait for the first record of a window. */
+    POLL_MS = 100,     /* How long to wait for the first record when the import buffer is empty. */
     LOOKUPS_MAX = 256, /* Maximum number of end offsets that are looked up together. */
-    /* Timeout of such a lookup. A copy without a leader delays each refresh by this long. */
+    /* The timeout for looking up end offsets in this cluster. A partition without a leader delays
+     * each periodic refresh by this long. */
     LOOKUP_MS = 2000,
 };
 
@@ -74,8 +76,9 @@ static enum pyr_err add_item(struct migration *migration,
         if (check_last(part, item, reterr) != PYR_OK) {
             return suspend(migration, part, INT64_MAX, reterr);
         }
-        /* Delete old records now. On a full disk, the next append fails and stops the reading
-         * before the next refresh could do so. */
+        /* Delete the records that the source has deleted now, instead of at the next periodic
+         * refresh. If the disk is full, the next append fails and stops this partition, so the
+         * refresh would never get to free the space. */
         TRY(migrate_tolerate(migration, trim_copy(migration, part, reterr), reterr));
     }
     if (item->is_end) {
@@ -136,8 +139,9 @@ static enum pyr_err window_finish(struct migration *migration,
         if (&part->copy == failed) {
             explain_append(part, reterr);
         }
-        /* On a full disk, keep reading a partition that is still waiting for its first record,
-         * because add_item() then deletes its old records. */
+        /* On a full disk, keep reading a partition whose last copied record has yet to be compared
+         * with the source. After that comparison, add_item() deletes the partition's old records,
+         * which frees space. */
         if (err != PYR_ERR_DISK_FULL || !part->must_check_last) {
             migrate_stop(migration, part);
         }
@@ -269,7 +273,8 @@ static enum pyr_err resume_partition(struct migration *migration,
                        "leader in the target, and that you may read it",
                        part->topic->name, part->number);
     }
-    /* This error is retried, because a deposed leader may also report an old end offset. */
+    /* The source ends before the copy does. Return an error that is retried, because the end offset
+     * may just be stale, from a deposed leader in the source. */
     if (part->source_end < part->copy.end) {
         migrate_stop(migration, part);
         return err_set(reterr, PYR_ERR_BUSY,
@@ -283,7 +288,8 @@ static enum pyr_err resume_partition(struct migration *migration,
                          "%s-%" PRId32 ": the source deleted offsets %" PRId64 " to %" PRId64
                          " before they were copied",
                          part->topic->name, part->number, part->copy.end, part->source_start - 1);
-            /* Free disk space first, because skipping the offsets appends batches. */
+            /* Delete the copy's old records first, to free disk space. Skipping the lost offsets
+             * needs some, because it appends empty batches. */
             TRY(trim_copy(migration, part, reterr));
         }
         enum pyr_err err =
@@ -300,7 +306,8 @@ static enum pyr_err resume_partition(struct migration *migration,
     return PYR_OK;
 }
 
-/* Look up the end offset in the target cluster of each partition that is not being copied. */
+/* Look up the end offset in the target cluster of each migrated partition that is not currently
+ * being read from the source. */
 static enum pyr_err find_ends(struct migration *migration, struct pyr_error *reterr)
 {
     struct copy_partition *parts[LOOKUPS_MAX];
@@ -330,8 +337,8 @@ static enum pyr_err find_ends(struct migration *migration, struct pyr_error *ret
 
 enum pyr_err migrate_resume(struct migration *migration, struct pyr_error *reterr)
 {
-    /* Look up the end offsets in this cluster first. Another migration process may be appending,
-     * and the copies must not seem to be ahead of the source. */
+    /* Look up the end offsets in this cluster before those in the source. Another migration process
+     * may be appending, so in the opposite order a copy could seem to be ahead of its source. */
     TRY(find_ends(migration, reterr));
     TRY(migrate_find_bounds(migration, reterr));
     COPY_FOREACH (part, migration) {

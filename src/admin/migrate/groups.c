@@ -1,27 +1,30 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Copies the offsets of consumer groups, with their metadata. The source's leader epochs are left
- * out, because consumers would take them for a truncation of the copy.
+ * Copies the offsets of consumer groups, with their metadata. The leader epochs in the source's
+ * offsets are not copied. This cluster has different epochs, so consumers would wrongly conclude
+ * that the log was truncated.
  */
 #include "protocol/kafka/groups.h"
 
 #include "admin/format.h"
 #include "admin/migrate/migration.h"
 
-enum { COMMIT_ROWS_MAX = 64 }; /* With the longest metadata, these take 256 KiB. */
+/* Maximum number of offsets in one commit request. With the longest metadata, they take 256 KiB. */
+enum { COMMIT_ROWS_MAX = 64 };
 
-/* Some offsets of a group in the source. */
+/* Some of the offsets of one group in the source cluster, to be committed in this cluster with one
+ * request. */
 struct commit {
     const char *group;
-    /* The group's consumers commit without joining it, so they may have moved to this cluster
-     * unnoticed. */
+    /* The group's consumers commit offsets without joining it. So there is no way to tell whether
+     * they have already switched to this cluster. */
     bool is_simple;
     rd_kafka_consumer_group_state_t state;
     struct wire_group_offset rows[COMMIT_ROWS_MAX];
     uint32_t count;
 };
 
-/* A key of `source_offsets`. */
+/* Identifies one committed offset of a group. It is the key type of migration->source_offsets. */
 struct offset_key {
     char text[TOPIC_NAME_BYTES_MAX + WIRE_NAME_BYTES_MAX + 16];
 };
@@ -37,8 +40,8 @@ static struct bytes format_key(struct offset_key *key,
 }
 
 /* Remove the offsets from @commit that need no update or must not be applied. @stored has the
- * group's offsets in this cluster. An offset moves backward only during the cutover, and only if
- * @may_rewind. */
+ * group's offsets in this cluster. An offset may move backward only in the migration's final step
+ * (the cutover), and only if @may_rewind. */
 static void drop_rows(struct migration *migration,
                       struct commit *commit,
                       const struct wire_offsets_response *stored,
@@ -51,7 +54,9 @@ static void drop_rows(struct migration *migration,
             index < stored->offset_count ? &stored->offsets[index] : NULL;
         bool is_behind = old && old->offset > row->offset;
         if (is_behind && !migration->is_stopped) {
-            continue; /* The cutover, in another process, may have stored a newer offset. */
+            /* Do not move the offset back. Another process may have completed the migration, and
+             * stored a newer offset. */
+            continue;
         }
         if (is_behind && !may_rewind) {
             migrate_warn(
@@ -66,9 +71,10 @@ static void drop_rows(struct migration *migration,
     commit->count = count;
 }
 
-/* Check that the group has no members in the source. Its listed state is unknown if the source is
- * older than Kafka 2.6, or if it is a KIP-848 group that is rebalancing. Then it must be described
- * as empty. Dead is not enough, because Kafka's DescribeGroups says that of any KIP-848 group. */
+/* Check that the group has no members in the source cluster. ListGroups reports no state if the
+ * source is older than Kafka 2.6, or for a KIP-848 group that is rebalancing. In that case,
+ * DescribeGroups must report the state Empty. Dead is not enough, because Kafka reports that for
+ * every KIP-848 group. */
 static enum pyr_err check_stopped(struct source *source,
                                   struct commit *commit,
                                   struct pyr_error *reterr)

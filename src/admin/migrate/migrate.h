@@ -24,7 +24,8 @@ struct migrate_options {
     const char *from_config;      /* The path of a file of librdkafka properties, or NULL. */
     const char *registry_url;     /* The source's schema registry, or NULL. */
     const char *registry_ca_file; /* The CA certificate file for that registry, or NULL. */
-    /* Allow copying a schema to an id that this cluster has deleted permanently. */
+    /* Allow copying a schema to an id that belonged to a permanently deleted schema in this
+     * cluster. */
     bool may_reuse_schema_ids;
     struct name_list topics; /* Shell patterns of the topics to copy; empty for all topics. */
     struct name_list excluded;
@@ -33,12 +34,13 @@ struct migrate_options {
     enum batch_codec codec;
     uint32_t timeout_ms;  /* The timeout of requests to the source. */
     uint32_t progress_ms; /* The time between two reports of progress. */
-    /* The migration will end with a cutover, so a topic, partition or group that cannot be copied
-     * is an error. Otherwise it is a warning, and the others are still copied. */
+    /* The migration will end by switching clients to this cluster (the cutover), so a topic,
+     * partition or group that cannot be copied is an error. If false, that is only a warning, and
+     * the others are still copied. */
     bool cuts_over;
 };
 
-/* The counts are those of this process. */
+/* The progress of a migration. The counts start at zero when this process starts. */
 struct migrate_progress {
     uint64_t partition_count;
     uint64_t records;
@@ -53,8 +55,8 @@ struct migrate_progress {
 
 struct migrate_result {
     const char *topic;
-    /* The copy was compared with the source. After a promotion this is false, and the other fields
-     * are unset. */
+    /* The topic was compared with the source. If the migration was completed without the source
+     * cluster, this is false, and the other fields are unset. */
     bool is_verified;
     bool is_compacted; /* The topic is compacted, so `records` counts keys. */
     uint64_t records;
@@ -79,8 +81,8 @@ MUST_CHECK enum pyr_err migrate_promote(struct migration *migration, struct pyr_
 /** Connect to the source cluster. Call this before the functions below. */
 MUST_CHECK enum pyr_err migrate_connect(struct migration *migration, struct pyr_error *reterr);
 
-/** Keep copying from the source cluster until the reporter asks to stop, or until another process
- * has completed the migration. */
+/** Keep copying from the source cluster until the user interrupts it, or until another process has
+ * completed the migration. */
 MUST_CHECK enum pyr_err migrate_follow(struct migration *migration, struct pyr_error *reterr);
 
 /** Return whether the migration of all selected topics was already complete when the topics were

@@ -10,14 +10,16 @@
 enum {
     REFRESH_MS_MIN = 1000,
     REFRESH_MS_MAX = 30000,
-    /* The pause between refreshes, as a multiple of the time that one takes. The two limits above
-     * apply. */
+    /* The pause between two refreshes of the source's topics, schemas and group offsets, as a
+     * multiple of the time that one takes. It is clamped to the two limits above. */
     REFRESH_FACTOR = 10,
     RETRY_MS = 500,
     /* The retry delay after a full disk. It is longer because each attempt fetches from the source
      * again. */
     RETRY_FULL_MS = 2000,
-    QUIET_MS = 1000, /* The cutover watches the source's ends for at least this long. */
+    /* Before the migration completes, the source's end offsets must have stayed unchanged for at
+     * least this long. */
+    QUIET_MS = 1000,
     WARNINGS_BYTES_MAX = 16 << 20,
 };
 
@@ -78,7 +80,7 @@ void migrate_progress(struct migration *migration)
                                             migration->is_refreshed && migration->group_count == 0};
     COPY_FOREACH (part, migration) {
         int64_t start = 0;
-        int64_t end = 0; /* From the latest fetch. */
+        int64_t end = 0; /* The source's high watermark, according to the latest fetch. */
         if (part->is_reading) {
             (void)source->rd.get_watermark_offsets(source->reader, part->topic->name, part->number,
                                                    &start, &end);
@@ -106,8 +108,8 @@ static enum pyr_err refresh(struct migration *migration, struct pyr_error *reter
     return migration->options.topics.count == 0 ? migrate_acls(migration, reterr) : PYR_OK;
 }
 
-/* Copy the records that have arrived from the source. After a failure, make a refresh due at once,
- * which restarts the reads. */
+/* Copy the records that have arrived from the source. After a failure, schedule an immediate
+ * refresh of the source's metadata, which also restarts the reads. */
 static enum pyr_err follow_copy(struct migration *migration, struct pyr_error *reterr)
 {
     enum pyr_err err = migrate_copy(migration, reterr);
@@ -127,8 +129,8 @@ static enum pyr_err follow(struct migration *migration, struct pyr_error *reterr
             /* If the refresh fails, the partitions that are being read are still copied. */
             err = refresh(migration, reterr);
             uint64_t took_ms = (now_ns(migration) - start_ns) / NS_PER_MS;
-            /* Base the pause on the faster of the last two refreshes. A single slow one has
-             * probably only waited for a node. */
+            /* Base the pause on the faster of the last two refreshes of the source's metadata. If
+             * only one was slow, it was probably waiting for an unresponsive node. */
             uint64_t pause_ms =
                 err == PYR_OK ? REFRESH_FACTOR * MIN(took_ms, previous_ms) : took_ms;
             previous_ms = took_ms;
@@ -268,7 +270,8 @@ enum pyr_err migrate_prepare(struct migration *migration, struct pyr_error *rete
 
 enum pyr_err migrate_cut_over(struct migration *migration, struct pyr_error *reterr)
 {
-    /* MIG-3: otherwise a partition that cannot be copied would only be a warning. */
+    /* MIG-3 requires that all partitions are verified. Without `cuts_over`, a partition that cannot
+     * be copied would only cause a warning. */
     ASSERT(migration->options.cuts_over);
 
     return retry(migration, cut_over, reterr);

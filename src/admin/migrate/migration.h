@@ -36,24 +36,29 @@
 struct copy_partition {
     struct copy_topic *topic;
     int32_t number;
-    /* The partition in this cluster. Its `end` is -1 if the lookup has failed. */
+    /* The partition's copy in this cluster. Its `end` is -1 if its end offset could not be looked
+     * up. */
     struct import_partition copy;
     bool is_reading;
     bool is_offline; /* The partition has no leader in the source. */
     bool is_denied;  /* The source's ACLs denied the last fetch, so the lag is unknown. */
     int64_t source_start;
     int64_t source_end; /* The source's high watermark. */
-    int64_t start;      /* The offset up to which this run has trimmed the copy. */
+    /* The offset below which this process has deleted the copy's records, because the source has
+     * deleted them. */
+    int64_t start;
     /* After a failure, the log start offset that the source must reach before copying resumes. */
     int64_t resume_at;
 
-    /* The offset below which all records are older than the last copy of the registry. */
+    /* All records below this offset existed in the source before its schema registry was last
+     * copied, so their schemas have been copied. */
     int64_t covered_end;
-    /* The value that `covered_end` gets when the running copy of the registry completes. */
+    /* Records below this offset existed in the source when the current copy of the schema registry
+     * began. It becomes `covered_end` once that copy succeeds. */
     int64_t next_covered_end;
 
-    /* The last record of the copy, given by the next two fields, has yet to be compared with the
-     * source. */
+    /* Before copying resumes, the last record that was copied must be compared with the source. The
+     * next two fields are its offset and hash. */
     bool must_check_last;
     int64_t last_offset;
     uint64_t last_hash;
@@ -68,17 +73,20 @@ struct copy_topic {
     struct copy_topic *next;
     bool is_tiering_refused;
     bool is_compacted;
-    bool has_schema_ids;  /* A record's value has been seen to start with a schema id. */
-    bool has_foreign_ids; /* A record has had the id of one of the target's own schemas. */
-    /* A hash of the last change of settings, so that the change is not repeated. A reset can leave
-     * a default behind that still differs from the source. */
+    bool has_schema_ids; /* A record's value has been seen to start with a schema id. */
+    /* A copied record had a schema id that belongs to a different schema in this cluster. */
+    bool has_foreign_ids;
+    /* A hash of the last settings change that was sent, so that it is not sent again and again.
+     * That could happen if a setting is reset to a default that differs from the source's value. */
     uint64_t change_hash;
 
-    /* Its metadata in this cluster and in the source, or NULL. Valid only inside topics.c. */
+    /* The topic's metadata in this cluster, or NULL. The next field is its metadata in the source.
+     * Both are valid only inside topics.c. */
     const struct wire_topic *row;
     const struct rd_kafka_metadata_topic *original;
 
-    /* The other fields are zero unless the topic is active: a copy of a topic in the source. */
+    /* This and the following fields are zero unless the topic is currently being copied from the
+     * source. */
     struct client_topic *open;
     struct topic_id id;
     rd_kafka_topic_t *reader;
@@ -95,10 +103,12 @@ struct acl_list {
     uint32_t count;
 };
 
-/* What has become of a schema of the source. A schema only moves to a higher state. */
+/* Whether a schema of the source cluster has been copied to this one. A schema's state only changes
+ * to a later value of this enum. */
 enum schema_state { SCHEMA_UNSEEN, SCHEMA_REFUSED, SCHEMA_COPIED };
 
-enum { REGISTRY_BYTES_MAX = 256 << 20 }; /* For the responses about one subject. */
+/* The memory limit for the schema registry's responses about one subject. */
+enum { REGISTRY_BYTES_MAX = 256 << 20 };
 
 struct migration {
     struct migrate_options options;
@@ -108,28 +118,39 @@ struct migration {
     struct io *io;
     struct client_call metadata; /* The response has this cluster's nodes and topics. */
     struct source source;
-    struct copy_topic *topics; /* Every selected topic that was ever seen on either side. */
+    /* Every selected topic that has been seen in the source cluster or in this one. */
+    struct copy_topic *topics;
     struct kv_map by_name;
-    bool is_cut_over; /* The cutover is done: there are former copies, and no active ones. */
+    /* The migration is complete: some topics were migrated, and none is still being copied. */
+    bool is_cut_over;
     struct acl_list acls;
-    struct kv_map source_offsets; /* The set of group offsets that the last refresh saw. */
+    /* The group offsets that the source cluster had when they were last copied. */
+    struct kv_map source_offsets;
     struct remote source_registry;
     struct remote own_registry;
     struct kv_map copied_versions; /* The schema versions that have been copied. */
     bool has_copied_registry;
     char source_cluster[128]; /* The source's cluster id. */
-    bool is_registry_listed;  /* The source has the table REGISTRY_TOPIC, and it is not excluded. */
-    bool is_registry_hidden;  /* The source's ACLs hide whether it has that table. */
-    int64_t registry_end;     /* The offset up to which the table REGISTRY_TOPIC has been copied. */
-    /* The earliest time at which a record may trigger another copy of the registry. */
+    /* The source cluster has a schema registry topic (REGISTRY_TOPIC), and the user has not
+     * excluded it from the migration. */
+    bool is_registry_listed;
+    /* The source's ACLs do not let this user see whether it has a schema registry topic. */
+    bool is_registry_hidden;
+    int64_t registry_end; /* The offset up to which the table REGISTRY_TOPIC has been copied. */
+    /* The earliest time at which a record with an unknown schema id may cause the source's schema
+     * registry to be copied again. */
     uint64_t registry_due_ns;
-    struct kv_map schema_states; /* An enum schema_state for each id and each GUID. */
+    /* The enum schema_state of each source schema, by its id and by its GUID. */
+    struct kv_map schema_states;
     struct kv_map own_schemas;   /* This cluster's registry, read only if a record needs it. */
     uint64_t own_schemas_due_ns; /* When `own_schemas` expires, and must be read again. */
     struct importer *importer;
     struct kv_map warnings;
-    bool is_refreshed; /* The last refresh has skipped nothing. */
-    bool is_stopped;   /* The source's clients must have stopped by now. */
+    /* The last periodic sync of topics, schemas, group offsets and ACLs skipped nothing. */
+    bool is_refreshed;
+    /* The cutover (the final switch to this cluster) has begun, so the source's producers and
+     * consumers must have stopped. */
+    bool is_stopped;
 
     uint64_t verified_records;
     uint64_t copied_group_count;
@@ -150,9 +171,9 @@ struct migration {
 void migrate_warn(struct migration *migration, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
-/** Handle the result @err of copying one topic, partition or group. If the migration will end with
- * a cutover, return @err. Otherwise warn of @error, mark the lag as unknown and return PYR_OK, so
- * that one failure does not hold back the rest. */
+/** Handle the result @err of copying one topic, partition or group. If the migration will end by
+ * switching clients to this cluster (a cutover), return @err. Otherwise warn of @error, mark the
+ * lag as unknown and return PYR_OK, so that one failure does not hold back the rest. */
 MUST_CHECK enum pyr_err migrate_tolerate(struct migration *migration,
                                          enum pyr_err err,
                                          const struct pyr_error *error);
@@ -201,13 +222,13 @@ void migrate_stop(struct migration *migration, struct copy_partition *part);
 /** Stop reading all partitions. */
 void migrate_stop_all(struct migration *migration);
 
-/** Delete the old records that the source cluster has deleted, and start reading the partitions
- * that are not being read yet. */
+/** Delete from the migrated topics the old records that the source cluster has deleted. Then start
+ * reading the source partitions that are not being read yet. */
 MUST_CHECK enum pyr_err migrate_resume(struct migration *migration, struct pyr_error *reterr);
 
-/** Wait briefly for records, and append those that have arrived. After an error, the caller must
- * call migrate_resume. A record that cannot be copied stops only its partition, except in a
- * cutover. */
+/** Wait briefly for records from the source, and append those that have arrived. After an error,
+ * the caller must call migrate_resume. A record that cannot be copied stops only its partition,
+ * unless the migration is to end with a cutover (the final switch to this cluster). */
 MUST_CHECK enum pyr_err migrate_copy(struct migration *migration, struct pyr_error *reterr);
 
 /* -- registry.c -- */
@@ -261,13 +282,13 @@ MUST_CHECK enum pyr_err migrate_verify(struct migration *migration, struct pyr_e
 
 /* -- groups.c and acls.c -- */
 
-/** Copy the consumer group offsets for the topics that are being copied. During the cutover
- * (`is_stopped`), returns PYR_ERR_LOCKED if such a group still has members in the source
- * cluster. */
+/** Copy the consumer group offsets for the migrated topics. During the cutover (the final switch to
+ * this cluster), returns PYR_ERR_LOCKED if a group that reads these topics still has members in the
+ * source cluster. */
 MUST_CHECK enum pyr_err migrate_groups(struct migration *migration, struct pyr_error *reterr);
 
-/** After the cutover, warn of group offsets that this cluster has for the copied topics, but that
- * the source cluster does not have. */
+/** After the migration has completed, warn of group offsets for the migrated topics that exist in
+ * this cluster but not in the source cluster. */
 void migrate_warn_extra_offsets(struct migration *migration);
 
 /** Convert the source cluster's @count ACL @bindings into the empty @list, and warn of those that

@@ -15,21 +15,24 @@
 #include "schema/codec/keys.h"
 #include "schema/codec/logical.h"
 
-/* A lost source may have given out ids that its last records have, but that were not copied. A
- * promotion skips this many. */
+/* When a migration is completed without its source cluster, the registry skips this many schema
+ * ids. The source may have assigned ids that appear in its last records, but whose schemas were
+ * never copied. */
 enum { PROMOTION_SKIPPED_IDS = 10000 };
 
-/* One walk over the source's subjects. */
+/* The state of one pass over the subjects of the source's schema registry. */
 struct registry_pass {
     struct migration *migration;
-    bool is_thorough; /* Also read the settings, and the versions that were copied before. */
+    /* Also copy the compatibility settings, and reread the schema versions that were copied
+     * before. */
+    bool is_thorough;
     size_t changed_count;
     /* Why the last schema was refused, or PYR_OK. Another pass may succeed, once the schemas that
      * it refers to have been copied. */
     struct pyr_error refusal;
 };
 
-/* What `copied_versions` has for each version. */
+/* The value that migration->copied_versions stores for each schema version that was copied. */
 struct copied_version {
     int32_t id;
     int32_t is_deleted;
@@ -68,7 +71,8 @@ static void leave_out_setting(struct migration *migration, struct json_node *set
     json_remove(setting);
 }
 
-/* Copy the compatibility level of @subject, or the global one if it is empty. */
+/* Copy the compatibility level of the schema registry subject @subject. If @subject is empty, copy
+ * the registry's global level. */
 static enum pyr_err copy_level(struct migration *migration,
                                struct bytes subject,
                                struct pyr_error *reterr)
@@ -141,7 +145,8 @@ static enum pyr_err copy_version(struct registry_pass *pass,
     note_source_schema(migration, now.id, json_text(json_get(schema, "guid")),
                        err == PYR_OK ? SCHEMA_COPIED : SCHEMA_REFUSED);
     if (err == PYR_ERR_INVALID && strstr(reterr->message, OVERWRITE_REFUSAL)) {
-        /* The registry's own message is written for users of its REST API. */
+        /* Replace the registry's error message, which is meant for users of its REST API, with one
+         * about the migration. */
         bool is_deleted_here = strstr(reterr->message, "--reuse-schema-ids") != NULL;
         return err_set(
             reterr, PYR_ERR_FOREIGN, "this cluster has %s with the source's id %" PRId32 "%s",
@@ -240,7 +245,8 @@ static enum pyr_err copy_registry(struct migration *migration, struct pyr_error 
         pass = (struct registry_pass){.migration = migration, .is_thorough = is_thorough};
         TRY(run_registry_pass(&pass, reterr));
     } while (pass.refusal.code != PYR_OK && pass.changed_count > 0);
-    /* Copy the global compatibility level last, so that a refused migration leaves it unchanged. */
+    /* Copy the global compatibility level last, so that it stays unchanged if a schema conflict
+     * aborts the migration. */
     if (is_thorough) {
         TRY(copy_level(migration, bytes_of_text(""), reterr));
     }
@@ -267,7 +273,8 @@ static void note_copied_table(struct migration *migration, const struct kv_map *
         if (key_is_of(entry.key, "version") &&
             subject_version_get(entry.key, entry.value, &version)) {
             migrate_note_schema(migration, version.id, SCHEMA_COPIED);
-            version.id.number = 0; /* Also note the GUID. */
+            /* Record the schema a second time, under its GUID instead of its id. */
+            version.id.number = 0;
             migrate_note_schema(migration, version.id, SCHEMA_COPIED);
         }
     }
@@ -319,7 +326,8 @@ static bool is_target_importing(struct migration *migration)
     return is_importing;
 }
 
-/* Add to @text what a refused migration leaves in this cluster, and how to undo that. */
+/* Append to @text a description of what the aborted migration leaves in this cluster, and how to
+ * remove it. */
 static void describe_leftovers(struct migration *migration, struct strbuf *text)
 {
     uint64_t count = 0;
@@ -398,7 +406,8 @@ static enum pyr_err end_import(struct migration *migration, struct pyr_error *re
     enum pyr_err err = client_topic_open(migration->client, REGISTRY_TOPIC, 0, &table, reterr);
 
     client_topic_close(migration->client, table);
-    /* There is no registry, or this user cannot have copied one. */
+    /* The cluster has no schema registry, or this user may not access it and so cannot have copied
+     * schemas into it. */
     if (err == PYR_ERR_NOT_FOUND || err == PYR_ERR_DENIED) {
         return PYR_OK;
     }

@@ -17,8 +17,8 @@
 #include "io/io.h"
 
 enum {
-    /* The pause after a record has triggered a copy of the registry over REST, as a multiple of the
-     * time that the copy took. */
+    /* After a record with an unknown schema id has caused the source's registry to be copied over
+     * REST, the next such copy must wait. The wait is this many times as long as the copy took. */
     WALK_PAUSE_FACTOR = 4,
     OWN_SCHEMAS_AGE_MS = 30000,
 };
@@ -78,7 +78,7 @@ static bool copies_registry(const struct migration *migration)
     return migration->options.registry_url || migration->is_registry_listed;
 }
 
-/* Return whether the source has, or may later have, a registry to copy. */
+/* Return whether the source cluster has, or may later have, a schema registry to copy. */
 static bool may_copy_registry(const struct migration *migration)
 {
     bool is_excluded = name_list_matches(&migration->options.excluded, REGISTRY_TOPIC);
@@ -105,7 +105,8 @@ static enum pyr_err cover_records(struct migration *migration, struct pyr_error 
 {
     uint64_t start_ns = io_now_mono_ns(migration->io);
 
-    /* If the copy fails, records must not trigger another; the next refresh retries it. */
+    /* If copying the schema registry fails, do not retry for each record with an unknown schema id.
+     * Leave the retry to the next periodic refresh of the source's metadata. */
     migration->registry_due_ns = UINT64_MAX;
     if (!copies_registry(migration)) {
         TRY(look_for_registry(migration, reterr));
@@ -184,9 +185,10 @@ static bool find_missing_id(const struct migration *migration,
     return true;
 }
 
-/* Return whether a record of @topic may be copied although its schema @id was not, even by an
- * up-to-date copy of the registry. Warns if consumers could decode the record with the wrong
- * schema. That cannot happen with a GUID, which is the same in every registry. */
+/* Return whether a record of @topic may be copied although its schema @id is missing, even after
+ * the source's registry was copied again. Warns if consumers could decode the record with the wrong
+ * schema. That cannot happen if @id is a GUID, because a GUID means the same schema in every
+ * registry. */
 static bool allows_missing_id(struct migration *migration,
                               struct copy_topic *topic,
                               const struct schema_id *id,

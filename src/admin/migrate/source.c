@@ -10,7 +10,8 @@
 
 enum { WAKE_BYTES = 2 << 20, WAKE_RECORD_BYTES = 128, CREDENTIAL_BYTES = 2048 };
 
-/* The properties file can override these. A version of librdkafka may lack some of them. */
+/* Default librdkafka properties, which the user's properties file can override. Not every version
+ * of librdkafka supports all of them. */
 static const char *const defaults[][2] = {
     {"client.id", "pyralog-migrate"},     {"fetch.wait.max.ms", "100"},
     {"fetch.error.backoff.ms", "100"},    {"fetch.queue.backoff.ms", "10"},
@@ -231,8 +232,8 @@ static rd_kafka_resp_err_t read_headers(struct source *source, struct record *re
     return code == RD_KAFKA_RESP_ERR__NOENT ? RD_KAFKA_RESP_ERR_NO_ERROR : code;
 }
 
-/* Once its queue has been full, librdkafka before 2.2 fetches nothing for a second. Setting the
- * same credentials again wakes its threads, and has no other effect. */
+/* Work around a stall in librdkafka before 2.2, which fetches nothing for a second after its queue
+ * has been full. Setting the same credentials again wakes its threads, and has no other effect. */
 static void wake_fetchers(struct source *source)
 {
     char user[CREDENTIAL_BYTES] = "";
@@ -246,9 +247,10 @@ static void wake_fetchers(struct source *source)
     source->polled_bytes = 0;
 }
 
-/* Replace source->message with the next one, or NULL. If a fetch returns only batches that
- * compaction has emptied, librdkafka assumes that a record did not fit. After ten such fetches it
- * reports that as an error, but has moved on all the same. Starting over would repeat the error. */
+/* Replace source->message with the next message from librdkafka, or NULL. Ignore one false error:
+ * if ten fetches return only batches that compaction has emptied, librdkafka reports that a record
+ * is too large. It has already moved past those batches, and restarting the read would only repeat
+ * the error. */
 static void take_message(struct source *source, int wait_ms)
 {
     do {

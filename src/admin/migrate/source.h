@@ -24,12 +24,13 @@ struct source {
     rd_kafka_message_t *message; /* The message that source_poll returned last. */
     struct record_header *headers;
     size_t header_capacity;
-    size_t polled_bytes; /* The bytes polled since the fetchers were last woken. */
+    /* The bytes received since librdkafka's fetcher threads were last woken. */
+    size_t polled_bytes;
 
-    /* From librdkafka's log. */
+    /* The queue of librdkafka's log messages. The fields below are taken from those messages. */
     rd_kafka_queue_t *logs;
     char last_failure[200];
-    /* Bit N is set if an ACL had the resource type N, which librdkafka does not know. */
+    /* Bit N is set if librdkafka has logged an ACL with a resource type N that it does not know. */
     uint32_t unknown_resources;
 };
 

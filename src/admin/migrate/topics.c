@@ -162,7 +162,8 @@ static bool is_copied(enum topic_config key, rd_kafka_ConfigSource_t origin)
     return group != TOPIC_CONFIG_GROUP_DURABILITY && group != TOPIC_CONFIG_GROUP_NO_EFFECT;
 }
 
-/* The settings that the source reports. A value of NULL stands for this cluster's default. */
+/* The settings of a topic in the source cluster. A NULL value means that this cluster's default
+ * applies. */
 struct copied_settings {
     bool is_known[TOPIC_CONFIG_COUNT];
     const char *values[TOPIC_CONFIG_COUNT];
@@ -292,9 +293,10 @@ static enum pyr_err update_topic(struct migration *migration,
     bool needs_partitions = !row || count > row->partition_count;
     change.partition_count = needs_partitions ? count : 0;
     if (change.partition_count > 0) {
-        /* A migrated topic gets more partitions only if the request names its source cluster. The
-         * request also requires the current version, so that it cannot undo a concurrent
-         * cutover. */
+        /* The controller adds partitions to a topic under migration only if the request names the
+         * source cluster. Also make the request conditional on the topic's current version, so that
+         * it cannot make the topic read-only again if another process has just completed the
+         * migration. */
         client_topic_set(&change, TOPIC_CONFIG_MIGRATION_SOURCE, listing->cluster_id);
         change.version = row ? row->version : 0;
     }
@@ -366,9 +368,9 @@ static enum pyr_err update_topics(struct migration *migration,
     return err;
 }
 
-/* Skip the source's topics whose names are taken in this cluster by topics that are not copies from
- * the cluster @cluster_id. If there is such a topic and no copy at all, fail instead, because the
- * user may have swapped source and target. */
+/* Skip each source topic whose name is already taken in this cluster by a topic that was not
+ * migrated from the cluster @cluster_id. If there is such a clash and no topic has been migrated
+ * yet, fail instead, because the user may have swapped source and target. */
 static enum pyr_err skip_foreign(struct migration *migration,
                                  const char *cluster_id,
                                  struct pyr_error *reterr)
@@ -408,8 +410,8 @@ static enum pyr_err skip_foreign(struct migration *migration,
     return PYR_OK;
 }
 
-/* Record whether the source cluster has a Pyralog schema registry. Unless it is excluded, it is
- * copied whichever topics are selected. */
+/* Record whether the source cluster has a Pyralog schema registry. The registry is copied
+ * regardless of which topics are selected, unless the user has excluded it. */
 static void choose_registry(struct migration *migration, const struct topic_listing *listing)
 {
     bool is_listed = false;

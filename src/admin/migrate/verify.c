@@ -224,12 +224,12 @@ static enum pyr_err verify_some(struct migration *migration,
                                 struct pyr_error *reterr)
 {
     uint32_t compacted = 0;
-    /* Retention keeps moving the source's start offsets. */
+    /* Look up the source's start offsets again, because retention keeps advancing them. */
     TRY(migrate_find_bounds(migration, reterr));
     COPY_FOREACH (part, migration) {
         bool is_by_key = part->topic->is_compacted;
-        /* Verify a compacted topic only once its producers have stopped. A newer record could make
-         * the source compact away one that the copy still has. */
+        /* Verify a compacted topic only once its producers have stopped. Otherwise a newer record
+         * could make the source's compaction remove an older one that the copy still has. */
         bool must_wait =
             is_by_key && (!migration->is_stopped || compacted == COMPACTED_PARTITIONS_MAX);
         part->verified = MAX(part->verified, part->source_start);
