@@ -165,9 +165,10 @@ static void share_bandwidth(struct plan *plan, const struct rebalance_options *o
     }
 }
 
-/* Return how many reassignments may be in progress, @elapsed_ns after the start: 0 if the finished
- * ones have exceeded the rate limit. The nodes apply that limit only within one reassignment, so a
- * series of small partitions has to be paced here. */
+/* Return how many reassignments may be in progress, @elapsed_ns after the start. Return 0 if the
+ * bytes copied by the finished ones exceed what the rate limit allows for that time. The nodes
+ * apply that limit only within one reassignment, so a series of small partitions has to be paced
+ * here. */
 static int64_t moves_allowed(const struct plan *plan,
                              const struct rebalance_options *options,
                              uint64_t elapsed_ns)

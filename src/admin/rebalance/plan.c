@@ -6,8 +6,9 @@
 
 #include "base/assert.h"
 
-/* Partitions up to this size count as equal. Their totals are balanced separately, or all empty
- * topics would end up on the nodes that happen to have the fewest bytes. */
+/* Partitions up to this size all count as equally large, and are balanced separately from the
+ * larger ones. Otherwise all empty topics would end up on the nodes that happen to hold the fewest
+ * bytes. */
 #define SMALL_BYTES MIB
 
 enum { ROUNDS_MAX = 16 };
@@ -16,15 +17,19 @@ struct node_load {
     bool is_eligible; /* The node is up, and is not being decommissioned. */
     bool is_full;
     struct bytes rack;
-    int64_t spare_bytes;  /* The disk space left after the planned copies. */
-    int64_t topic;        /* The weight of its partitions of the current topic. */
-    int64_t totals[2];    /* The weight of all its small partitions, and of all its large ones. */
-    struct plan_row *via; /* For shift_leaders(): the leadership that this node could take over. */
+    int64_t spare_bytes; /* The disk space left after the planned copies. */
+    /* The node's load from the partitions of the topic that is being balanced. */
+    int64_t topic;
+    /* The node's load over all topics, separately for small and for large partitions. */
+    int64_t totals[2];
+    /* For shift_leaders(): the partition whose leadership this node could take over. */
+    struct plan_row *via;
 };
 
 struct planner {
     const struct view *view;
-    struct plan_row *rows;  /* One for each partition, sorted by topic and then by falling size. */
+    /* One entry for each partition, sorted by topic and then by descending size. */
+    struct plan_row *rows;
     struct plan_row *first; /* The rows of the current topic. */
     struct plan_row *end;
     struct node_id short_node;
@@ -32,7 +37,8 @@ struct planner {
     struct node_load loads[EPOCH_NODES]; /* The load of each node, by node id. */
 };
 
-/* A possible move. The first three fields say how much it improves, in order of importance. */
+/* A candidate move of one replica. The first three fields measure how much it improves the
+ * placement, most important first. */
 struct move {
     int64_t racks;
     int64_t topic;
@@ -94,9 +100,9 @@ static int64_t bytes_to_copy(const struct plan_row *row, struct node_id node)
     return (int64_t)(row->bytes - (replica ? replica->status.bytes : 0));
 }
 
-/* Update the loads of the nodes that host the partition @row. @to_topic and @to_total are 1, 0 or
- * -1, and say whether to add or remove its weight in the load of the current topic and in the total
- * load. */
+/* Update the loads of the nodes that have a replica of the partition @row. Each node has one load
+ * for the current topic and one for all topics. @to_topic and @to_total say what to do with each: 1
+ * adds the partition, -1 removes it, and 0 changes nothing. */
 static void count_row(struct planner *planner,
                       const struct plan_row *row,
                       int to_topic,
@@ -210,9 +216,9 @@ static uint32_t enqueue_followers(struct planner *planner,
     return count;
 }
 
-/* Search for a node that leads at least two fewer partitions of the current topic than @from, and
- * that can relieve @from through a chain of leadership moves, each to a follower. Return that node,
- * or node 0. */
+/* Search for a node that can take over one leadership from @from, directly or through a chain of
+ * transfers from a leader to one of its followers. That node must lead at least two fewer
+ * partitions of the current topic than @from. Return it, or node 0. */
 static struct node_id find_chain(struct planner *planner, struct node_id from)
 {
     struct node_id queue[EPOCH_NODES] = {from};
@@ -337,8 +343,9 @@ static bool has_only_eligible_nodes(const struct planner *planner, const struct 
     return true;
 }
 
-/* Keep in @plan the partitions that change, and those that are already moving to eligible nodes,
- * so that they count toward the limits of the rebalance. */
+/* Remove from @plan the partitions that need no change. Keep those that are already being
+ * reassigned to usable nodes, so that they count toward the rebalance's concurrency and bandwidth
+ * limits. */
 static void drop_unchanged_rows(struct planner *planner, struct plan *plan)
 {
     for (uint32_t index = 0; index < planner->view->partition_count; index++) {

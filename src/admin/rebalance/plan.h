@@ -26,7 +26,8 @@ struct plan_row {
     uint64_t bytes_per_s; /* The rate limit for each new replica, or 0 for no limit. */
     uint64_t transfer_ns; /* When to request the leadership transfer again. */
     uint32_t transfers;
-    uint32_t moves; /* The partition's number of reassignments, including this one. */
+    /* How often the partition has been reassigned in its lifetime, including this reassignment. */
+    uint32_t moves;
     bool is_requested;
     bool is_done;
     struct pyr_error error; /* Why the reassignment failed. */
@@ -35,9 +36,10 @@ struct plan_row {
 struct plan {
     struct plan_row *rows;
     uint32_t count;
-    uint32_t copies;           /* Number of rows with new replicas. */
-    uint64_t bytes;            /* The total number of bytes to copy. */
-    uint32_t omitted;          /* Moves in progress that the plan can neither finish nor cancel. */
+    uint32_t copies; /* The number of partitions that get a new replica. */
+    uint64_t bytes;  /* The total number of bytes to copy. */
+    /* The number of reassignments in progress that the plan can neither finish nor cancel. */
+    uint32_t omitted;
     struct node_id short_node; /* A node that lacks the disk space for its share, or 0. */
 };
 
