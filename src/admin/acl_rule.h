@@ -27,7 +27,8 @@ struct acl_rule {
 struct acl_list {
     struct wire_access *acls;
     uint32_t count;
-    struct region *region; /* Holds the names of the topics' subjects. */
+    /* Holds the generated schema registry subject names, TOPIC-key and TOPIC-value. */
+    struct region *region;
 };
 
 /** Add the operation called @name to @rule. Returns PYR_ERR_INVALID if there is no such

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The interface between an engine (a subdirectory of src/admin) and the program that runs it.
+ * The interface between an engine and the program that runs it. An engine is a long-running admin
+ * operation, such as a backup or a migration, in a subdirectory of src/admin.
  *
  * An engine takes a struct of options and a reporter. It parses no arguments, uses no terminal and
  * handles no signals. The header of each engine says which structs it passes to the reporter as
@@ -12,21 +13,24 @@
 
 #include "client/client.h"
 
-/* A problem after which the engine continues. */
+/* The kinds of problems that an admin operation reports without stopping. */
 enum notice_kind {
     NOTICE_WARNING,
-    NOTICE_FAILURE, /* A part of the work has failed, although the engine may return PYR_OK. */
-    NOTICE_RETRY,   /* The engine is about to repeat the step that has failed. */
+    /* A part of the operation has failed, although the operation may still return PYR_OK. */
+    NOTICE_FAILURE,
+    NOTICE_RETRY, /* The operation is about to repeat the step that has failed. */
 };
 
-/* Each callback may be NULL. Its argument is valid only during the call. */
+/* The callbacks through which a long-running admin operation reports progress, results and
+ * warnings. Each may be NULL. A callback's argument is valid only during the call. */
 struct reporter {
     void *ctx;
     void (*on_notice)(void *ctx, enum notice_kind kind, const struct pyr_error *notice);
     /* Receives progress reports. It is called often, so it must limit how often it prints. */
     void (*on_progress)(void *ctx, const void *progress);
     void (*on_result)(void *ctx, const void *result);
-    /* Returns whether the engine should stop. Only endless work calls it. It must not block. */
+    /* Returns whether the operation should stop, for example after Ctrl-C. Only operations that
+     * would otherwise run forever call it. It must not block. */
     bool (*is_interrupted)(void *ctx);
 };
 

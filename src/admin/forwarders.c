@@ -51,7 +51,7 @@ void forward_note_put(struct strbuf *text, const struct forward_note *note)
     ASSERT(!text->is_truncated);
 }
 
-/* Return the number @name of @root if it is from 0 to @max, and otherwise 0. */
+/* Return the numeric JSON field @name of @root if it is between 0 and @max, and otherwise 0. */
 static int64_t get_note_number(const cJSON *root, const char *name, int64_t max)
 {
     double number = cJSON_GetNumberValue(cJSON_GetObjectItemCaseSensitive(root, name));

@@ -11,33 +11,37 @@
 #include "base/json.h"
 #include "client/api.h"
 
-/* Prefixes that a forwarder's name is appended to. The first gives its consumer group at the site.
- * The second gives its transactional id and its group of receipts at the center. */
+/* Prefixes that a forwarder's name is appended to. The first gives its consumer group in the local
+ * cluster. The second gives its transactional id in the target cluster, and the group there in
+ * which it records which transaction committed last. */
 #define FORWARDER_GROUP_PREFIX    "forward."
 #define FORWARDER_RECEIPTS_PREFIX "pyralog-forward."
 
 enum { FORWARD_NOTE_BYTES = WIRE_METADATA_BYTES_MAX };
 
-/* All fields are 0 or empty for an offset without a note, such as one that was reset. */
+/* The state that a forwarder stores in the metadata of a committed offset. All fields are 0 or
+ * empty if an offset has no such metadata, for example after it was reset. */
 struct forward_note {
     uint32_t target_hash; /* A hash of the options --to and --prefix; 0 if nothing was sent yet. */
-    uint32_t center_hash; /* A hash of the center's cluster id; 0 if nothing was sent yet. */
-    int32_t center_partition; /* The partition that receives the records. */
+    uint32_t center_hash; /* A hash of the target cluster's id; 0 if nothing was sent yet. */
+    int32_t center_partition; /* The partition in the target cluster that receives the records. */
 
-    /* A transaction whose outcome is unknown, if `receipt` is not 0. If it has committed, the
-     * position is `doubtful_count` offsets further, after a record of the leader epoch
-     * `doubtful_epoch`. */
+    /* If not 0, the random id of a transaction in the target cluster whose outcome is unknown. If
+     * it did commit, `doubtful_count` more offsets have been forwarded, and the last of those
+     * records has the leader epoch `doubtful_epoch`. */
     uint64_t receipt;
     int64_t doubtful_count;
     int32_t doubtful_epoch;
 
-    char problem[PYR_ERROR_MESSAGE_MAX]; /* Why this partition is stopped. */
+    char problem[PYR_ERROR_MESSAGE_MAX]; /* Why forwarding of this partition has stopped. */
 
-    /* Only one note of a forwarder has these. */
-    char outage[PYR_ERROR_MESSAGE_MAX]; /* Why the forwarder is waiting. */
+    /* This and the following fields describe the whole forwarder, and are stored with only one of
+     * its partitions. `outage` says why forwarding is interrupted. */
+    char outage[PYR_ERROR_MESSAGE_MAX];
     /* Describes the last records that were deleted before they were sent. */
     char loss[PYR_ERROR_MESSAGE_MAX];
-    int64_t loss_ms; /* When that loss was found, in milliseconds since 1970. */
+    /* When the deletion that `loss` describes was noticed, in milliseconds since 1970. */
+    int64_t loss_ms;
 };
 
 /** Append @note, encoded as JSON, to @text, which must have space for FORWARD_NOTE_BYTES. */
@@ -50,11 +54,11 @@ void forward_note_parse(struct bytes text, struct forward_note *ret_note);
 struct forwarder_status {
     char name[GROUP_NAME_BYTES_MAX + 1];
     bool is_running;
-    int64_t lag;    /* The backlog in records. */
-    int64_t lag_ms; /* The age of the oldest record in the backlog. */
+    int64_t lag;    /* The number of records that have not been forwarded yet. */
+    int64_t lag_ms; /* The age of the oldest record that has not been forwarded yet. */
     uint32_t stopped_count;
     struct forward_note
-        notes; /* The first problem, the outage and the last loss among its notes. */
+        notes; /* Merged over all partitions: the first error, and the latest lost records. */
 };
 
 /* A zeroed list is empty. */
@@ -63,8 +67,9 @@ struct forwarder_list {
     size_t count;
 };
 
-/** Append the forwarders that the user may describe to @list. The caller must free its rows, even
- * after an error. Blocks. */
+/** Append to @list the status of each forwarder (a process that copies records to another cluster)
+ * whose group the user may describe. The caller must free the list's rows, even after an error.
+ * Blocks. */
 MUST_CHECK enum pyr_err forwarders_read(struct pyr_client *client,
                                         struct forwarder_list *list,
                                         struct pyr_error *reterr);

@@ -10,7 +10,7 @@
 
 enum cell_type {
     CELL_TEXT,
-    CELL_BINARY, /* Text that JSON must not alter; see json_put_bytes. */
+    CELL_BINARY, /* Binary data, which must survive JSON encoding unchanged; see json_put_bytes. */
     CELL_FLAG,
     /* For the remaining types, a negative number is unknown: "-" in text, and null in JSON. */
     CELL_NUMBER,   /* "1234" */
@@ -21,7 +21,7 @@ enum cell_type {
     CELL_OPTIONAL, /* Like CELL_COUNT, but JSON leaves an unknown number out. */
 };
 
-/* A table of columns ends with a zeroed row. */
+/* One column of a listing. An array of columns ends with a zeroed element. */
 struct listing_column {
     const char *key; /* The column's key in JSON; NULL leaves the column out of JSON. */
     /* The column's heading in text; NULL leaves the column out. A leading space widens the gap

@@ -14,7 +14,8 @@
 
 enum {
     FETCH_BYTES = 64 * KIB,
-    POLL_RECORDS = 100, /* Maximum records in one poll. The position is committed after each. */
+    /* Maximum number of dead letters in one poll. The offset is committed after each poll. */
+    POLL_RECORDS = 100,
     /* Maximum size of the records that are sent, but not acknowledged. */
     PENDING_BYTES_MAX = 256 * KIB,
     NUMBER_BYTES = 24,
@@ -29,11 +30,13 @@ struct redrive {
     struct client_topic *dlq;
     struct client_topic *topic;
     struct topic_id_text topic_id;
-    /* The offsets that earlier redrives have committed; NULL if there are none. */
+    /* How far earlier calls have processed the dead-letter topic, as a group's committed offsets;
+     * NULL if there are none. */
     struct pyr_group *positions;
     struct pyr_consumer *dead_letters;
     struct pyr_consumer *originals;
-    struct pyr_batch batch; /* The batch that `originals` returned last. */
+    /* The last batch that was read from the dead letters' original topic. */
+    struct pyr_batch batch;
     struct pyr_producer *producer;
     size_t pending_bytes;
 };
@@ -130,8 +133,8 @@ static enum pyr_err open_redrive(struct redrive *redrive, struct pyr_error *rete
     TRY(open_reader(redrive, &redrive->dead_letters, reterr));
     TRY(open_reader(redrive, &redrive->originals, reterr));
     pyr_producer_options_init(&producing);
-    /* Otherwise each run would add a producer id to the partitions' state, and could displace real
-     * ones. */
+    /* Do not use an idempotent producer. Each call would add a new producer id to the partitions'
+     * state, which could evict the ids of real producers. */
     producing.is_idempotent = false;
     /* A record may fit the topic's size limit only if it is compressed. */
     producing.compression = PYR_COMPRESSION_LZ4;
@@ -153,7 +156,8 @@ static struct bytes header_value(const struct pyr_record *record, const char *na
     return (struct bytes){0};
 }
 
-/* Return the number in the header @name, or -1 unless it is from 0 to @max. */
+/* Return the number in the header @name of @record, or -1 if it is missing or not between 0 and
+ * @max. */
 static int64_t header_number(const struct pyr_record *record, const char *name, int64_t max)
 {
     const struct bytes value = header_value(record, name);
@@ -221,8 +225,8 @@ static enum pyr_err flush_records(struct redrive *redrive, struct pyr_error *ret
     return pyr_producer_flush(redrive->producer, reterr);
 }
 
-/* Start to send the record that @dead_letter stands for back to its topic. Skip a dead letter of
- * another group or topic. */
+/* Start to send the original record of @dead_letter back to its topic. Skip a dead letter that
+ * comes from another group or topic. */
 static enum pyr_err send_dead_letter(struct redrive *redrive,
                                      const struct pyr_record *dead_letter,
                                      struct pyr_error *reterr)
@@ -239,8 +243,9 @@ static enum pyr_err send_dead_letter(struct redrive *redrive,
                      bytes_of_text(options->topic))) {
         return PYR_OK;
     }
-    /* In a topic that has been recreated, the offset belongs to another record. A dead letter that
-     * Kafka wrote has no topic id, so only a copy can show that the record is the same. */
+    /* If the topic was recreated, the dead letter's offset now belongs to another record, so
+     * compare the topic ids. A dead letter that Kafka wrote has no topic id. Then only the copy of
+     * the record in the dead letter can show that it is the same record. */
     const struct bytes topic_id = header_value(dead_letter, "__dlq.errors.topic.id");
     bool is_same_topic = bytes_equal(topic_id, bytes_of_text(redrive->topic_id.text));
     bool has_copy = dead_letter->key || dead_letter->value;
@@ -339,8 +344,8 @@ static enum pyr_err redrive_partition(struct redrive *redrive,
     if (position >= end) {
         return PYR_OK;
     }
-    /* Commit the position before sending anything. Otherwise a user who lacks the permission to
-     * commit would send the same records with each attempt. */
+    /* First commit the current offset in the dead-letter topic, to test the permission to commit. A
+     * user who lacks it would otherwise send the same records again with each attempt. */
     TRY(commit_position(redrive, number, position, reterr));
     pyr_consumer_unassign(redrive->dead_letters, name, PYR_PARTITION_ALL);
     TRY(pyr_consumer_assign(redrive->dead_letters, name, (int32_t)number, position, reterr));

@@ -29,8 +29,11 @@ struct redrive_options {
 
 struct redrive_result {
     uint64_t sent;
-    uint64_t missing; /* Dead letters without a copy, whose record or topic has been deleted. */
-    bool has_more;    /* The redrive stopped at its deadline, so dead letters may remain. */
+    /* Dead letters that could not be sent back, because the original record is gone and
+     * the dead letter holds no copy of it. */
+    uint64_t missing;
+    /* The deadline was reached first, so some dead letters may not have been sent back. */
+    bool has_more;
 };
 
 /** Send the records that the share group has dead-lettered back to their topic. This covers the

@@ -19,7 +19,8 @@
 
 /* -- Parsing a shard's status -- */
 
-/* Return the number or flag @name, times @unit. A missing field reads as zero. */
+/* Return the numeric or boolean JSON field @name of @object, multiplied by @unit. A missing field
+ * reads as zero. */
 static uint64_t number_of(const cJSON *object, const char *name, uint64_t unit)
 {
     const cJSON *field = cJSON_GetObjectItemCaseSensitive(object, name);
@@ -169,8 +170,9 @@ static void parse_problems(const cJSON *shard, const struct view *view, struct v
 
 /* -- Replicas -- */
 
-/* Take the partition's voters from the status @row of @replica, if it is the best source so far.
- * The best source is the newest leader or, without one, the replica with the longest log. */
+/* Take the partition's list of voters from the status @row of @replica, unless a more reliable
+ * replica has already supplied it. The most reliable is the leader with the highest epoch or,
+ * without a leader, the replica with the longest log. */
 static void parse_voters(const cJSON *row, const struct view_replica *replica, struct view *view)
 {
     struct snapshot_partition *partition = &view->partitions[replica->partition - view->partitions];
@@ -364,8 +366,8 @@ static void resolve_voters(struct view *view)
         struct view_replica replica = replicas[index];
         /* If no node has reported the voters, assume the nodes with the lowest IDs. */
         if (replica.is_voter || (view->voter_count == 0 && index < METADATA_VOTERS_MAX)) {
-            /* A voter that reports itself as a learner has a new disk; the vote belongs to the old
-             * one. */
+            /* If a voter's node reports that it is a learner, its disk was replaced. The vote
+             * belongs to the lost disk, so show the replica as still joining. */
             replica.status.is_joining |= replica.status.is_learner;
             replicas[index] = replicas[count];
             replicas[count] = replica;

@@ -38,13 +38,16 @@ struct view_node {
     /* What the node reports, merged over its shards. All zero if the node is down. */
     struct reported_shard status;
     struct stats_counters counters;
-    /* The node's address from `cluster add` or `set-address`, if a peer fails to reach it there. */
+    /* The address that was registered for the node with `cluster add` or `set-address`. It is set
+     * only if another node fails to connect to that address. */
     char listed_address[ADDRESS_BYTES_MAX + 1];
     char trouble[160];            /* The error, if the node did not respond. */
     enum client_refusal refusal;  /* Why the node did not respond, if that is known. */
     uint32_t shards_unresponsive; /* Shards that did not respond. */
-    uint32_t leads;               /* Partitions in this snapshot that the node leads. */
-    uint32_t replicas;            /* Partitions listed in this status report that the node hosts. */
+    /* The number of partitions in this snapshot that the node leads. */
+    uint32_t leads;
+    /* How many of the partitions in this snapshot have a replica on the node. */
+    uint32_t replicas;
     struct view_problem problems[VIEW_PROBLEMS_MAX];
     uint32_t problem_count;
 };
@@ -54,7 +57,9 @@ struct view_replica {
     struct node_id node;
     bool is_up;        /* The replica's node responded. */
     bool has_response; /* The response listed this replica; false while it is being created. */
-    bool is_voter; /* Known to vote, even if down. Set for the metadata log and during a move. */
+    /* The replica is known to be a voter, even if its node is down. This is set only for the
+     * metadata log, and for partitions that are being reassigned. */
+    bool is_voter;
     bool cannot_write;              /* The disk of its node is hung or full. */
     struct reported_replica status; /* What the replica reports; all zero without a response. */
 };
@@ -65,8 +70,10 @@ struct snapshot_partition {
     char name[LOG_NAME_BYTES_MAX]; /* The partition's name, such as "orders-0". */
     struct node_id leader;         /* The partition's leader, or node 0 if it has none. */
     int32_t epoch;
-    uint64_t voters_rank; /* How up to date the replica is that reported the voters. */
-    bool is_failing;      /* A node reports a problem with the partition. */
+    /* Ranks how up to date the current list of voters is, so that a report from a more up-to-date
+     * replica can replace it. */
+    uint64_t voters_rank;
+    bool is_failing; /* A node reports a problem with the partition. */
     /* First the row->replica_count replicas that the partition is assigned to, then any that a
      * reassignment is removing. For the metadata log: first the voters, then all other nodes. */
     struct view_replica *replicas;
@@ -107,8 +114,9 @@ const struct reported_peer *node_find_peer(const struct view_node *node, struct 
 bool node_sees_peer(const struct view_node *node, struct node_id other);
 
 /**
- * Request the node list and the metadata of the topic @name (NULL for all) from @target, within
- * @timeout_ms (0 for the client's timeout). The caller must release @ret_call, even on failure.
+ * Request the node list and the metadata of the topic @name (NULL for all topics). @target says
+ * which node to ask. A @timeout_ms of 0 selects the client's timeout. The caller must release
+ * @ret_call, even on failure.
  *
  * Returns PYR_ERR_NOT_FOUND if the topic does not exist, or the error of the request.
  */
@@ -154,9 +162,9 @@ struct snapshot_partition *view_find_partition(const struct view *view, const ch
  * replica, or NULL if there is none. */
 struct view_replica *view_replica(const struct snapshot_partition *partition, struct node_id id);
 
-/** Return the replica that votes for position @index of the replica list of @partition. That is the
- * assigned replica or, if a reassignment has not made it a voter yet, the outgoing replica that it
- * replaces. */
+/** Return the voter that corresponds to position @index in the assigned replicas of @partition.
+ * That is normally the assigned replica itself. If a reassignment has not promoted it to voter yet,
+ * it is the outgoing replica that it replaces. */
 const struct view_replica *view_voter(const struct snapshot_partition *partition, uint32_t index);
 
 /** Find the range of partitions that @name selects: a whole topic, or one partition such as

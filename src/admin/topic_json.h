@@ -18,6 +18,6 @@ void topic_put_configs(struct json *json, const struct wire_topic *topic);
 /** Write the JSON field "default_configs", with the settings for which @topic uses the default. */
 void topic_put_default_configs(struct json *json, const struct wire_topic *topic);
 
-/** Write an object with the JSON Schema of each setting, ordered by group. The console builds its
- * form from these. */
+/** Write an object with the JSON Schema of each topic setting, ordered by category. The web console
+ * builds its settings form from these. */
 void topic_put_schemas(struct json *json);

@@ -110,7 +110,8 @@ static enum pyr_err read_coordinators(struct client *client,
                                       struct transaction_list *list,
                                       struct pyr_error *reterr)
 {
-    /* Elections have had time to finish during the first timeout, so later ones are short. */
+    /* Once one coordinator has timed out, any leader election has had time to finish. So requests
+     * to the remaining coordinators use this shorter timeout. */
     enum { LATER_TIMEOUT_MS = 1000 };
 
     uint32_t count = client_topic_partitions(client, topic);
@@ -205,8 +206,8 @@ void transactions_print(FILE *out, bool is_json, const struct transaction_list *
 
 enum { PROBE_TIMEOUT_MS = 2000 };
 
-/* Return whether the cluster has the topic of the transaction coordinators. Without it, no
- * transaction has ever run, and old nodes might not know the request WIRE_PRODUCER_LIST. */
+/* Return whether the cluster has the internal topic that stores transaction state. If not, no
+ * transaction has ever run, and the nodes may be too old to know the request WIRE_PRODUCER_LIST. */
 static bool has_coordinators(struct client *client)
 {
     struct client_topic *topic = NULL;

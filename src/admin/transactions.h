@@ -56,7 +56,8 @@ int64_t transactions_first_open(struct client *client, struct client_partition *
  * warnings, so it returns false if the cluster does not respond quickly. */
 bool transactions_are_open(struct client *client, const char *name);
 
-/** If topic @name has an open transaction, print a note about its @effect to standard error. */
+/** If the topic @name has an open transaction, print a note to standard error. The text @effect
+ * tells the user what that means for the command. */
 void transactions_note(struct client *client, const char *name, const char *effect);
 
 /** Abort the ongoing transaction of the transactional id @id, and fence its producer. Returns

@@ -41,7 +41,8 @@ enum pyr_err user_state_add(struct user_state *state,
     return PYR_OK;
 }
 
-/* Add an item to the result of @search, if its owner @account is the one being searched for. */
+/* Add an item to the result of @search, if its owner @account (a user or a client address) is the
+ * one being searched for. */
 static enum pyr_err add_owned(const struct owner_search *search,
                               uint64_t account,
                               enum owned_kind kind,

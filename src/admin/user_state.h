@@ -16,13 +16,16 @@
 #include "base/json.h"
 #include "base/macros.h"
 
-/* In the order of their deletion. An open transaction may hold offsets of a group. */
+/* The kinds of items that a user can own, in the order in which they are deleted. Transactional ids
+ * come first, because an open transaction may hold offsets of a group. */
 enum owned_kind {
     OWNED_TXN_ID,
     OWNED_GROUP,
     OWNED_GROUP_CONFIG,
     OWNED_TOPIC,
-    OWNED_SCHEMA, /* A schema. Only cli/access/user_schemas.h adds these, after any purge. */
+    /* A schema. Only the CLI adds these to the list (cli/access/user_schemas.h), after
+     * user_state_purge() has run. */
+    OWNED_SCHEMA,
     OWNED_KIND_COUNT
 };
 
@@ -39,7 +42,7 @@ struct user_state {
     struct owned_item *first; /* The list of items, ordered by kind. */
     struct owned_item *last;
     size_t counts[OWNED_KIND_COUNT];
-    /* The number of items that user_state_purge has left, because they are in use. */
+    /* The number of items that user_state_purge() did not delete, because they are in use. */
     size_t kept_count;
     bool has_hidden_owners; /* The cluster has items whose owner the caller may not see. */
 };
@@ -60,8 +63,9 @@ MUST_CHECK enum pyr_err user_state_add(struct user_state *state,
                                        const char *activity,
                                        struct pyr_error *reterr);
 
-/** Delete the items of @state, and abort their transactions. Groups that have members are kept, and
- * so are the settings of groups that remain, and all topics. Stops at the first error. */
+/** Delete the items that @state lists, and abort the transactions of its transactional ids. Topics
+ * are never deleted. Groups that have members are kept, and so are the settings of any group that
+ * remains. Stops at the first error. */
 MUST_CHECK enum pyr_err user_state_purge(struct pyr_client *client,
                                          struct user_state *state,
                                          struct pyr_error *reterr);

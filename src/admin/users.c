@@ -16,7 +16,9 @@ enum pyr_err users_read(struct client *client,
     TRY(client_access_list(client, (struct wire_access_list){0}, ret_call, reterr));
     for (uint32_t index = 0; index < response->row_count; index++) {
         struct wire_access entry = response->rows[index];
-        entry.is_deletion = true; /* Check only the fields that identify it. */
+        /* The response has no secrets. Mark the entry as a deletion, so that access_check()
+         * validates only the fields that identify it. */
+        entry.is_deletion = true;
         TRY(access_check(&entry, reterr));
     }
     *ret_table = (struct access_table){response->rows, response->row_count};

@@ -46,7 +46,8 @@ MUST_CHECK enum pyr_err users_delete(struct client *client,
                                      const char *token_name,
                                      struct pyr_error *reterr);
 
-/** Write the array "users", with the names of their credentials, their quotas and ACL counts. */
+/** Write the JSON array "users". Each element has a user's credential names, quotas and number of
+ * ACLs. */
 void users_put_json(struct json *json, struct access_table table);
 
 /** List the ACLs in @table as the array "acls" of @json or, if that is NULL, as text in @out. */

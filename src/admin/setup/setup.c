@@ -17,7 +17,8 @@
 
 enum { CA_DAYS = 3650, PEM_BYTES = 8192, FILE_BYTES = 65536 };
 
-/* After the first error, all steps do nothing. */
+/* The state for writing a new cluster's certificates and configuration files. After the first
+ * error, all further writes are skipped. */
 struct setup_writer {
     const struct setup *setup;
     struct io *io;

@@ -33,7 +33,7 @@ struct setup {
 };
 
 enum setup_part {
-    SETUP_AUTHORITY = 1 << 0, /* The CA and the password, which all other parts need. */
+    SETUP_AUTHORITY = 1 << 0, /* The CA and the admin password, which all other parts need. */
     SETUP_CERTIFICATES = 1 << 1,
     SETUP_CONFIGS = 1 << 2,
     SETUP_CLIENTS = 1 << 3,
@@ -44,7 +44,7 @@ enum setup_part {
 
 enum setup_port { SETUP_PORT_CLIENTS, SETUP_PORT_PEERS, SETUP_PORT_HTTP, SETUP_PORT_KAFKA };
 
-/* Returned by value, so that its `text` can be a printf argument. */
+/* A short string. Functions return it by value, so that its `text` can be a printf argument. */
 struct setup_text {
     char text[4 * SETUP_TEXT_BYTES_MAX];
 };
