@@ -35,7 +35,8 @@ struct pyr_client {
     pthread_mutex_t lock; /* Innermost lock. Guards the fields below. */
     struct list callback_threads;
     size_t session_count;
-    /* The idle sessions, least recently used first. */
+    /* Producer ids for writing to key-value tables that are idle and can be reused, least recently
+     * used first. */
     struct table_session sessions[TABLE_SESSIONS_MAX];
 };
 

@@ -91,8 +91,8 @@ void client_close(struct client *client);
 /** Return the TLS context of @client, valid as long as @client, or NULL if it uses plaintext. */
 struct tls_context *client_tls(const struct client *client);
 
-/** Charge the memory of the responses that @client holds to @account (io/budget.h). This is for a
- * client that runs inside a node. */
+/** Count the memory of the responses that @client holds against @account, a user's share of the
+ * node's memory budget (io/budget.h). This is for a client that runs inside a node. */
 void client_set_account(struct client *client, uint64_t account);
 
 /** Return how @client logs in. The strings are valid as long as @client. */
@@ -176,8 +176,8 @@ const char *client_topic_name(const struct client_topic *topic);
 /** Return the number of partitions of @topic, which may grow. */
 uint32_t client_topic_partitions(struct client *client, struct client_topic *topic);
 
-/** Return how @topic maps keys to partitions: PYR_TABLE_MURMUR2 unless it is a table. Takes no
- * lock. */
+/** Return the partitioner that maps the keys of @topic to partitions. Only a key-value table can
+ * have another one than PYR_TABLE_MURMUR2. Takes no lock. */
 enum pyr_table_partitioner client_topic_partitioner(const struct client_topic *topic);
 
 /** Return partition @number of @topic, which must exist. It is valid while @topic is open. */
@@ -214,16 +214,16 @@ struct client_call {
     enum client_target target;
     struct client_partition *partition; /* With CLIENT_LEADER: the partition to send the call to. */
     struct node_id node; /* The node to send to with CLIENT_NODE, or to prefer with CLIENT_ANY. */
-    /* For METADATA: wait for the controller. Otherwise another node answers if it is
-     * unreachable. */
+    /* For a METADATA request: only the controller may answer. If false, another node answers when
+     * the controller is unreachable. */
     bool needs_controller;
     /* Calls that share a stream are sent in order. NULL if order does not matter. */
     struct client_stream *stream;
     /* Chooses among the connections to a node: the index is this value modulo their count. */
     uint32_t lane;
     bool is_idempotent; /* Safe to execute twice. */
-    /* The call changes nothing, so its error is definite even if an earlier attempt got no
-     * response. */
+    /* The call changes nothing. So if an earlier attempt got no response, a later error can still
+     * be returned as it is, instead of as an unknown outcome. */
     bool is_read_only;
     /* With CLIENT_LEADER: any replica can serve the call, so only retries need the leader. */
     bool prefers_replica;
@@ -253,7 +253,7 @@ struct client_call {
     uint64_t started_ns;
     struct log_id log; /* The log of `partition` when the call was started. */
     uint32_t tries;
-    uint8_t redirects; /* How often a METADATA response has sent the call on to the controller. */
+    uint8_t redirects; /* How often a METADATA request was redirected to the controller. */
     uint8_t state;
     bool is_connecting;      /* Waiting for a connection. */
     bool is_outcome_unknown; /* An earlier attempt may have taken effect. */
@@ -317,7 +317,7 @@ MUST_CHECK enum pyr_err client_call_list(struct client *client,
                                          struct wire_message *message,
                                          struct pyr_error *reterr);
 
-/* The options of client_run() that do not follow from the request itself. */
+/* Optional routing and timeout settings for client_run(). */
 struct client_route {
     /* The partition whose leader gets the request, if the operation is for a leader. */
     struct client_partition *partition;
@@ -326,9 +326,9 @@ struct client_route {
 };
 
 /**
- * Send @message to the target that its row in wire/ops.def names, and wait for the result. This
- * fills in the message's fields `request` and `log`, and also `timeout_ms` if that is 0. The
- * operation must be safe to repeat.
+ * Send @message and wait for the result. The table in wire/ops.def says which node receives each
+ * kind of request. This fills in the message's fields `request` and `log`, and also `timeout_ms` if
+ * that is 0. The operation must be safe to repeat.
  *
  * @route may be NULL. Pass NULL as @ret_call to discard the response; otherwise the caller must
  * release @ret_call, even after an error.

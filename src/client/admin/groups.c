@@ -378,8 +378,9 @@ enum pyr_err pyr_group_delete(struct pyr_client *client,
 struct row {
     const struct wire_topic *topic;
     uint32_t number;
-    int64_t offset;         /* The committed offset; -1 if there is none. */
-    uint32_t finished;      /* Records after `offset` that a share group has finished. */
+    int64_t offset; /* The committed offset; -1 if there is none. */
+    /* The number of records after `offset` that a share group is already done with. */
+    uint32_t finished;
     uint32_t member_number; /* The assigned member's index plus one; 0 if unassigned. */
     uint32_t assignee_count;
 };
@@ -392,7 +393,8 @@ struct description {
     const struct wire_metadata_response *cluster;
     struct row *rows;
     uint32_t row_count;
-    uint32_t *assignees; /* The assignees of all rows, in the order of the rows. */
+    /* The members that the partitions are assigned to, in the order of the partitions' rows. */
+    uint32_t *assignees;
     uint32_t assignee_count;
     struct bytes name;
 };
@@ -654,8 +656,8 @@ static void add_time_lags(struct client *client,
 }
 
 /* For a share group, ask the leaders how many records are locked by consumers and how many were
- * dead-lettered. Also move each offset past deleted records, which the group's stored state does
- * only after a fetch. */
+ * dead-lettered. Also advance each of the group's offsets past deleted records, because the stored
+ * offset skips them only at the next fetch. */
 static void add_share_stats(struct client *client,
                             struct pyr_group_partition *rows,
                             uint32_t count,

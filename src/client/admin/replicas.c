@@ -20,7 +20,7 @@
 /* The requests that ask each replica of one partition for its status. */
 struct probes {
     const struct wire_partition *row;
-    uint32_t count; /* Replica count. Leaving replicas come last. */
+    uint32_t count; /* The number of replicas. Those that a reassignment is removing come last. */
     struct client_request requests[2 * WIRE_REPLICAS_MAX];
 };
 

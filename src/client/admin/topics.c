@@ -327,7 +327,8 @@ static enum pyr_err await_indexes(struct client *client, const char *name, struc
         err = probe_indexes(client, name, deadline_ns, &error);
     }
     if (err == PYR_OK || err == PYR_ERR_DENIED) {
-        /* A user may be allowed to alter a table, but not to read it. */
+        /* Also succeed if the check was denied: a user may be allowed to alter a table, but not to
+         * read it. */
         return PYR_OK;
     }
     return err_set(
@@ -499,9 +500,9 @@ static enum pyr_err request_options(struct client *client,
             name);
     }
     TRY(take_topic_options(&change, options, false, reterr));
-    /* Send the replication factor only if the caller has changed it or has cleared the write
-     * quorum. A value that was merely read back must not undo a reassignment that changed a
-     * partition's replica count. */
+    /* Send the replication factor only if the caller has changed it, or has set the write quorum
+     * size to 0 to reset it. The caller may just be passing back the value that it read. Sending
+     * that would undo any reassignment that gave a partition another replica count. */
     if (options->replicas != topic->replication_factor || options->write_quorum == 0) {
         change.replication_factor = options->replicas;
     }

@@ -13,11 +13,13 @@
 struct client_topic_change {
     const char *name;
     uint32_t partition_count;
-    /* The number of replicas. Changing it resets the quorums, unless `configs` names them. */
+    /* The number of replicas. Changing it resets the topic's write and read quorum sizes to their
+     * defaults, unless `configs` sets them. */
     uint32_t replication_factor;
     bool unclean_election; /* Allow unclean leader elections. Applies only to a new topic. */
-    uint64_t version;      /* The version that the altered topic must have, or 0. */
-    bool may_exist;        /* Creating an existing topic succeeds, and changes nothing. */
+    /* Alter the topic only if its metadata still has this version; 0 skips the check. */
+    uint64_t version;
+    bool may_exist; /* Creating an existing topic succeeds, and changes nothing. */
 
     /* The settings to change, filled in by the functions below. The struct must not be copied
      * afterward. */
