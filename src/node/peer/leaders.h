@@ -52,7 +52,8 @@ struct in_sync {
      * this is the number of further failed checks after which the node is out of sync. */
     uint8_t checks_left[VIEW_REPLICAS_MAX];
     bool is_unreported;
-    /* For each consensus peer, the number of checks in a row at which it lacked records. */
+    /* The leader checks its followers once a second. For each follower, this is the number of
+     * consecutive checks that found committed records missing on it. */
     uint32_t lagging_checks[CONSENSUS_PEERS_MAX];
     int64_t committed; /* The commit offset at the previous check. */
 };
@@ -91,13 +92,14 @@ void leaders_on_message(struct broker_shard *broker, const struct wire_message *
  * leader has announced itself. */
 struct leader_report leaders_find(const struct broker_shard *broker, const struct log_id *log);
 
-/** Return whether @peer is up, without relying on heartbeats to this shard. Shard 0 judges by the
- * peer's LEADERS messages, and the other shards by the metadata that it publishes. */
+/** Return whether the node @peer is up. This works even if the peer sends no heartbeats to this
+ * shard. Shard 0 goes by the periodic LEADERS messages from the peer, and the other shards read
+ * shard 0's verdict from the cluster metadata. */
 bool leaders_node_is_up(struct broker_shard *broker, const struct peer *peer);
 
-/** Return the peers that clients are told are alive, as EPOCH_NODES bits indexed by node id. This
- * tolerates a longer silence than peer_is_alive, so that a short stall of a peer does not make
- * clients reconnect. */
+/** Return the peer nodes to report to clients as alive, as a bitmap of EPOCH_NODES bits indexed by
+ * node id. A peer may be silent for longer here than peer_is_alive() allows, so that a short stall
+ * does not make clients reconnect. */
 const uint8_t *leaders_live_peers(const struct broker_shard *broker);
 
 /** Return the nodes that Kafka clients see in the list of brokers, as EPOCH_NODES bits indexed by

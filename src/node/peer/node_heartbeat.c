@@ -9,7 +9,9 @@ enum { WAIT_DIVISOR = 16 };
 
 struct heartbeat_part {
     struct heartbeat_part *next;
-    struct wire_renewal_part renewal; /* Used if `bytes` is 0. */
+    /* A heartbeat or response in its short form, which means "no changes". Used instead of `frame`
+     * if `bytes` is 0. */
+    struct wire_renewal_part renewal;
     size_t bytes;
     uint8_t frame[];
 };
@@ -56,8 +58,9 @@ void node_heartbeat_add(struct broker_shard *broker,
     while (!atomic_compare_exchange_weak(list, &part->next, part)) {
         /* Another shard changed the list, and part->next now holds its new head. */
     }
-    /* The shard that sends the outbox clears the due time before it takes the lists. So if the time
-     * is still set here, that shard will find the new part. */
+    /* Schedule the sending of the queued heartbeats, unless that is already scheduled. The sending
+     * shard clears `due_ns` before it empties the queues. So if `due_ns` is still set here, that
+     * shard is sure to find the heartbeat that was just queued. */
     uint64_t wait_ns = node->dir->shards > 1 ? node->heartbeat_ns / WAIT_DIVISOR : 0;
     uint64_t unset_ns = 0;
     if (atomic_compare_exchange_strong(&node->heartbeats->due_ns, &unset_ns,
@@ -153,8 +156,8 @@ void node_heartbeat_close(struct broker_shard *broker)
     }
 }
 
-/* Encode the renewal @part, which arrived inside the NODE_HEARTBEAT message @outer, as a frame of
- * its own in @out. */
+/* Encode @part as a standalone frame in @out. @part is a renewal (the short form of a heartbeat or
+ * response, which means "no changes") that arrived inside the combined heartbeat message @outer. */
 static enum pyr_err encode_renewal(const struct wire_message *outer,
                                    const struct wire_renewal_part *part,
                                    struct bytes_mut out,

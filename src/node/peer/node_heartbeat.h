@@ -25,12 +25,14 @@ struct heartbeat_part;
 /* Collects the heartbeats of all shards of a node until they are sent, in one message per peer. The
  * owner must zero-initialize it. The fields are private. */
 struct heartbeat_outbox {
-    _Atomic uint64_t due_ns;                           /* When to send; 0 if nothing waits. */
-    struct heartbeat_part *_Atomic parts[EPOCH_NODES]; /* By the peer's node id; newest first. */
+    _Atomic uint64_t due_ns; /* When to send the queued heartbeats; 0 if none is queued. */
+    /* One list of queued heartbeats for each peer, indexed by node id. Each list has its newest
+     * heartbeat first. */
+    struct heartbeat_part *_Atomic parts[EPOCH_NODES];
 };
 
-/** Queue @message, a heartbeat, response or renewal, for the next combined message that this node's
- * shards send to @peer. A large message is sent at once instead. */
+/** Queue @message, a heartbeat or a response to one, for @peer. The queued messages of all shards
+ * of this node are later sent together as one message. A large @message is sent at once instead. */
 void node_heartbeat_add(struct broker_shard *broker,
                         const struct peer *peer,
                         struct wire_message *message);
