@@ -10,7 +10,8 @@
 #include "node/shard/event_log.h"
 #include "node/shard/health.h"
 
-/* How long `pyralog why` reports records that storage.accept_loss has dropped. */
+/* For how long the diagnostic command `pyralog why` warns that damaged records were dropped
+ * automatically, which the setting storage.accept_loss allows. */
 #define DROPPED_WARNING_MS (INT64_C(7) * 24 * 3600 * 1000)
 
 /* A description of lost records for a log message, such as "3 records between offsets 10 and
@@ -57,7 +58,8 @@ static enum pyr_err check_topic(const struct hosted_partition *hosted, struct py
     const char *dash = strrchr(hosted->name, '-');
     const struct bytes topic = {(const uint8_t *)hosted->name, (size_t)(dash - hosted->name)};
 
-    /* Dropping a record of such a log could bring back a permission that was removed. */
+    /* Never drop records from a log that holds the cluster's own state. If the dropped record had
+     * revoked a permission, the user would get that permission back. */
     if (cluster_topic_follows_cluster(topic)) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "log '%s' holds the cluster's own state, so none of its records may be "
@@ -67,8 +69,8 @@ static enum pyr_err check_topic(const struct hosted_partition *hosted, struct py
     return PYR_OK;
 }
 
-/* Check that this node may drop the damaged records of @hosted. This can also fail with the errors
- * of replica_check_loss(). */
+/* Check that this node may drop the records of the local replica @hosted that are corrupt on disk.
+ * Errors include those of replica_check_loss(). */
 static enum pyr_err check_loss(const struct hosted_partition *hosted, struct pyr_error *reterr)
 {
     if (!replica_may_drop_loss(hosted->replica)) {
@@ -139,8 +141,8 @@ void fill_loss_start(struct hosted_partition *hosted, struct op *op)
         replica_check_log(hosted->replica);
     }
     enum pyr_err err = check_loss(hosted, &error);
-    /* A request without batches can also repair a compacted segment, if later records have replaced
-     * all that the segment has lost. */
+    /* A repair request normally carries copies of the lost batches. For a compacted segment it may
+     * carry none, if newer records with the same keys have superseded all the lost records. */
     bool has_copies = request->batches.count > 0 || request->compacted_end > 0;
     if (err == PYR_OK && has_copies) {
         const struct fill_part part = {.batches = request->batches,
@@ -196,7 +198,8 @@ static void report_loss(struct hosted_partition *hosted,
     }
     record_problem(hosted, CAUSE_LOSS, problem.message);
     if (service_setting(hosted->broker, CLUSTER_CONFIG_ACCEPT_LOSS)) {
-        /* After a failure, the next report tries again. */
+        /* Drop the unrecoverable records. If that fails, the next call of this function tries
+         * again. */
         (void)!replica_accept_loss(hosted->replica, NULL);
     }
 }
@@ -216,7 +219,9 @@ static void report_unrepaired(struct hosted_partition *hosted)
             "has an intact copy, or the disk did not store it; retrying");
     } else if (replica_may_drop_loss(hosted->replica)) {
         report_loss(hosted, &damage);
-    } else { /* The leader has the same loss, and reports it. */
+    } else {
+        /* The leader lacks an intact copy of the same records and reports that itself, so clear the
+         * error on this follower. */
         health_on_job(hosted->broker, &hosted->id, ACTIVITY_REPAIR, NULL);
     }
 }
@@ -265,8 +270,9 @@ static void report_lost_end(struct hosted_partition *hosted)
     health_warn(broker, "wal_lost", cause, broker->now_ns + WAL_LOST_WARNING_NS);
 }
 
-/* Warn if storage.accept_loss has recently dropped damaged records of @hosted, even before a
- * restart. No operator has confirmed such a loss, so it could go unnoticed. */
+/* Warn if corrupt records of the local replica @hosted were recently dropped automatically, as the
+ * setting storage.accept_loss allows. No operator has confirmed that, so it could go unnoticed. The
+ * warning also covers records that were dropped before the last restart. */
 static void report_dropped(struct hosted_partition *hosted, struct logged_events *logged)
 {
     struct broker_shard *broker = hosted->broker;

@@ -24,7 +24,8 @@ struct leader_change_kind {
 };
 
 struct leader_changes {
-    uint64_t summary_ns; /* When to log the counts and forget the kinds. */
+    /* When to log a summary of the leader changes that were only counted, and to clear `kinds`. */
+    uint64_t summary_ns;
     uint32_t kind_count;
     struct leader_change_kind kinds[LEADER_CHANGE_KINDS_MAX];
 };

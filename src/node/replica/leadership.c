@@ -15,8 +15,9 @@ enum { LEADERSHIP_ROWS_MAX = 256 };
 #define TRANSFER_PAUSE_NS UINT64_C(200000000)
 #define LEADERSHIP_MIN_NS UINT64_C(30000000000)
 
-/* How long a leader with a full disk waits before it transfers its leaderships. Disks of equal size
- * fill up and recover almost together, and then a transfer is of no use. */
+/* How long a node with a full disk waits before it transfers its leaderships to other nodes. If the
+ * nodes have disks of equal size, those fill up and get free space again at almost the same time,
+ * so an immediate transfer would not help. */
 #define FULL_DISK_WAIT_NS UINT64_C(2000000000)
 
 /* Return the index of the voter @node, or QUORUM_NO_MEMBER. */
@@ -297,8 +298,8 @@ void leadership_step(struct broker_shard *broker)
         }
     }
     if (count > 0 && is_overloaded(broker)) {
-        /* Under overload a transfer would time out, and the partition would need a second
-         * election. */
+        /* Transfer no leaderships while this shard is overloaded. A transfer would time out, and
+         * the partition would then need another election. */
         count = 0;
     }
     size_t chosen_count = balance_choose(balance, rows, count, broker->now_ns, chosen);

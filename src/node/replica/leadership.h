@@ -17,8 +17,8 @@
 
 /* The state from which a replica decides when to give up its leadership. */
 struct hosted_leadership {
-    int32_t led_epoch;     /* The epoch in which this node last led. */
-    uint64_t led_ns;       /* When this node was first seen to lead in that epoch. */
+    int32_t led_epoch;     /* The most recent leader epoch in which this node led the partition. */
+    uint64_t led_ns;       /* When this node was first observed to be the leader in `led_epoch`. */
     uint64_t full_disk_ns; /* When to transfer the leadership because of a full disk, or 0. */
 };
 
@@ -31,8 +31,8 @@ struct shard_leadership {
 /** Allocate the leader balancer. Return false if out of memory. */
 bool leadership_init(struct broker_shard *broker);
 
-/** Move leadership back to the preferred leaders. The number of transfers per round doubles while
- * they succeed. */
+/** Transfer leaderships back to the partitions' preferred leaders. This runs periodically, and each
+ * run may start twice as many transfers as the previous one, as long as the transfers succeed. */
 void leadership_step(struct broker_shard *broker);
 
 /** Return whether the other voters of @hosted can commit without this node. */
@@ -50,7 +50,8 @@ void leader_move_start(struct hosted_partition *hosted, struct op *op);
  * leader, wherever that is. It does not report whether the transfer succeeds. */
 void leader_request_start(struct broker_shard *broker, struct op *op);
 
-/** If this node leads the log of @request, transfer the leadership as it asks. */
+/** If this node leads the partition that @request names, transfer the leadership to the requested
+ * node. */
 void leadership_on_request(struct broker_shard *broker, const struct wire_leader_move *request);
 
 /** Run OP_FORCE_RECONFIGURE, with which an operator changes the voters of a log that has lost its

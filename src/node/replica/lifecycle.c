@@ -93,8 +93,10 @@ static void register_partition(struct hosted_partition *hosted)
                            "checkpoint; replace the disk if this happens again",
                            hosted->name);
     }
-    /* In a cluster of one node, the partition cannot have moved elsewhere, so the replica need not
-     * wait for current metadata (NOD-7). That stays true if a node is added afterward. */
+    /* A partition's only replica normally serves no requests until up-to-date cluster metadata
+     * confirms that the partition is still assigned to this node (NOD-7). Skip that wait in a
+     * cluster of one node, where the partition cannot have moved. The confirmation stays valid if a
+     * node is added later. */
     hosted->is_confirmed = broker->node->identity->node_count == 1;
     heartbeats_update(hosted);
     hosted_wake(hosted);

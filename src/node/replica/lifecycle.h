@@ -12,14 +12,16 @@
 struct logged_events {
     enum consensus_role role;
     bool has_failed;
-    bool is_recovering; /* It is recovering writes that it may have lost in a crash. */
+    bool is_recovering; /* The replica is recovering writes that it may have lost in a crash. */
     uint64_t repairs;
     uint64_t failed_repairs;
     uint64_t losses;
-    int64_t loss_ms; /* The time of the last loss that has caused a warning. */
+    /* When corrupt records were last dropped from the log, as of the latest warning about that. */
+    int64_t loss_ms;
     uint64_t lost_ends;
-    bool was_leader;   /* The replica was the leader when its damage was last reported. */
-    uint64_t installs; /* How often it has replaced its segments with copies from other replicas. */
+    bool was_leader; /* The replica was the leader when corruption in its log was last reported. */
+    /* How many times the replica has replaced its segment files with copies from other replicas. */
+    uint64_t installs;
 };
 
 /** Open this node's replica of the log @name, whose initial replica set is @config (NOD-4). Blocks
@@ -37,8 +39,9 @@ MUST_CHECK enum pyr_err hosted_open(struct broker_shard *broker,
  * block. */
 void hosted_cancel_open(struct hosted_partition *hosted);
 
-/** Close the local replica @hosted and fail the requests that are waiting on it. On PYR_ERR_BUSY it
- * is still pinned or writing; call again later. */
+/** Close the local replica @hosted and fail the requests that are waiting on it. Returns
+ * PYR_ERR_BUSY while a read or a background job still uses the replica, or while it is writing;
+ * call again later. */
 MUST_CHECK enum pyr_err hosted_close(struct hosted_partition *hosted);
 
 /** Advance the requests that are waiting on @hosted. Return whether it must be polled again. */

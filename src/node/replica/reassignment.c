@@ -149,8 +149,8 @@ void reassignment_step(struct broker_shard *broker)
     for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
         if (one->is_metadata && !replica_leads(one->replica, NULL) &&
             !MUTANT(target_outlives_controller)) {
-            /* Only the controller updates the target replica set of the metadata log, so on other
-             * nodes it would go stale. */
+            /* Cancel the reassignment of the metadata log, because this node is not the controller.
+             * Only the controller keeps that log's target replica set up to date. */
             reassignment_cancel(one);
         }
         bool may_advance = changes < CHANGES_MAX || one->is_metadata;

@@ -26,15 +26,17 @@
 
 /* The state of a replica while its partition is being reassigned. */
 struct hosted_reassignment {
-    bool has_target; /* A reassignment to `wanted` is pending. */
+    bool has_target; /* The partition has yet to be moved to the replica set `wanted`. */
     struct quorum_config wanted;
-    uint32_t move;        /* The number of the unfinished reassignment; 0 if none. */
+    uint32_t move; /* The sequence number of the unfinished reassignment; 0 if there is none. */
     uint64_t reported_ns; /* When its completion was last reported to the controller. */
-    uint64_t leave_ns;    /* When to retry transferring the leadership to a member of `wanted`. */
+    /* If the reassignment removes this node while it is the leader: when to try again to transfer
+     * the leadership to a replica in `wanted`. */
+    uint64_t leave_ns;
 };
 
 struct shard_reassignments {
-    uint32_t count;  /* The replicas that have a target. */
+    uint32_t count;  /* Number of this shard's replicas that have a pending reassignment. */
     uint64_t due_ns; /* When to advance them next. */
 };
 

@@ -12,8 +12,12 @@
 #include "partition/cleanup/trash.h"
 
 enum {
-    OPS_PER_STEP = 64,     /* As many new logs as one WAL write can record. */
-    BUSY_OPS_PER_STEP = 8, /* At most this many starts, and as many stops, may return BUSY. */
+    /* Maximum number of replicas to start or stop in one event loop iteration. One WAL write can
+     * record the creation of this many logs. */
+    OPS_PER_STEP = 64,
+    /* Limit on the attempts to start a replica that may return PYR_ERR_BUSY in one event loop
+     * iteration. Attempts to stop a replica have a separate limit of the same size. */
+    BUSY_OPS_PER_STEP = 8,
     END_TURNS_MAX = 100000,
     /* A periodic scan looks for local logs that were deleted or reassigned. A log that has a leader
      * is checked only once in this many scans. */
@@ -27,8 +31,8 @@ enum {
 #define STOP_NS        UINT64_C(5000000000)
 #define STRAYS_NS      UINT64_C(10000000000)
 #define STRAYS_WAIT_NS UINT64_C(100000000)
-/* While the disk is low and deleted logs still take up space, the scan for obsolete logs starts
- * this much earlier. */
+/* A periodic scan finds the local logs that are no longer needed. It runs this much earlier than
+ * scheduled if disk space is low and deleted logs still take up space. */
 #define STRAYS_EARLY_NS UINT64_C(9000000000)
 
 /* After a restart, shard 0 tells each shard which replicas to start. A shard considers its loading
@@ -239,10 +243,13 @@ static enum pyr_err try_op(struct broker_shard *broker, struct shard_msg *msg)
 
 /* The work that one call of run_ops() has done on the queued requests to start or stop replicas. */
 struct op_tally {
-    int done;            /* Operations that have finished, or that have a background job. */
-    int busy_starts;     /* Starts that were tried and must be retried, and have no job. */
-    int busy_stops;      /* Stops that were tried and must be retried. */
-    uint64_t read_bytes; /* Memory for the reads of the replicas that are opening. */
+    int done; /* Requests that have finished, or that are continuing in a background job. */
+    /* Requests to start a replica that must be retried. This excludes those that are continuing in
+     * a background job. */
+    int busy_starts;
+    int busy_stops; /* Stops that were tried and must be retried. */
+    /* Memory that the replicas which are being opened need for reading their logs. */
+    uint64_t read_bytes;
 };
 
 /* Count the request @msg, which has not finished and stays in the queue, in @tally. */
@@ -351,7 +358,7 @@ static void strays_step(struct broker_shard *broker)
         has_space = deleted->is_expired || index < broker->replicas.stray_at ||
                     send_stray_check(broker, &deleted->id, deleted->name);
     }
-    if (has_space) { /* The round is complete. */
+    if (has_space) { /* The scan has covered all logs. */
         broker->replicas.stray_at = 0;
         broker->replicas.stray_round++;
         broker->replicas.stray_ns = broker->now_ns + STRAYS_NS;

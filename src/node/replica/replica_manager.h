@@ -30,12 +30,16 @@ struct replica_manager {
     uint32_t start_count; /* The queued requests that start a replica. */
 
     bool has_loaded; /* The replicas that the shard had at startup are open, or have failed. */
-    uint64_t loading_end_ns; /* When loading ends unless another start is queued, or 0. */
+    /* When the shard will consider its startup finished, unless it is asked to start another
+     * replica before then; 0 if not set. */
+    uint64_t loading_end_ns;
 
-    /* The scan for local logs that were deleted or reassigned. */
-    uint64_t stray_ns;    /* When it runs next. */
-    uint32_t stray_at;    /* The index at which it resumes. */
-    uint32_t stray_round; /* The number of scans so far. */
+    /* The next fields belong to the periodic scan for stray logs: local logs whose partition was
+     * deleted or moved to other nodes. */
+    uint64_t stray_ns; /* When it runs next. */
+    /* Index of the log at which an interrupted scan for deleted or reassigned logs resumes. */
+    uint32_t stray_at;
+    uint32_t stray_round; /* Number of completed scans for deleted or reassigned logs. */
 };
 
 /** Queue @msg, a request to start or stop a replica on @broker, and take ownership of it. */

@@ -261,7 +261,7 @@ static void receive_one(struct broker_shard *broker,
     if (waits) {
         defer_msg(hosted, arrival);
     } else if (hosted && list_is_linked(&hosted->blocked_link)) {
-        hosted_wake(hosted); /* A read may wait for this response. */
+        hosted_wake(hosted); /* A quorum read may be waiting for this message. */
     }
 }
 

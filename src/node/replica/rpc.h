@@ -25,7 +25,9 @@ struct held_frame {
 struct deferred_msg {
     struct deferred_msg *next;
     struct held_frame *held;
-    struct bytes bundled; /* If the frame is a bundle: its payload from this message on. */
+    /* If the message arrived in a frame that bundles several messages: the frame's payload from
+     * this message on. */
+    struct bytes bundled;
 };
 
 /* The replication messages of one kind that this event loop iteration has collected for one shard
@@ -47,7 +49,8 @@ struct open_bundles {
     uint32_t count;
 };
 
-/* The replication messages that wait for space in a replica, oldest first. */
+/* The incoming replication messages of one replica that are waiting for space in the write cache,
+ * oldest first. */
 struct deferred_msgs {
     struct deferred_msg *first;
     struct deferred_msg *last;
