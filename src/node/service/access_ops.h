@@ -49,7 +49,7 @@ struct listener_rules {
     /* The names of the listener's SASL mechanisms, ending with NULL. The list is empty if the
      * listener has no SASL. */
     const char *const *mechanisms;
-    bool needs_sasl; /* A certificate does not count as a login. */
+    bool needs_sasl; /* Clients must log in with SASL, even if they present a TLS certificate. */
 };
 
 /* A node's access control settings, and how much of their quotas its clients have used. Zero the
@@ -68,12 +68,13 @@ struct access_control {
                   const char *user,
                   const char *address,
                   const char *text);
-    /** Return how many lines about changes are waiting to be written. May be NULL. */
+    /** Return how many audit log lines about administrative changes are waiting to be written. This
+     * callback may be NULL. */
     uint32_t (*audit_backlog)(void *ctx);
     void *ctx;
     uint32_t reauthenticate_ms; /* The longest life of a SASL login; 0 for no limit. */
-    /** Verify an OAuth @token for a login that began at @since_ns. Called in a job. NULL without
-     * an issuer. */
+    /** Verify the OAuth @token of a login that began at @since_ns. Called on the thread pool. This
+     * callback is NULL if no OAuth token issuer is configured. */
     struct jwt_verdict (*verify_token)(void *issuer,
                                        struct bytes token,
                                        uint64_t since_ns,
@@ -84,22 +85,27 @@ struct access_control {
     /* The quota usage of client ids. It is kept apart from that of users, because a client can
      * invent many ids. */
     struct quota_slot client_slots[QUOTA_SLOTS];
-    struct pacer pacer; /* For the native and Kafka ports. */
+    /* Limits the rate at which each IP address may open connections that do not log in. Covers the
+     * ports of the native and Kafka protocols. */
+    struct pacer pacer;
     /* The sum of the pauses that quotas have imposed on connections. */
     _Atomic uint64_t throttled_ns;
 };
 
 struct password_check {
-    uint8_t fingerprint[32]; /* See credential_fingerprint. */
+    /* A fast hash of the stored credential and of the password that was checked against it. It is
+     * the key under which the result is cached. */
+    uint8_t fingerprint[32];
     bool is_verified;
 };
 
-/* OP_LOGIN: one round of a SASL exchange. It fails with STATUS_UNAUTHENTICATED after a delay, and
- * with STATUS_BUSY if the client may try again later. The front end then closes the connection. */
+/* OP_LOGIN: one round of a SASL exchange. A rejected login fails with STATUS_UNAUTHENTICATED after
+ * a deliberate delay, or with STATUS_BUSY if the client may try again later. In both cases the
+ * protocol front end then closes the connection. */
 struct login_op {
     struct op op;
-    /* The arguments and the result, as in struct message_op. Only the first round uses the
-     * mechanism and the caller. */
+    /* The bodies of the request and the response. The request's `mechanism` and `caller` fields are
+     * used only in the first round of the SASL exchange. */
     union wire_any args;
     union wire_any result;
     bool is_reauthentication;
@@ -133,8 +139,8 @@ void session_refuse(const struct session *session);
 
 /* -- Authorization -- */
 
-/** Return the permission that an operation of @kind needs on its resource @name, which is ignored
- * for the cluster. Thread-safe. */
+/** Return the ACL permission that an operation of @kind needs on the resource called @name. @name
+ * is ignored if the resource is the cluster itself. Thread-safe. */
 struct acl_action op_permission(enum op_kind kind, struct bytes name);
 
 /** Return whether @session may perform @action. Use this to filter listings: unlike session_check,
@@ -184,18 +190,19 @@ void session_charge(struct session *session, enum quota_type type, uint64_t amou
  * then close the connection. */
 MUST_CHECK bool session_admit_connection(struct session *session);
 
-/** Return whether @session may transfer @bytes under its byte quota of @type now, and count them if
- * so. Otherwise the caller must ask again at session->resume_ns. @shard_key is 0 for a write. */
+/** Return whether the byte quota of @type allows @session to transfer @bytes now, and if so count
+ * them against it. Otherwise the caller must ask again at session->resume_ns. @shard_key identifies
+ * the partition that is being read, and is 0 for a write. */
 MUST_CHECK bool session_take_turn(struct session *session,
                                   enum quota_type type,
                                   uint32_t bytes,
                                   uint32_t shard_key);
 
-/** Return to the quotas the bytes that @session has reserved with session_take_turn and is still
- * waiting to transfer. */
+/** Cancel the quota reservations that @session has made with session_take_turn() but not used yet,
+ * and refund their bytes. */
 void session_cancel_turns(struct session *session);
 
-/** Return whether any user of @session's node has a quota. */
+/** Return whether any quota is configured at all, whether or not it applies to @session. */
 bool session_has_quotas(const struct session *session);
 
 /** Return whether a quota of @type applies to @session. */

@@ -20,7 +20,8 @@ static bool is_probe(const struct op *op)
 /* Add the records and bytes of the completed @produce to @count. */
 static void count_produce(const struct produce_op *produce, struct stats_response *count)
 {
-    /* A conditional write to a table whose condition does not hold is not a failure. */
+    /* A conditional write to a key-value table returns STATUS_CONFLICT if its condition is false.
+     * Do not count that as a failure. */
     if (produce->op.kind != OP_PRODUCE && produce->op.status == STATUS_CONFLICT) {
         count->is_failed = false;
     }
@@ -102,8 +103,9 @@ static bool lacks_other_leader(struct broker_shard *broker, const struct op *op)
     return leader.value == 0 || node_id_equal(leader, broker->node->self.node);
 }
 
-/* Return whether @op is a fetch that returned empty without waiting for the object store. Its
- * success does not show that remote reads work. */
+/* Return whether @op is a fetch of data in tiered storage that returned no records, because it did
+ * not wait for the object store. Such a fetch succeeds, but does not show that the object store is
+ * readable. */
 static bool is_remote_miss(const struct op *op)
 {
     const struct fetch_op *fetch = (const struct fetch_op *)op;
@@ -150,8 +152,8 @@ void health_on_op(struct broker_shard *broker, const struct op *op)
     case PYR_ERR_DISK_FULL:
     case PYR_ERR_FAILED:
     case PYR_ERR_NO_MEMORY:
-        /* Corrupt records are reported separately (replica/damage.c), until an operator accepts
-         * their loss. */
+        /* Do not count corrupt records here. replica/damage.c reports them, until they are repaired
+         * or an operator agrees to drop them. */
         is_refusal = op->status != STATUS_CORRUPT_BATCH && op->status != STATUS_RECORDS_DAMAGED;
         break;
     default: /* The other codes mean that the request is at fault, not the node. */

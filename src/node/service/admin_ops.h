@@ -17,9 +17,9 @@
 struct topic_op {
     struct op op;
 
-    /* The arguments, as the message that forwards them. The forwarder sets `action`, `request`,
-     * `author`, `log` and the account. On the controller, `topic` becomes the id of the changed
-     * topic. */
+    /* The arguments, in the form of the message that forwards them to the controller. The
+     * forwarding code, not the caller, sets `action`, `request`, `author`, `log` and `account`. The
+     * controller sets `topic` to the id of the topic that it has changed. */
     struct wire_metadata_change args;
 
     /* True if the client finds the controller and retries by itself, so the operation is never
@@ -27,10 +27,14 @@ struct topic_op {
      * controller responds without waiting for new partitions to have leaders. OP_TOPIC_RESTORE and
      * the arguments below require this flag. */
     bool is_direct;
-    uint64_t bytes_per_s; /* See struct cluster_reassignment. */
-    uint64_t version;     /* The version that the altered topic must have, or 0 for any. */
+    /* For a reassignment: the rate at which each new replica may copy data; 0 for no limit. */
+    uint64_t bytes_per_s;
+    /* Alter the topic only if its metadata still has this version; 0 for any version. */
+    uint64_t version;
     bool unclean_election;
-    bool is_native; /* See struct topic_edit. */
+    /* The request uses Pyralog's native protocol, so the native rules apply where they differ from
+     * Kafka's; see struct topic_edit. */
+    bool is_native;
 
     /* Results. */
     const struct cluster_topic *result; /* The topic after the change; NULL if there is none. */
@@ -38,8 +42,11 @@ struct topic_op {
 
     /* Private to the forwarder. */
     struct message_op *call; /* The call to the controller, while it is in progress. */
-    int64_t metadata_end; /* The controller's answer was based on the metadata below this offset. */
-    int32_t led_count;    /* Index of the first partition that may still be electing a leader. */
+    /* The offset up to which the controller had applied the metadata log when it responded. */
+    int64_t metadata_end;
+    /* The topic's first `led_count` partitions need no more waiting; the later ones may still be
+     * electing a leader. */
+    int32_t led_count;
 };
 
 struct log_usage {
@@ -47,16 +54,17 @@ struct log_usage {
     uint64_t bytes;
 };
 
-/* OP_LOG_USAGE: the size of each replica on the shard that `op.shard_key` selects. */
+/* OP_LOG_USAGE: reports the disk usage of each replica on one shard. `op.shard_key` selects the
+ * shard. */
 struct log_usage_op {
     struct op op;
     struct log_usage *logs;
     uint32_t count;
 };
 
-/* OP_METADATA: calls `read` on the shard that `op.shard_key` selects. A response that describes the
- * whole cluster takes long to build, so the operation may wait in the shard's queue of expensive
- * work, as a fetch does. */
+/* OP_METADATA: reads the cluster metadata by calling the `read` callback on the shard that
+ * `op.shard_key` selects. A description of the whole cluster takes long to build, so a busy shard
+ * may queue this operation, as it does with fetches. */
 struct metadata_op {
     struct op op;
     void (*read)(struct metadata_op *op, struct broker_shard *broker); /* May set op.status. */

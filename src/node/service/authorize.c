@@ -59,10 +59,11 @@ static struct acl_action client_action(const struct session *session, struct acl
     return action;
 }
 
-/* Return whether @action reads an internal topic whose records identify other users, although
- * @session lacks the permission to describe the cluster. Such records are in the schema registry's
- * topic and in the coordinators' topics, except when the latter are translated for Kafka
- * clients. */
+/* Return whether @action must be denied because it would reveal other users' identities to
+ * @session. The records of the schema registry's topic and of the coordinators' internal topics
+ * identify users, so reading them also requires permission to describe the cluster. The
+ * coordinators' topics are exempt when Kafka clients read them, because those clients get
+ * translated records. */
 static bool reveals_owners(const struct session *session,
                            struct broker_shard *broker,
                            struct acl_action action)
@@ -361,11 +362,12 @@ static enum status check_alter(const struct topic_op *alter,
     const struct view_topic *topic = topic_of(op);
 
     if (action.name.count == 0) {
-        /* No topic has an empty name. Such a request only waits for current metadata. */
+        /* An empty name matches no topic, so the request changes nothing and needs no permission.
+         * It only waits until the metadata is up to date. */
         return STATUS_OK;
     }
-    /* A native request may restate the current partition count and replication factor. That changes
-     * nothing, so it needs no extra permission. */
+    /* A request in the native protocol may repeat the topic's current partition count and
+     * replication factor. Those values then change nothing, so they need no extra permission. */
     const struct cluster_topic *old = alter->is_direct && topic ? &topic->topic : NULL;
     bool adds_partitions = alter->args.partition_count != 0 &&
                            (!old || alter->args.partition_count != old->partition_count);
@@ -411,16 +413,17 @@ static enum status check_create(const struct op *op,
 {
     const struct wire_metadata_change *args = &((const struct topic_op *)op)->args;
 
-    /* A topic that attaches existing records in the object store could expose those of any other
-     * topic, so creating one requires ALTER on the cluster. */
+    /* A new topic can be set to take over records that are already in the object store. Those could
+     * be the records of any other topic, so creating such a topic requires ALTER on the cluster. */
     for (uint32_t index = 0; index < args->config_count; index++) {
         if (args->configs[index].value.count > 0 &&
             topic_config_find(args->configs[index].name) == TOPIC_CONFIG_TIER_SOURCE) {
             return op_check_acl(op, ON_CLUSTER(ACL_ALTER), reterr);
         }
     }
-    /* Any user may create a coordinator's internal topic, because the first client that needs it
-     * does so. Its settings are fixed. */
+    /* Any user may create the internal topic of a coordinator, such as the group coordinator,
+     * because that topic is created on behalf of the first client that needs it. The user cannot
+     * choose its settings. */
     bool is_allowed = cluster_topic_has_coordinators(action.name) ||
                       session_may(op->session, op->origin, ON_CLUSTER(ACL_CREATE));
     return is_allowed ? STATUS_OK : op_check_acl(op, action, reterr);

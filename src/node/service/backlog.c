@@ -55,7 +55,8 @@ void backlog_step(struct broker_shard *broker)
     bool is_over = false;
 
     if (broker->backlog.is_behind) {
-        /* Partitions whose reads were cut off by the last time slice can now continue. */
+        /* Wake the partitions that had to stop serving reads because the previous event loop
+         * iteration used up its time for reads. */
         hosted_unblock(broker);
     }
     broker->backlog.is_behind = false;

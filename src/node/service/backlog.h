@@ -19,11 +19,12 @@
 struct backlog {
     struct op_queue queues[BACKLOG_QUEUES];
     uint32_t count;
-    uint32_t turn; /* The queue that was served last. */
+    uint32_t turn; /* Index of the entry of `queues` that was served last, for round-robin. */
     /* When this event loop iteration's time slice for serving reads ends; 0 until its first
      * read. */
     uint64_t slice_end_ns;
-    bool is_behind; /* The time slice ended before the work did. */
+    /* An event loop iteration used up its time for serving reads, and some reads may be left. */
+    bool is_behind;
 };
 
 /** Start @op now or, if it is a read and must wait for its share of the shard's time, queue it in

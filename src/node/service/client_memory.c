@@ -4,15 +4,15 @@
 #include "base/assert.h"
 #include "node/service/op.h"
 
-/* The memory that a request may use even when only the node's reserve is left. It is enough to list
- * a few hundred items. */
+/* The memory that a request may use even when the node's memory budget is exhausted except for its
+ * emergency reserve. It is enough for a response that lists a few hundred items. */
 #define RESERVE_REQUEST_BYTES ((size_t)(128 * KIB))
 
 /* -- Sizes that are derived from the node's memory limit -- */
 
 uint32_t client_frame_bytes_max(const struct io *io)
 {
-    /* FRACTION_FRAME allows a frame twice the size of the largest batch. */
+    /* This share of the memory budget (FRACTION_FRAME) is twice the size of the largest batch. */
     return (uint32_t)MIN(budget_fraction(io, FRACTION_FRAME), FRAME_BYTES_MAX);
 }
 
@@ -80,7 +80,7 @@ size_t session_request_limit(struct io *io,
 
 bool client_memory_exceeds_joint_share(struct io *io, uint64_t bytes)
 {
-    /* Even on a full node, a few clients must be able to log in at once. */
+    /* Even if the node is short of memory, a few clients must be able to log in concurrently. */
     return bytes > budget_fraction(io, FRACTION_LOGINS) &&
            budget_allowance(bytes, newcomer_bytes(io)) == 0;
 }
@@ -146,10 +146,10 @@ void connection_memory_settle(struct connection_memory *memory)
     publish_charge(memory);
 }
 
-/* Return how much memory must remain free when a connection receives a frame of @bytes. The node
- * copies produced records into its write cache, its WAL and messages to followers, and cannot
- * refuse those copies. So a large frame must leave almost as much free as the account's requests
- * already hold, up to an eighth of the budget. */
+/* Return how much memory must remain free after a connection receives a frame of @bytes. The node
+ * copies produced records into its write cache, its WAL and its messages to followers, and needs
+ * memory for those copies. So a large frame must leave free three quarters of the amount that the
+ * same user's requests already hold, but at most an eighth of the memory budget. */
 static uint64_t margin_for_frame(const struct connection_memory *memory, uint64_t bytes)
 {
     struct io *io = memory->io;
@@ -176,7 +176,9 @@ bool connection_memory_admits(struct connection_memory *memory,
     if (budget_admits(io, memory->account, MEMORY_REQUESTS, needed)) {
         return true;
     }
-    publish_charge(memory); /* The next attempt must not fail because of an old peak. */
+    /* The connection is charged for its recent peak memory use. Lower that to its current use, so
+     * that the next attempt does not fail because of an old peak. */
+    publish_charge(memory);
     return false;
 }
 
@@ -201,8 +203,8 @@ bool connection_memory_is_hoarding(const struct connection_memory *memory,
         totals.uses[MEMORY_REQUESTS] + totals.uses[MEMORY_CACHE_PINS] + totals.uses[MEMORY_WORKERS];
     uint64_t ending = work - MIN(quiet_bytes, work) + leaving_bytes;
 
-    /* While no memory is free, every account exceeds its share. The margin of one ordinary request
-     * keeps small accounts from losing their connections then. */
+    /* When no memory is free, every user or host is over its share. Tolerate an excess of one
+     * ordinary request, so that those who use little memory keep their connections. */
     return budget_excess(memory->io, memory->account, MEMORY_REQUESTS) >
            ending + client_usual_bytes(memory->io);
 }

@@ -10,7 +10,8 @@
  * functions below.
  *
  * The account is charged the connection's peak usage since the last call of
- * connection_memory_settle(), so a steady load takes no lock, and a burst is charged at once.
+ * connection_memory_settle(). Changing the charge takes a lock, but under a steady load the peak
+ * rarely changes. A burst raises the peak, and is charged at once.
  *
  * Threads: a struct connection_memory belongs to its connection's shard. The shard that runs an
  * operation may pass the operation's session to the other functions.
@@ -20,7 +21,7 @@
 #include "node/service/service.h"
 
 /* The largest frame that counts as small. A connection with no request in progress may receive such
- * a frame even when only the node's memory reserve is left. */
+ * a frame even when the node's memory budget is exhausted except for its emergency reserve. */
 #define CLIENT_SMALL_FRAME_BYTES ((size_t)(16 * KIB))
 
 struct connection_memory {
@@ -36,7 +37,8 @@ struct connection_memory {
 /** Return the size of the largest frame that a client may send. */
 uint32_t client_frame_bytes_max(const struct io *io);
 
-/** Return the most memory that one request may take, apart from its frame and its records. */
+/** Return the most memory that serving one request may take, not counting the received frame and
+ * any record data. */
 size_t client_request_bytes_max(const struct io *io);
 
 /** Return an amount of memory that is enough for any ordinary request. */
@@ -57,8 +59,8 @@ size_t session_memory_grant(struct io *io, const struct session *session, size_t
 bool session_memory_is_ready(struct io *io, const struct session *session);
 
 /** Return how much memory a running request of @session may use in total, up to @bytes_max. @bytes
- * is what the request uses now. A running request cannot wait for memory, so the limit may exceed
- * the client's fair share a little. */
+ * is what the request uses now. The result may slightly exceed the client's fair share of the
+ * node's memory, because a request cannot wait for memory once it is running. */
 size_t session_request_limit(struct io *io,
                              const struct session *session,
                              size_t bytes,
@@ -66,9 +68,9 @@ size_t session_request_limit(struct io *io,
 
 /* -- Connections -- */
 
-/** Return whether the connections that have no logged-in user, and that together hold @bytes of
- * memory, exceed their share and must release some. They have one share between them, because a
- * client can use any number of addresses. */
+/** Return whether the connections that have not logged in use too much memory, and must release
+ * some. @bytes is what they hold together. They all share one limit, because a client could evade a
+ * limit per address by using many addresses. */
 bool client_memory_exceeds_joint_share(struct io *io, uint64_t bytes);
 
 /** Start tracking the memory of a new connection from @host. Charge @idle_bytes, the memory that it
@@ -82,8 +84,8 @@ void connection_memory_open(struct connection_memory *memory,
  * ended. */
 void connection_memory_close(struct connection_memory *memory);
 
-/** Charge the connection's memory to the current account of @session from now on. The account
- * changes when the client logs in. */
+/** From now on, charge the connection's memory to the user of @session or, if it has not logged in,
+ * to its host. Call this after a login. */
 void connection_memory_follow(struct connection_memory *memory, const struct session *session);
 
 /** Add @bytes, which may be negative, to the memory that the connection's requests and responses
@@ -95,22 +97,24 @@ void connection_memory_add(struct connection_memory *memory, int64_t bytes);
 void connection_memory_settle(struct connection_memory *memory);
 
 /** Return whether there is enough memory for the connection to receive a frame of @bytes. @is_idle
- * means that the connection has no request or response in progress. @promised_bytes must remain
- * free for an earlier frame of the same account, unless this frame is small and the connection is
- * idle. */
+ * means that the connection has no request or response in progress. @promised_bytes is memory that
+ * must stay free for an earlier frame that is waiting and comes from the same user or host. A small
+ * frame on an idle connection ignores @promised_bytes. */
 bool connection_memory_admits(struct connection_memory *memory,
                               size_t bytes,
                               bool is_idle,
                               size_t promised_bytes);
 
-/** Return how much memory the connection's account is short of, or 0, if it needs @waiting_bytes
- * plus enough for an ordinary request. While there is a shortage, the caller must end the account's
- * long polls and fetch sessions, and close its connections whose clients have stalled. */
+/** Return how much more memory the connection's user or host would need in order to allocate
+ * @waiting_bytes plus one ordinary request, or 0 if it has enough. While the result is not 0, the
+ * caller must free memory of that user or host: end its long polls and fetch sessions, and close
+ * its stalled connections. */
 uint64_t connection_memory_shortage(const struct connection_memory *memory, size_t waiting_bytes);
 
-/** Return whether the connection's account would still exceed its share of memory if all requests
- * on the node completed, except for stalled ones that hold @quiet_bytes. If so, the caller must
- * close connections of the account that are idle or only waiting. @leaving_bytes is the sum of
+/** Return whether the connection's user or host holds so much memory that waiting will not help: it
+ * would exceed its share even after all running requests on the node have completed. If so, the
+ * caller must close some of its connections that are idle or only waiting. @quiet_bytes is the
+ * memory of stalled requests, which are not expected to complete. @leaving_bytes is the sum of
  * `idle_bytes` of the connections that the caller is already closing. */
 bool connection_memory_is_hoarding(const struct connection_memory *memory,
                                    uint64_t quiet_bytes,

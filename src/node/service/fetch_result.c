@@ -9,12 +9,15 @@
 #include "node/service/client_memory.h"
 
 enum {
-    /* Minimum size of batches that a result refers to. Smaller ones are copied. */
+    /* A fetch result points to cached batches of at least this size, and copies smaller ones. */
     SLICE_BYTES_MIN = 8 << 10,
     /* Fetch results may reference at most 1/CACHE_SHARES of the write cache. */
     CACHE_SHARES = 4,
-    GRANT_PARTS = 8, /* A fetch takes at most this fraction of what its account may take. */
-    CHARGED_BYTES_MIN = 32 << 10, /* See fetch_result.charged_bytes. */
+    /* One fetch may take at most 1/GRANT_PARTS of the memory that its client may still allocate. */
+    GRANT_PARTS = 8,
+    /* A fetch result of at least this size is charged directly to the memory budget. A smaller one
+     * is charged as part of its connection's memory, which avoids a lock. */
+    CHARGED_BYTES_MIN = 32 << 10,
     PREFETCH_DISTANCE = 4 << 10,
     PREFETCH_STEP = 64,
 };
@@ -23,9 +26,9 @@ enum {
 
 size_t fetch_memory_available(const struct broker_shard *broker, const struct op *op)
 {
-    /* The budget lets an account take seven eighths of the free memory. Memory that is reserved for
-     * pending segment reads is not allocated yet and still looks free, so subtract seven eighths of
-     * it from the grant. */
+    /* The memory budget lets one client take seven eighths of the free memory. But some of the
+     * memory that looks free is reserved for segment reads that have not allocated their buffers
+     * yet. So subtract seven eighths of that reserved memory from what the budget grants. */
     size_t promised = broker->fetch_memory.promised_bytes / 8 * 7;
     size_t wanted = promised + (GRANT_PARTS * FETCH_BYTES_MAX);
     size_t granted = session_memory_grant(broker->io, op->session, wanted);
@@ -36,9 +39,9 @@ size_t fetch_memory_available(const struct broker_shard *broker, const struct op
     if (granted >= promised + GRANT_PARTS) {
         return (granted - promised) / GRANT_PARTS;
     }
-    /* The account has no memory left, perhaps because its producers use it all. If no other fetch
-     * on this shard holds memory, grant one byte, which returns one batch and keeps consumers
-     * going. */
+    /* The user or host has no memory left, perhaps because its producers use it all. If no other
+     * fetch on this shard holds memory, grant one byte anyway. A fetch always returns at least one
+     * whole batch, so consumers still make progress. */
     return promised == 0 && broker->fetch_memory.bytes == 0 ? 1 : 0;
 }
 
@@ -48,8 +51,9 @@ void fetch_memory_promise(struct broker_shard *broker, const struct fetch_op *fe
     budget_charge(broker->io, fetch->op.account, MEMORY_REQUESTS, bytes);
 }
 
-/* Record that @result holds another @bytes of memory and pins @pinned_bytes of the write cache.
- * Large amounts are charged to the account of @op here, and small ones by the front end. */
+/* Record that @result holds another @bytes of memory and pins @pinned_bytes of the write cache. A
+ * large amount is charged here to the memory budget of the client of @op. A small one is charged
+ * later, by the protocol front end, as part of the connection's memory. */
 static void result_hold(struct broker_shard *broker,
                         const struct op *op,
                         struct fetch_result *result,
@@ -123,19 +127,25 @@ struct packer {
     bool may_exceed;      /* The first batch may be larger than bytes_max. */
     uint64_t cache_space; /* Bytes of cache memory that the fetch result may still pin. */
     int64_t internal_count;
-    bool is_filtered; /* Leave out markers and the batches that `aborts` lists. */
+    /* Leave out transaction markers, and the batches of the aborted transactions in `aborts`. */
+    bool is_filtered;
     const struct abort_search *aborts;
 
     /* Size of the batches that were left out. They count against bytes_max, to bound the work. */
     size_t hidden_bytes;
-    const uint8_t *hidden; /* The last batch, if it was left out. */
+    /* The most recent batch, if it was filtered out of the result as a transaction marker or as
+     * aborted; otherwise NULL. */
+    const uint8_t *hidden;
     uint32_t piece_count;
     uint32_t chunk_count;
     size_t copied_bytes;
     size_t bytes;
     int64_t offset_next;
-    const struct cache_chunk *referenced; /* The last chunk that was referenced. */
-    bool is_copying;                      /* The last piece consists of copies. */
+    /* The cache chunk on which the fetch result has most recently taken a reference. */
+    const struct cache_chunk *referenced;
+    /* The last byte range of the fetch result holds copied data, instead of pointing to the stored
+     * batches. */
+    bool is_copying;
     /* End of the last byte range added to the fetch result. Not valid while `is_copying` is set. */
     const uint8_t *slice_end;
 };
@@ -239,8 +249,9 @@ static bool is_hidden(const struct packer *packer, struct bytes batch)
             abort_search_contains(packer->aborts, header.producer_id, header.base_offset));
 }
 
-/* The last batch was filtered out, because it is a marker or was aborted. Add an empty batch in its
- * place: the consumer needs that batch's leader epoch to detect divergence in its next fetch. */
+/* The last batch that the fetch has read was filtered out, because it is a transaction marker or
+ * was aborted. Add an empty batch with the same leader epoch in its place. The consumer sends that
+ * epoch in its next fetch, to detect log divergence. */
 static void pack_hidden_end(struct packer *packer)
 {
     uint8_t data[BATCH_HEADER_BYTES];

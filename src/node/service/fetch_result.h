@@ -40,8 +40,8 @@ struct fetch_result {
     struct op_mail mail; /* Carries the result back to its shard when it is released. */
     uint64_t account;
     size_t bytes;
-    /* The part of `bytes` that is charged to `account`. The front end charges a small result with
-     * its connection, which takes no lock. */
+    /* The part of `bytes` that is charged directly to the client's memory budget (`account`). A
+     * small result is instead charged as part of its connection's memory, which avoids a lock. */
     size_t charged_bytes;
     /* Memory charged to `account` for the batches that the result keeps in the write cache. */
     size_t pinned_bytes;
@@ -50,11 +50,12 @@ struct fetch_result {
     struct cache_chunk *chunks[];
 };
 
-/** Return how many bytes @op may read now, or 0 if it must wait for memory. */
+/** Return how many bytes of records the memory budget allows @op to read now, or 0 if it must wait
+ * for memory. */
 size_t fetch_memory_available(const struct broker_shard *broker, const struct op *op);
 
-/** Reserve @bytes of fetch memory for the segment read of @fetch, which has not allocated its
- * buffer yet. A negative value releases the reservation. */
+/** Reserve @bytes of memory for the buffer that the segment read of @fetch will allocate later. A
+ * negative value releases the reservation. */
 void fetch_memory_promise(struct broker_shard *broker, const struct fetch_op *fetch, int64_t bytes);
 
 /** Return the size of the committed batches in the cache, from the log position that @view refers
@@ -89,8 +90,9 @@ bool fetch_result_copy(struct broker_shard *broker,
                        int64_t internal_count,
                        const struct abort_search *aborts);
 
-/** Charge @bytes of fetch memory to the client of @op, for data that the caller stores elsewhere.
- * Return an empty result that holds the charge until it is freed, or NULL if out of memory. */
+/** Charge @bytes to the client of @op as if they were the memory of a fetch result, although the
+ * caller stores the data elsewhere. Return an empty result, or NULL if out of memory. Freeing that
+ * result ends the charge. */
 struct fetch_result *fetch_result_reserve(struct broker_shard *broker,
                                           const struct op *op,
                                           size_t bytes);

@@ -5,8 +5,10 @@
 #include "node/internal.h"
 #include "node/shard/metadata_view.h"
 
-#define RESEND_NS     (500 * NS_PER_MS) /* Without a response. */
-#define CALL_RETRY_NS (40 * NS_PER_MS)  /* After a transient failure. */
+/* How long to wait for the leader's response before sending a request again. */
+#define RESEND_NS (500 * NS_PER_MS)
+/* How long to wait before retrying a request to a leader after a transient failure. */
+#define CALL_RETRY_NS (40 * NS_PER_MS)
 #define CALL_SWEEP_NS (20 * NS_PER_MS)
 
 enum {
@@ -16,8 +18,8 @@ enum {
     RESEND_NS_PER_BYTE = 250,
 };
 
-/* A call that this shard has sent or is serving, as an entry of a hash table in struct
- * leader_calls. */
+/* A hash table entry for one request to a partition's leader. This shard has either sent the
+ * request or is serving it. The tables are in struct leader_calls. */
 struct request_entry {
     struct list_node link;
     struct wire_uuid id;
@@ -30,7 +32,8 @@ struct call {
     /* The call's entry in the table `waiting`, until the call has ended. */
     struct request_entry entry;
     uint64_t resend_ns;
-    bool is_kept; /* See leader_call_keep. */
+    /* Do not free this request when its `done` callback returns; see leader_call_keep(). */
+    bool is_kept;
 };
 
 ASSERT_STATIC(sizeof(struct call) <= OP_BLOCK_BYTES, "a call fits into an operation's block");
@@ -405,8 +408,8 @@ static void on_relayed(struct op *call)
 
 void leader_call_relay(struct broker_shard *broker, struct message_op *op)
 {
-    /* Relayed client requests may use only half of the calls, so that the node has enough for its
-     * own work. */
+    /* Client requests that are relayed to the controller may fill only half of the shard's limit on
+     * outstanding requests to leaders. The rest is kept for the node's own requests. */
     struct message_op *call = broker->calls.call_count < LEADER_CALLS_MAX / 2
                                   ? leader_call_create(broker, op->op.kind, &op->op.log)
                                   : NULL;

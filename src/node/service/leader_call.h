@@ -33,12 +33,16 @@ enum { LEADER_CALL_BUCKETS = 256 };
  * nodes. The hash tables are keyed by request id. */
 struct leader_calls {
     struct list waiting[LEADER_CALL_BUCKETS];
-    struct op_queue due; /* Calls that are new or have ended. */
+    /* Requests to leaders that are waiting to be sent for the first time, or that have ended and
+     * are waiting for their `done` callback. */
+    struct op_queue due;
     uint32_t call_count;
     uint64_t sweep_ns; /* When the waiting calls are next checked, or UINT64_MAX. */
     struct list served[LEADER_CALL_BUCKETS];
     uint32_t served_count;
-    struct session session; /* Submits the served operations. */
+    /* The internal session under which this shard runs the operations that other shards or nodes
+     * have sent to it. */
+    struct session session;
 };
 
 /** Allocate a zeroed request to run the operation @kind on the leader of @log. The caller must then
@@ -55,15 +59,16 @@ struct message_op *leader_call_create(struct broker_shard *broker,
  * or STATUS_CANCELED if the shard has halted. */
 void leader_call_start(struct message_op *op);
 
-/** Keep the call @op from being freed when its `done` callback returns. Call this only from that
- * callback, and free @op later with leader_call_cancel. */
+/** Keep @op, a request to a leader, from being freed when its `done` callback returns. Call this
+ * only from that callback, and free @op later with leader_call_cancel(). */
 void leader_call_keep(struct message_op *op);
 
 /** Cancel and free the call @op, which may be NULL. Its `done` callback does not run after this. */
 void leader_call_cancel(struct message_op *op);
 
-/** Run a client's authorized @op on the controller, and complete it with the controller's result.
- * The operation must be marked BY_PEERS, and address no log. */
+/** Forward the client operation @op, which is already authorized, to the controller, and complete
+ * it with the controller's result. The operation must not address a partition, and its row in
+ * wire/ops.def must have the flag BY_PEERS. */
 void leader_call_relay(struct broker_shard *broker, struct message_op *op);
 
 /** Initialize the state with which @broker sends operations to leaders and serves those of other

@@ -142,7 +142,7 @@ static bool set_user(struct session *session, const char *user, const char *meth
 void session_set_certificate(struct session *session, const char *subject)
 {
     const struct listener_rules *listener = session->listener;
-    /* If set_user fails, the client is not logged in. */
+    /* Errors of set_user() are ignored below: the client then just stays logged out. */
     if (subject && !(listener && listener->needs_sasl)) {
         (void)set_user(session, subject, "certificate");
     } else if (listener && !listener->mechanisms[0] && !session->is_trusted) {
@@ -293,8 +293,9 @@ static void finish_login(struct login_op *login, bool is_verified, const char *m
 
 /* -- Mechanisms -- */
 
-/* Return a number that all nodes know and clients do not. An unknown user's salt is derived from
- * it, so that it is the same on every node, like that of a real user. */
+/* Return a secret number that is the same on all nodes. A login by an unknown user gets a fake
+ * SCRAM salt that is derived from this number. The fake salt is thus the same on every node, like a
+ * real one, and does not reveal that the user is unknown. */
 static uint64_t shared_secret(const struct metadata_view *view)
 {
     for (uint32_t index = 0; index < view->access.count; index++) {
@@ -302,7 +303,7 @@ static uint64_t shared_secret(const struct metadata_view *view)
             return get_le64(view->access.entries[index].server_key.data);
         }
     }
-    return 0; /* No user has a password. */
+    return 0; /* No user has a password, so there are no user names to hide. */
 }
 
 /* Look up the password credential of the user who is logging in on @session, and store it in
@@ -394,9 +395,10 @@ static const struct password_check *find_check(const struct login_op *login)
     return NULL;
 }
 
-/* Answer the queued PLAIN logins of @bucket in order, until one needs a job to hash its password. A
- * login whose result is cached waits for its turn too. Otherwise a quick answer would confirm a
- * guessed password before the wrong guesses were counted. */
+/* Answer the queued SASL/PLAIN logins of @bucket in order, until one needs a background job to hash
+ * its password. A login whose result is cached must wait in the queue too. Otherwise an attacker
+ * could send many guesses at once, and get the right one confirmed before the wrong ones had
+ * triggered the rate limit. */
 static void verify_next(struct login_bucket *bucket)
 {
     while (bucket->plain.first) {
@@ -582,7 +584,8 @@ static void begin_oauth(struct login_op *login)
         }
     }
     login->op.session->exchange->credential.type = CREDENTIAL_TOKEN;
-    login->op.since_ns = io_now_mono_ns(login->op.origin->io); /* The cached time may be old. */
+    /* Read the clock, because the event loop's cached time may be out of date. */
+    login->op.since_ns = io_now_mono_ns(login->op.origin->io);
     login->job =
         (struct io_job){.run = token_run, .done = token_done, .ctx = login, .is_bulk = true};
     io_job_start(login->op.origin->loop, &login->job);

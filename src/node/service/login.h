@@ -17,7 +17,7 @@
 
 #include "node/service/op.h"
 
-/* Number of hash buckets for slow and failed logins, which are keyed by the client's address. */
+/* Number of hash buckets that group pending and failed logins by the client's address. */
 #define LOGIN_HOSTS 64
 /* Number of recent checks of PLAIN passwords that a shard remembers. */
 #define LOGIN_CHECKS 128

@@ -20,29 +20,35 @@ struct op_queue {
 struct controller_ctx;
 struct metadata_manager;
 
-/* Checks @op against the controller's metadata, and builds the records that carry it out in
- * manager->change. It runs again if the metadata log grows before those records are appended. */
+/* A function that validates @op against the controller's metadata, and builds in manager->change
+ * the metadata records that carry out @op. It is called again if other records are appended to the
+ * metadata log first. */
 typedef enum pyr_err controller_op_fn(struct metadata_manager *manager,
                                       const struct controller_ctx *ctx,
                                       struct op *op,
                                       struct pyr_error *reterr);
 
-/* Append the write @produce, which is first in the write queue of @hosted. After STATUS_BUSY, the
- * write stays in that queue and the function is called again later, unless the function has moved
- * the write to a queue of its own. */
+/* A function that appends @produce, the first write in the write queue of the local replica
+ * @hosted. If it returns STATUS_BUSY, the write stays in the queue and the function is called again
+ * later. The function may also move the write to a queue of its own, and is then not called
+ * again. */
 typedef enum status append_fn(struct hosted_partition *hosted,
                               struct produce_op *produce,
                               struct pyr_error *reterr);
 
-/* The data in the result of a query: an operation that reads a partition, but is not a fetch. */
+/* Describes the result of a query. A query is any operation other than a fetch that reads a
+ * partition. */
 struct query_result {
     /* Size of the data, as counted in statistics, traces and the quota for fetches. */
     size_t bytes;
-    struct bytes label;           /* The client's name for the query, for its trace. */
-    struct fetch_result **charge; /* Its share of the fetch memory, which service_release frees. */
+    struct bytes label; /* The client's name for the query, for its trace. */
+    /* Points to the object that charges the result's memory to the client. service_release() frees
+     * that object. */
+    struct fetch_result **charge;
 };
 
-/* The code that runs one kind of operation. Exactly one of the start functions is set. */
+/* The callbacks that implement one kind of operation. Exactly one of the callbacks that start an
+ * operation must be set. */
 struct op_handler {
     enum op_kind kind;
 
@@ -54,37 +60,44 @@ struct op_handler {
     void (*cancel)(struct hosted_partition *hosted, struct op *op);
     controller_op_fn *evaluate;
 
-    /* These are for a struct produce_op that has no batch until it is appended. Its `start_on` must
-     * call produce_start. */
+    /* The next two callbacks are for a write (struct produce_op) whose batch is not supplied by the
+     * client, but is built at the time of the append. The `start_on` callback of such a write must
+     * call produce_start(). */
     append_fn *append;
-    /** Complete @produce, whose append has committed. A produce would return @status. */
+    /** Complete the write @produce, whose batch has been committed. @status is what an ordinary
+     * produce request would return at this point. */
     void (*complete)(struct hosted_partition *hosted,
                      struct produce_op *produce,
                      enum status status);
 
-    /** Return the data in the result of @op. Only queries have this callback. It runs on the shard
-     * of the connection or on that of the partition. */
+    /** Describe the result of @op. This callback is set only for queries: operations other than
+     * fetches that read a partition. It may run on the connection's shard or on the partition's
+     * shard. */
     struct query_result (*query_result)(struct op *op);
 
     /* These are optional, and run on the shard of the client's connection. */
     /** Return the name of the ACL resource of @op, if that is not the topic of its partition. */
     struct bytes (*resource_name)(const struct op *op);
-    /** Check the permissions that @op needs, in place of op_check_acl for the @action of its
-     * row. */
+    /** Check the permissions that @op needs. This replaces the default check, which calls
+     * op_check_acl() for @action, the permission that wire/ops.def lists for the operation. */
     enum status (*authorize)(const struct op *op,
                              struct acl_action action,
                              struct pyr_error *reterr);
-    /** Charge the completed @op to its user, or withhold its results; see op_is_still_allowed. */
+    /** Called when @op has completed. Count its results against the user's quota, or withhold them
+     * if the user has lost the permission meanwhile (op_is_still_allowed). */
     void (*finish)(struct op *op);
 };
 
 /* The properties of one kind of operation, from its row in wire/ops.def. */
 struct op_rules {
-    const char *name;    /* For traces and the slow log. */
-    bool is_forwardable; /* The operation is a struct topic_op; see controller/forwarder.h. */
-    bool is_large;       /* A request of a few bytes can have a response of megabytes. */
+    const char *name; /* The operation's name in traces and in the log of slow requests. */
+    /* Any node accepts the operation and forwards it to the controller (controller/forwarder.h).
+     * Such an operation is a struct topic_op. */
+    bool is_forwardable;
+    bool is_large; /* A request of a few bytes can have a response of megabytes. */
     bool needs_shard_0;
-    bool is_called_by_peers; /* See service/leader_call.h. */
+    /* Other nodes may ask this node to run the operation; see service/leader_call.h. */
+    bool is_called_by_peers;
     /* True if the operation appends a client's data or commands to a partition. */
     bool is_write;
     /* True if the result can be large. A shard limits the time that it spends on such operations
@@ -163,9 +176,9 @@ void queue_push_front(struct op_queue *queue, struct op *op);
 /** Remove @op from the queue in which it waits. */
 void queue_remove(struct op *op);
 
-/** Remove and return the first operation of the non-empty @queue. @queue may be a local copy of a
- * queue that the caller has since zeroed. The caller must then pop every operation before it
- * returns, because each one still points to the original queue. */
+/** Remove and return the first operation of the non-empty @queue. To drain a queue, a caller may
+ * copy it to a local variable, zero the original, and pop from the copy. It must then pop all
+ * operations before it returns, because their `queue` fields still point to the original. */
 struct op *queue_pop(struct op_queue *queue);
 
 /** Fail all operations in @queue. @leader is the node on which their clients should retry, or node
@@ -205,8 +218,8 @@ MUST_CHECK enum status op_check_txn_id(const struct op *op,
  * memory. */
 bool op_name_author(struct op *op, struct bytes *ret_author);
 
-/** Return the rights that decide whose names the client of @op may see when a listing shows who
- * owns a resource. @broker is the shard that runs @op. */
+/** Return the permissions of the client of @op that decide which owners (users or hosts) it may see
+ * by name in a list of resources. @broker is the shard that runs @op. */
 struct account_viewer op_viewer(const struct op *op, struct broker_shard *broker);
 
 /* The user or host that owns a resource, as a listing shows it. It is all zeros if there is no
@@ -223,15 +236,17 @@ struct owner_names {
     struct op *op;
     struct io *io;
     struct account_viewer viewer;
-    struct listed_owner latest; /* The latest lookup, because most rows repeat it. */
+    /* The owner that was looked up last. It is cached because consecutive items of a list usually
+     * have the same owner. */
+    struct listed_owner latest;
 };
 
 /** Return the initial state for owner_names_find(), for the listing @op that runs on @broker. */
 struct owner_names owner_names_of(struct op *op, struct broker_shard *broker);
 
-/** Return the owner to show for a resource that is charged to @account. The result is all zeros if
- * the client may not see that owner, or if it is a Kafka client, whose protocol has no field for
- * it. */
+/** Return the user or host that @account identifies, to be shown as the owner of a listed resource.
+ * The result is all zeros if the client may not see that owner. It is also all zeros for a Kafka
+ * client, because the Kafka protocol has no field for an owner. */
 struct listed_owner owner_names_find(struct owner_names *names, uint64_t account);
 
 /** Return whether the current ACLs allow @author to perform @action. @author is a name that
@@ -258,8 +273,8 @@ void op_audit(const struct op *op);
 /** Record @event of @session in the audit log. */
 void session_audit(const struct session *session, enum audit_event event, const char *text);
 
-/** Recompute which account pays for the memory of @session. Call this when its user or its address
- * has changed. */
+/** Recompute to which user or host the memory of @session is charged. Call this when the session's
+ * user or address has changed. */
 void session_update_account(struct session *session);
 
 /** Return the address of the client of @session, without its port. */

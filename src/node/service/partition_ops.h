@@ -19,7 +19,9 @@ struct hosted_partition;
 enum acks {
     ACKS_NONE,   /* The client gets no response, but the operation completes as with ACKS_LEADER. */
     ACKS_LEADER, /* The leader has appended the batch in memory. */
-    ACKS_ALL,    /* The write quorum has the batch, as durably as the topic's sync policy asks. */
+    /* A quorum of replicas (not all in-sync replicas, as in Kafka) has the batch, on disk or in
+     * memory as the topic's sync policy requires. */
+    ACKS_ALL,
 };
 
 /* The transaction to which a write belongs; see txn/host/partition.h. */
@@ -29,13 +31,19 @@ struct txn_write {
     int64_t producer_id;
     int16_t producer_epoch;
     bool adds_partition; /* The write itself adds the partition to the transaction (KIP-890). */
-    uint64_t account;    /* Private: the account of the write's operation. */
-    int64_t number; /* Private: the transaction's number, or 0 if the coordinator was not asked. */
-    /* Private: the producer's latest transaction whose marker a deleted topic missed, or 0. */
+    /* Private: identifies the user or host to which the write's memory is charged. */
+    uint64_t account;
+    /* Private: the sequence number of this transaction among those of its transactional id. It
+     * comes from the transaction coordinator, and is 0 if the coordinator was not asked. */
+    int64_t number;
+    /* Private: the sequence number of the producer's latest transaction that ended without writing
+     * its commit or abort marker to some topic, because that topic had been deleted. 0 if there is
+     * none. */
     int64_t dropped_number;
 };
 
-/* The first records of a refused batch that break a rule of its topic. */
+/* Identifies the records that caused a batch to be rejected, because they violate a rule of the
+ * topic. Only the first few such records are listed. */
 struct invalid_records {
     uint32_t count;
 
@@ -45,28 +53,35 @@ struct invalid_records {
     } records[];
 };
 
-/* A request that appends to a partition's log: a produce (OP_PRODUCE), a raise of the log's fencing
- * token (OP_RAISE_TOKEN), or a move of its start offset (OP_DELETE_RECORDS). */
+/* A request that appends to a partition's log. OP_PRODUCE appends records. OP_RAISE_TOKEN raises
+ * the log's fencing token, which locks out writers that have a lower token. OP_DELETE_RECORDS
+ * advances the log start offset. */
 struct produce_op {
     struct op op;
 
     /* Arguments. */
     struct bytes batch; /* One record batch, as the client sent it. */
     enum acks acks;
-    int64_t token;                     /* The fencing token, or -1 for none. */
+    /* The writer's fencing token, or -1 for none. A higher token locks out writers that have a
+     * lower one. */
+    int64_t token;
     struct record_offset expected_end; /* Append only if the log ends here; -1 for any offset. */
-    /* True to refuse the batch if the log cannot rule out that it is a duplicate or out of order,
-     * because it has no record of the producer (partition/state/producers.h). */
+    /* If true, reject the batch when the partition has no state for its producer and so cannot rule
+     * out that the batch is a duplicate or out of order (partition/state/producers.h). */
     bool is_strict;
-    bool is_restored;    /* The batch comes from a backup; see batch_validate_restored(). */
-    bool is_dead_letter; /* Its headers do not count against max.message.bytes. */
-    /* The offset below which the log has no copy of the batch; normally 0. If the batch is refused
-     * with STATUS_UNKNOWN_PRODUCER, the leader returns its commit offset here, and the producer
-     * sends that offset back with its retry. */
+    bool is_restored; /* The batch comes from a backup; see batch_validate_restored(). */
+    /* The batch holds a record that a share group is moving to a dead-letter topic. It may exceed
+     * max.message.bytes a little, to make space for the added headers. */
+    bool is_dead_letter;
+    /* For a retried batch: the producer guarantees that no earlier attempt was appended below this
+     * offset. Normally 0. When the leader rejects a batch with STATUS_UNKNOWN_PRODUCER, it returns
+     * its commit offset in this field, and the producer sends that value back with the retry. */
     int64_t resume_position;
     /* For OP_DELETE_RECORDS: the new log start offset, or -1 for the high watermark. */
     struct record_offset delete_before;
-    bool is_migration; /* For OP_DELETE_RECORDS: `pyralog migrate` repeats its source's trim. */
+    /* For OP_DELETE_RECORDS: the request comes from `pyralog migrate`, which copies a topic from
+     * another cluster and deletes the records that were deleted there. */
+    bool is_migration;
     struct txn_write txn;
 
     /* Results. */
@@ -82,16 +97,20 @@ struct produce_op {
     struct record_bounds bounds; /* The log's offsets at completion. */
     /* The records that break a rule of the topic; NULL if there are none. */
     struct invalid_records *invalid;
-    /* If the log rejected the batch, the time of the partition's last leader change; else 0. */
+    /* If the write has failed: the time of the partition's last leader change. Otherwise 0. */
     uint64_t takeover_ns;
 
     /* Private to the service. */
     struct batch_validation validation;
     bool is_validated; /* The batch's records are valid. */
-    bool is_applying;  /* For an append_fn that needs several calls: it has started. */
-    bool only_deletes; /* Set for a write that has no batch yet, if it only deletes keys. */
-    /* A job has compressed the batch into hosted_partition.compressed, which is empty if the batch
-     * did not shrink. */
+    /* The handler's `append` callback has started on this write, and needs further calls to finish
+     * it. */
+    bool is_applying;
+    /* The write only deletes keys, so it may be accepted on a nearly full disk. Used only for
+     * writes whose batch is built later, and so cannot be inspected yet. */
+    bool only_deletes;
+    /* A background job has tried to compress the batch. The output is in
+     * hosted_partition.compressed, which is empty if compression did not make the batch smaller. */
     bool is_compressed;
     struct replica_response response;
     uint64_t appended_ns;
@@ -102,22 +121,25 @@ struct produce_op {
 enum read_level {
     READ_LOCAL,  /* Any replica returns what it knows to be committed. */
     READ_LEADER, /* The leader returns everything acknowledged before the fetch arrived. */
-    READ_QUORUM, /* Like READ_LEADER, but any replica can answer after polling the voters. */
+    /* Any replica returns everything acknowledged before the fetch arrived. It first asks a quorum
+     * of the voters how far their logs reach. */
+    READ_QUORUM,
 };
 
 /* How a read treats transactions. */
 enum isolation {
     ISOLATION_UNCOMMITTED, /* Return everything below the high watermark. */
     ISOLATION_COMMITTED,   /* End at the last stable offset, and list the aborted transactions. */
-    ISOLATION_FILTERED,    /* End there too, and leave out aborted batches and markers. */
+    /* End at the last stable offset, and leave out aborted batches and transaction markers. */
+    ISOLATION_FILTERED,
 };
 
 /* The progress of the check that a read may proceed at its consistency level, such as a quorum
  * read. Private to the service. */
 struct read_check {
     struct replica_read *read; /* The pending quorum read, if any. */
-    /* When the read arrived, the leader may have acknowledged writes up to this offset before
-     * fsync. */
+    /* The offset up to which the leader may have acknowledged writes without waiting for fsync, as
+     * of the time when the read arrived. */
     int64_t relaxed_ack_end;
     bool is_allowed; /* The consistency level is satisfied. */
 };
@@ -150,14 +172,18 @@ struct fetch_op {
     uint32_t bytes_max;          /* Size limit of the result; its first batch may be larger. */
     struct fetch_budget *budget; /* A size limit shared with other fetches, or NULL. */
     int32_t last_epoch;          /* The epoch of the last batch that the client read, or 0. */
-    /* Wait until the log start offset or the high watermark differs from that in `bounds`, or the
-     * replica can no longer serve `level`. Unless `isolation` is ISOLATION_UNCOMMITTED, a last
-     * stable offset other than `stable` also ends the wait. Then return the new records, if they
-     * are cached and `budget` has space. Only service_adopt releases them to the client. */
+    /* The fetch runs in the background for one partition of a Kafka fetch session, and waits for
+     * that partition to change. It ends when the log start offset or the high watermark differs
+     * from `bounds`, or when the replica can no longer serve the consistency `level`. Unless
+     * `isolation` is ISOLATION_UNCOMMITTED, it also ends when the last stable offset differs from
+     * `stable`. It then reads the new records, if they are cached and fit into `budget`. They reach
+     * the client only through service_adopt(). */
     bool is_watch;
     /* Return no records, rather than wait for the object store beyond the timeout. */
     bool has_strict_timeout;
-    bool is_query; /* A native client reads what is there, and does not wait for new records. */
+    /* The fetch comes from a client of Pyralog's native protocol that has asked not to wait for new
+     * records. */
+    bool is_query;
     bool is_probe; /* No client waits for the records, so statistics and health ignore the fetch. */
     /* Input and output: how far the log had been compacted when the client's earlier fetches read
      * it. Used to detect that compaction removed a tombstone before the client read it. A client
@@ -178,19 +204,24 @@ struct fetch_op {
     /* With STATUS_OFFSET_OUT_OF_RANGE: the client has read records that this log does not have. */
     bool has_diverged;
     struct epoch_end divergence;
-    bool is_remote; /* The offset is in the object store. */
+    bool is_remote; /* The requested offset is read from tiered storage (the object store). */
 
     /* Private to the service. */
-    /* If a feature has called fetch_start, this receives the outcome in place of op_complete. */
+    /* Optional. If set, this callback receives the outcome of the fetch, and op_complete() is not
+     * called. It is for modules that call fetch_start() themselves. */
     void (*on_read)(struct hosted_partition *hosted, struct fetch_op *fetch, enum status status);
     struct fetch_result *result;
-    void *remote_state; /* What a remote fetch holds while it waits, or NULL; see remote_log.h. */
+    /* State that a fetch from tiered storage keeps while it waits for the object store, or NULL;
+     * see remote_log.h. */
+    void *remote_state;
     struct read_check check;
     uint64_t repair_deadline_ns; /* When to stop waiting for the repair of corrupt data, or 0. */
     /* A copy of the `cleaned_to` value that the client sent. Reading the log updates `cleaned_to`,
      * so a retry of the fetch first restores it from this copy. */
     int64_t cleaned_to_given;
-    int64_t purged_to; /* The log's `cleaned.purged_to` when the segment read began. */
+    /* The offset below which compaction had purged tombstones and transaction markers when the
+     * segment read began. If that offset changes during the read, the fetch reads again. */
+    int64_t purged_to;
     /* The fetch's size limit, lowered to what is left of `budget` (a limit shared by several
      * fetches) and of the shard's memory for fetches. */
     size_t bytes_granted;
@@ -198,15 +229,18 @@ struct fetch_op {
 };
 
 enum offset_query {
-    OFFSET_START,         /* The log start offset. */
-    OFFSET_END,           /* The high watermark. */
-    OFFSET_AT_TIME,       /* The first record whose timestamp is at least `timestamp_ms`. */
-    OFFSET_TIME_END,      /* An offset from which all timestamps exceed `timestamp_ms`. */
+    OFFSET_START,   /* The log start offset. */
+    OFFSET_END,     /* The high watermark. */
+    OFFSET_AT_TIME, /* The first record whose timestamp is at least `timestamp_ms`. */
+    /* An offset such that all records from there on have timestamps later than `timestamp_ms`. */
+    OFFSET_TIME_END,
     OFFSET_MAX_TIMESTAMP, /* The first record that has the largest timestamp. */
-    OFFSET_EPOCH_END,     /* The end of the newest epoch that is not above `epoch`. */
+    /* The end offset of the latest leader epoch that is at most `epoch`, as in Kafka's
+     * OffsetForLeaderEpoch. */
+    OFFSET_EPOCH_END,
     OFFSET_LOCAL_START,   /* The first offset on the replica's disk. */
     OFFSET_LAST_UPLOADED, /* The last offset in the object store, or -1. */
-    OFFSET_UPLOADED_END,  /* The offset after that, or -1. */
+    OFFSET_UPLOADED_END,  /* The offset after the last one in the object store, or -1. */
 };
 
 /* OP_FIND_OFFSET: looks up an offset of a partition, like Kafka's ListOffsets. */
@@ -221,7 +255,7 @@ struct find_offset_op {
      * OFFSET_END. */
     bool needs_leader;
 
-    /* Arguments for some queries, and results. */
+    /* The next fields are both inputs (for some kinds of query) and results. */
     /* The timestamp to search for. In the result, the timestamp of the record that was found by it,
      * or -1. */
     int64_t timestamp_ms;
@@ -233,11 +267,17 @@ struct find_offset_op {
     struct record_offset offset;
 
     /* Private to the service. */
-    int64_t awaited_end; /* The raw offset that must be committed first. */
-    int64_t guess_ms;    /* The timestamp being searched for. */
-    int64_t upper_ms;    /* For OFFSET_MAX_TIMESTAMP: no record has a later timestamp. */
-    int64_t stride_ms; /* How far past the largest timestamp found so far the next guess may be. */
-    struct record_offset searched_to; /* No earlier record is at or after `guess_ms`. */
+    /* The lookup may have to wait until the log is committed up to this offset, so that it sees all
+     * acknowledged writes. The offset also counts internal log entries. */
+    int64_t awaited_end;
+    int64_t guess_ms; /* The timestamp that the current step of the search looks for. */
+    int64_t upper_ms; /* For OFFSET_MAX_TIMESTAMP: no record has a later timestamp. */
+    /* OFFSET_MAX_TIMESTAMP finds the largest timestamp by searching for successive guesses. The
+     * next guess is at most this far past the largest timestamp found so far. */
+    int64_t stride_ms;
+    /* How far the search has come: all records below this offset have timestamps before
+     * `guess_ms`. */
+    struct record_offset searched_to;
 };
 
 /** Return whether @op is a struct fetch_op. */

@@ -24,8 +24,9 @@
 
 #define BURST_NS     NS_PER_S
 #define PAUSE_NS_MAX (60 * NS_PER_S)
-/* How long the bytes that a read has reserved are kept for that read's partition. Otherwise the
- * first partition to be read would use every reservation. */
+/* A fetch of one partition can reserve bytes of the client's quota. Once those bytes become usable,
+ * only that partition may use them for this long. Otherwise, whichever partition the client reads
+ * first would always take them, and the others would starve. */
 #define TURN_KEPT_NS (100 * NS_PER_MS)
 
 enum { PROBES_MAX = 8 };
@@ -42,10 +43,11 @@ struct quota {
 struct quota_turn {
     uint64_t start_ns;
     struct quota quota;
-    uint32_t bytes;     /* The reserved bytes; 0 if nothing is reserved. */
-    uint32_t shard_key; /* Identifies the partition of a read. */
-    /* Until when only the partition `shard_key` may use the turn. It is 0 until the client has
-     * asked again after `start_ns`. */
+    uint32_t bytes; /* The reserved bytes; 0 if nothing is reserved. */
+    /* For a read: identifies the partition for which the bytes were reserved. */
+    uint32_t shard_key;
+    /* Until this time, only the partition `shard_key` may use the reserved bytes. It is set at the
+     * client's first attempt after `start_ns`, and is 0 before that. */
     uint64_t kept_until_ns;
 };
 
@@ -61,7 +63,8 @@ bool session_has_quotas(const struct session *session)
 
 void session_set_client_id(struct session *session, struct bytes id)
 {
-    /* One byte more than the longest valid id, so that a truncated id matches no quota. */
+    /* The buffer holds the longest valid client id, one more byte, and a NUL. An overlong id is
+     * thus still too long after it is cut to fit, and cannot match another client's quota. */
     enum { BYTES = WIRE_USER_BYTES_MAX + 2 };
 
     if (!session->client_id && session_has_quotas(session)) {
@@ -72,10 +75,10 @@ void session_set_client_id(struct session *session, struct bytes id)
     }
 }
 
-/* Return the hash key under which the usage of a quota is tracked. @account is its owner, or
- * ACCOUNT_NODE if all users share it. The hash seed is secret, so that no client can provoke a
- * collision with another's key or slot. The rate is part of the key, so that a changed quota starts
- * without debt. */
+/* Return the hash table key under which the usage of a quota is tracked. @account identifies whose
+ * quota it is, and is ACCOUNT_NODE if all users share it. The hash seed is secret, so that a client
+ * cannot provoke a collision with another client's quota. The key includes @rate, so that usage
+ * starts from zero when the quota is changed. */
 static uint64_t quota_key(const struct session *session,
                           uint64_t account,
                           enum quota_type type,
@@ -221,8 +224,9 @@ bool session_admit_connection(struct session *session)
     const struct quota quota = quota_of(session, QUOTA_CONNECTIONS);
     uint64_t now_ns = quota.rate > 0 ? io_now_mono_ns(session->broker->io) : 0;
 
-    /* Reject a connection that would wait long, and do not count it. Its client would give up and
-     * open another, and counting each attempt would make the debt grow faster than it is paid. */
+    /* If the quota would delay the connection for long, reject it without counting it. The client
+     * would give up waiting and open another connection. If each of those attempts were counted,
+     * the client would never get back under its quota. */
     if (quota.rate > 0 && add_usage(session, quota, 0) > now_ns + BURST_NS) {
         return false;
     }
@@ -230,7 +234,8 @@ bool session_admit_connection(struct session *session)
     return true;
 }
 
-/* Return whether the reservation @turn may be used now, for the partition with @shard_key. */
+/* Return whether the quota bytes that @turn has reserved may be used now, for the partition that
+ * @shard_key identifies. */
 static bool turn_poll(const struct session *session, struct quota_turn *turn, uint32_t shard_key)
 {
     uint64_t now_ns = io_now_mono_ns(session->broker->io);
@@ -265,8 +270,8 @@ bool session_take_turn(struct session *session,
     if (turn->quota.key != quota.key) {
         turn->bytes = 0;
     }
-    /* Reserve the bytes if none are reserved yet. A read that has grown to more than twice its
-     * reservation must reserve the rest, and wait again. */
+    /* Reserve @bytes of the quota if nothing is reserved yet. If the read now wants more than twice
+     * the bytes that it has reserved, it must reserve the difference and wait again. */
     if (turn->bytes == 0 || (turn_poll(session, turn, shard_key) && bytes / 2 > turn->bytes)) {
         *turn = (struct quota_turn){.start_ns = add_usage(session, quota, bytes - turn->bytes),
                                     .quota = quota,

@@ -201,9 +201,10 @@ static void op_attach(struct broker_shard *broker, struct op *op)
  * a small quota. */
 static void charge_expansion(struct session *session, struct bytes batch)
 {
-    /* The decompressed size is an estimate. For a zstd stream that does not declare its size, it is
-     * a multiple of 128 KiB, so that much is free. LZ4 is exempt: its estimate is even coarser, but
-     * it is fast and expands at most 255 times. */
+    /* The decompressed size is only an estimate. For a zstd stream that does not declare its size,
+     * the estimate is rounded up to a multiple of 128 KiB, so the first 128 KiB are not charged.
+     * LZ4 batches are never charged: their estimate is even coarser, but LZ4 decompresses quickly
+     * and expands data at most 255 times. */
     enum { RATIO_MAX = 8, FREE_BYTES = 128 << 10 };
     struct batch_header header;
     size_t bytes = 0;
@@ -338,7 +339,7 @@ size_t service_result_bytes(struct op *op)
     if (!result) {
         return op->results.bytes;
     }
-    /* For a query, the struct fetch_result already accounts for the memory in op->results. */
+    /* Add op->results only for a fetch. For other reads, result->bytes already includes it. */
     return (op_is_fetch(op) ? op->results.bytes : 0) + result->bytes - result->charged_bytes;
 }
 
@@ -441,7 +442,8 @@ static void account_for(struct op *op)
     const struct op_handler *handler = op_handler_of(op->origin, op);
 
     if (op_is_watch(op)) {
-        /* A watch is checked later, when service_adopt() delivers its records. */
+        /* This is a background fetch of a Kafka fetch session. Its permissions and quota are
+         * checked later, when service_adopt() delivers its records. */
         return;
     }
     if (handler->finish) {

@@ -32,14 +32,15 @@ struct service {
     struct mail_queue completed; /* Operations whose `done` is due. */
     struct mail_queue *outboxes; /* One for each shard of the node. */
     bool has_mail;               /* Some outbox is not empty. */
-    bool is_mail_blocked;        /* The last attempt to post an outbox failed. */
-    bool needs_step;             /* Signal: work has arrived since the last step began. */
+    bool is_mail_blocked; /* The last attempt to send queued operations to another shard failed. */
+    bool needs_step; /* Signal: work has arrived since the last call of routing_step() began. */
     struct op *spare_ops;
     uint32_t spare_count;
     struct fetch_session_cache fetch_sessions;
     struct login_bucket logins[LOGIN_HOSTS];
     struct password_check checks[LOGIN_CHECKS];
-    uint32_t check_next; /* The entry of `checks` that is replaced next. */
+    /* Index of the entry to overwrite next in `checks`, the cache of password check results. */
+    uint32_t check_next;
 };
 
 /** Allocate one queue of outgoing messages for each shard. Return false if out of memory. */

@@ -137,10 +137,10 @@ void op_copy_message(struct op *op, struct wire_message *message, bool with_text
 
 /* -- Checks -- */
 
-/* Return PYR_OK if @hosted can serve @op, or else the reason. A partition's only replica has no
- * peer to tell it that the partition has moved to another node, so it refuses operations until this
- * node's cluster metadata is up to date. That rule does not apply to offset lookups or READ_LOCAL
- * fetches. */
+/* Return PYR_OK if the local replica @hosted can serve @op, or else the reason why not. A
+ * partition's only replica refuses operations until this node's cluster metadata is up to date,
+ * because no peer would tell it if the partition had moved to another node. Offset lookups and
+ * READ_LOCAL fetches are exempt from that rule. */
 static enum pyr_err check_available(const struct hosted_partition *hosted,
                                     const struct op *op,
                                     struct pyr_error *reterr)
@@ -204,8 +204,9 @@ size_t op_results_bytes_max(const struct io *io)
     return MIN(OP_RESULTS_BYTES_MAX, client_request_bytes_max(io) / 2);
 }
 
-/* Limit the results of @op to the memory that its user may take. Fetches and queries wait for
- * memory instead, and a write has no large results. */
+/* Limit the size of the results of @op to the memory that its user may still allocate. Reads of a
+ * partition are exempt, because they wait until memory is available. Writes are exempt because
+ * their results are small. */
 static void limit_results(struct broker_shard *broker, struct op *op)
 {
     bool waits_for_memory = op_is_fetch(op) || op_handler_of(broker, op)->query_result;

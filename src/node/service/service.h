@@ -51,13 +51,16 @@ enum status {
 struct session {
     struct broker_shard *broker; /* The shard that owns the connection. */
     uint64_t id;                 /* Identifies the session among all sessions of this node. */
-    const char *address; /* The client's address, or `caller`. Valid as long as the session. */
+    /* The client's network address. If another node has logged in on behalf of an HTTP client, this
+     * is the HTTP client's address. Valid as long as the session. */
+    const char *address;
     char *user; /* The name of the user who has logged in, or NULL; see ACC-3 in access_ops.h. */
     uint64_t opened_ns;
     uint64_t resume_ns; /* The client is over a quota, and must not be read before this time. */
     /* The client is a node, which may log in on behalf of its HTTP clients. */
     bool is_node;
-    /* The front end enforces `expires_ns`, and lets the client repeat its login (ACC-5). */
+    /* The protocol front end supports reauthentication: it enforces the expiry of the login
+     * (`expires_ns`), and lets the client log in again on the same connection (ACC-5). */
     bool can_reauthenticate;
     uint64_t expires_ns; /* When the login ends; 0 for never. */
     /* The rules of the named listener that the client uses, or NULL if it uses none. */
@@ -70,13 +73,21 @@ struct session {
     bool is_trusted;  /* The user is a superuser, or authentication is off. */
     bool is_internal; /* The operations come from other nodes, which have authorized them. */
     bool is_kafka;    /* ACLs apply to the topic names that Kafka clients see. */
-    /* The login lasts only while the metadata has a credential whose key starts with key_start. */
+    /* The login is revoked if its credential is deleted from the cluster metadata or replaced.
+     * `key_start`, the first bytes of the credential's key, identifies that credential. */
     bool is_revocable;
     uint8_t key_start[16];
-    bool has_found_credential; /* The login in progress uses a credential from the metadata. */
-    char *caller;    /* The address of the HTTP client for which a node has logged in, or NULL. */
-    char *client_id; /* See session_set_client_id. NULL for a native client. */
-    struct quota_turn *turns; /* One for each byte quota, or NULL until one applies. */
+    /* The user who is logging in exists: the cluster metadata has a credential for that name. */
+    bool has_found_credential;
+    /* If this connection comes from a node's HTTP server, which has logged in on behalf of an HTTP
+     * client: that client's address. Otherwise NULL. */
+    char *caller;
+    /* The Kafka client id, used to look up quotas; see session_set_client_id(). NULL for a client
+     * of the native protocol. */
+    char *client_id;
+    /* The bytes that the session has reserved under each of its byte-rate quotas. NULL until such a
+     * quota applies to the session. */
+    struct quota_turn *turns;
 
     enum login_state { LOGIN_NONE, LOGIN_CHALLENGED, LOGIN_DONE, LOGIN_FAILED } login;
     struct scram *exchange; /* The login in progress, or NULL. */
@@ -99,12 +110,14 @@ struct op_mail {
     enum op_mail_kind { MAIL_OP, MAIL_RESULT, MAIL_CANCEL, MAIL_CANCELED, MAIL_RELEASE } kind;
 };
 
-/* The part that all operations share. Zero the whole embedding struct, then set the arguments. To
- * submit an operation again, release it and start over. */
+/* The fields that all operations share; each kind of operation embeds this struct. The caller
+ * zeroes the whole outer struct, and then sets the arguments. To submit an operation again, call
+ * service_release() and initialize it again. */
 struct op {
     /* Arguments. */
     enum op_kind kind;
-    /* The account of the session. service_submit() sets it, and any shard may read it. */
+    /* Identifies the user or host to which the operation's memory is charged. service_submit() sets
+     * it, and any shard may read it. */
     uint64_t account;
     void (*done)(struct op *op);
     void *ctx;         /* For the front end. */
@@ -116,16 +129,20 @@ struct op {
     /* The leader epoch that the client expects. It is checked only if `has_leader_epoch` is set. */
     int32_t leader_epoch;
     bool has_leader_epoch;
-    bool has_no_timeout; /* A long poll ignores `timeout_ms`, and its handler limits the wait. */
-    bool is_relayed;     /* Pass the operation on to the controller; see leader_call_relay. */
-    /* The operation is a call to a leader, so it is a struct message_op whatever its kind. */
+    /* For a long poll, such as a group join: ignore `timeout_ms`, and let the operation's handler
+     * decide how long to wait. */
+    bool has_no_timeout;
+    bool is_relayed; /* Pass the operation on to the controller; see leader_call_relay. */
+    /* The operation is a request that this shard sends to a partition's leader (leader_call.h). It
+     * is therefore a struct message_op, even if its `kind` normally uses another struct. */
     bool is_outgoing;
     /* The front end may set timer.start_ns to the time at which it began to decode the request. */
     struct trace_timer timer;
 
     /* Results. */
     enum status status;
-    /* The request itself is the reason why it waits or must be retried, so the node is healthy. */
+    /* If the operation has to wait or be retried, that is due to what it asks for, and does not
+     * count against the node's health. */
     bool is_delay_expected;
     const char *message;   /* Explains a failure; never NULL after completion. */
     struct node_id leader; /* After a failure, the node to try instead, or 0. */
@@ -138,8 +155,10 @@ struct op {
     struct list_node session_link;
     struct op_mail mail;
     struct op_mail cancellation;
-    uint32_t shard;     /* The shard that runs the operation. */
-    uint8_t away_count; /* How many of `mail` and `cancellation` have yet to come back. */
+    uint32_t shard; /* The shard that runs the operation. */
+    /* How many of the operation's two messages between shards, `mail` (the operation itself) and
+     * `cancellation`, have not yet returned to the submitting shard. */
+    uint8_t away_count;
     bool is_long_poll;
     bool was_cancel_called;
 
@@ -154,9 +173,10 @@ struct op {
     struct trace_context trace;
 };
 
-/* An operation whose arguments and result are the bodies of its native request and response. Every
- * operation has this type unless one of the *_ops.h headers gives it another. A handler reads the
- * partition and the timeout from `op`, and reports failures there. */
+/* An operation whose arguments and result are simply the request and response bodies of Pyralog's
+ * native protocol. Every operation has this type, unless one of the *_ops.h headers defines another
+ * for it. The handler reads the partition and the timeout from the `op` field, and reports failures
+ * there. */
 struct message_op {
     struct op op;
     union wire_any args;
@@ -203,9 +223,9 @@ bool session_is_writing(const struct session *session);
  * waiting. */
 void service_submit(struct session *session, struct op *op);
 
-/** Deliver the records that a watch (a background fetch of a Kafka fetch session) has read. @op is
- * a copy of the completed watch. It becomes an ordinary fetch and completes again, with the usual
- * checks of permissions and quotas. */
+/** Deliver to the client the records that a background fetch has read for a Kafka fetch session.
+ * @op is a copy of that completed background fetch. It is turned into an ordinary fetch and
+ * completes a second time, now with the usual checks of permissions and quotas. */
 void service_adopt(struct op *op);
 
 /** Make @op complete soon if it is only waiting. A fetch then completes as if its time were up. A
@@ -216,12 +236,14 @@ void service_cancel(struct op *op);
 /** Free the results of @op, which has completed or was never submitted. */
 void service_release(struct op *op);
 
-/** Return the memory in the results of the completed @op that the front end must charge to its
- * connection. Large results of reads are charged by the shard that has made them. */
+/** Return how many bytes of the results of the completed @op are not charged to the memory budget
+ * yet. The protocol front end must charge those to the client's connection. Large results of reads
+ * are not included, because the shard that built them has already charged them. */
 size_t service_result_bytes(struct op *op);
 
-/** Return whether the connections of @broker have so many pending operations that each may have
- * only one request at a time. Long polls do not count, so that they cannot hold up producers. */
+/** Return whether @broker has so many pending operations that each connection must be limited to
+ * one request at a time. Long polls are not counted, so that waiting consumers cannot slow down
+ * producers. */
 bool service_is_overloaded(const struct broker_shard *broker);
 
 /** Return the counters of the Kafka fetch sessions on @broker. The Kafka front end updates them,

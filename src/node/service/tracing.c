@@ -18,8 +18,9 @@ bool tracing_find_parent(void *ctx, const struct record_view *record)
 
     bool has_parent = record_header_find(record, bytes_of_text("traceparent"), &header) &&
                       trace_parse_parent(header.value, &found);
-    /* A batch can continue only one trace. Prefer the first record that requests sampling, and
-     * otherwise take the first record with a trace. */
+    /* A batch can belong to only one distributed trace, although each of its records may name a
+     * different one. Prefer the first record whose trace is marked as sampled, and otherwise take
+     * the first record that has a trace. */
     if (has_parent && (found.is_requested || op->trace.parent_id == 0)) {
         op->trace = found;
     }
@@ -74,8 +75,9 @@ void tracing_on_ack(struct hosted_partition *hosted,
 {
     struct tracing *tracing = &hosted->broker->tracing;
 
-    /* Start with the oldest write. Few writes are acknowledged and still waiting for their commit,
-     * whereas thousands can be waiting for an acknowledgement. */
+    /* Walk the uncommitted writes from the oldest, and stop at the first one that this
+     * acknowledgement does not cover. That visits only a few writes, although thousands may be
+     * queued behind them. */
     for (struct op *op = hosted->writes.awaiting_commit.first; op; op = op->next) {
         struct produce_op *produce = (struct produce_op *)op;
         struct trace_replica *replica = find_replica(produce, node);
@@ -122,7 +124,8 @@ static void split_commit_wait(const struct broker_shard *broker, struct produce_
         trace_enter(timer, TRACE_REPLICATION, start_ns + (own->ack_us * (uint64_t)NS_PER_US));
     }
     if (produce->op.status == STATUS_OK) {
-        /* A failed write stays in its stage, because it was still waiting for a replica. */
+        /* Only a successful write advances to the trace's commit stage. A failed one was still
+         * waiting for a replica, so its remaining time counts toward the stage that it was in. */
         trace_enter(timer, TRACE_COMMIT, start_ns + (last_us * (uint64_t)NS_PER_US));
     }
 }
@@ -150,8 +153,9 @@ static bool is_slow(const struct tracing *tracing, const struct op *op)
            trace_duration_ns(&op->timer) >= tracing->options.slow_ns;
 }
 
-/* Return whether to export the trace of @op. Only slow requests may use the second half of each
- * second's budget, so clients that mark everything as sampled cannot crowd them out. */
+/* Return whether to export the trace of @op. A limited number of traces is exported per second, and
+ * half of that number is reserved for slow requests. Clients that ask for every request to be
+ * traced thus cannot crowd out the slow ones. */
 static bool take_sample(struct tracing *tracing, const struct op *op, uint64_t now_ns)
 {
     const struct broker_tracing *options = &tracing->options;

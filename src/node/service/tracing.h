@@ -38,16 +38,17 @@ struct tracing {
  * the clock. */
 void tracing_enter(struct broker_shard *broker, struct op *op, enum trace_stage stage);
 
-/** Continue the trace that the `traceparent` header of @record names, if it has one. @ctx is the
- * operation. Implements batch_validation.visit. */
+/** If @record has a W3C `traceparent` header, make the operation @ctx part of the distributed trace
+ * that the header names. This is the `visit` callback of struct batch_validation. */
 bool tracing_find_parent(void *ctx, const struct record_view *record);
 
 /** Start measuring how long each replica takes to acknowledge @produce, which has just been
  * appended. */
 void tracing_on_append(struct hosted_partition *hosted, struct produce_op *produce);
 
-/** Record in the traces of waiting writes that @node has acknowledged the log up to @offset_end.
- * @sync holds the time that its WAL write and fsync took. */
+/** Record, in the traces of the writes that are waiting to commit, that the replica on @node has
+ * acknowledged the log up to @offset_end. @sync says how long that replica's WAL write and fsync
+ * took. */
 void tracing_on_ack(struct hosted_partition *hosted,
                     struct node_id node,
                     int64_t offset_end,
