@@ -24,10 +24,13 @@ struct applier {
     /** Discard the state machine's state and resume at @offset, the log start offset. Called when
      * the log may have lost tombstones that were not applied yet (CMP-1). */
     void (*reset)(void *ctx, int64_t offset);
-    int64_t cleaned_to; /* See partition_view_continue(). */
+    /* How far the log had been compacted when the applied batches were read. Used to detect a
+     * missed tombstone; see partition_view_continue(). */
+    int64_t cleaned_to;
     struct cache_cursor cursor;
-    /* While `apply` runs on batches from a segment, the number of internal entries before them
-     * (partition/log/offsets.h). Otherwise -1. */
+    /* The number of internal log entries (entries that consumers never see;
+     * partition/log/offsets.h) before the batches that are being applied. It is set only while
+     * `apply` runs on batches read from a segment, and is -1 otherwise. */
     int64_t internal_count;
     bool is_reading;   /* A segment read is in progress. */
     uint64_t retry_ns; /* Earliest retry after a failed read. */

@@ -9,10 +9,16 @@
 #include "node/internal.h"
 #include "stats/metrics.h"
 
-#define QUIET_NS         (8 * NS_PER_S)    /* A series ends after this long without a failure. */
-#define RECOVERED_NS     (2 * NS_PER_S)    /* The same, if there is also a sign of recovery. */
-#define REFUSAL_PAUSE_NS (90 * NS_PER_S)   /* How long to remember a refused request. */
-#define JOB_RETRY_NS     (3600 * NS_PER_S) /* How long to remember the first failure of a job. */
+/* A series of failures is considered over after this long without another failure. */
+#define QUIET_NS (8 * NS_PER_S)
+/* Replaces QUIET_NS if there is also a sign of recovery, such as a success or a new leader. */
+#define RECOVERED_NS (2 * NS_PER_S)
+/* How long to remember that a request was refused, so that the client's next failed retry counts as
+ * part of the same problem. */
+#define REFUSAL_PAUSE_NS (90 * NS_PER_S)
+/* How long to remember that a background job has failed once, while waiting for its next
+ * attempt. */
+#define JOB_RETRY_NS (3600 * NS_PER_S)
 
 const struct log_id health_no_log = {{0}};
 
@@ -57,7 +63,8 @@ void health_record_failure(struct broker_shard *broker,
     uint64_t retry_ns = series ? 3 * (broker->now_ns - series->last_ns) : JOB_RETRY_NS;
 
     if (!series && health->count == HEALTH_SERIES_MAX) {
-        /* The table is full. Each series in it will soon either end or be reported as a problem. */
+        /* The table of ongoing failures is full, so ignore this one. Little is lost: the failures
+         * in the table will soon either stop or be reported as a problem. */
         return;
     }
     if (!series) {
@@ -103,8 +110,8 @@ void health_record_success(struct broker_shard *broker,
     if (series->kind != FAILURE_REFUSAL || broker->now_ns >= series->last_ns + RECOVERED_NS) {
         *series = broker->health.series[--broker->health.count];
     } else {
-        /* The success may have come from the refused client, so stop waiting for that client to
-         * retry. */
+        /* A request has succeeded soon after one was refused. It may have been the refused client's
+         * retry, so stop expecting that client to come back much later. */
         series->awaits_retry = false;
         series->pause_ns = 0;
         series->expiry_ns = series->last_ns + QUIET_NS;
@@ -126,10 +133,14 @@ static bool has_ended(struct broker_shard *broker, const struct failure_series *
     }
     if (hosted && is_of_requests(series) && hosted->last_leader > 0 &&
         hosted->leader_ns >= series->last_ns) {
-        return quiet_ns >= RECOVERED_NS; /* The clients have moved on to a new leader. */
+        /* The partition got a leader after the last failed request, so its clients have probably
+         * moved there. End the series of failures after a shorter quiet period. */
+        return quiet_ns >= RECOVERED_NS;
     }
     if (broker->health.count > HEALTH_SERIES_MAX / 2 && !is_problem(broker, series)) {
-        return quiet_ns >= QUIET_NS; /* Jobs that have failed once must not fill the table. */
+        /* The table of failures is over half full. Forget brief failures sooner than usual, so that
+         * jobs which have failed only once cannot fill it. */
+        return quiet_ns >= QUIET_NS;
     }
     if (series->cause == CAUSE_LOSS && hosted && hosted->replica &&
         replica_leads(hosted->replica, NULL)) {

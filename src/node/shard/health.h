@@ -34,12 +34,22 @@ enum { HEALTH_SERIES_MAX = 64 };
 extern const struct log_id health_no_log;
 
 enum failure_kind {
-    FAILURE_STALL,   /* A request waits or must be retried. Any success shows progress. */
-    FAILURE_REFUSAL, /* A request fails, although others may succeed, such as smaller writes. */
-    FAILURE_EVENT,   /* Background work fails, and nothing will report its success. */
-    FAILURE_JOB,     /* A background job fails. Its next attempt may be minutes away. */
-    FAILURE_TASK,    /* A task keeps failing. Each check finds out whether it still does. */
-    FAILURE_WARNING, /* A setting hinders some clients. It is listed, but is not a problem. */
+    /* A request is stalled or must be retried. Any successful request of that kind ends the
+     * failure. */
+    FAILURE_STALL,
+    /* A request is refused. Other requests, such as smaller writes, may still succeed, so one
+     * success does not prove that the problem is over. */
+    FAILURE_REFUSAL,
+    /* Background work has failed, and its code reports only failures. The failure is considered
+     * over once the reports stop. */
+    FAILURE_EVENT,
+    FAILURE_JOB, /* A background job fails. Its next attempt may be minutes away. */
+    /* A background task keeps failing. The periodic health check finds out whether it still
+     * does. */
+    FAILURE_TASK,
+    /* A setting causes trouble for some clients. The node's status shows a warning, but the node
+     * still counts as healthy. */
+    FAILURE_WARNING,
 };
 
 struct failure_series {
@@ -50,8 +60,9 @@ struct failure_series {
     uint64_t first_ns;
     uint64_t last_ns;
     uint64_t expiry_ns;
-    /* The longest time between two refusals, if the series ends only with a success or after a long
-     * pause (`awaits_retry`). */
+    /* The longest pause so far between two refused requests of this series of failures. Used only
+     * while `awaits_retry` is set, which means that the client is expected to retry after a long
+     * pause. */
     uint64_t pause_ns;
     bool awaits_retry;
     char error[PYR_ERROR_MESSAGE_MAX];
@@ -62,7 +73,9 @@ struct health {
     uint64_t check_ns;           /* When to look for stalled operations next. */
     uint64_t file_shortages;     /* The last observed io_file_shortages(). */
     uint64_t failed_allocations; /* The last observed io_failed_allocations(). */
-    uint64_t excess_state_bytes; /* The state that did not fit into the budget, or 0. */
+    /* Size of the node's long-lived state if that was found to be far too large for the memory
+     * budget; otherwise 0. */
+    uint64_t excess_state_bytes;
     struct failure_series series[HEALTH_SERIES_MAX];
 };
 

@@ -285,7 +285,8 @@ uint64_t hosted_deadline_ns(const struct hosted_partition *hosted, const struct 
     if (hosted_leader(hosted).value != 0) {
         return op->deadline_ns;
     }
-    /* Wait half an election timeout, which is long enough for a leadership transfer to finish. */
+    /* No leader is known. Wait for one for only half an election timeout, which is long enough for
+     * a leadership transfer to finish. */
     uint64_t lost_ns = hosted->last_leader == 0 ? hosted->leader_ns : hosted->broker->now_ns;
     uint64_t since_ns = MAX(lost_ns, op->since_ns);
     uint64_t end_ns = since_ns + hosted->broker->node->timeout_ns / 2;

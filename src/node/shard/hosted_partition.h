@@ -30,9 +30,14 @@ struct produce_limits {
     uint32_t decompressed_bytes_max;
     int32_t in_sync_min; /* The setting min.insync.replicas. */
     bool sets_append_time;
-    bool is_migrating;     /* Only restored batches are accepted (MIG-2). */
-    bool has_migrated;     /* No restored batch is accepted. */
-    bool is_compact_only;  /* The cleanup policy does not allow deleting the oldest records. */
+    /* The topic is being copied from another cluster, so it accepts only the batches of that
+     * migration (MIG-2). */
+    bool is_migrating;
+    /* The topic's migration from another cluster has finished, so it accepts no more copied or
+     * restored batches. */
+    bool has_migrated;
+    /* cleanup.policy is `compact` without `delete`, so requests to delete records are rejected. */
+    bool is_compact_only;
     int64_t before_ms_max; /* How far a timestamp may lie in the past; INT64_MAX for no limit. */
     int64_t after_ms_max;
     struct table_partition table;
@@ -45,13 +50,15 @@ struct hosted_table {
     struct hosted_partition *buckets[HOSTED_BUCKETS]; /* Keyed by log id. */
     struct hosted_partition *active;                  /* The partitions that must be polled. */
     struct list blocked; /* The blocked partitions, with the one that has waited longest first. */
-    uint64_t unblock_count; /* Calls of hosted_unblock. */
+    uint64_t unblock_count; /* Number of calls of hosted_unblock() so far. */
 };
 
 /* The segment reads of a shard that could not complete at once, and so need the job pool; see
  * hosted_read. */
 struct segment_reads {
-    uint32_t count; /* Reads that run on the job pool or wait for it. A fetch adds its own jobs. */
+    /* Number of segment reads that are running on the thread pool or waiting for it. This includes
+     * the jobs in which fetches look up aborted transactions. */
+    uint32_t count;
     uint32_t job_count;        /* Reads that run on the job pool. */
     struct hosted_read *first; /* The queue of the reads that wait for the job pool. */
     struct hosted_read *last;
@@ -71,9 +78,10 @@ void hosted_remove(struct hosted_partition *hosted);
  * to proceed. A partition is blocked if @poll returns true. */
 void hosted_poll_active(struct broker_shard *broker, bool (*poll)(struct hosted_partition *hosted));
 
-/** Report that a shared resource may have become available, so that the blocked partitions of
- * @broker are polled again. Storage events that shard_progress() counts need no call. Each round of
- * heartbeats also calls this, to pick up memory that other shards have freed. */
+/** Report that a shared resource, such as memory, may have become available. The partitions of
+ * @broker that are waiting for such a resource are then polled again. No call is needed for
+ * progress in the storage engine, which shard_progress() already counts. This is also called once
+ * per heartbeat interval, to notice memory that other shards have freed. */
 void hosted_unblock(struct broker_shard *broker);
 
 /** Return whether hosted_poll_active would poll any partition. */

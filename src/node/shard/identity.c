@@ -135,7 +135,8 @@ enum pyr_err identity_load(const struct dir *dir,
                            struct identity *ret_identity,
                            struct pyr_error *reterr)
 {
-    /* A bad copy needs no repair here, because identity_start() saves the file at every start. */
+    /* The identity file is stored in two copies. A damaged copy need not be repaired here, because
+     * identity_start() rewrites both at every start. */
     const struct io_mirror mirror = {.io = dir->io,
                                      .dir = dir->path,
                                      .name = DIR_NODE_NAME,
@@ -213,8 +214,9 @@ enum pyr_err identity_start(struct dir *dir,
     }
     identity.node = self;
     identity.incarnation++; /* NID-2 */
-    /* A single-node cluster that is being expanded must first reach all of its new peers
-     * (FRM-3). In that case, bootstrap_step() sets has_peers later, once they are all up. */
+    /* A node that is configured with peers and has not joined a cluster yet sets has_peers now. A
+     * former single-node cluster that is being expanded does not: it must first reach all of its
+     * new peers (FRM-3), and bootstrap_step() sets has_peers then. */
     if (nodes > 1 && identity.state != IDENTITY_FORMED) {
         identity.has_peers = true;
     }

@@ -36,16 +36,19 @@ enum identity_state {
 struct identity {
     _Atomic enum identity_state state;
     _Atomic uint64_t incarnation;
-    /* The cluster's feature level (feature_level.h). It is stored as the file's version, which is
-     * one higher. */
+    /* The cluster's feature level, which decides which formats the nodes may write
+     * (feature_level.h). The identity file stores it as the file's format version, which is the
+     * level plus one. */
     _Atomic enum feature_level feature_level;
     /* This node's replica of the metadata log has halted, so its metadata is stale (NOD-6). Not
      * persisted. */
     _Atomic bool is_metadata_stale;
-    /* The nodes that this node knows, including itself (controller/node_list.h). Not persisted. */
+    /* Number of nodes that this node knows of, including itself (controller/node_list.h). Not
+     * persisted. */
     _Atomic uint32_t node_count;
-    /* A node that was refused although it counts this node as a member of its cluster (FRM-4), or
-     * 0. Any thread may set it. Not persisted. */
+    /* The id of a member of this cluster that tried to connect while this node believed that it was
+     * the only member; 0 if there was none. Such an attempt suggests that this node's data is out
+     * of date (FRM-4). Any thread may set this. Not persisted. */
     _Atomic int32_t refused_node;
     bool has_peers;      /* The node has been part of a cluster with other nodes. */
     struct node_id node; /* The node that owns the data directory. */

@@ -23,7 +23,8 @@ struct view_publisher;
 
 enum { FEATURES_MAX = 8 };
 
-/* The features (feature/feature.h) that a node runs, in order. A zeroed list is empty. */
+/* An ordered list of the modules that plug into a node, which are called features
+ * (feature/feature.h). A zeroed list is empty. */
 struct feature_list {
     const struct feature *const *rows;
     uint32_t count;
@@ -40,8 +41,9 @@ struct send_buffer {
     /* The buffer's memory. When passed to a send callback, it covers only the filled part. */
     struct bytes_mut bytes;
     void *handle; /* Opaque; identifies the buffer to the host. */
-    /* For peer_send: the data that belongs at the end of `bytes`. It is valid only during the call,
-     * so the host copies it there unless it can send it at once. */
+    /* For the peer_send callback: the payload of the frame, which has not been copied to the end of
+     * `bytes` yet. It is valid only during the call, so the callback must either send it at once or
+     * copy it there. */
     struct bytes payload;
     /* For peer_send: the shard of the peer that reads this shard's replication messages. It is -1
      * for the messages that must not wait behind record batches, such as heartbeats and votes. */
@@ -105,17 +107,23 @@ struct remote_options {
     /* Memory of each shard for remote storage. Only tests set it; 0 derives it from the memory
      * budget. */
     uint64_t shard_memory_bytes;
-    uint64_t object_bytes;         /* Amount of waiting data that triggers an upload. */
-    uint64_t interval_ns;          /* Longest time that a record waits for its upload to start. */
-    uint32_t fanout;               /* Entries per index page; 0 selects the default. */
-    struct bytes endpoint, region; /* As configured, for `pyralog cluster add`. */
+    /* An upload to the object store starts when this much data is waiting for it. */
+    uint64_t object_bytes;
+    uint64_t interval_ns; /* Longest time that a record waits for its upload to start. */
+    /* Number of entries in each page of the index of uploaded objects; 0 selects the default. */
+    uint32_t fanout;
+    /* The object store's endpoint and region as configured, so that `pyralog cluster add` can pass
+     * them to a new node. */
+    struct bytes endpoint, region;
 };
 
-/* The interface through which shard 0 asks another thread to compile a registered schema again and
- * replace its stored layout. It handles one schema at a time; see schema/host/lookup.c. */
+/* The interface through which shard 0 asks another thread to recompile a schema of the schema
+ * registry, and to replace the compiled form (the layout) that is stored with it. It handles one
+ * schema at a time; see schema/host/lookup.c. */
 struct schema_compiler {
-    /* The schema to compile. Shard 0 sets it while it is 0, and then calls `wake`. The compiler
-     * clears it when the attempt has ended, well or not. */
+    /* The id of the schema to compile, or 0 if the compiler is idle. Shard 0 may set it only when
+     * it is 0, and then calls `wake`. The compiler resets it to 0 when it has finished or
+     * failed. */
     _Atomic int32_t id;
     void (*wake)(void *ctx);
     void *ctx;
@@ -133,17 +141,22 @@ struct broker_node {
     struct referrals *referrals;         /* Tracks whether Kafka clients reach the node. */
     /* The settings for access control; NULL turns off authentication and quotas. */
     struct access_control *access;
-    uint64_t boot_id;                  /* Random; chosen at each process start. */
-    uint64_t start_ns;                 /* When the process started, on the monotonic clock. */
-    uint64_t timeout_ns;               /* Minimum election timeout. */
-    uint64_t silence_grace_ns;         /* The silence timeout minus the election timeout. */
-    uint64_t heartbeat_ns;             /* Heartbeat interval. */
-    uint64_t (*anonymous_bytes)(void); /* Measures the process's memory; may be NULL. */
+    uint64_t boot_id;    /* Random; chosen at each process start. */
+    uint64_t start_ns;   /* When the process started, on the monotonic clock. */
+    uint64_t timeout_ns; /* Minimum election timeout. */
+    /* A peer that sends nothing is considered down after the election timeout plus this grace
+     * period. */
+    uint64_t silence_grace_ns;
+    uint64_t heartbeat_ns; /* Heartbeat interval. */
+    /* Returns the size of the process's resident anonymous memory. May be NULL. */
+    uint64_t (*anonymous_bytes)(void);
 
-    /* The schema compiler of the HTTP server; NULL until that server starts. */
+    /* Compiles schemas for the schema registry. The HTTP server provides it, so it is NULL until
+     * that server starts. */
     struct schema_compiler *_Atomic schema_compiler;
-    /* Points to a flag that is set while the declared topics may not exist yet. Kafka clients must
-     * not create them by accident meanwhile. May be NULL. */
+    /* Points to a flag that is set at startup until the topics declared in the node's deployment
+     * have been created. While it is set, automatic topic creation is off, so that Kafka clients
+     * cannot create those topics with default settings. May be NULL. */
     const _Atomic bool *is_deploying;
 
     /* Advertised to peers. */
@@ -161,12 +174,13 @@ struct broker_node {
 
     struct topic_defaults topic_defaults;
     struct cluster_config config; /* The node's own values; read them with service_setting(). */
-    const struct config_node *configuration; /* Only for describing it; may be NULL. */
+    /* The node's full configuration, used only to report its settings to clients. May be NULL. */
+    const struct config_node *configuration;
     bool use_mmap; /* Read the segments of all topics through memory mappings. */
     struct remote_options remote;
 
-    /* Metadata log limits. Zeros select those of node_limits.h; tests use small values to trigger
-     * trimming early. */
+    /* Size limits of the metadata log. 0 selects the default in node_limits.h. Tests use small
+     * values, so that the log's old segments are deleted sooner. */
     uint64_t metadata_segment_bytes;
     uint32_t requests_max;
 };

@@ -45,7 +45,8 @@ void broker_set_sender(const struct broker_shard *broker,
                        const struct peer *peer,
                        struct wire_message *message)
 {
-    /* The caller has already set the storage id of a replication message. */
+    /* For a replication message, the caller has already set the sender's storage id (the id of its
+     * data directory). Save that id, so that it survives the assignment below. */
     const struct storage_id as = message->sender.storage;
     message->version = peer ? peer->version : WIRE_VERSION_MIN;
     message->sender = sender_of(broker->node);

@@ -17,9 +17,10 @@ struct peer {
     uint8_t version;        /* Highest protocol version that both nodes support. */
     uint64_t heard_ns;      /* When the peer was last known to be up. */
     uint64_t round_trip_ns; /* Round-trip time of the last timed heartbeat; 0 if there was none. */
-    /* The last version of this node's list of nodes that the peer has acknowledged. */
+    /* This node sends its list of the cluster's nodes to each peer. This is the latest version of
+     * that list that the peer has acknowledged. */
     uint64_t node_list_version;
-    /* The peer's estimate of the wall-clock time, minus this node's monotonic clock; 0 if
+    /* Add this to the local monotonic clock to get the wall-clock time according to the peer; 0 if
      * unknown. */
     int64_t clock_offset_ms;
     /* The memory figures that the peer has reported; zeros if unknown. Only shard 0 has them; see
@@ -32,8 +33,10 @@ struct peer {
      * not tracked. */
     struct heartbeat_pair *pairs;
     uint32_t pair_count;
-    uint32_t shard_stride; /* The distance between the indexes of those shards. */
-    bool is_silent;        /* The peer's heartbeat timeout has expired. */
+    /* Of the peer's shards, only every `shard_stride`-th one can have partitions in common with
+     * this shard. */
+    uint32_t shard_stride;
+    bool is_silent; /* The peer's heartbeat timeout has expired. */
     bool has_sent_listeners;
     char listeners[LISTENERS_BYTES_MAX + 1];
 };
@@ -53,7 +56,8 @@ bool peer_refuses_connections(const struct broker_shard *broker, struct node_id 
  * passes to the replica of a partition. */
 bool broker_is_replication(enum wire_kind kind);
 
-/** Set the sender of @message, and the protocol version for @peer, which may be NULL. */
+/** Fill in this node as the sender of @message, and set the protocol version to the one agreed with
+ * @peer. If @peer is NULL, use the oldest supported version. */
 void broker_set_sender(const struct broker_shard *broker,
                        const struct peer *peer,
                        struct wire_message *message);

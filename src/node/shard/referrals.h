@@ -25,26 +25,31 @@
 
 struct broker_shard;
 
-/* A run of referrals (responses that direct a Kafka client to this node) with no long pause between
- * them. It must start zeroed. */
+/* Tracks a sequence of responses that have told a Kafka client to connect to this node (referrals),
+ * with no long pause between them. Zero it before use. */
 struct referral_series {
     _Atomic uint64_t first_ns;
     _Atomic uint64_t last_ns;
 };
 
-/* The responses with which a node has directed Kafka clients to itself, and the advertised
- * addresses that clients have reached. It must start zeroed. */
+/* State for detecting that Kafka clients cannot reach this node's advertised address. It tracks the
+ * responses that have directed clients to this node, and the advertised addresses at which clients
+ * have really arrived. Zero it before use. */
 struct referrals {
-    struct referral_series series; /* The referrals on all connections together. */
-    /* A ring with the hashes of the advertised addresses at which clients have arrived. It has
-     * space for each listener's, and for some that were replaced while the node ran. */
+    /* The responses, on all connections together, that have told Kafka clients to connect to this
+     * node. */
+    struct referral_series series;
+    /* A ring buffer with the hashes of the advertised addresses that clients have reached. It has
+     * space for the current address of each listener, and for some earlier addresses in case they
+     * are changed at run time. */
     _Atomic uint64_t reached[2 * (LISTENERS_MAX + 1)];
     _Atomic uint32_t reached_count;
 };
 
 /** Record that a response has told a Kafka client to connect to this node at @address. @own tracks
- * such responses on that client's connection. If they keep coming and no client reaches @address,
- * report that in the node's health status. */
+ * such responses on that client's connection. If the node keeps sending such responses but no
+ * client ever arrives at @address, the address is reported as a problem in the node's health
+ * status. */
 void referrals_add(struct broker_shard *broker, struct referral_series *own, struct bytes address);
 
 /** Record that clients can reach the advertised @address. Call this when its listener receives a

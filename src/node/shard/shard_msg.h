@@ -12,13 +12,15 @@
 #include "node/internal.h"
 
 enum shard_msg_kind {
-    SHARD_MSG_START_REPLICA,  /* Host a replica of this log. */
+    SHARD_MSG_START_REPLICA,  /* Start a replica of the log on the receiving shard. */
     SHARD_MSG_STOP_REPLICA,   /* Delete the replica: its topic was deleted or it was reassigned. */
     SHARD_MSG_LEADER_CHANGED, /* Carries a report of a partition's leader. */
     SHARD_MSG_CHECK_STRAY,    /* Asks whether a local log was deleted or reassigned. */
     SHARD_MSG_REASSIGNED,     /* Reports that the log's reassignment is complete. */
-    SHARD_MSG_RELEASE_VIEW,   /* Only wakes a shard, which then lets go of old metadata. */
-    SHARD_MSG_OPS,            /* Operations and results, between any two shards. */
+    /* Wakes an idle shard, so that it releases its reference to an outdated copy of the cluster
+     * metadata. */
+    SHARD_MSG_RELEASE_VIEW,
+    SHARD_MSG_OPS, /* Operations and results, between any two shards. */
 };
 
 struct shard_msg {
@@ -31,8 +33,9 @@ struct shard_msg {
     struct log_id log;
     uint32_t from; /* CHECK_STRAY: the sending shard. */
     bool is_gone;  /* STOP_REPLICA: the log is deleted permanently and cannot be restored. */
-    /* For STOP_REPLICA: the partition was reassigned to other nodes. The message is ignored if this
-     * node was assigned the partition again after options.assignment_epoch. */
+    /* For STOP_REPLICA: the partition was reassigned to other nodes. options.assignment_epoch says
+     * which assignment of the partition to this node has ended. If the local replica belongs to a
+     * later assignment, the message is ignored. */
     bool has_moved;
     uint32_t move; /* Sequence number of the partition reassignment in progress, if any. */
     /* The log's name. Set for START_REPLICA, STOP_REPLICA and CHECK_STRAY. */
@@ -44,8 +47,10 @@ struct shard_msg {
     struct quorum_config config; /* Initial configuration; the log may hold a newer one. */
     struct quorum_config wanted; /* Target replica set. */
     struct copy_rates copy_rates;
-    int32_t round_floor; /* A new replica campaigns above this election round. */
-    bool has_target;     /* `wanted` differs from the initial replica set in `config`. */
+    /* A new replica starts its election rounds (Raft terms) above this value, so that its leader
+     * epochs exceed those of a deleted topic with the same name. */
+    int32_t round_floor;
+    bool has_target; /* The target replica set `wanted` differs from the initial one in `config`. */
     /* The sender's cluster metadata is up to date, so the log may be created if it is missing. */
     bool is_current;
     struct log_load *creation;        /* Log creation in progress, or NULL. */
@@ -54,8 +59,9 @@ struct shard_msg {
     struct leader_report leader; /* For LEADER_CHANGED. */
 };
 
-/* A message of the kind SHARD_MSG_START_REPLICA. Only this kind carries a copy of the topic's
- * metadata, from which the features take their settings. */
+/* A message of the kind SHARD_MSG_START_REPLICA. Unlike the other kinds, it carries a copy of the
+ * topic's metadata. Modules that attach to the replica, such as tiered storage, read their settings
+ * from that copy. */
 struct start_replica_msg {
     struct shard_msg msg;
     struct cluster_topic topic;
