@@ -21,5 +21,6 @@ void partition_collect_log(const struct partition *partition, struct reported_re
 struct stats_partition *partition_collect_stats(const struct partition *partition,
                                                 struct stats_rows *rows);
 
-/** Call partition_collect_stats for every log of the embedded @shard. */
+/** Call partition_collect_stats() for every log of @shard, which belongs to an application that
+ * embeds the storage engine as a library. */
 void shard_collect_logs(const struct shard *shard, struct stats_rows *rows);

@@ -226,8 +226,9 @@ static enum pyr_err delete_start(struct partition *partition, struct pyr_error *
     TRY(delete_quiesce(partition, reterr));
     compaction_stop(partition);
     if (list_is_linked(&partition->commit_link)) {
-        /* Cancel the pending write of the commit offset: no WAL entry may follow the state that is
-         * saved in deleted.state. */
+        /* Cancel the pending WAL entry that would record the log's commit offset. The log's final
+         * state is about to be saved in the file deleted.state, and no WAL entry of the log may
+         * come after that. */
         list_remove(&partition->commit_link);
     }
     checkpoint_cover(partition);
@@ -342,8 +343,9 @@ static bool restore_has_space(struct shard *shard, const struct log_state *state
     return false;
 }
 
-/* A restored log that cannot be loaded would make the next startup fail. Move its directory back to
- * the trash, and return the error of the load. */
+/* Undo the restore of a deleted log that could not be loaded, because it would make the next
+ * startup fail. Rename its directory back to the name of a deleted log, and return the error from
+ * loading it. */
 static enum pyr_err restore_undo(struct io_task *task, struct pyr_error *reterr)
 {
     struct log_move *move = task->job.ctx;

@@ -262,7 +262,8 @@ enum pyr_err shard_save(struct shard *shard, struct pyr_error *reterr)
     TRY(flush_check_shortage(shard, reterr));
     ASSERT(shard->pending_count == 0);
     if (shard->checkpoint.is_requested) {
-        /* If the WAL reports no error, the checkpoint could not even start. */
+        /* The requested checkpoint has not completed. Return the WAL's error if it has one.
+         * Otherwise the checkpoint never started, for lack of memory. */
         TRY(wal_checkpoint_result(shard->wal, reterr));
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a checkpoint");
     }

@@ -61,7 +61,8 @@ static void log_undo_create(struct shard *shard, const char *name)
 
     dir_path(shard->dir, name, dir);
     segment_path_join(path, dir, SEGMENT_METADATA_FILE_NAME);
-    /* If the removal fails, a retried creation reports that the log exists. */
+    /* Ignore an error. The file then stays, and another attempt to create the log reports that it
+     * already exists. */
     (void)!io_remove(shard->io, path);
 }
 
@@ -136,7 +137,8 @@ enum pyr_err shard_create_log_start(struct shard *shard,
     *creation = (struct log_load){.shard = shard, .state = state, .prepare = create_log_job};
     if (state.is_inline) {
         creation->prepare = create_inline_log_job;
-        /* Count the log now, because logs without a directory may fill only a part of the cache. */
+        /* A new log without a directory keeps its batches in the write cache, so the number of such
+         * logs is limited. Count this one now, before its creation finishes. */
         shard->creating_inline_count++;
     } else {
         shard->creating_count++;

@@ -6,27 +6,32 @@
 
 #include "base/limits.h"
 
-/* Recent batches tracked per producer and partition to detect duplicates. Kafka clients need five;
- * a native producer has at most this many in flight. */
+/* Number of recent batches that are remembered per producer and partition, to detect duplicates.
+ * Kafka clients need five. A producer of Pyralog's native protocol has at most this many batches in
+ * flight. */
 #define PRODUCER_BATCHES_REMEMBERED 16
 
 /* Producer state expires after this much idle time (Kafka's producer.id.expiration.ms), measured by
  * the times that the leader records in the log. */
 #define PRODUCER_EXPIRY_MS INT64_C(86400000)
 
-/* How long a producer may still retry a batch. If memory is short, a producer expires after this
- * much idle time. delivery.timeout.ms is 2 minutes by default in Java, and 5 in librdkafka. */
+/* The longest time for which a producer is assumed to retry a batch. If memory is short, the state
+ * of a producer expires after this much idle time. For comparison, delivery.timeout.ms defaults to
+ * 2 minutes in the Java client and to 5 in librdkafka. */
 #define PRODUCER_RETRY_MS INT64_C(900000)
 
-/* How often the leader asks the budget about producers that have been idle for that long, and how
- * many of them one expiry record removes, which takes about 20 ms. */
+/* If memory is short, the leader expires the producers that have been idle for PRODUCER_RETRY_MS.
+ * It checks for that every PRODUCER_CHECK_MS. One control record in the log expires at most
+ * PRODUCER_EXPIRY_STEP producers, which takes about 20 ms. */
 #define PRODUCER_CHECK_MS    INT64_C(10000)
 #define PRODUCER_EXPIRY_STEP 65536U
 
 /* Upper bound on the memory for the state of one producer. */
 #define PRODUCER_BYTES_MAX 1024
 
-/* How long a batch may be in flight after the leader has refused the previous one. */
+/* After the leader has refused a new producer's batch for lack of memory, the producer's later
+ * batches may already be in flight. For this long, the leader refuses those too, so that they are
+ * not appended out of order. */
 #define PRODUCER_PIPELINE_NS UINT64_C(10000000000)
 
 /* A truncation rolls back producer state with an undo log, which has one entry per uncommitted
@@ -50,27 +55,33 @@
 #define STATE_RETRY_NS              UINT64_C(1000000000)
 #define STATE_RETRY_DOUBLINGS       10
 
-/* Minimum free space in a segment for which a checkpoint is worth taking to allow a bypass of the
- * WAL. With less, the segment would be full before that checkpoint ends (PAR-12). */
+/* Batches can be written directly to a new segment, bypassing the WAL, only after a checkpoint
+ * (PAR-12). An early checkpoint is requested for that purpose only if the segment has this much
+ * free space. With less, the segment would be full before the checkpoint completes. */
 #define BYPASS_SEGMENT_BYTES_MIN (4 * MIB)
 
-/* Thresholds for runs (log/runs.h), as divisors of `bypass_bytes`, the size at which a single batch
- * bypasses the WAL. A batch of at least bypass_bytes / RUN_OPEN_SHARE can open a run. A run larger
- * than bypass_bytes / RUN_BYPASS_SHARE bypasses the WAL. That threshold is lower because a run
- * shares its syncs with the runs of other logs. */
+/* A run is a group of a log's small batches that are held back, so that they can be written
+ * directly to the segment together (log/runs.h). These thresholds are divisors of `bypass_bytes`,
+ * the size from which a single batch is written that way. A batch of at least bypass_bytes /
+ * RUN_OPEN_SHARE can start a run. A run larger than bypass_bytes / RUN_BYPASS_SHARE bypasses the
+ * WAL. That is less than a single batch needs, because the runs of several logs share their
+ * fsyncs. */
 #define RUN_OPEN_SHARE   16
 #define RUN_BYPASS_SHARE 4
 
-/* Runs open only behind a WAL write of at least this many times `bypass_bytes`. The bypass needs
- * about three more syncs than a copy. Flash cards, cloud volumes and SSDs all transfer roughly
- * 256 KiB in that time, so less data is written sooner if it is written twice. */
+/* Small batches are held back to bypass the WAL in groups (log/runs.h) only while a large WAL write
+ * is in progress: one of at least this many times `bypass_bytes`. Bypassing the WAL costs about
+ * three extra fsyncs, and flash cards, cloud volumes and SSDs can all write roughly 256 KiB in that
+ * time. For less data, it is faster to write it twice, to the WAL and to the segment. */
 #define RUN_WRITE_FACTOR 4
 
-/* Longest time that short runs stay open after the disk has become idle. */
+/* Small batches can be held back from the WAL, so that later ones can join them (log/runs.h). This
+ * is the longest time that they keep waiting after the disk has become idle. */
 #define RUN_WAIT_NS_MAX UINT64_C(20000000)
 
-/* Write cache chunk sizes. Chunks start at the one block that an inline log may fill, and double up
- * to an efficient write size, half a huge page. */
+/* Minimum and maximum size of the buffers (chunks) of the write cache. A log's first chunk is one
+ * disk block, which is all that a log without a directory may fill. Later chunks double in size up
+ * to half a huge page, which is an efficient write size. */
 #define CACHE_CHUNK_BYTES_MIN ((size_t)(4 * KIB))
 #define CACHE_CHUNK_BYTES_MAX ((size_t)(1 * MIB))
 
@@ -99,9 +110,11 @@
 #define FLUSH_BYTES_MAX    ((size_t)(8 * MIB))
 #define FLUSH_PARTS_MAX    32
 
-/* A flush costs about the same whatever its size. So a shard with many logs to flush lets them wait
- * one buffer time for every FLUSH_LOGS_PER_BUFFER_TIME of them, but no longer than
- * FLUSH_DELAY_NS_MAX, and only while they fill less than 1/FLUSH_DEFERRED_SHARE of the cache. */
+/* Flushing a log's cached batches to its segment costs about the same whatever their size. So a
+ * shard with many logs to flush waits longer between flushes: it multiplies the normal delay
+ * (buffer_time_ns) by the number of such logs divided by FLUSH_LOGS_PER_BUFFER_TIME. The delay is
+ * at most FLUSH_DELAY_NS_MAX, and applies only while the waiting data fills less than
+ * 1/FLUSH_DEFERRED_SHARE of the write cache. */
 #define FLUSH_LOGS_PER_BUFFER_TIME 16U
 #define FLUSH_DELAY_NS_MAX         UINT64_C(30000000000)
 #define FLUSH_DEFERRED_SHARE       4
@@ -125,22 +138,25 @@ ASSERT_STATIC(FLUSH_BACKLOG_SHARE < FLUSH_DEFERRED_SHARE, "deferred data alone i
 /* The cost of an fsync, as the size of a write that occupies the disk for about as long. */
 #define FSYNC_COST_BYTES ((uint64_t)(128 * KIB))
 
-/* The bytes that one step of a compaction reads, or one step of a removal frees. The first applies
- * while the disk scheduler paces the work, and the second at full speed. Reading or freeing bytes
- * costs about half as much as writing them. */
+/* How many bytes one step of a compaction reads, or one step of a file removal frees.
+ * PACED_STEP_BYTES applies while the disk scheduler throttles background work, and
+ * HURRIED_STEP_BYTES while that work runs at full speed. Reading or freeing bytes costs about half
+ * as much as writing them. */
 #define PACED_STEP_BYTES   ((uint64_t)(512 * KIB))
 #define HURRIED_STEP_BYTES ((uint64_t)(8 * MIB))
 
 /* Concurrent background jobs per shard. */
 #define SHARD_JOBS_MAX 8
 
-/* A checkpoint costs two fsyncs for each log that has changed. If only retention or compaction
- * needs one, it starts a second after the previous one for every CHECKPOINT_LOGS_PER_S such logs.
- * The maximum is Kafka's interval between retention checks. */
+/* A checkpoint costs two fsyncs for each log that has changed, so checkpoints that only retention
+ * or compaction needs are spaced out. The interval in seconds is the number of changed logs divided
+ * by CHECKPOINT_LOGS_PER_S. It is capped at five minutes, Kafka's default interval between
+ * retention checks. */
 #define CHECKPOINT_LOGS_PER_S      8U
 #define CHECKPOINT_INTERVAL_NS_MAX UINT64_C(300000000000)
 
-/* What a checkpoint costs besides the syncs of its logs, in fsyncs. */
+/* The fixed cost of a checkpoint, expressed as a number of fsyncs. Syncing the logs that it covers
+ * is extra. */
 #define CHECKPOINT_OWN_FSYNCS 8U
 
 /* Longest time from an append to the start of a checkpoint, so that a quiet node does not depend on
@@ -151,14 +167,16 @@ ASSERT_STATIC(FLUSH_BACKLOG_SHARE < FLUSH_DEFERRED_SHARE, "deferred data alone i
  * parallel, it examines up to this many logs at a time, starting at the first unsynced one. */
 #define CHECKPOINT_LOOK_AHEAD 64
 
-/* The number of segments that a log may always have, even if its owner is short of memory. The
- * fixed memory charge for a replica includes SEGMENT_TABLES_PREPAID_BYTES for those segments and
- * for a few epochs. */
+/* The number of segments that a log may always have, even if the user who owns its topic has used
+ * up their share of memory. Each replica is charged a fixed amount of memory.
+ * SEGMENT_TABLES_PREPAID_BYTES of that amount covers the bookkeeping for those segments and for a
+ * few leader epochs. */
 #define SEGMENTS_GUARANTEED          4U
 #define SEGMENT_TABLES_PREPAID_BYTES ((uint64_t)(2 * KIB))
 
-/* A shard requests a checkpoint if the last blocks of its full segments take this much memory, even
- * if its budget is large or unlimited. */
+/* The last disk block of a full segment stays in memory until a checkpoint allows the segment to be
+ * sealed. A shard requests a checkpoint once those blocks take this much memory, even if its memory
+ * budget would allow more. */
 #define FULL_TAILS_BYTES_MAX ((uint64_t)(4 * MIB))
 
 /* Maximum open segments per shard, at two file descriptors each. Others are opened on demand, so a
@@ -172,8 +190,8 @@ ASSERT_STATIC(FLUSH_BACKLOG_SHARE < FLUSH_DEFERRED_SHARE, "deferred data alone i
 #define THROTTLE_PAUSE_NS_MAX UINT64_C(8000000)
 #define THROTTLE_WAIT_NS_MAX  UINT64_C(1000000000)
 
-/* A follower that lags by this much is far behind: caching the data read for it would evict pages
- * that are more useful. */
+/* A follower that lags by this much counts as far behind. The data that is read for it is kept out
+ * of the page cache, where it would evict more useful pages. */
 #define FOLLOWER_FAR_BEHIND_BYTES (16 * MIB)
 
 /* Limits on uncommitted data, which cannot be written to segments yet. All logs of a shard together
@@ -200,8 +218,9 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
  * have its batches from earlier epochs, so even a full cache must accept those. */
 #define CACHE_GROWTH_BYTES_MAX (UNCOMMITTED_SHARE * UNCOMMITTED_OLD_BYTES_MAX)
 
-/* How often an embedded store's background thread polls while I/O is in flight, and the retry
- * interval when waiting for space. */
+/* HOUSEKEEPER_POLL_NS is how often the background thread of an embedded storage engine polls while
+ * I/O is in flight. SPACE_RETRY_NS is the interval between retries of work that is waiting for
+ * space. */
 #define HOUSEKEEPER_POLL_NS UINT64_C(1000000)
 #define SPACE_RETRY_NS      UINT64_C(20000000)
 
@@ -219,8 +238,10 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* Time until a failed compaction is tried again. */
 #define COMPACT_RETRY_MS 30000
 
-/* The progress file is written at most at this interval. Deleted logs beyond the row limit restart
- * their grace period at each startup. */
+/* A shard's progress file records when each log was deleted, so that the grace period for restoring
+ * the log survives a restart. These are the minimum interval between writes of that file, and the
+ * most deleted logs that it lists. Any further logs start their grace period again at each
+ * startup. */
 #define PROGRESS_FILE_INTERVAL_NS UINT64_C(60000000000)
 #define PROGRESS_FILE_ROWS_MAX    65536
 
@@ -231,24 +252,25 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define SCRUB_FIRST_NS       UINT64_C(60000000000)
 #define SCRUB_YIELD_NS       UINT64_C(100000000)
 
-/* The scrub rate that may keep a disk busy all the time. A lower rate gets that share of the disk's
- * time, so the default gets a tenth. */
+/* Limits the share of the disk's time that the background scan for corruption (the scrub) may use.
+ * That share is the configured scrub rate divided by this constant, which gives a tenth for the
+ * default rate. */
 #define SCRUB_FULL_TIME_BYTES_PER_S ((uint64_t)(40 * MIB))
 
 /* How often a node checks that the files of a WAL still exist, while it writes to that WAL. */
 #define WAL_CHECK_NS UINT64_C(1000000000)
 
-/* Minimum and maximum interval between retention checks. The maximum applies while waiting for an
- * expiry time, in case the machine is suspended. */
+/* Minimum and maximum interval between retention checks. The maximum applies even if nothing is due
+ * to expire until later, because timers stop while the machine is suspended. */
 #define RETENTION_CHECK_NS     UINT64_C(1000000000)
 #define RETENTION_CHECK_MAX_NS UINT64_C(60000000000)
 
 /* Minimum size of an active segment that is rolled only so that it can be deleted. */
 #define ROLL_BYTES_MIN (256 * KIB)
 
-/* A retention check costs 1 us per log, which would dominate the cost of idle logs. So for every
- * 256 logs in a shard, the interval between checks grows by RETENTION_CHECK_NS, at most
- * RETENTION_SKIPS_MAX times. */
+/* A retention check costs 1 us per log, which would be the main cost of idle logs. So the interval
+ * between checks grows by RETENTION_CHECK_NS for every RETENTION_LOGS_PER_INTERVAL logs in the
+ * shard. It grows by at most RETENTION_SKIPS_MAX such steps. */
 #define RETENTION_LOGS_PER_INTERVAL 256U
 #define RETENTION_SKIPS_MAX         3U
 
