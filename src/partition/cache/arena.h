@@ -47,7 +47,8 @@ struct arena;
 
 struct arena_block {
     struct arena *arena;
-    struct list_node link; /* Free list links, most recently freed first. */
+    /* Links the block into a free list, which has the most recently freed block first. */
+    struct list_node link;
     uint8_t *data;
     size_t bytes; /* Size of the block; 0 if no block starts at this position in the arena. */
     bool is_free;

@@ -79,7 +79,8 @@ static bool cache_may_grow(struct cache *cache, size_t growth, uint64_t free_max
     return used + cache_free_bytes(cache) <= limit;
 }
 
-/* Return whether one batch may exceed the memory limit because nothing can be evicted (CCH-6). */
+/* Return whether the write cache, which has nothing left to evict, may exceed its memory limit to
+ * admit one more batch. It may do so only if it is not over that limit already (CCH-6). */
 static bool cache_may_grow_once(const struct cache *cache)
 {
     ASSERT(list_is_empty(&cache->evictable));
@@ -426,8 +427,8 @@ void cache_age(struct cache *cache)
 {
     struct arenas *arenas = &cache->arenas;
     cache->age++;
-    /* Dropping old chunks does not count as eviction, because that statistic is meant to show that
-     * the cache is too small. */
+    /* Drop the chunks that have been unused for too long. Do not count them in the eviction
+     * statistics, which are meant to show when the cache is too small. */
     while (cache->bytes >= CACHE_CHUNK_BYTES_MAX && !list_is_empty(&cache->evictable) &&
            cache->age - oldest_evictable(cache)->evictable_since > CACHE_AGE_MAX) {
         drop_oldest(cache);
@@ -438,8 +439,9 @@ void cache_age(struct cache *cache)
     if (arenas->bytes_used == 0) {
         cache->next_bytes = 0; /* Otherwise prefaulting would allocate an arena again. */
     }
-    /* Keep some free memory: a steady load soon reuses the chunks that were just dropped, and the
-     * prefault job prepares up to two arenas in advance. */
+    /* Keep some free memory. Under a steady load, the memory of the chunks that were just dropped
+     * is soon needed again. Also, a background job keeps up to two free memory regions (arenas)
+     * paged in for future appends. */
     uint64_t ready = arenas->bytes_used > 0 ? 2 * (uint64_t)arenas->arena_bytes : 0;
     arena_trim(arenas, MAX(arenas->bytes_used, ready));
 }
@@ -502,8 +504,9 @@ static size_t log_preferred_chunk_bytes(const struct cache *cache,
         most = CACHE_CHUNK_BYTES_MAX;
     }
     size_t preferred = MIN(log->chunk_bytes, most);
-    /* The partly filled last chunk of each active log cannot be evicted, so keep chunks small
-     * enough that those fill at most half of the cache. */
+    /* The last, partly filled cache chunk of a log that is being written cannot be evicted. Keep
+     * chunks small enough that one chunk for each such log takes at most half of the cache in
+     * total. */
     while (preferred / 2 >= bytes && 2 * preferred * cache->active_logs > cache->bytes_max) {
         preferred /= 2;
     }
@@ -529,8 +532,9 @@ static void log_grow_chunk_bytes(struct cache *cache,
     size_t doubled = MIN(2 * preferred, most);
     log->chunk_bytes = MAX(doubled, log->chunk_bytes);
     size_t next = log_preferred_chunk_bytes(cache, log, bytes);
-    /* Prefault only if the cache has arenas. A cache that is too small for them can still get large
-     * chunks while its limit is raised. */
+    /* Have memory paged in ahead of time for the next large chunk, but only if the cache allocates
+     * from arenas (large memory regions). A small cache has no arenas, yet can still get large
+     * chunks while its size limit is temporarily raised. */
     if (next >= CACHE_CHUNK_BYTES_MAX && cache->arenas.arena_bytes > 0) {
         cache->next_bytes = next;
     }

@@ -19,9 +19,10 @@
  * caller waits for a flush. Unused arena memory does not count against the limit. If fragmentation
  * leaves too much of it, chunks are evicted until free blocks merge.
  *
- * A node also calls cache_age() once a second, so that its memory follows its load.
- * Flushed chunks are then dropped after CACHE_AGE_MAX calls, and evicted as soon as the cache is
- * half full. The other half is used once a reader misses evicted data, until the load falls.
+ * A node also calls cache_age() once a second, so that the cache shrinks when the load falls. A
+ * flushed chunk is then dropped after CACHE_AGE_MAX calls. Such a cache also starts to evict
+ * flushed chunks when it is only half full. If a reader then asks for data that was evicted, the
+ * cache uses its full size until the load falls again.
  *
  * Invariants:
  *   CCH-1  the write cache stays within its size limit, with two exceptions. First, it may exceed
@@ -76,7 +77,8 @@ struct cache_chunk {
     struct cache_chunk *prev;
     struct arena_block *block;   /* The memory that holds `data`; NULL if on the heap. */
     struct list_node evict_link; /* In the eviction list. */
-    uint64_t evictable_since;    /* The cache's age when the chunk entered the eviction list. */
+    /* The value of cache->age, which counts seconds, when the chunk entered the eviction list. */
+    uint64_t evictable_since;
     /* Space at the end of this chunk is reserved for a batch that is being built. */
     bool is_reserved;
     uint8_t *data;
@@ -90,7 +92,8 @@ struct cache_chunk {
     /* Number of log entries below offset_first that consumers never see (internal entries). */
     int64_t internal_first;
     int64_t internal_end; /* Entries that consumers never see all lie below this offset. */
-    /* No marker in this chunk aborts a transaction that begins below this offset. */
+    /* A lower bound on the first offsets of the transactions whose abort markers are in this
+     * chunk. */
     int64_t abort_first;
     struct cache_log *log;
     uint32_t mark_count;
@@ -116,8 +119,10 @@ struct cache_log {
      * start of a leader epoch. The cache updates this count on appends; the partition sets it when
      * it is opened, truncated or reset. */
     int64_t internal_count;
-    int64_t abort_end;     /* All cached abort markers lie below this offset. */
-    int64_t evicted_first; /* The offsets that were evicted to free memory, to explain misses. */
+    int64_t abort_end; /* All cached abort markers lie below this offset. */
+    /* Start of the offset range that was evicted to free memory. Statistics use the range to tell
+     * why a read has missed the cache. */
+    int64_t evicted_first;
     int64_t evicted_end;
 };
 
@@ -137,12 +142,14 @@ struct cache {
     uint32_t active_logs;    /* Logs with data to flush. The shard keeps this up to date. */
     uint64_t evictions;
     uint64_t serial_last;
-    uint64_t age;                    /* Number of calls of cache_age(). */
-    bool is_halved;                  /* Flushed chunks are evicted at half of the limit. */
+    uint64_t age; /* Number of calls of cache_age(). */
+    /* The cache keeps to half of its size limit, by evicting flushed chunks early. */
+    bool is_halved;
     struct list evictable;           /* Flushed chunks, oldest first. */
     struct cache_chunk *spare_first; /* Spare descriptors for large chunks. */
     struct arenas arenas;
-    /* Expected size of the next allocation of 1 MiB or more, for prefaulting; 0 if none. */
+    /* Expected size of the next allocation of 1 MiB or more, so that a background job can page that
+     * much memory in beforehand; 0 if none is expected. */
     size_t next_bytes;
 };
 
