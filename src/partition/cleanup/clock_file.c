@@ -9,7 +9,8 @@
 #include "io/expiry_clock.h"
 #include "partition/cleanup/internal.h"
 
-/* An idle store whose wall clock is unset after a power cut loses up to this much running time. */
+/* How often the clock that retention uses is saved to its file. If the machine loses power while
+ * idle and restarts without a valid wall clock, that clock falls back by at most this much. */
 #define CLOCK_SAVE_INTERVAL_MS INT64_C(3600000)
 
 void shard_clock_start(struct shard *shard)
@@ -64,7 +65,8 @@ void shard_clock_check(struct shard *shard)
         shard_report_job(shard, NULL, "saving the expiry clock", NULL);
         return;
     }
-    /* The next check retries a save that failed, or reports that it succeeded. */
+    /* Request another periodic check. That check retries the save if it has failed, and otherwise
+     * reports the success. */
     shard->needs_check = true;
     struct work *work = shard_work_free(shard);
     if (work) {

@@ -53,7 +53,8 @@ enum {
     HURRY_REST_FACTOR = 4,
 };
 
-/* A shard runs one compaction for each this much of its part of the memory budget. */
+/* A shard may run one concurrent compaction for every COMPACTION_BUDGET_BYTES in its share of the
+ * node's memory budget. */
 #define COMPACTION_BUDGET_BYTES ((uint64_t)(128 * MIB))
 
 static bool is_hurried(const struct shard *shard)
@@ -149,8 +150,9 @@ static void tombstones_age(struct partition *partition)
     if (retention_ms == PYR_FOREVER || !expiry_clock_is_confirmed(partition->shard->io)) {
         return;
     }
-    /* `retaining_since_ms` is when the tombstones below `retaining_to` began their retention time.
-     * Start that wait over if compacted segments were lost or the clock moved backward. */
+    /* The tombstones below the offset `retaining_to` have been waiting out delete.retention.ms
+     * since the time `retaining_since_ms`. Restart that wait if compacted segments were lost, or if
+     * the clock has moved backward. */
     if (partition->compaction.retaining_to > partition->cleaned.end ||
         partition->compaction.retaining_since_ms >
             partition_now_ms(partition) + CLOCK_STEP_MS_MAX) {
@@ -187,18 +189,19 @@ static void tombstones_age(struct partition *partition)
     partition_purge_below(partition, partition->compaction.tombstones_retained_to);
 }
 
-/* Return whether to compact just to remove the tombstones below offset @horizon. Always false if
- * tombstones have no time limit, as in a key-value table. There, each saved snapshot makes more
- * tombstones removable, and compacting after every snapshot would be too frequent. */
+/* Return whether it is worth running a compaction only to remove the tombstones below offset
+ * @horizon. This is always false if tombstones do not expire by time, as in the log of a key-value
+ * table. In such a log, each snapshot of the table makes more tombstones removable, and a
+ * compaction after every snapshot would be too frequent. */
 static bool purge_is_worth_it(const struct partition *partition, int64_t horizon)
 {
     return partition->options.compaction.delete_retention_ms != PYR_FOREVER &&
            (horizon > partition->cleaned.purged_to || partition->compaction.owes_purge);
 }
 
-/* Return whether at least half of the log's records are keyless records that compaction may drop
- * and that lie below the offset @end. If so, compacting is worthwhile even if nothing was appended
- * since the last compaction. */
+/* Return whether a compaction up to the offset @end could drop at least half of the log's records
+ * because they have no key. If so, it is worthwhile even if nothing was appended since the last
+ * compaction. */
 static bool keyless_is_worth_it(const struct partition *partition, int64_t end)
 {
     ASSERT(partition->cleaned.keyless_end <= partition->offset_committed);
@@ -441,14 +444,16 @@ static void limit_active_segment(struct partition *partition, uint64_t clean_byt
         bytes = bytes_max;
     }
     if (is_hurried(partition->shard) && options->is_internal) {
-        /* An internal log takes appends even on a full disk. Roll it by size, so that the cost of
-         * its compactions stays proportional to the bytes appended. */
+        /* Disk space is short, but an internal topic keeps accepting appends even on a full disk.
+         * Roll its segments at a small size instead of by time, so that the cost of compacting it
+         * stays proportional to the bytes appended. */
         uint64_t hurried_bytes = MAX(clean_bytes / COMPACT_SEGMENT_SHARE, HURRY_SEGMENT_BYTES);
         bytes = MIN(bytes, hurried_bytes);
     } else if (is_hurried(partition->shard)) {
-        /* Disk space is short, so roll about once a second, when the log records the time. The
-         * other replicas roll at the same batches. With a minimum compaction lag, roll less often,
-         * or small segments would pile up. */
+        /* Disk space is short, so roll the active segment about once a second to make it
+         * compactable. Rolling goes by the time entries that the leader writes into the log, so all
+         * replicas roll at the same batches. If min.compaction.lag.ms is set, roll less often,
+         * because small segments would pile up while they wait. */
         uint64_t roll_ms = CLOCK_RECORD_INTERVAL_MS + options->compaction.min_compaction_lag_ms / 4;
         if (age_ms == 0 || age_ms > roll_ms) {
             age_ms = roll_ms;
@@ -490,7 +495,8 @@ static bool compaction_is_due(struct partition *partition)
         checkpoint_request_paced(partition->shard);
     }
     uint64_t lag_ms = partition->options.compaction.min_compaction_lag_ms;
-    if (lag_ms > 0) { /* Check again when the next segment reaches the minimum lag. */
+    if (lag_ms > 0) {
+        /* Check again when the next segment becomes older than min.compaction.lag.ms. */
         int64_t due_ms = segment_retention_due_ms(
             partition->segments, end, retention_age_ms(lag_ms), partition_now_ms(partition));
         (void)has_passed(partition, 0, (uint64_t)due_ms);

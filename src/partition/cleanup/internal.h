@@ -28,9 +28,10 @@ void shard_retention_step(struct shard *shard);
 /** Convert an age or byte @limit to a signed value, saturating at INT64_MAX. */
 int64_t retention_limit(uint64_t limit);
 
-/** Return the age limit @limit_ms plus CLOCK_RECORD_INTERVAL_MS, or 0 if there is no limit. A log
- * records the time only at that interval, so a record can seem that much older than it is. The
- * margin keeps it from expiring early. */
+/** Return the age limit @limit_ms plus a safety margin, or 0 if there is no limit. A record's age
+ * is measured from the last time entry before it in the log, and such entries are written only
+ * every CLOCK_RECORD_INTERVAL_MS. The margin is one such interval, so that no record expires
+ * early. */
 int64_t retention_age_ms(uint64_t limit_ms);
 
 /** Start and advance compactions. If @is_check_due is true, also check which logs need

@@ -41,7 +41,8 @@ static void recreate_apply(struct shard *shard, struct work *work)
     if (!job->segment) {
         partition->wants_snapshot_check = true;
     }
-    /* Old segments could not be removed while this job ran, so look for them again. */
+    /* Retention could not delete expired segments while this job ran, so make it look for them
+     * again. */
     partition->has_removal = true;
     shard->retention.has_removals = true;
     shard->progress++;
@@ -66,8 +67,9 @@ static void recreate_start(struct partition *partition)
     }
 }
 
-/* Check that the WAL's files still exist, at most once per WAL_CHECK_NS and only after new writes.
- * On an idle shard, the scrub does this check. */
+/* Check that nobody has deleted the WAL's files. This runs at most once per WAL_CHECK_NS, and only
+ * after new writes. On an idle shard, the background scan for corruption (the scrub) does the check
+ * instead. */
 static void check_written_wal(struct shard *shard)
 {
     struct shard_wal_check *check = &shard->wal_check;

@@ -97,7 +97,8 @@ void progress_file_load(struct shard *shard)
     int error = io_path_load(
         io, path, FILE_BYTES_MIN + (int64_t)PROGRESS_FILE_ROWS_MAX * PROGRESS_ROW_BYTES, &body);
     shard->progress_file.may_exist = error != ENOENT;
-    /* NTE-1: until the file is read, assume that it lists a log that has since been restored. */
+    /* The progress file records when logs were deleted. Until it has been read successfully, assume
+     * that it has a stale entry for a log that was restored after its deletion (NTE-1). */
     shard->progress_file.may_list_live_logs = shard->progress_file.may_exist;
     if (body.count >= FILE_BYTES_MIN && body_is_valid((struct bytes){body.data, body.count})) {
         progress_file_decode(shard, (struct bytes){body.data, body.count - PROGRESS_CRC_BYTES});
@@ -111,7 +112,8 @@ void progress_file_load(struct shard *shard)
  * NULL if out of memory. */
 static uint8_t *progress_file_encode(struct shard *shard, size_t *ret_count)
 {
-    /* A log that is left out merely waits longer for its removal after a restart. */
+    /* The file has space for the deletion times of only so many logs. A deleted log that is left
+     * out just starts its grace period again after a restart. */
     uint32_t rows = MIN(shard->deleted_count, PROGRESS_FILE_ROWS_MAX);
     size_t count = FILE_BYTES_MIN + (size_t)rows * PROGRESS_ROW_BYTES;
     uint8_t *data = io_alloc(shard->io, count, 1);

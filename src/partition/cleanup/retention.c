@@ -113,7 +113,8 @@ static int64_t next_expiry_ms(const struct partition *partition)
         options->is_tiered && segment_log_segment_of(partition->segments, retention.offset_limit) <=
                                   partition->offset_start;
     if (retention.age_max_ms > 0 && (!awaits_upload || partition->clock.newest_ms == 0)) {
-        /* A log that has never recorded the time must do so now, or its data cannot age. */
+        /* Segments age only by the time entries in the log. If the log has none yet, one is due at
+         * once; otherwise its data would never expire. */
         wanted_ms =
             partition->clock.newest_ms == 0
                 ? 0
@@ -141,7 +142,7 @@ static void retention_advance_clock(struct partition *partition)
     if (clock_append_record(partition, NULL) == PYR_OK) {
         shard_kick(partition->shard);
         shard_wake_replica(partition);
-    } /* If the current time could not be recorded in the log, the next retention check retries. */
+    } /* If the append has failed, the next retention check tries again. */
 }
 
 /* Return the log start offset that age and size retention call for, capped at @limit. */
@@ -241,9 +242,9 @@ static struct work *removal_slot(struct shard *shard)
     return shard_work_free(shard);
 }
 
-/* Go through the logs of @shard and start removing their expired segments, continuing where the
- * last call stopped. The pass pauses while no job is free, so that a shard with thousands of logs
- * does not scan them in every step. */
+/* Start removing the expired segments of the logs of @shard, continuing at the log where the last
+ * call stopped. Stop as soon as no background job slot is free, so that a shard with thousands of
+ * logs does not scan them all in every event loop iteration. */
 static void removals_start(struct shard *shard)
 {
     if (!shard->retention.removal_next && shard->retention.has_removals) {

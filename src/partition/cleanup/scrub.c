@@ -107,8 +107,9 @@ static void save_position(struct shard *shard)
         shard, (struct scrub_position){shard->scrub.partition->id, shard->scrub.inner.offset});
 }
 
-/* Start scrubbing the current log at @offset. Also ask its replica to check the files of which it
- * keeps two copies: the snapshot and any mirrored segments. */
+/* Start the background scan for corruption in the current log, at @offset. Also ask the log's
+ * replica to verify the files that it stores twice on the local disk: its snapshot and, for some
+ * logs, its segments. */
 static void scrub_enter_log(struct shard *shard, int64_t offset)
 {
     struct partition *partition = shard->scrub.partition;

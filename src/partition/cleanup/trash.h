@@ -48,7 +48,9 @@ struct deleted {
     /* The log's name. If the file deleted.state, which stores it, is missing, the name is taken
      * from the directory name and may be truncated. */
     char name[LOG_NAME_BYTES_MAX];
-    int64_t since_ms; /* The start of the grace period, on the expiry clock. */
+    /* When the grace period began during which the deleted log can be restored, by the clock that
+     * retention uses (io/expiry_clock.h). */
+    int64_t since_ms;
     int64_t retry_ms; /* When to retry a removal that has failed, or 0. */
     /* Number of checkpoints that the shard must have completed before this deleted log's directory
      * may be removed. */
