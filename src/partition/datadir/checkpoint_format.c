@@ -15,7 +15,9 @@ enum {
     ROW_FLAG_RELAXED = 2,
     ROW_FLAG_RETAINING = 4,
     ROW_FLAG_INLINE = 8,
-    ROW_FLAG_ASSIGNMENT = 16, /* The upper bits of the flags hold the assignment epoch. */
+    /* The upper bits of the flags hold the assignment epoch, a number that tells apart successive
+     * assignments of the partition to this node. */
+    ROW_FLAG_ASSIGNMENT = 16,
     ROW_FLAG_MARKERS = 32,
     ROW_FLAG_CONFIG = 64,
     ROW_FLAG_ONLY_COPY = 128,
@@ -29,12 +31,14 @@ enum {
     ROW_COUNTED_EPOCH_BYTES = 20,
     ROW_EPOCHS_POSITION = 92,
     ROW_BOUNDARY_BYTES = 36,
-    /* Size of two boundaries, the damaged offset, the highest timestamp and the time of the last
-     * loss. */
+    /* Size of this group of fields in a checkpoint entry: two segment boundaries, an offset at
+     * which the log is corrupt, the highest timestamp, and the time when corrupt records were last
+     * dropped. */
     ROW_BOUNDARIES_BYTES = (2 * ROW_BOUNDARY_BYTES) + 24,
 };
 
-/* Flags in the epoch count. */
+/* Flags that say which optional fields a checkpoint entry has. They are stored in the top bits of
+ * the entry's count of leader epochs. */
 #define ROW_HAS_BOUNDARIES (UINT32_C(1) << 31)
 #define ROW_HAS_TIER_MARK  (UINT32_C(1) << 30)
 #define ROW_HAS_KEPT_ENDS  (UINT32_C(1) << 29)

@@ -86,38 +86,52 @@ struct log_state {
     int64_t clock_ms;
     int64_t cleaned_to;
     int64_t purged_to;
-    int64_t retaining_to; /* See struct partition. */
+    /* The tombstones below this offset have been waiting out their retention time since
+     * `retaining_since_ms`. */
+    int64_t retaining_to;
     int64_t retaining_since_ms;
     int64_t tombstones_end;
     int64_t markers_end;
-    /* The number of offsets just below `purged_to` and `retaining_to` in which only transaction
-     * markers are purged. Both are 0 in a log that never had any. */
+    /* The sizes of the offset ranges just below `purged_to` and just below `retaining_to` in which
+     * compaction purges only transaction markers, and no tombstones. Both are 0 if the log never
+     * had transaction markers. */
     int64_t purged_marker_span;
     int64_t retaining_marker_span;
     /* The log's leader epochs, borrowed for encoding; NULL after decoding. */
     const struct segment_epoch *epochs;
     uint32_t epoch_count;
-    /* The next six fields are valid. An empty log and version 0.3.0 do not store them. */
+    /* Whether the next six fields are valid. They are not stored for an empty log, or in a
+     * checkpoint written by Pyralog 0.3.0. */
     bool has_boundaries;
-    const uint8_t *epoch_rows;       /* After decoding: see checkpoint_entry_epoch(). */
-    struct digest_entry first;       /* BOUNDARY_FIRST in segment/log.h. */
-    struct digest_entry uncompacted; /* BOUNDARY_UNCOMPACTED. */
-    int64_t damage_offset;           /* An offset at which the segments are damaged, or -1. */
-    int64_t timestamp_max;           /* The highest record timestamp in the last segment. */
-    int64_t loss_ms;                 /* See struct partition. */
-    /* The log's committed tier mark. Its phase is 0 if the log has none. */
+    /* After decoding: the leader epoch history, still in its encoded form. Read it with
+     * checkpoint_entry_epoch(). */
+    const uint8_t *epoch_rows;
+    struct digest_entry first; /* The start of the segment that holds the log start offset. */
+    /* The start of the segment that follows the last compacted one. */
+    struct digest_entry uncompacted;
+    /* An offset at which the segment files are known to be corrupt, or -1. */
+    int64_t damage_offset;
+    int64_t timestamp_max; /* The highest record timestamp in the last segment. */
+    int64_t loss_ms;       /* When corrupt records were last dropped from the log, or 0 if never. */
+    /* The log's latest committed tier mark: an internal entry that says which offsets are in tiered
+     * storage, and names the manifest that lists them. Its `phase` is 0 if the log has none. */
     struct tier_mark tier_mark;
-    /* Copy of the segment's partial last disk block, up to segment_position. Borrowed. */
+    /* A copy of the segment's last, partly filled disk block, up to the byte `segment_position`.
+     * This struct does not own the memory. */
     struct bytes tail;
     /* The replica may have acknowledged writes before fsync, so a crash can lose acknowledged
      * data. */
     bool has_relaxed_acks;
     bool is_replicated;
-    bool is_only_copy;        /* The log is replicated, but has no other replica. */
-    bool is_inline;           /* The log has no directory; see partition/shard/inline_log.h. */
-    int64_t inline_committed; /* The commit offset of an inline log. */
-    /* Distinguishes successive replicas of a log on one node. A log with a directory keeps it in
-     * partition.metadata; if `has_assignment_epoch` is set, this copy can repair that file. */
+    bool is_only_copy; /* The log is replicated, but has no other replica. */
+    /* The log is so small that it has no directory yet, and only the checkpoint and the WAL hold
+     * its batches; see partition/shard/inline_log.h. */
+    bool is_inline;
+    /* The commit offset. It is stored only for a log that has no directory yet (`is_inline`). */
+    int64_t inline_committed;
+    /* A number that tells apart successive assignments of the partition to this node. It is
+     * normally read from the log's partition.metadata file. If `has_assignment_epoch` is set, this
+     * copy can be used to repair that file. */
     uint32_t assignment_epoch;
     bool has_assignment_epoch;
     /* The log positions that peers have acknowledged, encoded by partition/replica/peer_acks.c.
@@ -126,8 +140,8 @@ struct log_state {
     /* The newest membership configuration batch before `offset_end`, if there is one; see
      * partition/shard/flushed_config.h. Borrowed. */
     struct bytes config_batch;
-    /* Where the log ended before damage cut off its last batches; see
-     * partition/log/lost_tail.c. */
+    /* Where the log ended before recovery had to drop its last batches because they were corrupt or
+     * missing; see partition/log/lost_tail.c. */
     struct quorum_position previous_log_end;
     /* When encoding: bytes to leave after this encoded state for the log's uncommitted batches,
      * which the caller copies there. */

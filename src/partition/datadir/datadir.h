@@ -40,7 +40,8 @@
 #define DIR_PEERS_NAME       "pyralog.peers"
 #define DIR_NODE_NAME        "pyralog.node"
 
-/* The oldest supported version of pyralog.node, and a limit on the size of that file. */
+/* The oldest supported format version of the node's identity file, pyralog.node, and the maximum
+ * size of that file. */
 #define DIR_NODE_VERSION_MIN 6
 #define DIR_NODE_BYTES_MAX   512
 
@@ -53,11 +54,12 @@ struct dir {
     uint32_t shards; /* Number of shards, each of which has its own WAL. */
     /* Number in the names of the current WAL directories; raised when the shard count changes. */
     uint32_t wal_generation;
-    /* The store is new and not all of its WALs exist yet, so a missing one is not an error. */
+    /* The data directory is new and not all of its WALs exist yet, so a missing WAL is not an
+     * error. */
     bool is_new;
-    /* Whether the directory belongs to a node, whose logs are all replicas, and whether that node
-     * has never had peers, so that no log has another copy. identity_start() sets both for
-     * recovery. */
+    /* `is_node` says that the directory belongs to a cluster node, and not to an application that
+     * embeds the storage engine. `is_only_node` says that this node has never had peers, so that no
+     * log has a copy elsewhere. identity_start() sets both before recovery. */
     bool is_node;
     bool is_only_node;
     uint64_t quarantined; /* Entries quarantined since opening. */
@@ -68,9 +70,10 @@ struct dir {
 
 struct dir_options {
     const char *path;
-    bool must_exist;   /* Return PYR_ERR_NOT_FOUND instead of creating a store. */
-    bool is_read_only; /* Do not rewrite a damaged copy of the marker file. */
-    uint32_t shards;   /* Number of shards of a new store; an existing store keeps its count. */
+    bool must_exist; /* Return PYR_ERR_NOT_FOUND instead of creating a store. */
+    /* Do not repair the file pyralog.store if one of its two copies is damaged. */
+    bool is_read_only;
+    uint32_t shards; /* Number of shards of a new store; an existing store keeps its count. */
 };
 
 /**
