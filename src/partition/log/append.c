@@ -110,8 +110,9 @@ struct wal_entry append_entry(const struct partition *partition,
                               .commit_lag = append_commit_lag(partition, first->base_offset)};
     int64_t internal_count = partition->cached.internal_count + batch_internal_count(batches.data);
     entry.end = (struct wal_log_end){offset_end, first->epoch, (uint16_t)internal_count};
-    /* Write the entry twice if this is the only copy of an internal topic or of an abort marker.
-     * Otherwise one bad sector could bring back a removed permission or an aborted transaction. */
+    /* If the log has no other replica, write the WAL entry twice when it belongs to an internal
+     * topic or holds a transaction abort marker. Otherwise one bad sector could restore a revoked
+     * permission, or make an aborted transaction visible. */
     entry.is_doubled =
         segment_log_is_only_copy(partition->segments) &&
         (partition_holds_node_state(partition) || aborted_offset_first(batches) >= 0);

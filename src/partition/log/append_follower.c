@@ -8,7 +8,8 @@
  * current epoch (PAR-8).
  *
  * Each batch gets its own WAL entry, so if space runs out, the earlier batches remain appended. As
- * an exception, a follower that is catching up lets a run of small batches bypass the WAL together.
+ * an exception, a follower that is catching up may write several consecutive small batches directly
+ * to the segment, with one WAL entry that refers to them.
  *
  * Keep this in step with append.c.
  */
@@ -80,11 +81,11 @@ enum pyr_err partition_check_leader_batches(const struct partition *partition,
     return PYR_OK;
 }
 
-/* Find the leading @batches that can be written directly to the segment as one run, with a single
- * WAL entry. @first is the header of the first batch. Return their size, and store their end offset
- * in *@ret_offset_end. They must be committed, because a truncation inside the run would rewrite a
- * block that is the only copy of earlier batches. The run ends before an internal batch, which may
- * roll the segment. */
+/* Find the longest prefix of @batches that can be written directly to the segment, with one WAL
+ * entry for all of it. @first is the header of the first batch. Return the size of the prefix, and
+ * store its end offset in *@ret_offset_end. The prefix holds only committed batches: a truncation
+ * inside it would rewrite a disk block that is the only copy of earlier batches. It also ends
+ * before any internal batch, which may roll the segment. */
 static size_t run_bytes(const struct partition *partition,
                         struct bytes batches,
                         const struct batch_header *first,

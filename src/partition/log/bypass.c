@@ -27,8 +27,9 @@ int64_t bypass_position(const struct partition *partition)
     return segment_log_end(partition->segments).bytes + (int64_t)bytes;
 }
 
-/* Return whether a durable checkpoint has its recovery point in the active segment (PAR-12). If
- * not, bring the next checkpoint forward, unless the segment is nearly full. */
+/* Return whether crash recovery would start in the active segment, according to the last durable
+ * checkpoint. Only then may batches be written directly to that segment, bypassing the WAL
+ * (PAR-12). If not, make the next checkpoint start sooner, unless the segment is nearly full. */
 static bool has_recovery_point(struct partition *partition, size_t bytes)
 {
     if (partition->checkpoint.durable.end > segment_log_end(partition->segments).segment ||
@@ -166,7 +167,8 @@ enum pyr_err bypass_read(struct io *io,
     size_t first = 0;
     struct batch_iter iter = {.rest = {data, ref->count}};
     int64_t next = entry->offset;
-    /* A batch's checksum covers neither its offset nor its epoch. */
+    /* Compare each batch's offset and epoch with the expected ones, because the batch's checksum
+     * does not cover those two fields. */
     while (err == PYR_OK && batch_iter_try_next(&iter) && iter.header.base_offset == next &&
            iter.header.epoch == entry->epoch) {
         if (next < offset) {

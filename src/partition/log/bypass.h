@@ -13,8 +13,8 @@
  * that the two share, so that the file has no gap for the flush to fill. Recovery never reads that
  * block, because the two WAL entries hold its bytes.
  *
- * Everything else treats the batch as one that is in the WAL. It stays in the cache until it is
- * committed and flushed, and the blocks lie beyond the segment's end until then. Recovery reads
+ * The rest of the code treats such a batch as if it were in the WAL. It stays in the cache until it
+ * is committed and flushed, and the blocks lie beyond the segment's end until then. Recovery reads
  * them back while it replays the entry. A follower that is catching up does the same with a run of
  * small batches. See docs/internals/decisions/0049-large-batches-bypass-the-wal.md.
  *
@@ -48,7 +48,8 @@ bool bypass_is_eligible(const struct partition *partition, size_t bytes);
  * will be stored. */
 int64_t bypass_position(const struct partition *partition);
 
-/* The batches of an indirect WAL entry. */
+/* Batches that were written directly to a segment, as read back for the WAL entry that refers to
+ * them. */
 struct bypass_read {
     uint8_t *memory;      /* The buffer that holds `batches`. The caller frees it with io_free(). */
     struct bytes batches; /* The intact batches, up to the first that is damaged or overwritten. */

@@ -48,8 +48,9 @@ void clock_start(struct partition *partition)
 {
     ASSERT(partition->clock.newest_ms >= 0);
 
-    /* Detect a log that ends with a segment which holds only a clock record, and so has no data to
-     * expire. Failing to detect that only costs one more clock record. */
+    /* Detect whether the last segment holds only a clock record (an entry that records the current
+     * time), and so has no data to expire. Missing that case is harmless: the log would just append
+     * one more clock record. */
     struct segment_end end = segment_log_end(partition->segments);
     if (partition->clock.idle_end == 0 && partition->clock.newest_ms > 0 &&
         end.offset == partition->offset_end && is_single_clock_record(partition, &end)) {
@@ -171,8 +172,9 @@ void clock_on_truncate(struct partition *partition)
     ASSERT(partition->is_replicated);
     ASSERT(partition->flush.clock_written_ms <= partition->clock.newest_ms);
 
-    /* Forget the range of offsets without user data if the truncation has cut it. At worst, that
-     * costs one more clock record. */
+    /* The log remembers a range of offsets that hold no user data, so that retention can ignore
+     * them. Forget that range if the truncation has removed a part of it. At worst, the log then
+     * appends one unneeded entry that records the time. */
     if (partition->clock.idle_end > partition->offset_end) {
         partition->clock.idle_start = 0;
         partition->clock.idle_end = 0;

@@ -62,7 +62,8 @@ enum pyr_err promise_write_initial(struct partition *partition, struct pyr_error
     if (partition->entry_number > 0) {
         return PYR_OK;
     }
-    /* Replaying this promise is harmless, because recovery keeps the highest epoch. */
+    /* The entry records the replica's current epoch (Raft's currentTerm). Replaying it later cannot
+     * lower the epoch, because recovery keeps the highest one that it finds. */
     uint8_t assignment[sizeof(uint32_t)];
     put_le32(assignment, partition->assignment_epoch);
     struct wal_entry entry = {

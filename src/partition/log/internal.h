@@ -15,35 +15,40 @@
  * field of a WAL entry. Returns 0 for an unreplicated log. */
 uint32_t append_commit_lag(const struct partition *partition, int64_t offset);
 
-/** Call when recovery has to drop the damaged end of @partition. Starts to compute where the log
- * ended before the damage (see lost_tail.c), beginning with the log end in its checkpoint entry
- * @state. Returns false if out of memory. */
+/** Call when recovery has to drop the last segments of @partition because they are corrupt or
+ * missing. This starts to compute the offset at which the complete log ended (see lost_tail.c). The
+ * initial value is the log end in the checkpoint entry @state. Returns false if out of memory. */
 bool lost_tail_start(struct partition *partition, const struct log_state *state);
 
-/** During WAL replay, extend the log end from before the damage (lost_tail.c) by a batch of @epoch
- * that covers @offset to @offset_end. */
+/** Call for each batch that WAL replay finds for @partition. If recovery has dropped the log's last
+ * segments as corrupt or missing, it tracks where the complete log ended (lost_tail.c). This
+ * advances that position past the batch, which has leader epoch @epoch and covers @offset to
+ * @offset_end. */
 void lost_tail_on_append(struct partition *partition,
                          int32_t epoch,
                          int64_t offset,
                          int64_t offset_end);
 
-/** Account for a truncation at @offset in the log end from before the damage (lost_tail.c). During
- * WAL replay that end is lowered; after replay it is forgotten. */
+/** Call when @partition is truncated at @offset. If recovery has dropped the log's last segments as
+ * corrupt or missing, the replica remembers where the complete log ended (lost_tail.c). A
+ * truncation during WAL replay lowers that position, and a later truncation clears it. */
 void lost_tail_on_truncate(struct partition *partition, int64_t offset);
 
-/** During WAL replay, set the log end from before the damage (lost_tail.c) to @position, at which
- * the log was emptied and restarted. */
+/** Call when @partition is emptied and restarted at @position. If recovery has dropped the log's
+ * last segments as corrupt or missing, WAL replay tracks where the complete log ended
+ * (lost_tail.c). This sets that end to @position. */
 void lost_tail_on_reset(struct partition *partition, struct quorum_position position);
 
-/** Compute, after WAL replay, where @partition ended before its damaged segment was dropped. */
+/** Call after WAL replay. If recovery has dropped the last segments of @partition as corrupt or
+ * missing, finish computing where the complete log ended. */
 void lost_tail_finish(struct partition *partition);
 
 /** Record that @partition has lost WAL entries, so that its former log end is unknown. @lost_end is
  * an upper bound on that end. */
 void lost_tail_set_unknown(struct partition *partition, struct consensus_lost_end lost_end);
 
-/** Return the upper bound on the former log end of @partition: the highest that was passed to
- * lost_tail_set_unknown(). */
+/** For a log that has lost WAL entries, return an upper bound on the offset at which it ended
+ * before. This is the highest bound that was passed to lost_tail_set_unknown(). */
 struct consensus_lost_end lost_tail_bound(const struct partition *partition);
 
 /** Return whether @partition has lost WAL entries, and does not know where its log ended. */
@@ -86,15 +91,16 @@ MUST_CHECK enum pyr_err append_to_wal(struct partition *partition,
                                       uint64_t since_ns,
                                       struct pyr_error *reterr);
 
-/** Add @entry, which records a new promised epoch, a truncation or a reset, to the WAL and to the
- * shard's queue of unsynced entries. @offset_end is the log end after the entry. An error changes
- * nothing. */
+/** Append @entry to the WAL and to the shard's queue of unsynced entries. @entry records a new
+ * epoch (Raft's currentTerm), a truncation, or the emptying of the log. @offset_end is the log end
+ * after the entry. On error, nothing has changed. */
 MUST_CHECK enum pyr_err append_state_entry(struct partition *partition,
                                            struct wal_entry *entry,
                                            int64_t offset_end,
                                            struct pyr_error *reterr);
 
-/** Truncate the log in memory. No data from @offset on may be flushed or being flushed. */
+/** Truncate the cached part of the log at @offset. The batches from @offset on must not have been
+ * flushed to a segment, and no flush of them may be in progress. */
 void truncate_cache(struct partition *partition, int64_t offset);
 
 /** Replay a WAL entry written by partition_reset(). */
@@ -106,17 +112,18 @@ MUST_CHECK enum pyr_err reset_replay(struct partition *partition,
  * clock record (see clock.c), so that retention does not keep rolling and deleting an idle log. */
 void clock_start(struct partition *partition);
 
-/** Return whether @partition must record the current time before its next append: the log keeps
- * such clock records (see clock.c), and its newest one is over a second old. */
+/** Return whether @partition must append a clock record (an entry with the current time; see
+ * clock.c) before its next batch. That is so if the log uses clock records and its newest one is
+ * over a second old. */
 bool clock_is_due(struct partition *partition);
 
 /** Record the current time in @partition by appending a clock record (see clock.c). No cache space
  * may be reserved for the log. Errors are those of partition_append(). */
 MUST_CHECK enum pyr_err clock_append_record(struct partition *partition, struct pyr_error *reterr);
 
-/** Mark the control batch just appended at @offset as having no user data, so that retention does
- * not start a deletion just for this batch. Deleting old batches itself appends a control batch, so
- * without this mark an idle log would keep deleting and appending forever. */
+/** Record that the control batch just appended at @offset holds no user data, so that retention
+ * does not start a deletion only to remove this batch. Each deletion appends a control batch
+ * itself, so an idle log would otherwise keep deleting and appending forever. */
 void clock_note_idle(struct partition *partition, int64_t offset);
 
 /** Advance the log's clock to @clock_ms, a time that the leader recorded in the log. */
@@ -143,10 +150,12 @@ void cleaned_on_end(struct partition *partition,
                     const struct segment_compact_report *report,
                     enum pyr_err err);
 
-/** Call after damage in @partition was repaired, so that a failed compaction is retried at once. */
+/** Call after corrupt data in @partition was repaired, so that a failed compaction is retried at
+ * once. */
 void cleaned_on_repair(struct partition *partition);
 
-/** Forget which keyless records compaction may drop or has dropped, because the log was emptied. */
+/** Call when @partition has been emptied. Resets the offsets that track how far compaction may
+ * drop, and has dropped, records without a key. */
 void cleaned_on_reset(struct partition *partition);
 
 /** Set the compaction progress after segments were replaced or dropped. */

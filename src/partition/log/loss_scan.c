@@ -16,8 +16,8 @@ static struct bytes find_in_wal(void *ctx, int64_t offset)
     return wal_cursor_find(ctx, offset);
 }
 
-/* What loss_scan_run() needs while it runs. Many scans can wait for their next job, so they hold no
- * buffers meanwhile. */
+/* The temporary state of one call of loss_scan_run(). It is separate from struct loss_scan so that
+ * scans hold no buffers between calls, because many of them may be waiting. */
 struct scan_job {
     struct loss_scan *scan;
     struct wal_cursor cursor;
@@ -124,8 +124,9 @@ void loss_scan_end(struct partition *partition, struct loss_scan *scan)
 
 struct record_offset loss_compacted_end(const struct partition *partition, int64_t offset)
 {
-    /* The first offset of segments that were copied from a peer counts as compacted even if
-     * compaction never ran (see compaction_marks_accept). Hence the `+ 1` below. */
+    /* After segments are copied from a peer, `cleaned.end` can be one past their first offset even
+     * if compaction never ran (see compaction_marks_accept). The `+ 1` below keeps such a segment
+     * from counting as compacted. */
     int64_t base =
         MAX(segment_log_segment_of(partition->segments, offset), partition->offset_start);
     if (base + 1 >= partition->cleaned.end) {

@@ -20,18 +20,22 @@
 struct loss_scan {
     struct segment_view view;
     struct record_offset start; /* The log start offset. Records below it do not count as lost. */
-    int64_t offset;             /* The raw offset at which the scan continues. */
-    int64_t offset_end;         /* The raw offset at which it ends. The caller may lower it. */
-    int64_t wal_offset;         /* The WAL has no batches from `offset` up to this raw offset. */
+    /* The offset at which the scan continues. It is a raw offset, which also counts internal log
+     * entries. */
+    int64_t offset;
+    int64_t offset_end; /* The raw offset at which the scan ends. The caller may lower it. */
+    /* The WAL is known to have no copies of the batches between `offset` and this offset. */
+    int64_t wal_offset;
     char wal_dir[PATH_BYTES_MAX];
 
     /* Results. */
     struct segment_loss found;
     struct segment_loss_ranges ranges;
-    bool is_damaged; /* The scan has met a gap, or has restored one. */
+    bool is_damaged; /* The scan has found corrupt batches, whether or not it could restore them. */
 };
 
-/* A request that compaction rewrite a segment. */
+/* A request to rewrite a corrupt segment without its unrecoverable records. Compaction carries it
+ * out. */
 struct loss_drop {
     struct segment_drop permission;
 
@@ -68,16 +72,16 @@ void loss_scan_end(struct partition *partition, struct loss_scan *scan);
  * If the segment of @partition that contains the raw @offset is compacted, return the end of the
  * last compacted segment. Otherwise return 0.
  *
- * A repair from a backup needs this offset. Compaction never examines the keys below it again. If
- * the repair restored a record that a later record below this offset has superseded, the restored
- * record would stay forever, even after its tombstone is gone.
+ * A repair from a backup needs this offset, because compaction never looks at the keys below it
+ * again. The repair must not restore a record if a newer record with the same key lies below this
+ * offset. Compaction would never remove the restored record, even if the newer one is a tombstone.
  */
 struct record_offset loss_compacted_end(const struct partition *partition, int64_t offset);
 
-/** Return whether the damaged segment of @partition that ends at offset @end may be rewritten. That
- * requires a durable checkpoint whose recovery point is in a later segment. If there is none, roll
- * the log or request a checkpoint, and return false. A replicated log rolls only once the caller
- * has appended a batch after @end. */
+/** Return whether the corrupt segment of @partition that ends at offset @end may be rewritten now.
+ * That requires a durable checkpoint from which crash recovery would start in a later segment. If
+ * there is none, roll the log or request a checkpoint, and return false. A replicated log can roll
+ * only after the caller has appended a batch past @end. */
 bool loss_prepare_drop(struct partition *partition, int64_t end);
 
 /** Ask compaction to rewrite a damaged segment without its lost records, as @drop describes. @drop

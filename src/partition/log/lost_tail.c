@@ -2,8 +2,8 @@
 /*
  * Lets a replica start without the end of its log, while remembering how long that log was.
  *
- * In the rare case that recovery cannot replace a missing segment, it moves the later ones to
- * quarantine/.
+ * In the rare case that recovery cannot replace a missing segment, it cuts the log off there, and
+ * moves all later segments to the quarantine/ directory.
  *
  * The replica may have acknowledged the lost records, so they
  * may be committed. Until it has caught up to its old log end, it therefore does not campaign,
@@ -24,10 +24,13 @@
 
 enum { ROWS = 16 };
 
-/* The epochs of a previous log end that is only a bound on the offset. */
+/* Special values of partition->previous_log_end.epoch. Both mean that the log has lost WAL entries,
+ * so that only an upper bound on its former end offset is known. The second also means that this
+ * bound includes a safety margin. */
 enum { UNKNOWN_EPOCH = INT32_MAX - 1, UNKNOWN_EPOCH_WITH_MARGIN = INT32_MAX };
 
-/* The epochs of the log as it was before the loss, tracked during WAL replay. */
+/* The leader epoch history of the complete log, including the last segments that recovery had to
+ * drop. WAL replay keeps it up to date. */
 struct lost_tail {
     struct epoch_table epochs;
     struct epoch_row rows[ROWS];

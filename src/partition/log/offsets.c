@@ -9,8 +9,9 @@ struct target {
     bool is_record_offset;
 };
 
-/* Return whether a position in the log is at or before @target. The position is the raw @offset,
- * and @internal_count internal entries precede it. */
+/* Return whether a position in the log is at or before @target. @offset gives the position, and
+ * counts internal entries (which consumers never see) as well as records. @internal_count is the
+ * number of internal entries before the position. */
 static bool is_reached(struct target target, int64_t offset, int64_t internal_count)
 {
     return offset - (target.is_record_offset ? internal_count : 0) <= target.offset;
@@ -40,7 +41,8 @@ static int64_t chunk_internal_count(const struct cache_chunk *chunk, struct targ
     return count;
 }
 
-/* Return the number of internal entries before @target, or -1 if it is no longer cached. */
+/* Return the number of internal entries (log entries that consumers never see) before the offset
+ * @target, or -1 if that offset is no longer in the write cache. */
 static int64_t cached_internal_count(const struct partition *partition, struct target target)
 {
     const struct cache_chunk *first = partition->cached.first;

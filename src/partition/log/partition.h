@@ -143,10 +143,12 @@ MUST_CHECK enum pyr_err partition_truncate(struct partition *partition,
  * batches before that offset. */
 struct partition_reset_point {
     int64_t offset;
-    int32_t epoch;          /* Epoch of the batch just before `offset`. */
-    uint64_t digest;        /* Digest of all preceding batches. */
-    int64_t clock_ms;       /* The log's clock. */
-    int64_t internal_count; /* Internal entries before `offset`. */
+    int32_t epoch;    /* Epoch of the batch just before `offset`. */
+    uint64_t digest;  /* Digest of all preceding batches. */
+    int64_t clock_ms; /* The log's clock. */
+    /* Number of log entries before `offset` that consumers never see, such as the start of a leader
+     * epoch. */
+    int64_t internal_count;
 };
 
 /** Return PYR_OK if partition_reset() can empty @partition now. Errors are those of
@@ -223,8 +225,11 @@ struct compaction_marks {
     /* The batches are compacted up to this offset: a record has been removed if a newer record with
      * the same key lies below this offset. */
     int64_t cleaned_to;
-    int64_t purged_to;   /* The batches may lack tombstones and markers below this offset. */
-    int64_t marker_span; /* In this many offsets just below `purged_to`, they lack only markers. */
+    /* Compaction may have removed tombstones and transaction markers below this offset. */
+    int64_t purged_to;
+    /* Size of the offset range just below `purged_to` in which compaction has removed only
+     * transaction markers, and no tombstones. */
+    int64_t marker_span;
 };
 
 /** Return the log's compaction progress, which a reader of @segment needs to detect that it missed
@@ -233,9 +238,10 @@ struct compaction_marks {
 struct compaction_marks partition_compaction_marks(const struct partition *partition,
                                                    const struct segment_view *segment);
 
-/** Return false if a reader that continues at @offset may miss a tombstone that compaction removed
- * (CMP-1). @marks says how far the batches at @offset were compacted. All batches read so far were
- * compacted up to offset *@cleaned_to; on success, lower it if needed to cover the new ones too. */
+/** Return false if a reader that continues at @offset could miss a tombstone, because compaction
+ * has removed it (CMP-1). @marks says how far the log was compacted when the batches at @offset
+ * were read. *@cleaned_to is the lowest such compaction offset among the reader's earlier reads. On
+ * success, it is updated to include this read. */
 MUST_CHECK bool compaction_marks_accept(struct compaction_marks marks,
                                         int64_t offset,
                                         int64_t *cleaned_to);
@@ -259,9 +265,9 @@ void partition_count_lookup(const struct partition *partition,
 
 /** Acquire a reference to the committed batches from @offset on, as partition_view_acquire() does.
  * Return PYR_ERR_OUT_OF_RANGE if compaction may have removed the tombstone of a record that the
- * reader has already read; the reader must then restart at the log start. The reader keeps
- * *@cleaned_to between calls: all batches that it has read were compacted up to that offset.
- * @cursor may be NULL. */
+ * reader has already read; the reader must then restart at the log start. To detect that,
+ * *@cleaned_to tracks how far the log had been compacted at the reader's earlier reads. The reader
+ * must keep that value between calls. @cursor may be NULL. */
 MUST_CHECK enum pyr_err partition_view_continue(struct partition *partition,
                                                 int64_t offset,
                                                 struct cache_cursor *cursor,

@@ -139,9 +139,9 @@ bool compaction_marks_accept(struct compaction_marks marks, int64_t offset, int6
     if (marks.purged_to > offset && marks.purged_to > *cleaned_to) { /* CMP-1 */
         return false;
     }
-    /* Data counts as compacted up to X if no record in it has a newer record with the same key
-     * below X. Data that starts at @offset always meets this for X = @offset + 1, even if
-     * compaction never ran, because it has at most one record below X. */
+    /* Find the offset up to which the returned batches count as compacted. That is at least @offset
+     * + 1, even if compaction never ran: the batches hold at most one record below that offset, so
+     * they cannot hold two with the same key there. */
     int64_t clean = marks.cleaned_to > offset ? marks.cleaned_to : offset + 1;
     *cleaned_to = MIN(clean, *cleaned_to);
     return true;

@@ -93,8 +93,8 @@ enum pyr_err log_reader_read(struct log_reader *reader,
 }
 
 /* Return whether @read can be tried without blocking, so that it reports a page cache miss instead
- * of waiting for the disk. That is impossible if it has to open the file, uses direct I/O, or reads
- * an unguarded memory mapping. */
+ * of waiting for the disk. That is impossible if the read has to open the file, uses direct I/O, or
+ * goes through a memory mapping that has no SIGBUS protection. */
 static bool can_miss(const struct log_read *read)
 {
     const struct segment_view *view = &read->view;
@@ -158,7 +158,8 @@ static void load_done(struct io_op *op)
     if (op->error == 0) {
         read->load_count++;
     }
-    /* A blocking read reports a disk error properly, and always makes progress. */
+    /* If loading data into the page cache has failed, or has been needed too often, fall back to a
+     * blocking read. That read either succeeds or reports the disk error in full. */
     if (op->error != 0 || read->load_count == LOADS_MAX) {
         read->may_block = true;
     }

@@ -24,7 +24,8 @@ enum { RESTART_BYTES = 24 };
 
 /* -- Reset steps shared with crash recovery -- */
 
-/* Drop the cached data of @partition and continue the log at @head, where its segments now end. */
+/* Drop the cached batches of @partition, and make @head its new log end. The segment files must
+ * already end at @head. */
 static void continue_at(struct partition *partition,
                         const struct partition_reset_point *head,
                         int64_t durable)
@@ -122,7 +123,8 @@ void partition_install(struct partition *partition, const struct segment_install
     const struct digest_entry *end = &manifest->end;
     ASSERT(manifest->purged_to <= manifest->cleaned_to);
 
-    /* Old segments could not be removed during the switch, so look for them again. */
+    /* Retention could not delete expired segments while the segment files were being replaced, so
+     * make it look for them again. */
     partition->has_removal = true;
     cleaned_on_install(partition, manifest->cleaned_to, manifest->purged_to,
                        manifest->tombstones_purged_to);

@@ -13,7 +13,9 @@ static bool can_join_run(const struct partition *partition, const struct batch_h
 {
     const struct shard *shard = partition->shard;
 
-    /* A log of an embedded store is not replicated, and the store already combines its appends. */
+    /* Group batches only in a replicated log that has a single replica. An unreplicated log belongs
+     * to an application that embeds the storage engine, and that code already combines its
+     * appends. */
     if (!partition->is_replicated || !segment_log_is_only_copy(partition->segments)) { /* PAR-15 */
         return false;
     }
@@ -47,7 +49,9 @@ bool open_run_add(struct partition *partition, const struct batch_header *header
         return false;
     }
     if (runs->is_wal_full) {
-        return false; /* The producer must get the WAL's error. */
+        /* Do not postpone the batch's WAL entry, so that the producer gets the WAL's disk-full
+         * error now. */
+        return false;
     }
     if (!is_open && !is_disk_busy(partition->shard)) {
         runs->has_candidate = true;
@@ -65,8 +69,8 @@ bool open_run_add(struct partition *partition, const struct batch_header *header
 
 /* -- Closing -- */
 
-/* Return the first batches of the log's open run, as far as they are contiguous in one cache
- * chunk. */
+/* Return the oldest of the log's batches that are still waiting for a WAL entry, as many as are
+ * contiguous in one cache chunk. */
 static struct bytes first_part(const struct partition *partition)
 {
     const struct cache_chunk *chunk = partition->cached.last;
@@ -79,7 +83,8 @@ static struct bytes first_part(const struct partition *partition)
     return (struct bytes){chunk->data + chunk->bytes_used - bytes, bytes};
 }
 
-/* Remove @batches, which are now in the WAL and end at @offset_end, from the start of the run. */
+/* Remove @batches from the front of the log's run, the group of batches that are waiting for a WAL
+ * entry. @batches now have their entry, and end at @offset_end. */
 static void shorten_run(struct partition *partition, struct bytes batches, int64_t offset_end)
 {
     struct shard_runs *runs = &partition->shard->runs;
@@ -182,12 +187,13 @@ static void start_waiting(struct shard *shard)
 
     runs->state = RUNS_WAITING;
     runs->deadline_ns = now_ns + MIN(duration_ns / 2, RUN_WAIT_NS_MAX);
-    /* Expect the producers to send about as much new data as the completed write has
-     * acknowledged. */
+    /* The producers whose batches the completed WAL write has made durable will now send more.
+     * Expect almost as many new bytes as that write held. */
     runs->expected_bytes = runs->bytes + runs->written_bytes - runs->written_bytes / 6;
 }
 
-/* Return whether the open runs have waited long enough. If not, set the timer. */
+/* Return whether the batches that are being held back from the WAL, to be written in larger groups,
+ * have waited long enough. If not, set a timer for their deadline. */
 static bool are_runs_due(struct shard *shard)
 {
     struct shard_runs *runs = &shard->runs;
@@ -210,7 +216,9 @@ void runs_step(struct shard *shard)
         start_waiting(shard);
     }
     if (runs->state == RUNS_WAITING && runs->count == 0 && runs->has_candidate) {
-        runs->state = RUNS_IDLE; /* A batch has arrived after the deadline, so stop waiting. */
+        /* No batch is being held back, and a new one has gone straight to the WAL because the wait
+         * for more batches had expired. End the wait. */
+        runs->state = RUNS_IDLE;
     }
     if (runs->state == RUNS_WAITING && runs->count > 0 && are_runs_due(shard)) {
         runs->state = RUNS_CLOSING;

@@ -10,8 +10,9 @@ static bool read_next_entry(struct wal_cursor *cursor, struct wal_inspect_entry 
         if (wal_inspect_next_lost(cursor->inspect, &header, &cursor->error) != PYR_OK || !header) {
             return false;
         }
-        /* Skip a WAL write (flush) with a lower run number than its predecessors. It is stale data
-         * that a torn write has left behind. */
+        /* Each WAL write carries a run number, which counts the starts of the WAL. Skip a write
+         * whose number is lower than that of an earlier write: it is stale data that a torn write
+         * has left behind. */
         cursor->is_in_flush = header->run >= cursor->run;
         cursor->run = MAX(header->run, cursor->run);
     }

@@ -17,18 +17,20 @@ struct wal_cursor {
     struct log_id log;
 
     struct wal_inspect *inspect; /* NULL until the first batch is needed. */
-    uint64_t run;                /* The highest run number of the flushes so far. */
+    /* The highest run number (a count of the WAL's starts) among the WAL writes read so far. */
+    uint64_t run;
     bool is_in_flush;
     bool is_at_end;
     struct wal_entry append; /* The append at which the cursor stands. */
-    struct pyr_error error;  /* Why the cursor has ended early. */
+    /* The error, if any, that stopped the cursor before the end of the WAL. */
+    struct pyr_error error;
 };
 
 /** Advance @cursor to the next append, or return false if there is none. */
 bool wal_cursor_next(struct wal_cursor *cursor);
 
-/** Advance @cursor to the raw @offset, and return the batch that starts there. The result is empty
- * if the WAL has no such batch. */
+/** Advance @cursor to @offset, which also counts internal log entries, and return the batch that
+ * starts there. The result is empty if the WAL has no such batch. */
 struct bytes wal_cursor_find(struct wal_cursor *cursor, int64_t offset);
 
 /** Release what @cursor holds. If it is used again, it starts over. */
