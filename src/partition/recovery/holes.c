@@ -73,10 +73,10 @@ static bool continues_log(const struct partition *partition, const struct segmen
     if (header->epoch == partition->epoch_last || holes_is_only_copy(partition)) {
         return true;
     }
-    /* The batch starts a new epoch, which is safe only if the log is certain up to its end: a lost
-     * WAL entry may have replaced the uncommitted batches. The batch must also be small, as the
-     * first batch of an epoch is. A large one may have bypassed the WAL and been truncated
-     * since. */
+    /* The batch starts a new leader epoch. Accept it only if all earlier batches of the log are
+     * known to be valid, because a lost WAL entry may have truncated and replaced the uncommitted
+     * ones. The batch must also be small, as the first batch of an epoch always is. A large one may
+     * have been written directly to the segment, and truncated from the log afterward. */
     int64_t certain_end = MAX(partition->offset_committed, partition->holes.matched_end);
     return certain_end == partition->offset_end && header->bytes < BLOCK_BYTES;
 }
@@ -95,7 +95,8 @@ static enum pyr_err adopt_file(struct partition *partition,
     for (;; position += header.bytes) {
         int errnum = io_read_exact(partition->shard->io, file,
                                    (struct bytes_mut){data, sizeof data}, position);
-        if (errnum != 0) { /* The end of the file counts as damage too. */
+        if (errnum != 0) {
+            /* Stop without an error at an unreadable block or at the end of the file. */
             return err_check_errno(reterr, io_error_is_damage(errnum) ? 0 : errnum,
                                    "log '%s': cannot read a segment", partition->name);
         }
@@ -137,9 +138,9 @@ static int64_t search_start(const struct partition *partition, int64_t base)
 {
     const struct segment_end synced = segment_log_synced(partition->segments);
 
-    /* For a log without other replicas, replay has reproduced the segment byte for byte, unless WAL
-     * damage has changed the batches. Start after the replayed batches then, so that they are not
-     * all read a second time. */
+    /* If the log has no other replica, WAL replay has produced exactly the bytes that the segment
+     * already holds, unless recovery had to fill in for lost WAL entries. The search can then start
+     * after the replayed batches, which avoids reading them all again. */
     bool is_exact = holes_is_only_copy(partition) && !partition->holes.is_patched;
     if (is_exact && base == segment_log_end(partition->segments).segment) {
         return bypass_position(partition);
@@ -147,9 +148,9 @@ static int64_t search_start(const struct partition *partition, int64_t base)
     return base == synced.segment ? synced.bytes : 0;
 }
 
-/* Append to @partition the batches before @end that continue it in the segment with base offset
- * @base. Opening the log has renamed the segments that start past the recovery point, but has not
- * removed them yet, so try both names. */
+/* Read the segment file with base offset @base, and append to @partition the batches that continue
+ * its log, up to @end. When the log was opened, the segments past its checkpointed end were renamed
+ * for deletion but not removed yet, so try the file under both names. */
 static enum pyr_err adopt_segment(struct partition *partition,
                                   const char *dir,
                                   int64_t base,
@@ -189,9 +190,10 @@ static enum pyr_err adopt_flushed(struct partition *partition,
     }
     partition->holes.matched_end = 0;
     partition->holes.flushed_end = 0;
-    /* A write that bypasses the WAL covers whole disk blocks. It therefore includes the header of
-     * its first batch only if that batch starts at a block boundary, or directly follows another
-     * such write. */
+    /* The next batch in the segment may be one of a group that was written there directly,
+     * bypassing the WAL. Such a write covers only whole disk blocks. So the header of the group's
+     * first batch is on disk only if that batch starts at a block boundary, or directly follows
+     * another such write. */
     if (bypass_position(partition) % BLOCK_BYTES == 0) {
         partition->holes.may_precede_run = true;
     }
@@ -222,8 +224,8 @@ static enum pyr_err append_lost_batch(struct partition *partition,
     batch_build_lost(&lost, data);
     partition->holes.is_patched = true;
     if (partition->damage_offset < 0) {
-        partition->damage_offset =
-            lost.offset; /* Report the loss now, without waiting for a read to find it. */
+        /* Report the lost records now, without waiting for a read to find them. */
+        partition->damage_offset = lost.offset;
     }
     partition->epoch = MAX(lost.epoch, partition->epoch);
     return recovery_append(partition, (struct bytes){data, sizeof data}, reterr);
@@ -240,8 +242,9 @@ static enum pyr_err append_lost_range(struct partition *partition,
                               .timestamp_max = -1,
                               .offset_count = 1};
 
-    /* The order of internal entries and records in the lost range is unknown, so put the internal
-     * entries first. Later record offsets depend only on their number. */
+    /* The lost range held both records and internal entries (which consumers never see), in an
+     * unknown order. Put the placeholders for the internal entries first. The offsets that
+     * consumers see for later records depend only on how many internal entries there were. */
     while (partition->offset_end < end->offset &&
            (uint16_t)partition->cached.internal_count != end->internal_count) {
         TRY(append_lost_batch(partition, lost, reterr));
@@ -265,7 +268,7 @@ enum pyr_err holes_append_lost(struct partition *partition,
     return append_lost_range(partition, end, false, reterr);
 }
 
-/* Append all batches that the segments hold past the end of @partition. */
+/* Append to @partition all batches that its segment files hold beyond its current log end. */
 static enum pyr_err adopt_all_flushed(struct partition *partition, struct pyr_error *reterr)
 {
     int64_t offset = partition->offset_end;
@@ -277,9 +280,10 @@ static enum pyr_err adopt_all_flushed(struct partition *partition, struct pyr_er
     return PYR_OK;
 }
 
-/* Decide where @partition ends, if it has no other replica and its last WAL entries may have been
- * in a damaged range of @hole_bytes. The log keeps all batches in its segments, and then skips
- * @hole_bytes offsets, so that no offset is used twice. */
+/* Decide where @partition ends. It has no other replica, and its last WAL entries may have been in
+ * a corrupt part of the WAL that is @hole_bytes long. The log keeps all batches that are in its
+ * segments. It then skips one offset for each corrupt byte, so that no offset of a lost record is
+ * used again. */
 static enum pyr_err settle_unknown_end(struct partition *partition,
                                        uint64_t hole_bytes,
                                        struct pyr_error *reterr)
@@ -288,9 +292,10 @@ static enum pyr_err settle_unknown_end(struct partition *partition,
 
     TRY(adopt_all_flushed(partition, reterr));
     if (partition_holds_node_state(partition)) {
-        /* An internal topic skips no offsets. The cluster metadata is complete in its segments
-         * (FLU-1). The group and transaction coordinators can continue from an earlier state, but
-         * could not serve with lost offsets in their logs. */
+        /* For an internal topic, do not skip any offsets in place of the records that may be lost.
+         * The metadata log has lost nothing, because its segments are complete (FLU-1). The group
+         * and transaction coordinators can continue from an earlier state, but could not work with
+         * offsets marked as lost in their logs. */
         partition->holes.may_lack_changes = !partition->is_metadata;
         return PYR_OK;
     }
@@ -317,8 +322,9 @@ static bool leads_up_to(const struct partition *partition, const struct wal_log_
     return partition->offset_end <= end->offset && partition->epoch_last == end->epoch;
 }
 
-/* Extend @partition toward @end with the batches in its segment files. Mark the batches that a
- * flush wrote as committed, because only committed batches are flushed (PAR-9). */
+/* Extend @partition toward @end with the batches in its segment files. Mark those that were flushed
+ * from the write cache as committed, because only committed batches are flushed (PAR-9). That does
+ * not hold for batches that bypassed the WAL. */
 static enum pyr_err adopt_committed(struct partition *partition,
                                     const struct wal_log_end *end,
                                     struct pyr_error *reterr)
@@ -334,9 +340,10 @@ static enum pyr_err adopt_committed(struct partition *partition,
     return PYR_OK;
 }
 
-/* Continue the log of a replica with peers after lost WAL entries, at the end of which the log
- * ended at @end. A lost entry may have truncated the uncommitted batches, so keep those only if
- * they are a prefix of the log up to @end. */
+/* WAL replay has found that some entries of @partition are lost, and that the log ended at @end
+ * after them. Bring this replica, which has peers, as close to @end as is safe. A lost entry may
+ * have truncated the uncommitted batches, so keep those only if they are a prefix of the log that
+ * ended at @end. */
 static enum pyr_err bridge_replica(struct partition *partition,
                                    const struct wal_log_end *end,
                                    struct pyr_error *reterr)
@@ -357,9 +364,9 @@ static enum pyr_err bridge_replica(struct partition *partition,
     return PYR_OK;
 }
 
-/* Finish the recovery of a replica with peers that has lost WAL entries. Keep the batches in its
- * segments, because the peers may have lost them too. Then record an upper bound on its former log
- * end, which may have been up to @margin offsets past the last one known. */
+/* Finish the recovery of a replica that has lost WAL entries and has peers. Keep the batches that
+ * are in its segment files, because the peers may no longer have them. Then record an upper bound
+ * on where its log ended before the loss: the last known end plus @margin offsets. */
 static enum pyr_err settle_replica(struct partition *partition,
                                    uint64_t margin,
                                    struct pyr_error *reterr)
@@ -422,8 +429,9 @@ enum pyr_err holes_bridge(struct partition *partition,
         return bridge_replica(partition, &end, reterr);
     }
     partition->is_bypass_missing = false;
-    /* Mark the log as changed even if the segments have all batches: an interrupted recovery may
-     * have flushed placeholders for lost records. */
+    /* Treat the log as modified by recovery even if its segments turn out to have all missing
+     * batches. Some of those may be placeholders for lost records, which an earlier, interrupted
+     * recovery has written. */
     holes->is_patched = true;
     TRY(adopt_flushed(partition, &end, reterr));
     return holes_append_lost(partition, &end, reterr);
@@ -473,7 +481,9 @@ static enum pyr_err settle_log(struct partition *partition,
         partition->is_replicated = partition->shard->dir->is_node;
     }
     if (!holes_is_only_copy(partition)) {
-        /* HOL-2: the log got its peers only after the damaged part of the WAL. */
+        /* If recovery has filled in for lost WAL entries of this log, the log was the only replica
+         * at that point of the WAL and got its peers later. Drop its uncommitted batches, so that
+         * no placeholder for lost records is read from the write cache (HOL-2). */
         if (holes->is_patched) {
             drop_uncommitted(partition);
         }
@@ -501,8 +511,9 @@ static enum pyr_err settle_log(struct partition *partition,
     return PYR_OK;
 }
 
-/* Flush and sync the cluster metadata that WAL replay has appended (FLU-1). It was in synced
- * segments before, but opening the logs has truncated those to the checkpoint. */
+/* Flush and sync the batches that WAL replay has appended to the metadata log (FLU-1). They were
+ * already in synced segments before the restart, but opening the log has truncated its segments to
+ * the last checkpoint. */
 static enum pyr_err sync_metadata(struct shard *shard, struct pyr_error *reterr)
 {
     for (struct partition *at = shard->partitions; at; at = at->next) {
@@ -513,7 +524,8 @@ static enum pyr_err sync_metadata(struct shard *shard, struct pyr_error *reterr)
         if (err == PYR_OK) {
             err = flush_sync_now(shard, at, reterr);
         }
-        if (err != PYR_ERR_DISK_FULL) { /* The node must start before it can free space. */
+        if (err != PYR_ERR_DISK_FULL) {
+            /* Ignore a full disk, because the node can free space only after it has started. */
             TRY(err);
         }
     }

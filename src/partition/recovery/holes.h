@@ -34,18 +34,18 @@
 
 #include "partition/shard/internal.h"
 
-/** Return whether @partition has no other replica, as of the entry being replayed. */
+/** Return whether @partition had no other replica at the point that WAL replay has reached. */
 bool holes_is_only_copy(const struct partition *partition);
 
-/** Call when replay finds that WAL entries of @partition before @entry are lost. Brings the log to
- * the end that @entry implies, as far as possible, with batches from its segment files or with
- * placeholders for lost records. If @entry does not say where the log ended, this does nothing, and
- * the caller repeats the call with the next entry. Blocks. */
+/** Call when WAL replay finds that entries of @partition before @entry are lost. @entry normally
+ * says where the log ended after the lost entries. This extends the log toward that end, with
+ * batches from its segment files or with placeholders for lost records. If @entry does not say,
+ * this does nothing, and the caller repeats the call with the next entry. Blocks. */
 MUST_CHECK enum pyr_err holes_bridge(struct partition *partition,
                                      const struct wal_entry *entry,
                                      struct pyr_error *reterr);
 
-/** Remember where @partition ended after the replayed @entry. */
+/** During WAL replay, record the log end that @partition had after the WAL entry @entry. */
 void holes_note_log_end(struct partition *partition, const struct wal_entry *entry);
 
 /** Extend @partition, which has no other replica, up to @end with placeholder batches that mark the
@@ -54,17 +54,19 @@ MUST_CHECK enum pyr_err holes_append_lost(struct partition *partition,
                                           const struct wal_log_end *end,
                                           struct pyr_error *reterr);
 
-/** Check whether replay mistook a zeroed part of the WAL for its end. If so, record in the replay
- * results @found that an unknown number of entries is lost. A log without other replicas flushes
- * only batches that are durable in the WAL, so such damage is the only way for its segments to hold
- * more than the WAL. Blocks. */
+/** Check whether WAL replay stopped early, because it mistook a zeroed region for the end of the
+ * WAL. If so, record in the replay results @found that an unknown number of entries is lost. The
+ * check looks for a log with a single replica whose segments hold more than was replayed. That
+ * cannot otherwise happen, because such a log flushes only batches that are durable in the WAL.
+ * Blocks. */
 MUST_CHECK enum pyr_err holes_check_wal_end(struct shard *shard,
                                             struct wal_replay_report *found,
                                             struct pyr_error *reterr);
 
-/** Call after WAL replay, whose results are @found. Decides where each log of @shard ends if its
- * last WAL entries may be lost. If the WAL is damaged or a log had to be changed, also writes a
- * checkpoint, so that the damage is never replayed again. Blocks. */
+/** Call after WAL replay, whose results are @found. For each log of @shard that may have lost its
+ * last WAL entries, decide where the log now ends. If the WAL is corrupt or a log had to be
+ * changed, also write a checkpoint, so that the corrupt part of the WAL is never replayed again.
+ * Blocks. */
 MUST_CHECK enum pyr_err holes_finish(struct shard *shard,
                                      const struct wal_replay_report *found,
                                      struct shard_report *report,

@@ -22,7 +22,8 @@
 #include "segment/salvage.h"
 #include "segment/state_file.h"
 
-/* Add one log's recovery counts to @report. Omit truncated bytes, which WAL replay restores. */
+/* Add the recovery statistics of one log, @found, to @report. Leave out the bytes that were
+ * truncated from its segments, because WAL replay restores those. */
 static void report_add(struct shard_report *report, const struct segment_report *found)
 {
     report->segments += found->segments;
@@ -33,10 +34,10 @@ static void report_add(struct shard_report *report, const struct segment_report 
     report->quarantined += found->quarantined;
 }
 
-/* The last block of the segment at the recovery point differs from the checkpoint's copy in @state.
- * Return whether the segment's version is the valid one, because the segment was repaired from a
- * peer, compacted or reconstructed after the checkpoint. @is_whole says that the block could be
- * read completely. */
+/* Call when the last disk block that the checkpoint covers differs between the segment file and the
+ * checkpoint's own copy in @state. Return whether the segment file has the valid version. That is
+ * so if the segment was repaired from a peer, compacted or reconstructed after the checkpoint.
+ * @is_whole says that the block could be read completely. */
 static bool tail_is_newer(struct io *io,
                           const char *dir,
                           const struct log_state *state,
@@ -77,7 +78,9 @@ static enum pyr_err partition_tail_restore(struct partition *partition,
     struct io_file *file = NULL;
     uint32_t flags = IO_OPEN_READ | IO_OPEN_WRITE;
     if (state->tail.count == state->segment_position && state->offset_start < state->offset_end) {
-        flags |= IO_OPEN_CREATE; /* The checkpoint has the whole file. */
+        /* The segment is so short that the checkpoint's copy of its last block is the whole file,
+         * so recreate the file if it is missing. */
+        flags |= IO_OPEN_CREATE;
     }
     int error = io_open(io, path, flags, &file);
     if (error == ENOENT) {
@@ -365,8 +368,9 @@ static enum pyr_err partition_open_without_tail(struct partition *partition,
         left = *state;
         left.offset_end = damaged;
     }
-    /* This function runs a second time if its first run found more damage in an earlier segment.
-     * Free the first run's record of which part of the log was lost. */
+    /* If a call of this function finds more corruption in an earlier segment, the function is
+     * called again. Free the state that the previous call may have allocated to track the dropped
+     * end of the log. */
     lost_tail_free(partition);
     if (!lost_tail_start(partition, state)) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening log '%s'",
@@ -434,9 +438,9 @@ static enum pyr_err install_recover(struct log_load *load, bool *ret_is_found)
     return PYR_OK;
 }
 
-/* The log of @load had no directory when its state was last saved. If it has got one since, clear
- * is_inline, so that it is opened like any other log. The flag stays set if a crash interrupted the
- * creation of the directory. */
+/* When its state was last saved, the log of @load was so small that it had no directory
+ * (`is_inline`). If it has a directory now, clear `is_inline`, so that it is opened like any other
+ * log. The flag stays set if a crash interrupted the creation of the directory. */
 static enum pyr_err inline_recover(struct log_load *load)
 {
     struct io *io = load->shard->io;
@@ -537,7 +541,8 @@ static enum pyr_err mirror_recover(struct partition *partition,
     }
     dir_path(load->shard->dir, state->name, dir);
     enum pyr_err err = segment_mirror_restore(&startup, &load->error);
-    TRY(err == PYR_ERR_NOT_FOUND ? PYR_OK : err); /* segment_log_open() reports a lost directory. */
+    /* Ignore a missing directory here, because segment_log_open() reports it. */
+    TRY(err == PYR_ERR_NOT_FOUND ? PYR_OK : err);
     if (startup.has_repaired) {
         partition->has_restored_file = true;
     }
@@ -591,8 +596,9 @@ static enum pyr_err load_segments(struct partition *partition, struct log_load *
     TRY(partition_tail_restore(partition, state, &load->error));
     enum pyr_err err = partition_segments_open(partition, state, &load->found, &load->error);
     if (err == PYR_OK) {
-        /* If retention has deleted the last segment, or if that is lost, the checkpoint's copy of
-         * its last disk block is obsolete. */
+        /* The checkpoint has a copy of the last disk block of the last segment. If that segment was
+         * deleted by retention or is missing, the copy is obsolete, so read the current last
+         * block. */
         const struct segment_end end = segment_log_synced(partition->segments);
         bool is_same = end.segment == state->segment_base && end.bytes == state->segment_position;
         return is_same ? PYR_OK : partition_tail_read(partition, &load->error);
@@ -613,7 +619,8 @@ static enum pyr_err load_segments(struct partition *partition, struct log_load *
     return err;
 }
 
-/* Return the offset of damage that recovery has found or that the checkpoint remembers, or -1. */
+/* Return an offset at which the log is corrupt, or -1 if none is known. Recovery may have just
+ * found it, or the checkpoint may have recorded it earlier. */
 static int64_t known_damage(const struct partition *partition, const struct log_load *load)
 {
     const struct log_state *state = &load->state;
@@ -662,8 +669,9 @@ static enum pyr_err load_partition(struct log_load *load)
         partition_free(partition);
         return err;
     }
-    /* Resume writing the second copy of the segments now. A flush may run before the replica opens
-     * and decides whether that copy is still needed. */
+    /* Some logs keep a second copy of their segments on the local disk. Resume writing that copy
+     * now, because a flush may run before the replica opens and decides whether the copy is still
+     * needed. */
     if (has_copies || (partition->offset_end == 0 && mirror_covers_log(state->name))) {
         segment_mirror_resume(partition->segments);
     }
