@@ -79,7 +79,8 @@ static bool source_matches(const struct source *source, const char *name, int32_
     return is_same_partition && strcmp(client_topic_name(source->topic), name) == 0;
 }
 
-/* Return the kind of lookup needed for @place, which is not an explicit offset. */
+/* Return which kind of offset lookup resolves @place, a start position that is not an explicit
+ * offset. */
 static enum client_position place_kind(const struct position *place)
 {
     ASSERT(place->is_time || place->offset < 0);

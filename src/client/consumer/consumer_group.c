@@ -25,8 +25,9 @@ struct membership {
     struct pyr_group_options options; /* A shallow copy; its string pointers must not be used. */
     uint32_t added; /* Number of assigned partitions that the consumer has started reading. */
     bool is_assignment_pending; /* The application has not been notified of the new assignment. */
-    bool has_assignment; /* The application has been notified, and nothing was revoked since. */
-    uint64_t commit_ns;  /* Time of the next auto-commit. */
+    /* The application has been told of its assigned partitions, and they are not revoked yet. */
+    bool has_assignment;
+    uint64_t commit_ns;          /* Time of the next auto-commit. */
     struct client_commit commit; /* The background commit, while `is_committing`. */
     atomic_bool is_committing;
     atomic_bool has_failed; /* A commit failed, so the committed offsets are unknown. */
@@ -83,7 +84,7 @@ static void commit_done(struct client_commit *commit)
         atomic_store(&membership->has_failed, true);
     }
     atomic_store(&membership->is_committing, false);
-    /* Safe: the consumer cannot be freed until this callback returns. */
+    /* The consumer is still valid here, because it cannot be freed until this callback returns. */
     consumer_notify(membership->consumer);
 }
 
@@ -107,7 +108,8 @@ static enum pyr_err offsets_commit(struct pyr_consumer *consumer,
     struct membership *membership = consumer->membership;
     uint32_t count = 0;
     if (!is_blocking && atomic_load(&membership->is_committing)) {
-        return PYR_OK; /* The next commit will include these offsets. */
+        /* Another commit is in flight. The next commit will include these offsets. */
+        return PYR_OK;
     }
     commit_wait(membership);
     struct client_commit_offset *rows = rows_make(consumer, &count);
@@ -115,7 +117,8 @@ static enum pyr_err offsets_commit(struct pyr_consumer *consumer,
     if (!rows) {
         err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for an offset commit");
     } else if (count > 0 && is_blocking) {
-        /* This commit supersedes a failed background commit. */
+        /* This commit includes the offsets of any failed background commit, so forget that
+         * failure. */
         membership->commit.error.code = PYR_OK;
         err = client_group_commit(membership->group, rows, count, timeout_ms, reterr);
     } else if (count > 0) {

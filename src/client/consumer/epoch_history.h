@@ -34,9 +34,10 @@ void epoch_history_record(struct epoch_history *epoch_history, int32_t epoch, in
 /** Return the epoch of the record before @offset, or 0 if unknown. */
 int32_t epoch_history_epoch_before(const struct epoch_history *epoch_history, int64_t offset);
 
-/** Forget the leader epochs that diverge from the leader's log, and return the offset to resume
- * reading from, at most @offset. The leader supplies @epoch and its end offset @end. @epoch is the
- * newest epoch in the leader's log that is at most the consumer's last read epoch. */
+/** Handle the leader's report that its log diverges from what the consumer has read. @epoch is the
+ * newest epoch in the leader's log that is not above the consumer's last epoch, and @end is where
+ * it ends. Forget the diverging epochs, and return the offset to resume reading from, which is at
+ * most @offset. */
 int64_t epoch_history_truncate(struct epoch_history *epoch_history,
                                int64_t offset,
                                int32_t epoch,

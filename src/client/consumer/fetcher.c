@@ -21,7 +21,8 @@ struct client_reader {
      * tombstone that this reader has not yet read. */
     int64_t cleaned_to;
     struct epoch_history history;
-    struct log_id log; /* The log that `history` describes; changes if the topic is recreated. */
+    /* The log whose leader epochs are in `history`. It changes if the topic is recreated. */
+    struct log_id log;
     /* Offset at which the records already read diverge from the leader's log, according to the last
      * response; -1: no divergence. */
     int64_t diverged_at;
@@ -34,7 +35,8 @@ struct client_reader {
     enum client_position position;
     int64_t timestamp_ms;
 
-    struct pyr_error refusal; /* Why fetches are being retried, if that is known. */
+    /* The error with which a node refused the fetch that is being retried, if there was one. */
+    struct pyr_error refusal;
     struct client_call fetch;
     bool is_fetching;     /* `fetch` was started and its result not yet consumed. */
     pthread_mutex_t lock; /* Guards has_ended. */
@@ -157,7 +159,9 @@ static enum pyr_err position_resolve(struct client_reader *reader,
         client_call_release(reader->client, &reader->fetch);
         reader->is_resolving = err != PYR_OK;
         reader->offset_next = reader->offset;
-        reader->cleaned_to = INT64_MAX; /* A new reader needs no earlier tombstones. */
+        /* The reader starts afresh at this position, so it needs none of the tombstones that
+         * compaction has already removed. Disable the check for missed tombstones. */
+        reader->cleaned_to = INT64_MAX;
         TRY(err);
     }
     return PYR_OK;
@@ -180,8 +184,8 @@ static void decompressed_free(struct client_reader *reader)
     size_t bytes = (size_t)reader->charged_bytes;
     bool has_budget = budget && budget->charge;
     if (has_budget && reader->decompressed && bytes > MIB) {
-        /* Return the pages to the kernel. malloc would keep up to 32 MiB for each thread, which no
-         * budget counts. */
+        /* Return the buffer's pages to the kernel. Otherwise malloc would keep up to 32 MiB of
+         * freed memory for each thread, outside all memory limits. */
         io_discard_pages((struct bytes_mut){reader->decompressed, bytes});
     }
     io_free(reader->client->io, reader->decompressed);
@@ -232,7 +236,8 @@ static enum pyr_err batches_validate(struct bytes batches,
         batches = bytes_after(batches, header.bytes);
     }
     if (offset_next > next) {
-        epoch_history_record(history, 0, next); /* The epoch of the removed records is unknown. */
+        /* Compaction has removed the records in this gap, so their leader epoch is unknown. */
+        epoch_history_record(history, 0, next);
     }
     *offset = MAX(offset_next, next);
     return PYR_OK;
@@ -277,7 +282,7 @@ static enum pyr_err response_accept(struct client_reader *reader, struct pyr_err
     reader->needs_leader_check =
         is_behind && !reader->needs_leader_check && reader->options.level == PYR_LEVEL_LOCAL;
     if (reader->needs_leader_check) {
-        return PYR_OK; /* Retry at leader consistency. */
+        return PYR_OK; /* The caller fetches again, this time from the leader. */
     }
     if (is_outside && (is_behind || reader->offset_next < reader->start)) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
@@ -474,7 +479,8 @@ enum pyr_err client_reader_next(struct client_reader *reader,
         if (!record_next(reader, ret_record)) {
             err = batch_next(reader, deadline_ns, reterr);
         } else if (!is_past_end(reader, ret_record->offset)) {
-            /* The record may be past the end, because offsets can have gaps. */
+            /* The record may lie beyond the offset at which the caller asked to stop, because
+             * offsets can have gaps. */
             return PYR_OK;
         }
     }
@@ -541,7 +547,9 @@ void client_reader_seek(struct client_reader *reader, int64_t offset)
 {
     ASSERT(offset >= 0);
     if (offset == 0 || offset <= reader->start) {
-        reader->cleaned_to = INT64_MAX; /* The caller starts over, so it cannot miss a tombstone. */
+        /* The caller rereads the log from its start, so it needs none of the tombstones that
+         * compaction has already removed. Disable the check for missed tombstones. */
+        reader->cleaned_to = INT64_MAX;
     }
     reader->offset = offset;
     reader_reset(reader);
@@ -563,7 +571,9 @@ bool client_reader_rewind(struct client_reader *reader)
     int64_t committed = reader->committed;
     bool goes_back = reader->diverged_at < reader->offset;
     client_reader_seek(reader, reader->diverged_at);
-    if (goes_back) { /* Keep the epoch history: the leader's log may diverge even earlier. */
+    if (goes_back) {
+        /* Keep the history of the leader epochs that were read, because the next fetch may show
+         * that the logs diverge even earlier. */
         reader->history = history;
     }
     reader->committed = committed;
@@ -630,8 +640,9 @@ enum pyr_err client_reader_open(struct client *client,
     }
     reader->offset = options->offset;
     reader->offset_next = options->offset;
-    /* The value 1 turns on the check for missed tombstones. With 0, a node skips that check at the
-     * log start. */
+    /* Fetch requests carry `cleaned_to`, so that the node can fail a fetch if compaction has
+     * removed a tombstone that the reader has not read. With 0, the node skips that check for a
+     * fetch at the log start. The value 1 forces the check there too. */
     reader->cleaned_to = options->needs_tombstones ? 1 : 0;
     reader->committed = -1;
     reader->start = -1;

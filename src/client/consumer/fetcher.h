@@ -37,18 +37,21 @@ struct client_reader_options {
     /* Leader epoch of the record before `offset`, or 0 if it is unknown. With it, the first fetch
      * detects whether the log was truncated since a group committed that offset. */
     int32_t epoch;
-    /* Fail if compaction has purged an unread tombstone, even when reading from the log start. The
-     * caller may know keys already, and must not miss their deletion. */
+    /* Fail if compaction has removed a tombstone that the reader has not read, even when it reads
+     * from the log start. Set this if the application already holds keys from an earlier read, and
+     * so must learn of their deletion. */
     bool needs_tombstones;
     bool reads_uncommitted; /* Read up to the high watermark, as in struct pyr_consumer_options. */
     enum pyr_level level;
-    uint32_t lane;      /* Chooses the connection to a node; see client_call.lane. */
+    /* Selects one of the client's several connections to each node; see client_call.lane. */
+    uint32_t lane;
     uint32_t bytes_max; /* Response size limit, unless one batch is larger; 0: the default. */
     /* Called on an I/O thread when a response arrives. Must not block or call the reader. May be
      * NULL. */
     void (*on_response)(void *ctx);
     void *on_response_ctx;
-    /* The memory budget, or NULL. It must outlive the reader. */
+    /* Limits the memory for decompressed batches, or NULL for no limit. It must outlive the
+     * reader. */
     const struct reader_budget *budget;
 };
 
@@ -57,7 +60,8 @@ enum client_position {
     CLIENT_POSITION_START, /* The log start offset. */
     CLIENT_POSITION_END,   /* The leader's last stable offset. */
     CLIENT_POSITION_TIME,  /* The first record at or after a timestamp. */
-    /* The offset from which only later timestamps follow; a result of INT64_MAX means ask again. */
+    /* An offset from which on every record has a timestamp later than the given one. If the lookup
+     * returns INT64_MAX, the caller must repeat it. */
     CLIENT_POSITION_TIME_END,
     CLIENT_POSITION_END_LOCAL, /* One replica's last stable offset; works without a leader. */
     /* The first offset on disk. Older records are only in the object store. */
@@ -141,10 +145,11 @@ struct reader_batch {
 /** Describe the batch of the record that @reader returned last. */
 const struct reader_batch *client_reader_batch(const struct client_reader *reader);
 
-/** Move @reader to @offset, which it has reached before, and choose what it returns from there. If
- * @is_unfiltered, it returns the records of open and aborted transactions too, and the transaction
- * markers. Otherwise it returns only committed data. Unlike a seek, this keeps the checks for
- * truncation and purged tombstones. Records that were returned earlier become invalid. */
+/** Move @reader back to @offset, which it has reached before, and choose which records it returns
+ * from there. If @is_unfiltered, it returns all records, including transaction markers and the
+ * records of open and aborted transactions. Otherwise it acts like a read_committed consumer.
+ * Unlike a seek, this keeps the state that detects log truncation and missed tombstones. Records
+ * that were returned earlier become invalid. */
 void client_reader_set_unfiltered(struct client_reader *reader, bool is_unfiltered, int64_t offset);
 
 /** Seek to @offset, which must not be negative. */

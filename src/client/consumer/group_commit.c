@@ -80,7 +80,9 @@ enum pyr_err group_fetch_offsets(struct client_group *group,
                                  uint32_t count,
                                  struct pyr_error *reterr)
 {
-    enum { PAGE_MAX = 2048 }; /* This many offsets fit in a response, whatever their metadata. */
+    /* The number of offsets per request. This many fit in one response, even if each has a metadata
+     * string of the maximum size. */
+    enum { PAGE_MAX = 2048 };
 
     for (uint32_t first = 0; first < count; first += PAGE_MAX) {
         TRY(fetch_offsets_page(group, &assignments[first], MIN(count - first, PAGE_MAX), reterr));
@@ -198,7 +200,8 @@ enum pyr_err client_group_commit_rows(struct client_group *group,
 {
     struct client_commit commit = {0};
 
-    (void)commit_acquire(group, &commit, true); /* Cannot fail when waiting. */
+    /* This cannot fail, because it waits for any commit in flight to finish. */
+    (void)commit_acquire(group, &commit, true);
     struct wire_message message = message_of(group, WIRE_OFFSETS_COMMIT, rows, count);
     enum pyr_err err = group_call_coordinator(group, &commit.call, &message, timeout_ms, reterr);
     commit.call.error.code = err;

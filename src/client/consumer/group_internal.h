@@ -65,7 +65,7 @@ struct client_group {
     uint64_t stepped_ns;        /* When client_group_step was last called. */
     uint64_t confirmed_ns;      /* When the coordinator last confirmed the session. */
     struct client_call heartbeat;
-    uint64_t heartbeat_ns; /* Send time of the heartbeat. */
+    uint64_t heartbeat_ns; /* When the last heartbeat request was sent. */
     int32_t heartbeat_generation;
     struct client_timer timer;
 };

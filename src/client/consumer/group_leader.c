@@ -123,7 +123,8 @@ static void member_fill(struct table *table, uint32_t member, const struct wire_
             subscribes[topic] = true;
         }
     }
-    /* The generation is encoded after the partitions. */
+    /* In a subscription, the generation is encoded after the owned partitions. Read ahead to get it
+     * first. */
     struct subscription_walk ahead = walk;
     subscription_parts(&ahead);
     while (subscription_part(&ahead, &part)) {
@@ -193,9 +194,9 @@ static void table_free(struct table *table)
     io_free(table->io, table->assign.members);
 }
 
-/* In a cooperative rebalance, members are still reading the partitions that they claim, so a
- * partition that moves gets no owner in this generation. Its previous owner then revokes it and
- * rejoins, and the next generation assigns it. */
+/* In a cooperative rebalance, members keep reading the partitions that they own. So a partition
+ * that must move to another member is assigned to no one in this generation. Its previous owner
+ * then revokes it and rejoins, and the next generation assigns it. */
 static void withhold_moved_partitions(struct table *table)
 {
     for (uint32_t index = 0; index < table->assign.partition_count; index++) {

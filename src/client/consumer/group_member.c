@@ -83,7 +83,8 @@ void group_apply_verdict(struct client_group *group,
                      verdict == WIRE_VERDICT_REJOIN;
     (void)pthread_mutex_lock(&group->lock);
     if (generation != group->generation) {
-        /* The verdict is stale: the member has rejoined since. */
+        /* Ignore the coordinator's response. It is for an earlier group generation, and the member
+         * has rejoined since. */
     } else if (is_member) {
         group->confirmed_ns = MAX(sent_ns, group->confirmed_ns);
         if (verdict == WIRE_VERDICT_REJOIN) {
@@ -149,7 +150,9 @@ static void heartbeat_run(struct client_timer *timer)
     (void)pthread_mutex_unlock(&group->lock);
     if (is_due &&
         client_call_start(group->client, &group->heartbeat, &message, NULL, NULL) != PYR_OK) {
-        heartbeat_done(&group->heartbeat); /* Allow the next heartbeat. */
+        /* The heartbeat could not be sent. Run its completion callback, so that the next one can
+         * be. */
+        heartbeat_done(&group->heartbeat);
     }
     if (!is_closing) {
         client_timer_start(group->client, timer, now_ns + heartbeat_interval_ns(group));
@@ -309,7 +312,8 @@ void client_group_close(struct client_group *group)
     (void)pthread_mutex_unlock(&group->lock);
     bool keeps_partitions = group->options.instance && !group->options.only_commits;
     if (group->phase != GROUP_PHASE_UNJOINED && !is_lost && !keeps_partitions) {
-        /* If this request is lost, the session expires instead. */
+        /* If this request to leave the group is lost, the coordinator removes the member when its
+         * session expires. */
         struct client_call call;
         struct wire_message message = {.kind = WIRE_GROUP_LEAVE,
                                        .as.group_request = group_identity(group)};

@@ -54,8 +54,8 @@ struct client_group_options {
     /* Static membership ID: a member that restarts within session_ms keeps its partitions. If NULL,
      * the member is dynamic and leaves the group on close. */
     const char *instance;
-    /* The member subscribes to no topics, and only commits. It leaves on close even if it is
-     * static, because it has no partitions to keep. */
+    /* The member subscribes to no topics, and only commits offsets. It leaves the group when it is
+     * closed, even if it is a static member, because it has no partitions to keep. */
     bool only_commits;
     enum pyr_assignor assignor; /* Preferred strategy. */
     uint32_t session_ms;        /* Session timeout. */

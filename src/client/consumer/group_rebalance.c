@@ -103,7 +103,8 @@ static enum pyr_err on_joined(struct client_group *group, struct pyr_error *rete
     bool is_leader = bytes_equal(response->group_leader, bytes_of_text(group->id));
     group->watches_growth = is_leader;
     if (is_leader && !response->has_assignment && response->member_count > 0) {
-        /* After an error, rejoin: a GROUP_SYNC would give every member an empty assignment. */
+        /* If computing the assignment fails, the member must rejoin instead of sending GROUP_SYNC,
+         * because that request would give every member an empty assignment. */
         TRY(group_assignments_compute(group->client, response, &group->computed, reterr));
     }
     group->phase = GROUP_PHASE_SYNCING;

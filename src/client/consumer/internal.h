@@ -35,7 +35,9 @@ struct source {
     int64_t offset_processed;   /* Offset after the last processed record; -1: none. */
     int64_t offset_to_commit;   /* Offset for the next commit; -1: none. */
     int64_t offset_last_commit; /* Last offset that this member committed; -1: none. */
-    bool is_end_reported;       /* The last batch had is_partition_end set. */
+    /* The last poll result for this partition told the application that it had reached the end of
+     * the partition (pyr_batch.is_partition_end). */
+    bool is_end_reported;
     struct client_reader *reader;
 };
 
@@ -47,11 +49,14 @@ struct pyr_consumer {
     uint32_t source_capacity;
     uint32_t next_source; /* Index of the assigned partition that the next poll tries first. */
     struct membership *membership; /* The consumer's state in its group; NULL if it is in none. */
-    /* The last poll result had is_end set (all partitions were read to the end). */
+    /* The last poll result told the application that it had read all partitions to their ends
+     * (pyr_batch.is_end). */
     bool is_end_reported;
-    /* Passed to the readers of later assignments; see struct client_reader_options. */
+    /* Fail if compaction has removed a tombstone that the consumer has not read. Applies to
+     * partitions that are assigned after this is set; see struct client_reader_options. */
     bool needs_tombstones;
-    /* The readers' memory budget. It may be set before the first poll. */
+    /* Limits the memory for the decompressed batches of all partitions. If it is needed, set it
+     * before the first poll. */
     struct reader_budget budget;
 
     /* Storage for the last poll's result. */

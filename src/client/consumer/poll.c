@@ -41,7 +41,8 @@ static uint64_t events_read(struct pyr_consumer *consumer, bool *ret_is_woken)
     return events;
 }
 
-/* Wait until the event count exceeds @seen. Return false if @deadline_ns passes first. */
+/* Wait until a response or a wakeup arrives, which makes consumer->event_count differ from @seen.
+ * Return false if @deadline_ns passes first. */
 static bool events_wait(struct pyr_consumer *consumer, uint64_t seen, uint64_t deadline_ns)
 {
     bool has_time = true;
@@ -107,7 +108,8 @@ static size_t records_collect(struct pyr_consumer *consumer,
     } while (count < consumer->options.records_max && used < POLL_HEADERS_MAX &&
              headers_reserve(consumer, used + RECORD_HEADERS_MAX, NULL) == PYR_OK &&
              client_reader_more(source->reader, view));
-    /* Set the header pointers last, because growing the header array may have moved it. */
+    /* Point the records at their headers only now, because the array of headers may have been
+     * reallocated while the records were collected. */
     const struct pyr_header *headers = consumer->headers;
     for (size_t index = 0; index < count; index++) {
         struct pyr_record *record = &consumer->records[index];
@@ -151,7 +153,7 @@ static bool source_is_at_end(const struct source *source)
     return committed >= 0 && client_reader_offset(source->reader) >= committed;
 }
 
-/* Return whether the last batch of every partition that is not paused had is_partition_end set. */
+/* Return whether the application has been told of the end of every partition that is not paused. */
 static bool all_ends_reported(const struct pyr_consumer *consumer)
 {
     for (uint32_t index = 0; index < consumer->source_count; index++) {
@@ -199,8 +201,9 @@ static enum pyr_err source_poll(struct pyr_consumer *consumer,
     TRY(source_resolve_start(consumer, source, reterr));
     int64_t offset = client_reader_offset(source->reader);
     enum pyr_err err = client_reader_next(source->reader, 0, &view, reterr);
-    /* The offset also advances past an aborted transaction, without any records. Report the
-     * partition's end again in that case, so that a group commits the new offset. */
+    /* The reader's offset can advance without returning any records, when it skips an aborted
+     * transaction. In that case, report the end of the partition to the application again, so that
+     * the consumer group commits the new offset. */
     if (client_reader_offset(source->reader) != offset) {
         source->is_end_reported = false;
     }
@@ -232,9 +235,10 @@ static enum pyr_err sources_poll(struct pyr_consumer *consumer,
     uint32_t first = consumer->next_source;
     ASSERT(first < consumer->source_count || first == 0);
 
-    /* A poll sets pyr_batch.is_end when the last unfinished partition reports its end. If that
-     * partition is paused or unassigned first, the application would never see the flag, because
-     * the others have already reported. In that case, make one of them report its end again. */
+    /* The application learns that it has read all partitions to the end from pyr_batch.is_end,
+     * which is set when the last of them reaches its end. If that last partition is paused or
+     * unassigned instead, no poll would set the flag. In that case, make another partition report
+     * its end again. */
     bool is_end_pending = !consumer->is_end_reported && all_ends_reported(consumer);
     for (uint32_t step = 0; step < consumer->source_count; step++) {
         uint32_t index = (first + step) % consumer->source_count;
