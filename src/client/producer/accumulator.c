@@ -67,7 +67,8 @@ static void batch_free(struct producer_batch *pending)
     }
     producer->bytes -= pending->bytes;
     bool has_failed = pending->append.error.code != PYR_OK && pending->has_unreported;
-    /* A batch that fails only because an earlier one did may complete before that one. */
+    /* Keep the error of the batch that was created first. Completion order would not do: when one
+     * batch fails, the later batches fail too, and they may complete before it. */
     bool is_earliest =
         producer->first_error.code == PYR_OK || pending->number < producer->first_error_number;
     if (has_failed && is_earliest) {
@@ -92,8 +93,8 @@ static void batch_send(struct producer_batch *pending)
     enum pyr_err err = PYR_OK;
     ASSERT(pending->is_closed);
 
-    /* Move the request buffer to the local copy `batch`, because @pending may be freed before the
-     * send returns. */
+    /* From here on, only the local copy `batch` owns the request buffer. Another thread may
+     * complete and free @pending before the send returns. */
     pending->batch.frame = NULL;
     if (producer->options.compression != PYR_COMPRESSION_NONE) {
         queue->adaptive.is_auto = producer->options.compression == PYR_COMPRESSION_AUTO;
@@ -163,7 +164,9 @@ static struct producer_batch *queue_pop_ready(struct partition_queue *queue)
     if (is_sticky && producer->next_partition == queue->number) {
         producer->next_partition = (producer->next_partition + 1) % producer->partition_count;
     }
-    (void)accumulator_grow(producer); /* On failure, keep the old partition count. */
+    /* Add queues for any new partitions of the topic. If memory is short, keep using the old
+     * partition count. */
+    (void)accumulator_grow(producer);
     return pending;
 }
 
@@ -460,7 +463,8 @@ enum pyr_err accumulator_append(struct pyr_producer *producer,
     }
     struct partition_queue *queue = producer->queues[number];
     enum pyr_err err = queue_add_records(queue, append_args, reterr);
-    /* Leave a lingering batch to the timer, which saves reading the clock for each record. */
+    /* If the batch is still open and may linger, let the linger timer send it. Checking its due
+     * time here would read the clock for every record. */
     bool has_closed_batch = queue->first && queue->first->is_closed;
     if (append_args->is_blocking || producer->options.linger_ms == 0 || has_closed_batch) {
         queue_send_ready(queue);

@@ -43,10 +43,12 @@ struct producer_batch {
     struct client_append append;
     struct client_batch batch;
     struct partition_queue *partition_queue;
-    uint64_t number;       /* Creation order within the producer. */
-    uint64_t due_ns;       /* When its linger time expires. */
-    uint64_t bytes;        /* Buffer capacity. */
-    uint64_t record_first; /* See struct pyr_delivery. */
+    uint64_t number; /* Creation order within the producer. */
+    uint64_t due_ns; /* When its linger time expires. */
+    uint64_t bytes;  /* Buffer capacity. */
+    /* The number of the batch's first record. A producer numbers the records that it accepts,
+     * starting at 1. */
+    uint64_t record_first;
     uint64_t record_last;
     int64_t expected_end;
     bool is_closed; /* Accepts no more records. */
@@ -67,12 +69,16 @@ struct partition_queue {
     struct pyr_producer *producer;
     struct client_producer *inner;
     uint32_t number;
-    uint32_t in_flight;           /* Batches in flight. */
-    bool is_sending;              /* A thread is sending from this queue. */
-    atomic_bool is_stopped;       /* The observer has returned false. */
+    uint32_t in_flight; /* Batches in flight. */
+    bool is_sending;    /* A thread is sending from this queue. */
+    /* The application's observer callback has returned false, so the remaining batches of this
+     * partition fail instead of being sent. */
+    atomic_bool is_stopped;
     struct producer_batch *first; /* Unsent batches; the last may still be open. */
     struct producer_batch *last;
-    struct adaptive adaptive; /* Tracks whether compression is worthwhile. */
+    /* Statistics of earlier batches, used to decide whether compressing the next one is
+     * worthwhile. */
+    struct adaptive adaptive;
 };
 
 struct pyr_producer {
@@ -96,7 +102,8 @@ struct pyr_producer {
     struct producer_batch *first; /* Oldest pending batch. */
     struct producer_batch *last;
     struct producer_batch *failed; /* Unsent batches that await their error callbacks. */
-    /* First error since the last flush among records without a callback. */
+    /* The first error since the last flush that affected records without a delivery callback. The
+     * next flush reports it. */
     struct pyr_error first_error;
     uint64_t first_error_number; /* The number of the batch that `first_error` came from. */
     /* Reports failed batches and sends those whose linger has expired. */

@@ -11,7 +11,7 @@
 /* Values of the acks field in PRODUCE. */
 enum { WIRE_ACKS_NONE = 0, WIRE_ACKS_LEADER = 1, WIRE_ACKS_ALL = 2 };
 
-/* Sent in PRODUCE for "no fencing token" and for "no expected end offset". */
+/* The value that a PRODUCE request carries in an unset fencing token or expected end offset. */
 enum { WIRE_NONE = -1 };
 
 struct client_producer {
@@ -162,7 +162,7 @@ enum pyr_err client_producer_open(struct client *client,
     producer->client = client;
     producer->options = *options;
     producer->stamp = BATCH_IDENTITY_NONE;
-    /* Disable idempotence (is_plain) if there are no acknowledgements, since nothing is retried. */
+    /* With acks=0 nothing is ever retried, so turn off idempotence (that is, set is_plain). */
     producer->options.is_plain = options->is_plain || options->acks == PYR_ACKS_NONE;
     (void)pthread_mutex_init(&producer->lock, NULL);
     producer->token = options->token ? *options->token : WIRE_NONE;
@@ -235,7 +235,8 @@ static enum pyr_err stream_renew(struct client_producer *producer, struct pyr_er
         return err_set(reterr, PYR_ERR_BUSY,
                        "a batch failed; retry once the batches sent after it have completed");
     }
-    /* Each failed batch increments the 16-bit producer epoch, which has now run out. */
+    /* Each failed batch increments the producer epoch, which has only 16 bits. Handle the case that
+     * it has reached its maximum. */
     if (producer->stamp.producer_epoch == INT16_MAX) {
         if (producer->owns_id) {
             return producer_id_renew(producer, reterr);

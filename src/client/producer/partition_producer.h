@@ -41,11 +41,15 @@ struct client_producer_options {
     enum pyr_acks acks;
     /* Disable idempotence: no producer ID or sequence, and no retry after a lost response. */
     bool is_plain;
-    /* Producer ID (copied), or NULL to request one. If set, starting an append never blocks. */
+    /* The producer ID to use (copied), or NULL to request one from the cluster. If it is set,
+     * starting an append never blocks. */
     const struct client_producer_id *number;
-    const int64_t *token; /* Fencing token (see RAISE_TOKEN), or NULL. Copied. */
-    uint32_t lane;        /* Chooses the connection to a node; see client_call.lane. */
-    uint32_t timeout_ms;  /* The timeout of each append; 0: the client's timeout. */
+    /* The fencing token to send with each append, or NULL. The log rejects an append if another
+     * writer has raised the token above it (RAISE_TOKEN). The value is copied. */
+    const int64_t *token;
+    /* Selects one of the client's several connections to each node; see client_call.lane. */
+    uint32_t lane;
+    uint32_t timeout_ms; /* The timeout of each append; 0: the client's timeout. */
 };
 
 /* A batch being built. */
@@ -92,8 +96,9 @@ MUST_CHECK enum pyr_err client_batch_begin(struct client *client,
                                            struct client_batch *ret_batch,
                                            struct pyr_error *reterr);
 
-/** Compress @batch into a new buffer, if memory is available and the statistics of earlier
- * batches in @adaptive suggest that it pays off. No records may be added afterward. */
+/** Compress @batch into a new buffer. Do nothing if memory is short, or if @adaptive, the
+ * compression statistics of earlier batches, suggests that it is not worthwhile. No records may be
+ * added afterward. */
 void client_batch_compress(struct client *client,
                            struct client_batch *batch,
                            struct adaptive *adaptive);

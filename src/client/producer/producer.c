@@ -76,7 +76,8 @@ static enum pyr_err producer_init(struct pyr_producer *producer,
     if (!accumulator_grow(producer)) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a producer");
     }
-    /* Spread producers over the partitions. */
+    /* Start at a random partition, so that different producers spread their keyless records over
+     * the partitions. */
     producer->next_partition = (uint32_t)(io_random_seed(client->io) % producer->partition_count);
     return PYR_OK;
 }
@@ -204,8 +205,9 @@ static enum pyr_err append_enqueue(struct pyr_producer *producer,
         if (now_ns >= given->deadline_ns) {
             break;
         }
-        /* Flush only if the oldest batch is still open. A closed batch will free its memory anyway,
-         * and flushing meanwhile would send every new batch with a single record. */
+        /* The producer's memory is full. Flush only if the oldest batch is still accepting records.
+         * A closed batch will free its memory without a flush, and flushing meanwhile would send
+         * each new batch with a single record. */
         if (producer->first && !producer->first->is_closed) {
             accumulator_flush(producer);
         }
