@@ -94,8 +94,8 @@ size_t held_add(struct held_changes *held,
     return change->bytes;
 }
 
-/* Move the held @change and the later changes of its key to the list `ready`, up to the first one
- * that must still wait. */
+/* Move @change, and the later changes of the same key, to the list of changes that are ready for
+ * delivery. Stop at the first change that must still wait for a transaction to end. */
 static void release_key(struct held_changes *held, struct held_change *change)
 {
     for (; change && change->producer_id < 0 && !change->is_blocked; change = change->next_of_key) {
@@ -113,7 +113,8 @@ void held_resolve(struct held_changes *held, const struct marker *marker)
     int64_t first = marker->first.record.value;
     struct list_node *node = first >= 0 ? list_last(&held->order) : NULL;
 
-    /* Search backward, so that an old open transaction does not slow down every marker. */
+    /* Find the transaction's first held change by searching backward from the newest one. A forward
+     * search would be slow for every marker while an old transaction keeps many changes held. */
     while (node && node != list_first(&held->order) &&
            container_of(node, struct held_change, order_link)->record.offset > first) {
         node = node->previous;
@@ -128,8 +129,9 @@ void held_resolve(struct held_changes *held, const struct marker *marker)
     }
 }
 
-/* Set `is_seen` on the held changes of one key from @first up to, but not including, @end, which
- * overwrites them. Skip events, which are never overwritten. */
+/* The application need not get a change that is overwritten in its snapshot of the table. Set
+ * `is_seen` on the changes of one key from @first up to, but not including, the change @end that
+ * overwrites them. Skip records without a key, which nothing overwrites. */
 static void mark_overwritten(struct held_change *first, const struct held_change *end)
 {
     for (struct held_change *change = first; change && change != end;
@@ -144,8 +146,9 @@ static void mark_key_seen(struct held_change *first)
 {
     for (struct held_change *change = first; change; change = change->next_of_key) {
         change->is_seen = change->producer_id < 0 && !change->is_aborted;
-        /* A change that the snapshot has also hides the earlier changes of its key. Events have no
-         * key, and hide nothing. */
+        /* If the application's snapshot of the table includes this change, the application does not
+         * need the earlier changes of the same key either. That is not so for records without a
+         * key, which overwrite nothing. */
         if (change->is_seen && change->record.key) {
             mark_overwritten(first, change);
             first = change;
@@ -155,7 +158,8 @@ static void mark_key_seen(struct held_change *first)
 
 void held_mark_seen(struct held_changes *held)
 {
-    /* Walk each key once, from its first change, which is the only one that is not blocked. */
+    /* Process each key once, starting from its oldest held change. Only that change has
+     * `is_blocked` clear, because the others wait for it. */
     LIST_FOREACH (node, &held->order) {
         struct held_change *first = container_of(node, struct held_change, order_link);
         if (!first->is_blocked) {

@@ -17,13 +17,17 @@
 struct held_change {
     struct pyr_record record;
     size_t bytes;
-    int64_t producer_id; /* The producer whose transaction marker the change waits for, or -1. */
+    /* The change is held back until the open transaction of this producer commits or aborts. -1 if
+     * it waits for no transaction. */
+    int64_t producer_id;
     bool is_aborted;
-    bool is_seen;    /* The caller's snapshot has this change, or a later one of its key. */
+    /* The application need not get this change, because its snapshot of the table already includes
+     * it, or a later change of the same key. */
+    bool is_seen;
     bool is_blocked; /* It waits for an earlier change of its key. */
     struct list_node order_link;
-    /* Links the change into `ready` or, if it is the last waiting change of its key, into a
-     * bucket. */
+    /* Links the change into held_changes.ready once it can be delivered. Until then, the newest
+     * waiting change of each key is linked into the hash table held_changes.buckets. */
     struct list_node link;
     struct held_change *next_of_key;
     struct pyr_header headers[]; /* The record's headers, followed by its data. */
@@ -31,9 +35,12 @@ struct held_change {
 
 /* The changes that a watch of a table holds back in one partition. A zeroed struct is empty. */
 struct held_changes {
-    struct list order;    /* All changes, by offset. */
-    struct list ready;    /* The changes that no longer wait, including aborted ones. */
-    struct list *buckets; /* A hash table by key, allocated on first use. */
+    struct list order; /* All changes, by offset. */
+    /* The changes that no longer wait for a transaction to end. This includes aborted changes,
+     * which are then discarded. */
+    struct list ready;
+    /* A hash table of the waiting changes by record key, allocated on first use. */
+    struct list *buckets;
 };
 
 /** Return whether @held has a waiting change with the same key as @record. */
@@ -52,9 +59,9 @@ size_t held_add(struct held_changes *held,
  * that no longer wait to the list `ready`. */
 void held_resolve(struct held_changes *held, const struct marker *marker);
 
-/** Set `is_seen` on the held changes that the caller need not get, because its snapshot of the
- * table already has them or a later change of their key. The snapshot must end where the held
- * changes do, and the list `ready` must be empty. */
+/** Set `is_seen` on the held changes that need not be delivered. These are the changes that the
+ * caller's snapshot of the table already includes or has overwritten. The log must have been read
+ * exactly up to the end of that snapshot, and the list `ready` must be empty. */
 void held_mark_seen(struct held_changes *held);
 
 /** Remove @change from the held changes. It must be the oldest one, or be in the list `ready`. The

@@ -11,17 +11,23 @@
 #include "kv/entry.h"
 
 enum {
-    CONCURRENT_MAX = 16,    /* Maximum partitions that a reader asks at the same time. */
-    REQUEST_KEYS_MAX = 256, /* Maximum keys in one request. This many of the largest size fit. */
+    CONCURRENT_MAX = 16, /* Maximum partitions that a reader asks at the same time. */
+    /* Maximum number of keys in one request. This many fit even if all have the maximum key
+     * size. */
+    REQUEST_KEYS_MAX = 256,
     LOOKUP_BYTES_MAX = 1 << 28, /* Maximum size of the result of one multi-get. */
     /* The rows in a scan's first page. It is small in case the caller stops early, and each further
      * page doubles. */
     PAGE_ROWS_FIRST = 128,
-    /* Maximum size of a scan's pages of all partitions together, unless single entries are
-     * larger. */
+    /* Maximum total size of the pages that a scan holds, one for each partition. It is exceeded
+     * only if single entries are too large to fit. */
     SCAN_BYTES_MAX = 4 << 20,
-    FOLLOWER_WAIT_MS = 50, /* How long a local read waits for a follower that is behind. */
-    RELEASE_WAIT_MS = 500, /* How long pyr_kv_events_done waits for followers. */
+    /* How long a follower that is behind may take to catch up, when it gets a read at the
+     * consistency level `local`. */
+    FOLLOWER_WAIT_MS = 50,
+    /* How long pyr_kv_events_done, which lets compaction remove a table's processed events, waits
+     * for followers to respond. */
+    RELEASE_WAIT_MS = 500,
 };
 
 /* The entries of one response, followed by the bytes that they point to. */
@@ -35,8 +41,8 @@ struct page {
 
 /* The progress of a reader in one partition. */
 struct cursor {
-    /* The range, up to key_end, of the keys that a multi-get has yet to look up. Both are indexes
-     * into its arrays. */
+    /* The keys that a multi-get has yet to look up in this partition are those at the indexes
+     * [key_next, key_end) of its sorted array of keys. */
     size_t key_next;
     size_t key_end;
     struct page *page; /* The scan's current page, or NULL. */
@@ -44,8 +50,12 @@ struct cursor {
     uint32_t rows_max; /* Size of the scan's next page. */
     bool has_more;
     bool is_pinned;
-    int64_t version;   /* The version of the last response or, with is_pinned, of the first one. */
-    int64_t open_span; /* The `open_span` of the response that `version` came from. */
+    /* The table version (a log offset) in the partition's last response. Once `is_pinned` is set,
+     * this stays fixed, and all further reads use it. */
+    int64_t version;
+    /* How many offsets before `version` the oldest transaction began that was still open at that
+     * version; 0 if none was open. */
+    int64_t open_span;
 };
 
 struct served_reader {
@@ -55,9 +65,12 @@ struct served_reader {
     struct client_request *requests; /* Space for the concurrent requests. */
     struct page *found;              /* The pages of the last lookup. */
     struct pyr_kv_range range;
-    struct cursor *current; /* The cursor that supplied the scan's last entry, or NULL. */
+    /* The cursor of the partition from which the scan returned its latest entry, or NULL. */
+    struct cursor *current;
     bool is_pinned;
-    struct pyr_error pin_error; /* Why pyr_kv_pin failed, if it did. */
+    /* The error, if pyr_kv_pin failed to fix the table version for this reader. Later reads return
+     * it. */
+    struct pyr_error pin_error;
     struct cursor cursors[];
 };
 
@@ -144,8 +157,9 @@ static struct wire_table_query query_of(const struct served_table *table,
         .timeout_ms = client_request_timeout_ms(table->client->client),
         .label = {(const uint8_t *)label, strnlen(label, WIRE_NAME_BYTES_MAX)}};
     if (options->level == PYR_LEVEL_LOCAL) {
-        /* Only a local read needs a minimum version. At the other levels, a read sees all that this
-         * handle has seen anyway (CLI-5). */
+        /* A read must see every change that this table handle has seen before (CLI-5). Reads at the
+         * leader or quorum level always do. A read at the level `local` may go to a lagging
+         * follower, so it names a minimum version. */
         query.level = WIRE_LEVEL_LOCAL;
         query.follower_wait_ms = FOLLOWER_WAIT_MS;
         query.version_min = atomic_load(&table->partitions[partition].version_seen);
@@ -159,8 +173,8 @@ static struct wire_table_query query_of(const struct served_table *table,
     return query;
 }
 
-/* Remember the table version of @response for @partition, unless @reader is already pinned to a
- * version there. */
+/* Remember the table version (a log offset) at which @response was read from @partition. Keep the
+ * old version if @reader is pinned, which means that all its reads use one fixed version. */
 static void cursor_note_version(struct served_reader *reader,
                                 uint32_t partition,
                                 const struct wire_table_entries *response)
@@ -189,7 +203,7 @@ static enum pyr_err requests_run(struct served_reader *reader,
         struct client_call *call = &reader->requests[index].call;
         const struct wire_table_entries *response = &call->response.as.table_entries;
         if (err != PYR_OK) {
-            /* An earlier response has failed the read, so this one is only released. */
+            /* An earlier response has already made the read fail, so only release this one. */
         } else if (call->error.code != PYR_OK) {
             err = err_set(reterr, call->error.code, "%s", call->error.message);
         } else if (call->response.kind != reader->requests[index].message.kind + 1) {
@@ -292,8 +306,8 @@ static struct page *page_copy(struct io *io,
 
 /* -- Lookups -- */
 
-/* A multi-get. `keys` is sorted by partition, and the result for keys[i] goes to
- * entries[slots[i]]. */
+/* The state of a lookup of several keys. `keys` is sorted by partition, and the result for keys[i]
+ * goes to entries[slots[i]]. */
 struct lookup {
     struct wire_table_key *keys;
     size_t *slots;
@@ -401,7 +415,9 @@ enum pyr_err served_get_many(struct served_reader *reader,
     }
     lookup.slots = (void *)(lookup.keys + count);
     lookup_sort(reader, keys, &lookup);
-    struct page *previous = reader->found; /* The keys may point into these pages. */
+    /* Free the results of the previous lookup only after this one, because the caller's keys may
+     * point into them. */
+    struct page *previous = reader->found;
     reader->found = NULL;
     enum pyr_err err = PYR_OK;
     while (lookup.pending > 0 && err == PYR_OK) {
@@ -482,7 +498,8 @@ static enum pyr_err scan_begin(struct served_reader *reader,
                                uint64_t *estimate,
                                struct pyr_error *reterr)
 {
-    /* The range may point into the last entry of the previous scan. */
+    /* Keep the current page of the previous scan for now, because the bounds in @range may point
+     * into the last entry that it returned. */
     struct page *previous = reader->current ? reader->current->page : NULL;
     if (previous) {
         reader->current->page = NULL;
@@ -527,7 +544,8 @@ const struct wire_table_entry *served_next(struct served_reader *reader, struct 
     reader->current = NULL;
     for (uint32_t index = 0; index < reader->table->partition_count; index++) {
         struct cursor *cursor = &reader->cursors[index];
-        /* This replaces only pages that are used up, so `best` stays valid. */
+        /* Fetch more entries if this partition has none left. That replaces only the pages whose
+         * entries have all been returned, so the pointer `best` stays valid. */
         enum pyr_err err = PYR_OK;
         while (err == PYR_OK && cursor->has_more && !cursor_has_row(cursor)) {
             err = read_partitions(reader, &scan_steps, NULL, reterr);
@@ -571,10 +589,11 @@ struct bytes served_scan_position(const struct served_reader *reader)
 
 /* -- Versions, pins and statistics -- */
 
-/* The layout of the version number that served_snapshot_encode returns while a transaction is open.
- * From the lowest bit, it has the end offset, the distance back to the oldest open transaction as a
- * mantissa and an exponent, and a flag. The distance is rounded up, which only makes a watch read a
- * little more. */
+/* The bit layout of the version number that served_snapshot_encode returns while a transaction is
+ * open. From the lowest bit up, the fields are: the snapshot's end offset; the distance from there
+ * back to the start of the oldest open transaction, as a mantissa and an exponent; and a flag that
+ * marks this layout. The distance is rounded up, which only makes a change feed (watch) start
+ * reading a little earlier. */
 enum { END_BITS = 48, MANTISSA_BITS = 9, EXPONENT_BITS = 5, FLAG_BIT = 62 };
 
 int64_t served_snapshot_encode(int64_t end, int64_t open_span)
@@ -588,8 +607,9 @@ int64_t served_snapshot_encode(int64_t end, int64_t open_span)
         mantissa = (mantissa + 1) / 2;
     }
     if ((uint64_t)end >> END_BITS || exponent >> EXPONENT_BITS) {
-        /* The values do not fit, so return the start of the oldest open transaction. A watch from
-         * there repeats changes, but misses none. */
+        /* The offset and the span do not fit into one number, so return only the offset at which
+         * the oldest open transaction starts. An application that watches for changes from there
+         * gets some twice, but misses none. */
         return end - open_span;
     }
     uint64_t span = exponent << MANTISSA_BITS | mantissa;
@@ -648,7 +668,9 @@ int64_t served_pin(struct served_reader *reader)
     served_set_pinned(reader, true);
     if (served_versions(reader, NULL, &error) != PYR_OK) {
         reader->pin_error = error;
-        return 0; /* A watch from version 0 misses nothing. */
+        /* Pinning has failed. Version 0 is a safe result, because an application that watches for
+         * changes from there misses none. */
+        return 0;
     }
     return served_snapshot_encode(reader->cursors[0].version, reader->cursors[0].open_span);
 }
@@ -690,11 +712,13 @@ enum pyr_err served_events_done(struct served_table *table,
         .as.table_read = {.query = query_of(table, &options, partition), .events_done = version}};
     struct client_call call;
     TRY(served_call_init(table, partition, &call, reterr));
-    /* This also sets message.shard, which the requests below reuse. */
+    /* Send the request to the leader first. Doing so also fills in message.shard, which the
+     * requests to the other replicas below need. */
     enum pyr_err err = client_call_sync(client, &call, &message, NULL, reterr);
     client_call_release(client, &call);
-    /* Tell the other replicas too, because each compacts its own log. A replica that misses this
-     * call catches up with the next one. */
+    /* Also tell the other replicas that these events are processed and may be removed, because each
+     * replica compacts its own log. If one misses this request, the next such request covers the
+     * same events. */
     struct node_id nodes[WIRE_REPLICAS_MAX];
     uint32_t count = err == PYR_OK ? client_partition_replicas(client, call.partition, nodes) : 0;
     message.as.table_read.query.level = WIRE_LEVEL_LOCAL;

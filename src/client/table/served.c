@@ -95,7 +95,8 @@ int32_t served_range_partition(const struct served_table *table, const struct py
     if (table->partition_count == 1) {
         return 0;
     }
-    /* Every key in the range starts with the prefix, and with the bytes that both bounds share. */
+    /* Find the longest prefix that all keys in the range have in common. It is either the range's
+     * own `prefix`, or the common prefix of its lower and upper bounds. */
     struct bytes shared = {range->first.data, 0};
     const uint8_t *end = range->end.data;
     while (shared.count < range->first.bytes && shared.count < range->end.bytes &&
@@ -134,7 +135,7 @@ void served_observe(struct served_table *table, uint32_t partition, int64_t vers
     _Atomic int64_t *seen = &table->partitions[partition].version_seen;
     int64_t before = atomic_load(seen);
     while (before < version_end && !atomic_compare_exchange_weak(seen, &before, version_end)) {
-        /* The failed exchange has reloaded `before`. */
+        /* Try again. The failed compare-and-exchange has stored the current value in `before`. */
     }
 }
 

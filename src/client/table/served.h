@@ -32,11 +32,13 @@ struct served_watch;
 struct served_partition {
     struct client_partition *route;
     struct log_id log;
-    _Atomic int64_t version_seen; /* The handle has seen the versions below this one (CLI-5). */
+    /* This table handle has seen the partition's changes below this version (a log offset). Its
+     * later reads must see them too (CLI-5). */
+    _Atomic int64_t version_seen;
 };
 
-/* A client's handle for a key-value table that the cluster serves. Only the partitions'
- * version_seen changes, so any number of threads can use it. */
+/* A client's handle for a key-value table that the cluster serves. Any number of threads can use
+ * it, because its only mutable field, version_seen in each partition, is atomic. */
 struct served_table {
     struct pyr_client *client;
     struct client_topic *topic;
@@ -96,8 +98,8 @@ struct kv_write_call {
     const struct kv_read_set *reads; /* What a transaction has read, or NULL. */
     const struct pyr_kv_write *writes;
     size_t count;
-    /* Receives a counter's new value. If it is not NULL, the only change adds `amount` to that
-     * counter. */
+    /* If not NULL, this write is an increment: it adds `amount` to the counter stored under its
+     * only key, and *sum receives the counter's new value. */
     int64_t *sum;
     int64_t amount;
 };
@@ -140,8 +142,8 @@ MUST_CHECK enum pyr_err served_get_many(struct served_reader *reader,
                                         struct pyr_kv_entry *ret_entries,
                                         struct pyr_error *reterr);
 
-/** Start a scan of @range, and fetch the first page of each partition. The limit of @range only
- * sizes the pages; the caller enforces it. */
+/** Start a scan of @range, and fetch the first page of entries from each partition. range->limit is
+ * used only to choose the page size, so the caller must itself stop after that many entries. */
 MUST_CHECK enum pyr_err served_scan(struct served_reader *reader,
                                     const struct pyr_kv_range *range,
                                     struct pyr_error *reterr);
@@ -157,8 +159,9 @@ void served_scan_end(struct served_reader *reader);
  * scan can resume. Its data is NULL if there is no such entry. */
 struct bytes served_scan_position(const struct served_reader *reader);
 
-/** Unpin @reader from the table versions at which it reads. If @is_pinned, pin it again: its next
- * read of each partition then fixes the version for all later reads of that partition. */
+/** A pinned reader does all its reads of a partition at one fixed table version. Discard the
+ * versions that @reader has fixed so far. If @is_pinned, its next read of each partition fixes a
+ * new one. */
 void served_set_pinned(struct served_reader *reader, bool is_pinned);
 
 /* The state of a table's partition at one point in its log. It includes the changes that were
@@ -169,20 +172,21 @@ struct served_snapshot {
     int64_t end;
 };
 
-/** Encode a partition's state as one version number for the public API. The state is that at the
- * offset @end, and its oldest open transaction starts @open_span offsets earlier. If @open_span is
- * 0, the result is @end itself. */
+/** Encode a snapshot of a table's partition as one version number for the public API. The snapshot
+ * ends at the log offset @end. The oldest transaction that was open at that point starts @open_span
+ * offsets earlier. If none was open, @open_span is 0 and the result is @end. */
 int64_t served_snapshot_encode(int64_t end, int64_t open_span);
 
-/** Decode a @version from served_snapshot_encode. If no transaction was open, both fields equal
- * @version. */
+/** Decode a table version that served_snapshot_encode has returned. If no transaction was open in
+ * that snapshot, both `start` and `end` of the result equal @version. */
 struct served_snapshot served_snapshot_decode(int64_t version);
 
 /** Pin @reader to the current state of all partitions, and return the version of partition 0. If
  * that fails, later reads return the error. Implements pyr_kv_pin. */
 int64_t served_pin(struct served_reader *reader);
 
-/** Return the table version (a log offset) at which @reader reads @partition since served_pin. */
+/** Return the table version (a log offset) that served_pin has fixed for all reads of @partition by
+ * @reader. */
 int64_t served_pinned_version(const struct served_reader *reader, uint32_t partition);
 
 /** Estimate the number of entries in @range. Implements pyr_kv_estimate. */
@@ -191,8 +195,8 @@ MUST_CHECK enum pyr_err served_estimate(struct served_reader *reader,
                                         uint64_t *ret_count,
                                         struct pyr_error *reterr);
 
-/** Fetch the current version of each partition into @ret_versions, which may be NULL. Implements
- * pyr_kv_versions. */
+/** Fetch the current table version (a log offset) of each partition into @ret_versions, which may
+ * be NULL. Implements pyr_kv_versions. */
 MUST_CHECK enum pyr_err served_versions(struct served_reader *reader,
                                         int64_t *ret_versions,
                                         struct pyr_error *reterr);
@@ -214,9 +218,9 @@ MUST_CHECK enum pyr_err served_events_done(struct served_table *table,
 
 /* -- Watching -- */
 
-/** Start watching all changes to @table. @positions has the version to start from for each
- * partition. The array must outlive the watch, which keeps it up to date. The caller must close the
- * watch with served_watch_close. */
+/** Open a watch, which is a feed of all changes to @table. @positions has the version (log offset)
+ * to start from in each partition. The watch keeps that array up to date, so the array must outlive
+ * it. The caller must close the watch with served_watch_close. */
 MUST_CHECK enum pyr_err served_watch_open(struct served_table *table,
                                           int64_t *positions,
                                           struct served_watch **ret_watch,

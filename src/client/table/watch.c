@@ -26,22 +26,37 @@
 
 struct watched_partition {
     struct held_changes held; /* The changes that wait for a transaction to end. */
-    int64_t read_end;         /* The offset below which each change is returned, aborted or held. */
-    int64_t filtered_end;     /* The earliest offset at which unfiltered reading may start again. */
-    bool is_unfiltered;       /* The reader also returns uncommitted records and markers. */
-    bool is_replaying;        /* The watch is replaying the snapshot's open transactions. */
-    struct served_snapshot snapshot; /* The position at which the watch started. */
-    int32_t epoch; /* The leader epoch when the replay began, or -1 without a replay. */
+    /* Every change below this offset has been read. It was then returned to the application,
+     * dropped as aborted, or put into `held`. */
+    int64_t read_end;
+    /* After falling back to reading only committed data, the watch must reach this offset before it
+     * reads uncommitted records again. */
+    int64_t filtered_end;
+    /* The partition is being read with uncommitted records and transaction markers included. */
+    bool is_unfiltered;
+    /* The watch started from a snapshot in which transactions were open, and is still rereading the
+     * log to collect the writes of those transactions. */
+    bool is_replaying;
+    /* The snapshot of the table that the application already has. The watch returns the changes
+     * since then. */
+    struct served_snapshot snapshot;
+    /* The partition's leader epoch when the watch began to reread the transactions that were open
+     * in `snapshot`; -1 if it does not reread them. */
+    int32_t epoch;
 };
 
 struct served_watch {
     struct served_table *table;
     struct pyr_consumer *consumer;
     int64_t *positions;     /* The caller's array of resume positions, one for each partition. */
-    struct pyr_batch batch; /* The result of the last poll. */
+    struct pyr_batch batch; /* The records that the watch's consumer returned from its last poll. */
     size_t returned;        /* The number of records of `batch` that have been processed. */
-    struct held_change *change; /* The held change that was removed last. */
-    size_t held_bytes_left;     /* The memory that further held changes may use. */
+    /* The change that was last removed from the held-back changes. It stays allocated, because the
+     * application may still be using it. */
+    struct held_change *change;
+    /* How much more memory the watch may use for changes that it holds back until their transaction
+     * ends. */
+    size_t held_bytes_left;
     struct watched_partition partitions[];
 };
 
@@ -51,8 +66,10 @@ static struct client_reader *reader_of(const struct served_watch *watch, uint32_
     return watch->consumer->sources[partition].reader;
 }
 
-/* Return the leader epoch of @partition, or -1 if the leader may have compacted the records that
- * the watch must replay. Compacted records do not show which transaction wrote them. */
+/* Return the leader epoch of @partition. Return -1 instead if the leader may have compacted records
+ * of the transactions that were open when the watch's snapshot was taken. The watch cannot reread
+ * those transactions then, because a compacted record no longer shows which transaction wrote
+ * it. */
 static int32_t uncompacted_epoch(const struct served_watch *watch, uint32_t partition)
 {
     struct wire_table_stat_response stat = {0};
@@ -124,8 +141,9 @@ enum pyr_err served_watch_open(struct served_table *table,
 void served_watch_set_budget(struct served_watch *watch, const struct reader_budget *budget)
 {
     watch->consumer->budget = *budget;
-    /* Held changes get a separate limit. If they used up the budget, the watch could not read on to
-     * the marker that releases them. */
+    /* The changes that are held back until their transaction ends do not count against @budget, but
+     * have their own limit. If they could use up @budget, the watch could never read the commit or
+     * abort marker that releases them. */
     watch->held_bytes_left = CLIENT_NODE_WATCH_BYTES_MAX;
 }
 
@@ -154,8 +172,8 @@ static int64_t position_of(const struct watched_partition *state)
     return oldest ? oldest->record.offset : state->read_end;
 }
 
-/* Remove @change from the held changes of @watch. Its memory stays valid until the next call of
- * this function. */
+/* Remove @change from the changes that @watch is holding back. Its memory stays valid until the
+ * next call of this function. */
 static void change_take(struct served_watch *watch, struct held_change *change)
 {
     held_remove(change);
@@ -164,9 +182,9 @@ static void change_take(struct served_watch *watch, struct held_change *change)
     watch->change = change;
 }
 
-/* Drop the held changes below @offset, because a read of committed data has passed them. Return the
- * offset of the last one dropped, or -1 if there is none or the application's snapshot already has
- * it. */
+/* Drop the held-back changes below @offset. They are no longer needed, because the watch now reads
+ * only committed data and has reached @offset. Return the offset of the last change dropped. Return
+ * -1 if none was dropped, or if the application's snapshot already includes that change. */
 static int64_t drop_held(struct served_watch *watch,
                          struct watched_partition *state,
                          int64_t offset)
@@ -198,8 +216,9 @@ static void fall_back(struct served_watch *watch, uint32_t partition)
     watch->batch.is_partition_end = false;
 }
 
-/* Process @record of the current batch: hold it back, skip it, or apply it as a transaction marker.
- * Return true if it is instead the next change to return to the application. */
+/* Process @record, the next record of the current batch. Return true if it must be returned to the
+ * application now. Return false if it was skipped, was held back until a transaction ends, or was a
+ * transaction marker. */
 static bool record_accept(struct served_watch *watch, const struct pyr_record *record)
 {
     uint32_t partition = watch->batch.partition;
@@ -213,7 +232,9 @@ static bool record_accept(struct served_watch *watch, const struct pyr_record *r
         bool was_held = drop_held(watch, state, record->offset + 1) == record->offset;
         is_next = was_held || record->offset >= state->read_end;
     } else if (follows_gap && awaits_marker) {
-        fall_back(watch, partition); /* Compaction may have removed a marker here. */
+        /* The offsets have a gap, so compaction may have removed a transaction marker that the
+         * watch is waiting for. Go back to reading only committed data. */
+        fall_back(watch, partition);
         return false;
     } else if (batch->is_marker) {
         held_resolve(&state->held, &batch->marker);
@@ -255,8 +276,9 @@ static void replay_finish(struct served_watch *watch, uint32_t partition)
     }
 }
 
-/* Return the next change for the application, which is a record of the current batch or a held
- * change that the batch has released. Return NULL when the batch is used up. */
+/* Return the next change for the application, or NULL when the current batch is used up. The change
+ * is either a record of that batch, or an earlier record that was held back until a transaction
+ * ended in that batch. */
 static const struct pyr_record *batch_next_change(struct served_watch *watch)
 {
     struct watched_partition *state = &watch->partitions[watch->batch.partition];
@@ -281,8 +303,9 @@ static const struct pyr_record *batch_next_change(struct served_watch *watch)
     return next;
 }
 
-/* If the finished batch was the last committed data of its partition, start reading uncommitted
- * records and transaction markers too. */
+/* Call when the current batch is used up. If the watch has now read all committed data of the
+ * batch's partition, make it read uncommitted records and transaction markers too. An open
+ * transaction then does not block it. */
 static void batch_finish(struct served_watch *watch)
 {
     const struct pyr_batch *batch = &watch->batch;
@@ -315,8 +338,8 @@ static enum pyr_err batch_poll(struct served_watch *watch,
     TRY(api_check_fork(watch->table->client, reterr));
     batch_finish(watch);
     TRY(pyr_consumer_poll(watch->consumer, timeout_ms, batch, reterr));
-    /* Fail if the table was deleted and created again. The consumer would follow the name to the
-     * new topic, whose versions are unrelated. */
+    /* Fail if the table was deleted and created again. The consumer looks its topic up by name, so
+     * it would silently continue in the new topic, whose offsets are unrelated. */
     enum pyr_err err = served_call_init(watch->table, 0, &unused, reterr);
     watch->returned = err == PYR_OK ? 0 : batch->record_count;
     return err;

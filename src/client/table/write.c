@@ -65,7 +65,8 @@ static void session_return(struct pyr_client *client, const struct table_session
 struct placement {
     const struct served_table *table;
     struct bytes first_key; /* The key that chose the partition. */
-    uint32_t partition;     /* The chosen partition; 0 for a write that has only events. */
+    /* The partition of the write's keys; 0 if the write has only events (records without a key). */
+    uint32_t partition;
     bool has_key;
 };
 
@@ -142,7 +143,8 @@ static enum pyr_err encode_changes(struct placement *placement,
 
 /* -- Sending -- */
 
-/* Send @message to @partition until it has a result. Sets *@ret_result only on success. */
+/* Send the table write @message to @partition, and retry until the leader gives a final result or
+ * time runs out. Sets *@ret_result only on success. */
 static enum pyr_err write_send(struct served_table *table,
                                uint32_t partition,
                                struct wire_message *message,
@@ -183,9 +185,9 @@ static enum pyr_err write_send(struct served_table *table,
         if (err == PYR_OK) {
             *ret_result = *result;
         }
-        /* Send a new request after a PYR_ERR_BUSY response, which means that no attempt has had an
-         * effect (CLI-2). Either the log has recorded a rejection under this sequence number, or it
-         * has forgotten the producer (PRD-5). */
+        /* A PYR_ERR_BUSY response means that no attempt of this write has had an effect (CLI-2), so
+         * it is safe to send the write as a new request. The leader responds so if it has recorded
+         * this sequence number as rejected, or if it has forgotten the producer (PRD-5). */
         is_pending = has_result && err == PYR_ERR_BUSY &&
                      io_now_mono_ns(table->client->io) < blank.deadline_ns;
         request->resume_position = is_pending && !is_final ? result->resume_position : 0;
