@@ -12,8 +12,8 @@
 #define CLIENT_NODES_MAX            (EPOCH_NODES + CONFIG_NODES_MAX)
 #define CLIENT_MEMORY_BYTES_DEFAULT ((uint64_t)(96 * MIB))
 
-/* Fetched data from one connection may use a sixth of the client's memory, so that fetching from
- * four nodes still leaves space for other responses. */
+/* The fetched data from one connection may use at most 1/CLIENT_WINDOW_PARTS of the client's
+ * memory. Fetching from four nodes thus still leaves space for other responses. */
 #define CLIENT_WINDOW_PARTS 6
 
 /* Default timeout of a client request. The connect timeout doubles after each failure, from
@@ -24,8 +24,9 @@
 #define CLIENT_CONNECT_MS_MAX     1000
 #define CLIENT_RETRY_NS_MIN       UINT64_C(20000000)
 
-/* A retryable request is resent after CLIENT_RESEND_NS without a response. Nodes are asked to
- * respond sooner, within CLIENT_RESPONSE_MS_MAX. */
+/* A client resends a retryable request after CLIENT_RESEND_NS without a response. Each request has
+ * a shorter timeout on the node, at most CLIENT_RESPONSE_MS_MAX, so that a healthy node responds
+ * before that. */
 #define CLIENT_RESEND_NS       UINT64_C(10000000000)
 #define CLIENT_RESPONSE_MS_MAX 8000
 
@@ -48,14 +49,16 @@
 #define CLIENT_FETCH_BYTES_DEFAULT ((uint32_t)(1 * MIB))
 #define CLIENT_FETCH_WAIT_MS       1000
 
-/* Memory limit for the changes that one watch of a table holds back until their transaction ends:
- * in an application, and in a client that runs inside a node. */
+/* The memory limit for the changes that one watch (change feed) of a table holds back until their
+ * transaction ends. The first limit applies in an application, and the second in a client that runs
+ * inside a node. */
 #define CLIENT_WATCH_BYTES_MAX      ((size_t)(64 * MIB))
 #define CLIENT_NODE_WATCH_BYTES_MAX ((size_t)(4 * MIB))
 
 /* Consumer group members: the default session and rebalance timeouts. A member sends a heartbeat
- * every third of the session timeout, but at least every CLIENT_HEARTBEAT_MS_MAX. A request to the
- * coordinator gets an extra CLIENT_STEP_MS_MORE, in case the group has no coordinator yet. */
+ * every third of the session timeout, but at least every CLIENT_HEARTBEAT_MS_MAX. The timeout of a
+ * request to the coordinator is extended by CLIENT_STEP_MS_MORE, in case the coordinator has yet to
+ * be elected. */
 #define CLIENT_SESSION_MS_DEFAULT   10000
 #define CLIENT_REBALANCE_MS_DEFAULT 60000
 #define CLIENT_HEARTBEAT_MS_MAX     3000
@@ -99,12 +102,12 @@
 #define CONSUMER_RECORDS_DEFAULT 500
 #define CONSUMER_RECORDS_MAX     100000
 
-/* Group consumers: interval between rebalance checks, maximum wait per check, and auto-commit
- * interval (as in Kafka). */
+/* For consumers in a group: how often a poll checks for a rebalance, how long each check may wait,
+ * and the default auto-commit interval (as in Kafka). */
 #define CONSUMER_GROUP_NS          UINT64_C(100000000)
 #define CONSUMER_STEP_MS_MAX       100
 #define CONSUMER_COMMIT_MS_DEFAULT 5000
 
-/* Extra time that a poll waits to commit the offsets of revoked partitions. Without that commit,
- * the new owner rereads some records. */
+/* How long a poll may exceed its timeout in order to commit the offsets of revoked partitions.
+ * Without that commit, the partitions' new owner rereads some records. */
 #define CONSUMER_REVOKE_COMMIT_MS_MAX 3000

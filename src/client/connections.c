@@ -85,7 +85,8 @@ void links_set_address(struct client *client, int32_t id, struct bytes address)
         return;
     }
     if (!node) {
-        (void)node_add(client, id, address); /* On failure a later refresh retries. */
+        /* If adding the node fails, a later metadata refresh tries again. */
+        (void)node_add(client, id, address);
     } else if (!node->is_bootstrap) {
         memcpy(node->address, address.data, address.count);
         node->address[address.count] = '\0';
@@ -168,7 +169,8 @@ const struct pyr_error *links_last_error(struct client *client, const struct cli
     if (node && node->connect_error.code != PYR_OK) {
         return &node->connect_error;
     }
-    /* One node that is down does not explain why a call that any node can take was not sent. */
+    /* The call can go to any node, so an error from one node that is down does not explain why it
+     * is unsent. Prefer the error of a node that is only slow to accept the connection. */
     if (call->target == CLIENT_ANY && client->last_error.code == PYR_ERR_IO) {
         node = find_slow_node(client);
         return node ? &node->connect_error : &client->last_error;
@@ -269,7 +271,8 @@ static void link_open(struct client *client, struct client_node *node, struct cl
     client_lock(client);
     if (err == PYR_ERR_NOT_FOUND) {
         link->refusal = CLIENT_REFUSED_BY_HOST;
-        /* Callers would take PYR_ERR_NOT_FOUND for a missing topic. */
+        /* Change the error code, because callers would take PYR_ERR_NOT_FOUND to mean that a topic
+         * is missing. */
         err = err_recode(&error, PYR_ERR_IO);
     } else if (err != PYR_OK || link->refusal == CLIENT_REFUSED_BY_HOST) {
         link->refusal = CLIENT_NOT_REFUSED;
@@ -414,7 +417,8 @@ enum pyr_err links_check_addresses(const struct client *client, struct pyr_error
         return err_set(reterr, PYR_ERR_IO, "%s", client->setup_error.message);
     }
     if (!wrong || client->was_rejected) {
-        return PYR_OK; /* client->last_error has the reason. */
+        /* There is no sign of a wrong port. Any other connection error is in client->last_error. */
+        return PYR_OK;
     }
     return err_set(reterr, PYR_ERR_IO,
                    "'%s' closed the connection during the handshake; use the node's port for "
@@ -460,12 +464,14 @@ static void on_handshake(struct client *client,
                       (int)response->message.count, (const char *)response->message.data);
         client->last_error = error;
         client->was_rejected = true;
-        /* PYR_ERR_INVALID means, for example, that the port requires TLS. */
+        /* The client's setup is wrong, so retrying cannot help. PYR_ERR_INVALID means, for example,
+         * that the port requires TLS. */
         if (error.code == PYR_ERR_INVALID || error.code == PYR_ERR_VERSION) {
             client->setup_error = error;
         }
-        /* Delay reconnecting. If the node has never completed a handshake (version 0),
-         * links_on_closed() adds the delay instead. */
+        /* The node has rejected the handshake, so delay the next connection attempt. For a node
+         * that has never completed a handshake (its protocol version is still 0), links_on_closed()
+         * adds that delay instead. */
         if (link && node->version > 0) {
             link_back_off(client, link);
         }
@@ -510,7 +516,9 @@ void links_on_frame(struct client *client,
     struct wire_arena space = {0};
 
     if (wire_decode((struct bytes){frame->data, frame->count}, &space, &message, NULL) != PYR_OK) {
-        return; /* Later frames will fail to decode too. */
+        /* Ignore a frame that cannot be decoded. The node's later frames will fail to decode
+         * too. */
+        return;
     }
     client_lock(client);
     struct client_link *link = link_of(client, connection.value, &node);

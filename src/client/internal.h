@@ -32,13 +32,14 @@ enum call_state {
 struct client_link {
     uint64_t connection;         /* The transport's connection ID; 0: not connected. */
     uint64_t retry_ns;           /* Earliest time of the next connection attempt. */
-    uint32_t failures;           /* Consecutive failures. */
+    uint32_t failures;           /* Consecutive failed attempts to connect or log in. */
     enum client_refusal refusal; /* Why the last completed attempt to connect was refused. */
     bool is_wanted;
     bool is_unresponsive;      /* A ping is overdue; prefer other nodes. */
     uint64_t last_response_ns; /* Time of the last response. */
     uint64_t ping_ns;          /* When the outstanding ping was sent; 0: there is none. */
-    uint64_t resume_ns;  /* The time until which the node has said that it reads no requests. */
+    /* The node is throttling this connection, and reads no requests from it until this time. */
+    uint64_t resume_ns;
     struct scram *login; /* The state of the login in progress; NULL if there is none. */
     uint64_t login_ns;   /* When that login times out. */
 };
@@ -58,15 +59,20 @@ struct client_partition {
     struct client_topic *topic;
     struct log_id log;
     uint32_t number;
-    uint32_t key;         /* Shard key for the frame header. */
+    /* A hash that requests carry in their header. It selects the node's shard (event loop thread)
+     * that hosts this partition. */
+    uint32_t key;
     uint32_t round_robin; /* Next replica to try while the leader is unknown. */
     int32_t leader;       /* The leader's node ID; 0: unknown. */
     int32_t epoch;        /* The highest leader epoch that metadata has reported. */
     int32_t replicas[WIRE_REPLICAS_MAX];
     uint32_t replica_count;
-    /* A random number that selects the replica for calls with prefers_replica. */
+    /* A random number that selects which replica gets the requests that any replica can serve
+     * (client_call.prefers_replica). */
     uint32_t preferred;
-    uint64_t preferred_ns; /* The time until which such calls go to the leader instead. */
+    /* Until this time, requests that any replica can serve go to the leader instead, because one
+     * has failed at the preferred replica. */
+    uint64_t preferred_ns;
 };
 
 struct client_topic {
@@ -74,7 +80,8 @@ struct client_topic {
     uint32_t ref_count;
     bool is_known;   /* Partition metadata has been received. */
     bool is_missing; /* The controller reported that the topic does not exist. */
-    bool is_denied;  /* The topic counts as missing because this user may not describe it. */
+    /* The client treats the topic as missing, because its user lacks permission to describe it. */
+    bool is_denied;
     /* Send time of the latest metadata request for this topic that the controller answered. */
     uint64_t confirmed_ns;
     uint32_t partition_count;
@@ -99,14 +106,14 @@ struct client {
     char name[WIRE_NAME_BYTES_MAX + 1];
 
     pthread_mutex_t lock;
-    pthread_cond_t wakeup;   /* Wakes the housekeeper. */
+    pthread_cond_t wakeup;   /* Wakes the client's background (housekeeper) thread. */
     pthread_cond_t progress; /* Broadcast after a metadata refresh or a timer callback. */
     pthread_t housekeeper;
     bool has_work;
     bool is_aborted; /* client_abort was called. */
     bool fails_on_full_disk;
     bool is_closing;
-    bool is_used;     /* A request was sent since the client's background thread last slept. */
+    bool is_used; /* A request was sent since the client's background thread last went to sleep. */
     uint64_t wake_ns; /* When the background thread will next wake up. */
     struct prng prng;
 
@@ -129,21 +136,24 @@ struct client {
     int32_t refresh_node;     /* The node to ask in the next refresh; 0: the controller. */
     uint64_t refresh_ns;      /* Earliest time of the next refresh. */
     uint64_t last_refresh_ns; /* Start time of the last refresh. */
-    uint64_t refused_ns;      /* When a refresh last failed because the client could not log in. */
+    /* When a metadata refresh last failed because the client could not log in. */
+    uint64_t refused_ns;
     struct client_call refresh;
 
     struct pyr_error last_error; /* Why the last attempt to connect failed. */
     bool was_rejected;           /* A node has closed a connection with an error frame. */
     /* The TLS context; NULL: plaintext. The transport holds the reference. */
     struct tls_context *tls;
-    struct pyr_error setup_error; /* A failure that no retry corrects, such as one of TLS. */
+    /* A connection error that retrying cannot fix, such as a wrong TLS setup. */
+    struct pyr_error setup_error;
 
     int relay;                       /* The relay's socket, or 0; see struct client_login. */
     enum credential_type login_type; /* The kind of credential; 0: the client does not log in. */
     char user[WIRE_USER_BYTES_MAX + 1];
     char secret[SECRET_BYTES_MAX]; /* The password or the token. */
     char caller[WIRE_CALLER_BYTES_MAX + 1];
-    /* The total time that successful logins took. Overlaps count once. */
+    /* The total time that the client has spent in logins that succeeded. Time during which several
+     * logins ran at once is counted only once. */
     _Atomic uint64_t logins_ns;
     uint64_t logged_in_ns; /* When the latest successful login ended. */
 };
@@ -162,10 +172,11 @@ static inline void client_unlock(struct client *client)
     ASSERT(error == 0);
 }
 
-/** Return the index of the connection to use among those to one node. The caller spreads its
- * requests over the connections by varying @lane. Fetches (@is_read) use separate connections:
- * unconsumed prefetched data can stall a connection, which would deadlock a program that waits for
- * an append before it polls again. */
+/** The client has several connections to each node. Return the index of the one to use for a
+ * request. The caller spreads its requests over the connections by varying @lane. Fetches
+ * (@is_read) never share a connection with other requests, because prefetched data stalls a
+ * connection until the application consumes it. An application that waits for an append before it
+ * polls again would otherwise deadlock. */
 static inline uint32_t lane_of(uint32_t lane, bool is_read)
 {
     return (2 * lane) + is_read;
@@ -316,7 +327,7 @@ static inline struct client_call *stream_first(const struct client_stream *strea
 /** Return the call with the ID @correlation, or NULL if it has completed. */
 struct client_call *call_find(struct client *client, uint64_t correlation);
 
-/** Schedule the sent @call for a retry at @due_ns. */
+/** Stop waiting for the response to the request @call, and schedule it to be resent at @due_ns. */
 void call_wait(struct client *client, struct client_call *call, uint64_t due_ns);
 
 /** Complete @call, whose error is set. The caller must then call `done` without the lock. */
@@ -358,14 +369,15 @@ void calls_on_closed(struct client *client, const struct transport_from *from, c
 
 /* -- Topics -- */
 
-/** Start a metadata refresh if one is due, or else lower *@ret_next_ns to its due time. The caller
- * must hold the lock. Return whether the lock was released meanwhile. */
+/** Start a metadata refresh if one is due. Otherwise lower *@ret_next_ns to the time of the next
+ * refresh. The caller must hold the client's lock. Return whether this function released the lock
+ * temporarily. */
 bool topics_refresh(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns);
 
-/** Return whether the METADATA @call must be repeated, because its @response is from a node that
- * may lag behind the controller. Only the controller can confirm that a topic does not exist. For
- * other answers, another node will do if the controller is unreachable. The caller must hold the
- * lock. */
+/** Return whether the METADATA request @call must be repeated, because @response came from a node
+ * other than the controller, which may have stale metadata. Such a response is accepted only if the
+ * controller is unreachable, and never as proof that a topic does not exist. The caller must hold
+ * the client's lock. */
 bool metadata_is_inconclusive(struct client *client,
                               struct client_call *call,
                               const struct wire_metadata_response *response);

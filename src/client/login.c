@@ -125,7 +125,9 @@ enum pyr_err login_begin(struct client *client,
     link->login = io_alloc(client->io, sizeof *link->login, _Alignof(struct scram));
     link->login_ns = io_now_mono_ns(client->io) + LOGIN_NS_MAX;
     if (link->login && client->relay != 0) {
-        return PYR_OK; /* The relay sends the outcome of its own login. */
+        /* This client is sandboxed. A relay in its parent process logs in on its behalf, and then
+         * sends it the result. */
+        return PYR_OK;
     }
     const char *text = link->login ? login_first_text(client, link->login) : NULL;
     if (!text) {

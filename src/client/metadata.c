@@ -76,7 +76,7 @@ static void topic_update(struct client *client,
 
     if (row->partition_count > topic->capacity) {
         if (!IO_RESIZE(client->io, &topic->partitions, topic->capacity, row->partition_count)) {
-            return; /* A later refresh retries. */
+            return; /* Out of memory. A later metadata refresh tries again. */
         }
         topic->capacity = row->partition_count;
     }
@@ -178,7 +178,9 @@ bool metadata_is_inconclusive(struct client *client,
                               struct client_call *call,
                               const struct wire_metadata_response *response)
 {
-    enum { REDIRECTS_MAX = 2 }; /* The first node may name a controller that was just replaced. */
+    /* Follow up to two redirects to the controller, because the first node may name one that was
+     * just replaced. */
+    enum { REDIRECTS_MAX = 2 };
 
     /* The background refresh is never repeated, because its response is useful even if it is out of
      * date. */
@@ -262,7 +264,9 @@ bool topics_refresh(struct client *client, uint64_t now_ns, uint64_t *ret_next_n
         names[count++].name = (struct bytes){memcpy(texts, topic->name, bytes), bytes};
         texts += bytes;
     }
-    if (count == 0) { /* Ask for a nonexistent topic, to get only the nodes. */
+    if (count == 0) {
+        /* No topic is open. Ask for a topic that does not exist, so that the response lists only
+         * the nodes. */
         names[count++].name = bytes_of_text("-");
     }
     client->is_stale = false;
@@ -369,8 +373,9 @@ static enum pyr_err topic_timeout_error(struct client *client,
                    topic->name);
 }
 
-/* Return whether the client knows enough about @topic to stop waiting. That needs the controller's
- * answer to a request sent at or after @since_ns or, if @accepts_cached, any known partitions. */
+/* Return whether the client can stop waiting for the metadata of @topic. It can once the controller
+ * has answered a metadata request that was sent at or after @since_ns. If @accepts_cached, it is
+ * enough that the client knows the topic's partitions. */
 static bool topic_is_resolved(const struct client_topic *topic,
                               uint64_t since_ns,
                               bool accepts_cached)

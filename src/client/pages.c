@@ -77,7 +77,8 @@ static enum pyr_err join_pages(struct client *client,
         memcpy((uint8_t *)rows + end, part.data, part.count);
     }
     call->error.code = PYR_OK;
-    call->response = call->pages->response; /* The last page is empty. */
+    /* Take the response's other fields from the last page. That page has no rows of its own. */
+    call->response = call->pages->response;
     call->response_rows = rows;
     if (call->response.kind == WIRE_METADATA_RESPONSE) {
         call->response.as.metadata_response.topics = rows;

@@ -11,8 +11,8 @@
 
 enum { FILE_BYTES_MAX = 4096 };
 
-/* The keys of a profile. Those from KEY_PASSWORD_FILE on are paths, and those from KEY_CA on belong
- * to the object "tls". */
+/* The JSON keys of a client profile. The order matters: KEY_PASSWORD_FILE and all later keys hold
+ * file paths, and KEY_CA and all later keys are nested in the JSON object "tls". */
 enum key {
     KEY_SERVERS,
     KEY_USER,

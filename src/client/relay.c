@@ -18,8 +18,9 @@
 
 enum { TUNNEL_BUFFER_BYTES = 32 << 10, PREFIX_BYTES = sizeof(uint32_t) };
 
-/* The maximum number of tunnels that have not logged in yet. Only a tunnel to a real node gets that
- * far, so this limits what an untrusted client can start. A client that is refused retries. */
+/* The maximum number of tunnels (relayed connections) that have not finished logging in. A login
+ * succeeds only at a real node, so this limits how many other tunnels the untrusted, sandboxed
+ * client can start. A refused client retries. */
 enum { TUNNELS_OPENING_MAX = 8 };
 
 struct tunnel_buffer {
@@ -148,8 +149,8 @@ static short events_of(const struct tunnel_buffer *input, const struct tunnel_bu
 
 /* Copy some bytes between the sandboxed client and the node, or wait until that is possible. Until
  * the login has succeeded, only the node's socket is read and written. Return false once either
- * side has closed. The client closes its side when the login takes too long, so the relay needs no
- * timeout. */
+ * side has closed. This needs no timeout, because the client closes its side if the login takes too
+ * long. */
 static bool tunnel_step(struct tunnel *tunnel)
 {
     bool is_open = tunnel->is_logged_in;
@@ -163,7 +164,9 @@ static bool tunnel_step(struct tunnel *tunnel)
     }
     bool has_moved = from_client > 0 || from_node > 0 || to_node > 0 || to_client > 0;
     if (has_moved) {
-        return true; /* Even if one side has closed, its last bytes must be passed on. */
+        /* Keep going while bytes are moving. Even if one side has closed, the bytes that it sent
+         * last must still reach the other side. */
+        return true;
     }
     if (from_client < 0 || from_node < 0) {
         return false;
@@ -466,8 +469,8 @@ static void tunnel_free(struct relay *relay, struct tunnel *tunnel)
     io_free(relay->io, tunnel);
 }
 
-/* Free the tunnels that have ended. Return whether another tunnel to @address may be opened, which
- * is limited to what a well-behaved client could need. */
+/* Free the tunnels (relayed connections) that have ended. Return whether another tunnel to @address
+ * may be opened. The sandboxed client gets only as many as a well-behaved client could need. */
 static bool make_space_for_tunnel(struct relay *relay, const char *address)
 {
     uint32_t opening_count = 0;
@@ -486,8 +489,8 @@ static bool make_space_for_tunnel(struct relay *relay, const char *address)
             same_count++;
         }
     }
-    /* Allow twice the needed number, because the tunnel of a connection that the client has just
-     * closed may not have ended yet. */
+    /* Allow twice as many tunnels as the client needs connections to one node. If the client has
+     * just closed a connection, its tunnel may not have ended yet. */
     return same_count < 2 * relay->client->lanes && opening_count < TUNNELS_OPENING_MAX;
 }
 

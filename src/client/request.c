@@ -192,8 +192,9 @@ static void stream_send(struct client *client, struct client_stream *stream, uin
     LIST_FOREACH (node, &stream->calls) {
         struct client_call *call = container_of(node, struct client_call, stream_node);
         ASSERT(call->stream == stream);
-        /* Do not resend an expired call that failed on a full disk. It would then report a timeout
-         * instead. */
+        /* If the last attempt failed with "disk full" and the deadline has passed, do not resend
+         * the request. The application would then get a timeout instead of the more useful
+         * error. */
         bool has_failed = call->error.code == PYR_ERR_DISK_FULL && call->deadline_ns <= now_ns;
         bool is_due = call->state == CALL_SENT || (call->due_ns <= now_ns && !has_failed);
         if (!is_due) {
@@ -209,8 +210,9 @@ static void stream_send(struct client *client, struct client_stream *stream, uin
 
 static void call_expire(struct client *client, struct client_call *call)
 {
-    /* Keep the error of an earlier attempt instead of reporting a timeout if it was a full disk.
-     * Also keep "not leader" if the last retry was sent too late to be answered. */
+    /* An expired request normally reports a timeout. In two cases it reports the error of its
+     * previous attempt instead: if that error was "disk full", or if it was "not leader" and the
+     * retry was sent too close to the deadline to be answered. */
     bool was_sent_late = call->sent_ns + CLIENT_PING_NS > call->deadline_ns;
     bool keeps_reason = call->error.code == PYR_ERR_DISK_FULL ||
                         (call->error.code == PYR_ERR_NOT_LEADER && was_sent_late);

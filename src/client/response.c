@@ -18,8 +18,8 @@
 #include "security/tls_session.h"
 #include "wire/schema.h"
 
-/* While searching for a leader, the maximum retry delay grows by 1/SEARCH_PARTS of the call's
- * age. */
+/* While a request is looking for its partition's leader, the limit on its retry delay is a small
+ * constant plus 1/SEARCH_PARTS of the time since the request started. */
 enum { SEARCH_PARTS = 32 };
 
 /* The status fields that all responses share. */
@@ -28,11 +28,13 @@ struct status {
     struct bytes message;
     struct node_id leader;
     enum wire_kind kind;
-    /* Nonzero if the batch was rejected because the log does not know its producer. The client puts
-     * this opaque value in the retried PRODUCE request, to confirm that no earlier batch is
-     * pending. */
+    /* Nonzero if the leader rejected the batch because it has no state for the producer. The client
+     * copies this opaque value into the retried PRODUCE request. By doing so, it confirms that the
+     * batch is no duplicate, and that no earlier batch is pending. */
     int64_t resume_position;
-    bool is_final; /* The leader has decided the outcome of every attempt of this table write. */
+    /* For a write to a key-value table: this result is final, so no earlier attempt of the write
+     * can still take effect. */
+    bool is_final;
 };
 
 static struct status response_status(struct wire_message *response)
@@ -50,9 +52,9 @@ static struct status response_status(struct wire_message *response)
     return status;
 }
 
-/* Set the resume_position field of @call's PRODUCE request, for a retry. Changing the encoded
- * request in place is safe: every attempt has been answered, so no connection is still sending
- * it. */
+/* Set the resume_position field in the PRODUCE request of @call, before it is retried. Changing the
+ * encoded request in place is safe, because every earlier attempt has been answered, and so no
+ * connection is still sending it. */
 static bool set_resume_position(struct client_call *call, int64_t position)
 {
     struct transport_buffer *frame = call->frame;
@@ -70,8 +72,8 @@ static bool set_resume_position(struct client_call *call, int64_t position)
 }
 
 /* Return whether the controller's metadata confirms that the topic of @call was deleted. An error
- * from another node is no proof, because that node may still have to create its replica. Also
- * request a metadata refresh while the partition has no leader. */
+ * from another node is no proof, because that node may not have created its replica yet. As a side
+ * effect, request a metadata refresh if the partition has no leader. */
 static bool topic_is_deleted(struct client *client, const struct client_call *call)
 {
     const struct client_partition *partition = call->partition;
@@ -87,13 +89,16 @@ static bool topic_is_deleted(struct client *client, const struct client_call *ca
     return topic->confirmed_ns >= call->started_ns && (topic->is_missing || is_replaced);
 }
 
-/* If @call may go to any node, make its retry go to the next one. */
+/* A node has responded that it is busy. If the request @call may go to any node, make its retry go
+ * to a different one. */
 static void avoid_busy_node(struct client *client,
                             const struct client_call *call,
                             const struct status *status)
 {
     if (status->kind == WIRE_METADATA_RESPONSE && call->target == CLIENT_CONTROLLER) {
-        client->controller = 0; /* A node without metadata is not the controller. */
+        /* A "busy" response to a metadata request means that the node has no metadata yet, so it
+         * cannot be the controller. */
+        client->controller = 0;
     }
     bool seeks_controller = call->target == CLIENT_CONTROLLER && client->controller == 0;
     if (call->target == CLIENT_ANY || seeks_controller) {
@@ -136,17 +141,18 @@ static bool can_retry(struct client *client, struct client_call *call, const str
         if (!stream || stream->is_broken) {
             return false;
         }
-        /* An append was rejected. Retry it in two cases. First, an earlier append is still pending:
-         * resending that one fills the gap in sequence numbers. Second, the leader has forgotten
-         * this producer, and no earlier attempt can have appended the batch (PRD-5). The retry then
-         * echoes the leader's resume_position to declare that it is no duplicate. */
+        /* The leader has rejected an append. Retry it in two cases. If an earlier append is still
+         * pending, the cause is a gap in the sequence numbers, which resending that append will
+         * fill. If the leader has forgotten this producer, retry only if no earlier attempt can
+         * have appended the batch (PRD-5). That retry carries the leader's resume_position, which
+         * tells the leader that the batch is not a duplicate. */
         if (stream_first(stream) != call) {
             return true;
         }
         return status->resume_position > 0 && !call->is_outcome_unknown &&
                set_resume_position(call, status->resume_position);
-    /* Retry once at the leader, because a follower may lack something that the leader has, such as
-     * a new index. */
+    /* If a request to a follower has failed, retry it once at the leader. The follower may lack
+     * something that the leader has, such as a table's new index. */
     default:
         return call->prefers_replica && call->tries == 0;
     }
@@ -159,7 +165,8 @@ static void call_retry(struct client *client, struct client_call *call)
     uint64_t wait_ns = CLIENT_BACKOFF_NS << MIN(call->tries, 6);
     ASSERT(call->state == CALL_SENT);
 
-    /* Elections are short, so keep the delays short while searching for the leader. */
+    /* While the request is looking for a new leader, keep the retry delays short, because an
+     * election finishes quickly. */
     uint64_t search_ns = (now_ns - call->started_ns) / SEARCH_PARTS + 4 * CLIENT_BACKOFF_NS;
     bool is_search = call->error.code == PYR_ERR_NOT_LEADER || call->error.code == PYR_ERR_TIMEOUT;
     if (is_search) {
@@ -210,7 +217,7 @@ static bool call_apply_status(struct client *client,
     (void)err_set(&call->error, status->err, "%.*s", (int)status->message.count,
                   (const char *)status->message.data);
     if (status->err == PYR_ERR_DISK_FULL && client->fails_on_full_disk) {
-        /* Let the call expire instead of failing it here, so that it reports a timeout if an
+        /* Make the request expire instead of failing it here. It then reports a timeout if an
          * earlier attempt may have taken effect. */
         call->deadline_ns = io_now_mono_ns(client->io);
     }
@@ -218,8 +225,8 @@ static bool call_apply_status(struct client *client,
      * forgotten. The caller must build a new request for those. */
     bool needs_new_request = status->is_final || (status->kind == WIRE_TABLE_WRITE_RESPONSE &&
                                                   status->resume_position > 0);
-    /* Retry an offset commit for an unknown topic for a second, because the coordinator may not
-     * have heard of a new topic yet. */
+    /* If an offset commit fails because the topic is unknown, keep retrying for one second. The
+     * coordinator may not have heard of a new topic yet. */
     bool is_early_commit = status->kind == WIRE_OFFSETS_COMMIT_RESPONSE &&
                            status->err == PYR_ERR_NOT_FOUND &&
                            io_now_mono_ns(client->io) - call->started_ns < NS_PER_S;
@@ -262,8 +269,9 @@ static bool has_rows(uint32_t kind)
 }
 
 /* Return whether responses of @kind are copied out of their frame before decoding, so that the
- * frame can be released at once. Callers keep such lists while they send further requests, and a
- * connection is not read while unreleased frames fill its receive window. */
+ * frame can be released at once. These responses are lists that callers keep while they send
+ * further requests. If they kept the frames, those could fill the connection's receive buffer, and
+ * no further response would be read. */
 static bool is_copied(uint32_t kind)
 {
     return has_rows(kind) && kind != WIRE_TABLE_READ_RESPONSE && kind != WIRE_TABLE_SCAN_RESPONSE;
@@ -331,8 +339,9 @@ void calls_on_response(struct client *client,
     }
     bool is_complete = is_current && call_apply_status(client, call, &status);
     if (is_complete) {
-        /* PYR_ERR_CONDITION means a failed conditional append only if the response has an end
-         * offset. Without one, it means a gap in the producer's sequence numbers. */
+        /* In a produce response, PYR_ERR_CONDITION has two meanings. If the response has an end
+         * offset, a conditional append has failed. Otherwise the producer's sequence numbers have a
+         * gap. */
         call->is_condition_failed = response.kind == WIRE_PRODUCE_RESPONSE &&
                                     status.err == PYR_ERR_CONDITION &&
                                     response.as.produce_response.offset_end >= 0;

@@ -49,8 +49,8 @@ static struct client_link *leader_link(struct client *client,
 {
     const struct client_call *first = call->stream ? stream_first(call->stream) : NULL;
     if (first && first->state == CALL_SENT) {
-        /* Calls on the same stream must reach the log in order (CLI-3). An earlier one is still in
-         * flight, so use its connection. */
+        /* The requests of one producer to a partition must reach the log in order (CLI-3). An
+         * earlier one is still in flight, so use the same connection. */
         return first->link;
     }
     struct client_link *link = links_find(client, call->partition->leader, call->lane);
