@@ -11,13 +11,14 @@
 
 #define REPEAT_NS UINT64_C(500000000)
 
-/* How long a node that knows of no peers waits at startup in case some connect (FRM-4). This covers
- * three of their connection attempts. */
+/* How long a node that knows of no peers waits at startup, in case some connect to it (FRM-4). This
+ * is long enough for a peer to make three connection attempts. */
 #define AWAIT_PEERS_NS (NS_PER_MS * 3 * TRANSPORT_RETRY_MS_MAX_DEFAULT)
 
-/* A node's incarnation counts its starts and must never repeat, even if its disk is lost. A node
- * that joins a cluster with an empty disk therefore continues from Unix time in ms / START_MS. That
- * exceeds its earlier incarnations unless it restarted more than once per START_MS on average. */
+/* A node's incarnation number increases each time it starts, and must never repeat. A node that
+ * joins a cluster with an empty disk has lost its last number, so it takes the Unix time in ms
+ * divided by START_MS. That exceeds all its earlier numbers, unless it has restarted more than once
+ * per START_MS on average. */
 #define START_MS 8000
 
 /* Return how many of the configured nodes take part in forming a new cluster. They are those with
@@ -192,7 +193,8 @@ static void advance_proposal(struct bootstrap *bootstrap)
     }
 }
 
-/* Broadcast this node's bootstrap state. Any node of a formed cluster replies BOOTSTRAP_DONE. */
+/* Send BOOTSTRAP_RESPONSE to all configured nodes, to find out whether the cluster has formed. A
+ * node that belongs to a formed cluster replies BOOTSTRAP_DONE. */
 static void broadcast_form_response(struct broker_shard *broker)
 {
     const struct broker_node *node = broker->node;
@@ -225,8 +227,8 @@ static void save_identity(struct broker_shard *broker, bool has_peers)
     }
 }
 
-/* Wait until all other configured nodes are reachable, then record on disk that this node is no
- * longer alone (FRM-3). */
+/* This node has always run alone, but its configuration now lists other nodes. Wait until they are
+ * all reachable, then record on disk that this node has peers (FRM-3). */
 static void await_first_peers(struct bootstrap *bootstrap)
 {
     struct broker_shard *broker = bootstrap->broker;
@@ -266,8 +268,8 @@ void bootstrap_update_identity(struct bootstrap *bootstrap)
 void broker_on_unknown_peer(const struct broker_node *node, const struct frame_sender *sender)
 {
     struct identity *identity = node->identity;
-    /* Ignore a node that has no cluster id. It is about to be added, and does not show that this
-     * node had peers. */
+    /* Ignore a sender that has no cluster id yet. It is a new node that is about to be added, so it
+     * is no evidence that this node once belonged to a larger cluster. */
     bool has_joined = !cluster_equal(&(struct cluster_id){{0}}, sender->cluster.value);
     bool is_ours = identity->state != IDENTITY_FORMED ||
                    cluster_equal(&identity->cluster, sender->cluster.value);
@@ -282,9 +284,10 @@ enum pyr_err bootstrap_check_alone(const struct broker_shard *broker, struct pyr
 {
     int32_t other = broker->node->identity->refused_node;
 
-    /* A connection from a removed node does not mean that this node's data is out of date. Such a
-     * node has a record in the node list. The exception is a node that was only deleted from the
-     * configuration, and then `has_peers` is set. */
+    /* This node believes that it is alone, and has refused a connection from node `other`. That is
+     * harmless if `other` was removed from the cluster. A removed node normally has an entry in the
+     * node list. If it was only deleted from the configuration file, it has no entry, but
+     * `has_peers` is set. */
     if (other == 0 || broker->node->identity->has_peers ||
         broker->manager->node_list.nodes[other].version > 0) {
         return PYR_OK;
@@ -443,14 +446,17 @@ static void on_form(struct broker_shard *broker, const struct wire_message *mess
     send_form_response(broker, message->sender.node, &error);
 }
 
-/* Handle BOOTSTRAP_RESPONSE. Only the node that proposed the cluster and nodes that have already
- * joined it react; otherwise two waiting nodes would reply to each other forever. */
+/* Handle a peer's BOOTSTRAP_RESPONSE. Only two kinds of node react to it: the one that proposed the
+ * cluster, and those that have already joined it. Otherwise two nodes that are both waiting would
+ * reply to each other forever. */
 static void on_form_response(struct bootstrap *bootstrap, const struct wire_message *message)
 {
     struct broker_shard *broker = bootstrap->broker;
     const struct identity *identity = broker->node->identity;
     const struct wire_outcome *outcome = &message->as.outcome;
-    if (outcome->error != PYR_OK) { /* Log the rejection, even if it concerns an older proposal. */
+    if (outcome->error != PYR_OK) {
+        /* The peer has rejected a proposal to form the cluster. Log that, even if the proposal is
+         * not the latest one. */
         broker_log_warning(broker, "bootstrap_rejected", "node %d: %.*s",
                            message->sender.node.value, (int)outcome->message.count,
                            (const char *)outcome->message.data);

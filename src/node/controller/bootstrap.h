@@ -57,10 +57,15 @@ struct bootstrap {
     uint64_t next_ns; /* Time of the next retransmission. */
     /* Whether each initial voter has accepted the proposed cluster id and list of voters. */
     bool has_accepted[CLUSTER_FOUNDERS_MAX];
-    bool awaits_peers;       /* The node is waiting for peers that it does not know (FRM-4). */
-    uint32_t logged_missing; /* Number of missing nodes last logged. */
+    /* The node knows of no peers, and is waiting at startup in case some connect to it (FRM-4). */
+    bool awaits_peers;
+    /* How many nodes were missing when this node last logged that it is waiting to form the
+     * cluster. */
+    uint32_t logged_missing;
     struct file_write *write;
-    bool has_unsaved_level; /* The identity file lacks the current feature level. */
+    /* The cluster's feature level (like Kafka's metadata.version) has risen, and the new level is
+     * not yet saved in this node's identity file. */
+    bool has_unsaved_level;
 };
 
 /** Advance the bootstrap. Return whether the metadata log may be opened. Blocks while writing
@@ -71,12 +76,12 @@ bool bootstrap_step(struct bootstrap *bootstrap);
 bool bootstrap_is_pending(const struct bootstrap *bootstrap);
 
 /** Update the node's identity file if it is out of date. Once the metadata log has other voters,
- * the file records that this node has had peers, so that later starts need not wait for all of them
- * (FRM-3). It also records a new feature level. */
+ * the file records that this node has peers. At later starts, the node then need not wait until all
+ * of them are reachable (FRM-3). The file also records the cluster's feature level. */
 void bootstrap_update_identity(struct bootstrap *bootstrap);
 
-/** Fail if this node believes that it is alone, but a node of its cluster has tried to connect. Its
- * data directory is then empty or out of date (FRM-4). */
+/** Fail if this node believes that it is the only node, but another node of its cluster has tried
+ * to connect. That means that this node's data directory is empty or out of date (FRM-4). */
 MUST_CHECK enum pyr_err bootstrap_check_alone(const struct broker_shard *broker,
                                               struct pyr_error *reterr);
 

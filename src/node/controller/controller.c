@@ -27,8 +27,8 @@
 
 /* -- Inputs -- */
 
-/* Mark nodes that have been down long enough to have their replicas replaced. A new controller
- * restarts the timers. */
+/* Mark the nodes that have been down for so long that their replicas must be moved to other nodes.
+ * The downtime counts from when this node became the controller at the earliest. */
 static void update_lost_nodes(struct metadata_manager *manager)
 {
     const struct broker_shard *broker = manager->broker;
@@ -107,7 +107,8 @@ enum pyr_err controller_change_topic(struct metadata_manager *manager,
     ASSERT_STATIC(sizeof *args->assigneds == sizeof *assignment.nodes, "a row is only a node id");
 
     string_copy(args->name, name, sizeof name);
-    /* A coordinator's topic is created when the first client needs it, and has fixed settings. */
+    /* The internal topics of the group and transaction coordinators are created when a client first
+     * needs them. Their settings are fixed. */
     if (op->kind == OP_TOPIC_CREATE && cluster_topic_has_coordinators(bytes_of_text(name))) {
         ASSERT_STATIC(TXN_PARTITIONS == OFFSETS_PARTITIONS, "both topics have the same settings");
         /* The segment size is the default, except in tests that want the log compacted early. */
@@ -209,7 +210,9 @@ enum pyr_err controller_change_config(struct metadata_manager *manager,
         err = group_config_alter(ctx, &request, &alteration, &manager->change, reterr);
     } else {
         err = cluster_config_alter(ctx, &request, changes, &manager->change, reterr);
-        manager->periodic_ns = 0; /* Pass a changed default on to the topics without delay. */
+        /* A changed cluster setting may be the default of topic settings. Run the periodic task
+         * that updates the topics without delay. */
+        manager->periodic_ns = 0;
     }
     if (err == PYR_ERR_INVALID) {
         *ctx->ret_rejected = REQUEST_PART_CONFIG;
@@ -276,10 +279,10 @@ static enum pyr_err register_node(struct metadata_manager *manager,
     if (!is_self && !peer) {
         return PYR_OK;
     }
-    /* Once any node has been added or removed at runtime, a new node must have been added that way
-     * too, because other nodes may not have it in their configurations. The new node must also
-     * acknowledge the current list, because the handshake may be that of a removed node which had
-     * the same id. */
+    /* Once the list of nodes has been changed at runtime, the other nodes' configuration files may
+     * lack this node. So register a new node only if it was added at runtime too. Also wait until
+     * it has acknowledged the current list. Until then, the stored handshake may come from a
+     * removed node that had the same id. */
     uint64_t version = manager->node_list.version;
     bool lacks_confirmation =
         peer && version > 0 && (entry->version == 0 || peer->node_list_version != version);
@@ -349,8 +352,9 @@ static enum pyr_err evaluate_maintenance(struct metadata_manager *manager,
                                          struct pyr_error *reterr)
 {
     if (manager->change.batch.count == 0) {
-        /* The reports of finished reassignments can be cleared before the change commits, because
-         * the leaders repeat them. */
+        /* Clear the reports of finished reassignments now, although the metadata change that
+         * records them may fail to commit. If it does, the partitions' leaders send their reports
+         * again. */
         uint32_t count = manager->completed_move_count;
         manager->completed_move_count = 0;
         TRY(cluster_complete_reassignments(ctx, manager->completed_moves, count, &manager->change,
@@ -436,8 +440,8 @@ static void complete_request(struct metadata_manager *manager, struct op *op)
     if (topic && manager->change.topic.partition_count > 0) {
         topic_op_set_result(topic, &manager->change.topic);
     }
-    /* Log the settings that have no effect, because Kafka's responses have no field for a
-     * warning. */
+    /* Write the requested topic settings that have no effect to the server log, because Kafka's
+     * responses have no field for a warning. */
     for (uint32_t index = 0; topic && !topic->args.is_dry_run && index < topic->args.config_count;
          index++) {
         const struct wire_config_change *change = &topic->args.configs[index];
@@ -527,9 +531,10 @@ static bool process_next_request(struct metadata_manager *manager)
     return true;
 }
 
-/* Append a record for the first node whose registration changed, for example because its disk was
- * replaced. Return true if there is such a node. Topic requests must then wait, or a new partition
- * could be assigned to the old disk; with two replicas, it would never reach a quorum. */
+/* Append a metadata record for the first node whose registration has changed, for example because
+ * its disk was replaced. Return true if there is such a node. Requests to create topics must then
+ * wait, or a new partition could be assigned to the old disk. If that partition had two replicas,
+ * it would never reach a quorum. */
 static bool append_registrations(struct metadata_manager *manager)
 {
     const struct controller_ctx ctx = make_context(manager);
@@ -562,8 +567,9 @@ static bool run_periodic_task(struct metadata_manager *manager)
     reassignment_update_metadata_log(manager);
     bool has_task = evaluate_periodic_tasks(manager);
     manager->has_pending_change = has_task && append_change(manager, NULL) == PYR_OK;
-    /* A new controller gets here before it has applied the first entry of its epoch, so its first
-     * append fails. Retry at once in that case. */
+    /* A newly elected controller may get here before it has applied the first log entry of its
+     * epoch. Its append to the metadata log then fails. In that case, run the periodic tasks again
+     * at once, instead of after the usual interval. */
     bool is_starting = has_task && (manager_controller(manager).value == 0 ||
                                     metadata_image_counts(manager->meta).nodes == 0);
     bool runs_again_at_once = manager->has_pending_change || is_starting;
@@ -628,8 +634,8 @@ void controller_enqueue(struct broker_shard *broker, struct op *op)
     const struct topic_op *topic = as_topic_op(op);
     struct bytes name = topic ? topic->args.name : (struct bytes){0};
 
-    /* A name that is too long or contains a NUL would be truncated, and could match another
-     * topic. */
+    /* Reject a topic name that is too long or contains a NUL. It would be truncated later, and
+     * could then match a different topic. */
     if (name.count > TOPIC_NAME_BYTES_MAX || (name.count > 0 && memchr(name.data, 0, name.count))) {
         op_fail_as(broker, op, STATUS_INVALID_REQUEST,
                    "a topic name must not contain a NUL byte or be longer than 249 bytes");

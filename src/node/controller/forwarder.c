@@ -42,8 +42,9 @@ static void on_copy_done(struct op *op)
         response->key = region_copy(results, (struct bytes){encoded.key, encoded.key_bytes});
         response->value = region_copy(results, (struct bytes){encoded.value, encoded.value_bytes});
     }
-    /* If this node could not decide, fail the call itself, so that the forwarding node sends the
-     * change again. */
+    /* If this node is not the controller, or has timed out, the change is neither accepted nor
+     * refused. Fail the forwarded request itself in that case, so that the forwarding node sends it
+     * again. */
     bool is_decided =
         response->refusal != PYR_ERR_NOT_LEADER && response->refusal != PYR_ERR_TIMEOUT;
     op_complete(broker, &change->op, is_decided ? STATUS_OK : op->status);
@@ -54,8 +55,8 @@ void forwarder_serve(struct broker_shard *broker, struct op *op)
 {
     const struct wire_metadata_change *args = &((struct message_op *)op)->args.metadata_change;
 
-    /* Only nodes may send this operation, because the change runs without ACL checks, under the
-     * account and author that the request names. */
+    /* Only nodes may send this operation, not clients. The change runs without ACL checks, and the
+     * controller trusts the request to say which user made it. */
     if (!op->session->is_internal) {
         op_fail_as(broker, op, STATUS_CLUSTER_DENIED, "only a node can forward a change");
         return;
@@ -101,7 +102,9 @@ static void on_call_done(struct op *call)
 
     topic->call = NULL;
     if (call->status == STATUS_TIMEOUT) {
-        return; /* The operation's deadline has passed too, which forwarder_step reports. */
+        /* The forwarded request has timed out, so the client's operation has too. forwarder_step
+         * reports that. */
+        return;
     }
     if (response->key.count > 0 &&
         metadata_record_decode(response->key, response->value, &record, NULL) == PYR_OK &&

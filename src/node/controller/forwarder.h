@@ -27,7 +27,7 @@
 struct forwarder {
     struct op_queue unanswered;
     struct op_queue answered;
-    uint64_t sweep_ns; /* When all waiting operations are next checked for a timeout. */
+    uint64_t sweep_ns; /* When to next check the forwarded operations for timeouts. */
 };
 
 /** Start @op, a struct topic_op, by forwarding it to the controller. If its `is_direct` flag is

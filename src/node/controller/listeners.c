@@ -107,7 +107,9 @@ enum pyr_err listeners_register(struct metadata_manager *manager,
 
     bool is_known = !peer || peer->has_sent_listeners;
     if (peer) {
-        peer->has_sent_listeners = false; /* Use each report once, as it may be outdated later. */
+        /* Use the listeners that the peer has reported only once, because they may be out of date
+         * by the next call. */
+        peer->has_sent_listeners = false;
     }
     if (!is_known || is_registered(ctx->meta, id, text)) {
         return PYR_OK;

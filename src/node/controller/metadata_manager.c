@@ -21,8 +21,12 @@
 #include "record/tier_mark.h"
 
 enum {
-    ACTS_MAX = 256,     /* Partitions examined per step. */
-    VIEWS_HELD_MAX = 8, /* A shard that keeps this many old views is woken. */
+    /* Maximum number of partitions that are checked for metadata changes in one event loop
+     * iteration. */
+    ACTS_MAX = 256,
+    /* A shard that still holds this many outdated copies of the cluster metadata is woken, so that
+     * it releases them. */
+    VIEWS_HELD_MAX = 8,
     /* Maximum bytes of the metadata log applied per step: a few dozen records. */
     METADATA_READ_BYTES_MAX = 8 << 10
 };
@@ -128,11 +132,11 @@ static uint64_t segment_age_ms(const struct cluster_topic *topic, uint64_t reten
     return retention_ms > 0 ? MIN(retention_ms, age_ms) : age_ms;
 }
 
-/* Return the membership that replica @self assumes until it reads one from the log. A replica that
- * was created with the partition assumes the initial voters. A replica added later assumes that the
- * other current replicas are the voters. It needs reachable voters, because at startup it asks them
- * whether its disk has lost acknowledged data (replication/rollback_check.c), and the initial
- * voters may all be gone. */
+/* Return the membership configuration that the replica @self assumes until it reads one from its
+ * log. A replica that was created with the partition assumes the initial voters. A replica that was
+ * added later assumes that the other current replicas are the voters, because the initial voters
+ * may all be gone. It needs voters that it can reach: at startup it asks them whether its own disk
+ * has lost acknowledged data (replication/rollback_check.c). */
 static struct quorum_config first_config(const struct cluster_topic *topic,
                                          const struct cluster_partition *partition,
                                          const struct replica_id *self)
@@ -145,7 +149,10 @@ static struct quorum_config first_config(const struct cluster_topic *topic,
     bool is_first = false;
 
     int32_t count = has_moved ? partition->initial_count : partition->replica_count;
-    if (count < config.rules.voter_count) { /* See metadata/partitions.h. */
+    if (count < config.rules.voter_count) {
+        /* The partition started with fewer replicas than its topic's original replication factor,
+         * because the cluster had shrunk. Choose quorum sizes for that number; see
+         * metadata/partitions.h. */
         config.rules = quorum_rules_for(config.rules, count);
     }
     memcpy(config.voters, first, sizeof partition->replicas);
@@ -158,9 +165,10 @@ static struct quorum_config first_config(const struct cluster_topic *topic,
     for (int32_t index = 0; index < held && others.rules.voter_count < REPLICATION_FACTOR_MAX;
          index++) {
         int32_t left = index - partition->replica_count;
-        /* Take the current replicas (`left` < 0) on other nodes as the voters. If there are none,
-         * take one replica that is being removed, so that the new replica has a peer to ask at
-         * startup. */
+        /* Take the partition's current replicas on other nodes as the voters. (`left` is negative
+         * for a current replica, and otherwise indexes the replicas that are being removed.) If
+         * there are none, take one that is being removed, so that the new replica has a peer to
+         * contact at startup. */
         bool is_needed = left < 0 || others.rules.voter_count == 0;
         const struct replica_id *one =
             left < 0 ? &partition->replicas[index] : &partition->removed[left];
@@ -173,8 +181,8 @@ static struct quorum_config first_config(const struct cluster_topic *topic,
 }
 
 /* Adjust the settings in @msg for a topic that `pyralog migrate` copies from another cluster.
- * During the migration, the copy must start where its source starts, so the migration trims it and
- * retention is turned off. */
+ * During the migration, the copy must have the same log start offset as its source. Retention is
+ * therefore turned off, and only the migration deletes old records. */
 static void apply_migration(const struct cluster_topic *topic, struct shard_msg *msg)
 {
     if (topic_is_migrating(topic)) {
@@ -187,8 +195,9 @@ static void apply_migration(const struct cluster_topic *topic, struct shard_msg 
     }
 }
 
-/* Return the limit on local retention that the setting @key of @topic gives, or 0 for no limit. If
- * the setting is negative, return @total, the topic's overall retention limit. */
+/* Return the limit on how much of the tiered @topic stays on the local disk, or 0 for no limit.
+ * @key names the setting, which is a time or a size. If that setting is negative, return @total,
+ * the topic's overall retention limit. */
 static uint64_t local_limit(const struct cluster_topic *topic,
                             enum topic_config key,
                             uint64_t total)
@@ -215,8 +224,8 @@ static void apply_tiering(const struct cluster_topic *topic,
     options->local_retention_ms = ms;
     options->local_retention_bytes = bytes;
     options->segment_bytes = MIN(cap, options->segment_bytes);
-    /* Let a segment last at least a second, or a tiny retention limit would start one for every
-     * batch. */
+    /* Segments roll by age, in proportion to the retention time. Count that time as at least a
+     * second, or a tiny setting would start a new segment for every batch. */
     options->segment_age_ms = segment_age_ms(topic, ms > 0 ? MAX(ms, 1000) : 0);
 }
 
@@ -231,10 +240,10 @@ static void apply_sync_policy(const struct cluster_topic *topic,
     options->interval_ns =
         (uint64_t)topic_config_number(topic, TOPIC_CONFIG_SYNC_INTERVAL_MS) * 1000000;
 
-    /* Limit the sync interval to half an election timeout wherever something waits for the fsync.
-     * In a cluster, a leadership transfer does, and a leader that waits a whole election timeout
-     * concludes that its disk is slow. Requests to a table or a coordinator wait for it even on a
-     * single node. */
+    /* Limit the time between fsyncs to half an election timeout, if anything has to wait for them.
+     * That is always so in a cluster: a leadership transfer waits for the fsync, and a leader that
+     * has waited a whole election timeout concludes that its disk is slow. On a single node, only
+     * requests to key-value tables and coordinators wait. */
     uint64_t short_ns = node->timeout_ns / 2;
     bool is_alone = node->dir->is_only_node && !node->can_grow;
     bool is_awaited = options->is_internal || topic_config_number(topic, TOPIC_CONFIG_TABLE) != 0;
@@ -311,7 +320,8 @@ static struct shard_msg *make_partition_msg(struct metadata_manager *manager,
         return NULL; /* The partition is not assigned to this node. */
     }
     if (!is_here && (is_alive || is_over)) { /* NOD-4 */
-        return NULL; /* It is assigned only to a disk that this node no longer has. */
+        /* The replica was assigned to this node's previous disk, which has since been replaced. */
+        return NULL;
     }
     bool is_start = is_alive && !is_over;
     size_t bytes = is_start ? sizeof(struct start_replica_msg) : sizeof(struct shard_msg);
@@ -395,8 +405,8 @@ static bool start_next_change(struct metadata_manager *manager)
     uint64_t end = metadata_image_changes_end(manager->meta);
     if (manager->seen == end) {
         bool becomes_current = !manager->is_current && manager_is_caught_up(manager);
-        /* The metadata is now up to date. Rescan all partitions, because creating logs and starting
-         * reassignments had to wait for that. */
+        /* The metadata is now up to date. Go through all partitions again, because no log could be
+         * created and no reassignment started while it was not. */
         if (becomes_current) {
             manager->is_current = true;
             manager->known_end = 0;
@@ -419,8 +429,8 @@ static bool start_next_change(struct metadata_manager *manager)
         manager->walk = MANAGER_WALK_TOPIC;
         manager->walked = (struct cluster_partition){.topic = change.topic, .number = -1};
     }
-    /* A new partition is handled when its topic is scanned, so a partition record needs handling
-     * only if the partition was reassigned. */
+    /* The replicas of a new partition are started when its topic's record is handled. So a
+     * partition's own record needs handling only if the partition was reassigned. */
     struct cluster_partition partition;
     bool has_moved =
         change.kind == METADATA_RECORD_PARTITION &&
@@ -544,8 +554,9 @@ void manager_on_stray_check(struct metadata_manager *manager, struct shard_msg *
     struct cluster_topic topic;
     int32_t number = 0;
     const struct topic_id id = cluster_log_topic(&msg->log, &number);
-    /* Treat the log as gone only if the metadata says that its topic was deleted and its data may
-     * be removed. A topic that is missing from this node's metadata may have just been created. */
+    /* Treat the log as gone only if the metadata marks its topic as permanently deleted. It is not
+     * enough that this node's metadata lacks the topic, because the topic may have just been
+     * created. */
     bool is_purged =
         metadata_image_topic(manager->meta, &id, &topic) && topic.state == CLUSTER_TOPIC_PURGED;
     uint32_t from = msg->from;
@@ -556,7 +567,9 @@ void manager_on_stray_check(struct metadata_manager *manager, struct shard_msg *
     if (is_gone && from == broker->index) {
         replica_manager_enqueue(broker, msg);
     } else if (!is_gone || !broker->env.post_shard_msg(broker->env.ctx, from, msg)) {
-        shard_msg_free(broker, msg); /* Safe to drop: the shard repeats its query periodically. */
+        /* The message is safe to drop, because the shard periodically asks again whether its log is
+         * still needed. */
+        shard_msg_free(broker, msg);
     }
 }
 
@@ -689,14 +702,15 @@ static void wake_holders_of_views(struct broker_shard *broker)
         }
         msg->kind = SHARD_MSG_RELEASE_VIEW;
         if (!broker->env.post_shard_msg(broker->env.ctx, shard, msg)) {
-            shard_msg_free(broker, msg); /* The shard has other messages, which wake it. */
+            /* The shard's mailbox is full, so the messages in it will wake the shard anyway. */
+            shard_msg_free(broker, msg);
         }
     }
 }
 
 /* Publish a new read-only copy of the cluster metadata to all shards, if anything has changed.
- * Changes from the metadata log are included only if the in-memory metadata @is_complete. Return
- * false if memory ran out. */
+ * @is_complete says whether enough of the metadata log has been applied to give a consistent state.
+ * If not, the copy leaves out the changes from that log. Return false if memory ran out. */
 static bool publish_view(struct metadata_manager *manager, bool is_complete)
 {
     struct broker_shard *broker = manager->broker;
@@ -721,7 +735,8 @@ static bool publish_view(struct metadata_manager *manager, bool is_complete)
 bool manager_step(struct metadata_manager *manager)
 {
     if (manager->broker->is_stopping && !manager->log) {
-        return !publish_view(manager, false); /* Do not reopen the log during shutdown. */
+        /* The node is shutting down, so do not reopen the metadata log. */
+        return !publish_view(manager, false);
     }
     if (!manager->log) {
         const struct pyr_error error = bootstrap_pending_error(manager->broker);

@@ -28,7 +28,8 @@
 #include "node/shard/applier.h"
 #include "node/shard/shard_msg.h"
 
-/* Maximum number of completed reassignments recorded in one batch. */
+/* Maximum number of completed reassignments that the controller records in one batch of the
+ * metadata log. */
 #define COMPLETED_MOVES_MAX 64
 
 /* The maximum number of members of the metadata log: its voters and its learners. */
@@ -46,11 +47,12 @@ enum manager_walk {
 
 /* The producer ids that this node hands out; see producer_ids.c. */
 struct producer_ids {
-    int64_t next; /* The range of ids in the current block that are still unused. */
+    int64_t next; /* The next unused producer id in this node's current block of ids. */
     int64_t end;
-    uint64_t block_count; /* Blocks received since startup. */
-    uint64_t retry_ns;    /* Earliest time to ask the controller again. */
-    bool is_calling;      /* A request for a block is in flight. */
+    /* The number of blocks of producer ids that this node has received since startup. */
+    uint64_t block_count;
+    uint64_t retry_ns; /* Earliest time to ask the controller again. */
+    bool is_calling;   /* A request for a block is in flight. */
 };
 
 struct metadata_manager {
@@ -58,12 +60,13 @@ struct metadata_manager {
     struct bootstrap bootstrap;
     struct metadata_image *meta;
     struct hosted_partition *log; /* The replica of __meta; NULL before the cluster is formed. */
-    struct applier applier;       /* Applies the metadata log to the metadata image. */
+    /* Reads the metadata log, and applies its records to the in-memory metadata (`meta`). */
+    struct applier applier;
     /* An allocation failed partway through a change to the in-memory cluster metadata (`meta`).
      * Only a restart repairs that, so broker_health makes the process exit. */
     bool has_partial_change;
 
-    /* Progress of notifying the shards (OFC-2). */
+    /* The following fields track which metadata changes the shards have been told of (OFC-2). */
     /* Sequence number of the next metadata change to send to the shards. If a scan of partitions is
      * in progress (see `walk`), that scan finishes first. */
     uint64_t seen;
@@ -88,10 +91,14 @@ struct metadata_manager {
     struct op *pending_request;
     struct controller_result change;
     struct replica_response append_result; /* Result of appending the change. */
-    uint8_t *memory;                       /* Batch buffer of CLUSTER_DECISION_BYTES_MAX. */
-    bool is_unreachable[EPOCH_NODES];      /* Nodes that were unreachable at the last check. */
-    bool is_lost[EPOCH_NODES];             /* Nodes unreachable for longer than replace_after_ms. */
-    uint64_t unreachable_ns[EPOCH_NODES];  /* When each node became unreachable. */
+    /* The buffer in which a metadata change is built as one batch. Its size is
+     * CLUSTER_DECISION_BYTES_MAX. */
+    uint8_t *memory;
+    bool is_unreachable[EPOCH_NODES]; /* Nodes that were unreachable at the last check. */
+    /* For each node id: the node has been unreachable for longer than replace_after_ms, so its
+     * replicas may be moved to other nodes. */
+    bool is_lost[EPOCH_NODES];
+    uint64_t unreachable_ns[EPOCH_NODES]; /* When each node became unreachable. */
     /* True if this node, as controller, is timing how long other nodes have been unreachable. The
      * timers (`unreachable_ns`) must be cleared when it stops being controller. */
     bool has_down_timers;
@@ -100,7 +107,7 @@ struct metadata_manager {
     struct inheritance inheritance;
     uint32_t completed_move_count; /* Completed reassignments not yet recorded. */
     struct cluster_reassignment_done completed_moves[COMPLETED_MOVES_MAX];
-    uint64_t open_ns; /* Earliest retry after the log failed to open. */
+    uint64_t open_ns; /* When to try again to open the metadata log after a failure. */
 };
 
 /* -- metadata_manager.c -- */
@@ -115,7 +122,7 @@ void manager_close(struct metadata_manager *manager);
  * closed. */
 void manager_forget_log(struct broker_shard *broker);
 
-/** Return the state of the controller on @broker, which may be any shard. */
+/** Return the controller's state if @broker is shard 0, and all zeros on any other shard. */
 struct controller_state manager_controller_state(struct broker_shard *broker);
 
 /** Run pending work. Return true if work remains that no event will trigger, so the caller must
@@ -135,8 +142,8 @@ void manager_fail_requests(struct metadata_manager *manager);
  * remove the log if its topic was permanently deleted or the replica has moved to another node. */
 void manager_on_stray_check(struct metadata_manager *manager, struct shard_msg *msg);
 
-/** Return the controller, or node 0 if none is known. This node names itself only after it has
- * applied all records from before its epoch. */
+/** Return the controller's node id, or 0 if none is known. If this node leads the metadata log, it
+ * counts as the controller only once it has applied all records from earlier epochs. */
 struct node_id manager_controller(const struct metadata_manager *manager);
 
 /** Return whether this node's in-memory metadata includes everything that was committed before the
@@ -214,8 +221,9 @@ void topic_op_set_result(struct topic_op *op, const struct cluster_topic *topic)
  * admin request or periodic task. On any other node, fail the queued requests. */
 void controller_step(struct metadata_manager *manager);
 
-/** Handle the report that @log has finished its reassignment number @move. If this node is the
- * controller, queue the report; otherwise forward it to the controller. */
+/** Handle a leader's report that the reassignment of @log with the sequence number @move has
+ * finished. If this node is the controller, queue the report. Otherwise forward it to the
+ * controller. */
 void manager_on_reassigned(struct metadata_manager *manager,
                            const struct log_id *log,
                            uint32_t move);

@@ -11,8 +11,8 @@
 
 #define NODE_LIST_REPEAT_NS UINT64_C(500000000)
 
-/* A decommissioned node that has no replicas, but is listed in node.cluster_nodes, is removed once
- * it has been down for this long. */
+/* A decommissioned node is normally removed from the cluster once it has no replicas. If the
+ * setting node.cluster_nodes still lists it, it must also have been down for this long. */
 #define REMOVE_AFTER_NS (120 * NS_PER_S)
 
 static void count_nodes(struct metadata_manager *manager)
@@ -48,7 +48,9 @@ static void merge_record(struct metadata_manager *manager, const struct cluster_
     if (manager->log && has_moved) {
         broker_log(manager->broker, "node_address_changed", "node %" PRId32 " is now at %s",
                    entry->id.value, entry->address);
-    } else if (manager->log) { /* Log nothing for the records that the node loads at startup. */
+    } else if (manager->log) {
+        /* Write no log message for the entries that are loaded at startup, before the metadata log
+         * is open. */
         broker_log(manager->broker, entry->address[0] ? "node_added" : "node_removed",
                    "node %" PRId32 " was %s%s", entry->id.value,
                    entry->address[0] ? "added at " : "removed from the cluster", entry->address);
@@ -332,7 +334,8 @@ static void describe_cluster(struct broker_shard *broker, struct message_op *op)
     const struct metadata_view *view = service_metadata(broker);
     struct wire_node_add_response *result = &op->result.node_add_response;
 
-    region_clear(&op->op.results); /* Free the result of an earlier evaluation. */
+    /* The controller may evaluate a request more than once, so free any earlier result. */
+    region_clear(&op->op.results);
     struct wire_peer *rows = region_alloc(&op->op.results, view->node_count, sizeof *rows);
     for (uint32_t index = 0; rows && index < view->node_count; index++) {
         rows[index].node = view->nodes[index].id;
@@ -383,8 +386,9 @@ enum pyr_err node_list_add(struct metadata_manager *manager,
                        "use pyralog cluster set-address",
                        args->node.value, has_joined ? node.peer_address : entry->address);
     }
-    /* A retry skips the checks, but writes the record again: only a successful append proves that
-     * this node's list is current. */
+    /* If this request repeats an addition that the node list already shows, skip the checks. Still
+     * write the metadata record again, because only a successful append proves that this node's
+     * list is up to date. */
     if (!is_retry) {
         TRY(check_addition(manager, args, reterr));
     }
@@ -406,7 +410,8 @@ static bool is_drained(const struct metadata_manager *manager, struct node_id id
             is_needed = true;
         }
     }
-    /* The replicas of deleted topics cannot move. They are replaced if the topic is restored. */
+    /* Replicas of deleted topics do not keep the node in the cluster, because they cannot be
+     * reassigned. If such a topic is restored, they are replaced then. */
     struct cluster_partition hosted = {0};
     while (!is_needed && metadata_image_next_hosted(manager->meta, id, &hosted)) {
         struct cluster_topic topic;
@@ -439,7 +444,8 @@ void reassignment_update_metadata_log(struct metadata_manager *manager)
 {
     struct replica_id members[METADATA_MEMBERS_MAX];
 
-    /* A controller that is still replaying the log would drop the voters that it has not seen. */
+    /* Wait until the controller has applied the whole metadata log. Before that, it does not know
+     * all nodes, and would remove the unknown ones from the log's voters. */
     if (!replica_leads(manager->log->replica, NULL) || !manager_is_caught_up(manager)) {
         return;
     }

@@ -22,10 +22,14 @@ struct node_list {
     /* The nodes, indexed by id. A node is in the list if it has an address. Version 0 means that
      * the entry comes from the configuration. */
     struct cluster_peer nodes[EPOCH_NODES];
-    uint64_t version;       /* The sum of all versions, which grows with every change. */
+    /* The version of the whole list: the sum of the entries' versions, so it grows with every
+     * change. */
+    uint64_t version;
     uint64_t saved_version; /* The last `version` saved to disk and given to the transport. */
-    uint32_t image_version; /* cluster_counts.peer_versions when the image was last read. */
-    uint64_t next_ns;       /* When to send the list, or retry saving it. */
+    /* The value of cluster_counts.peer_versions when this list was last updated from the in-memory
+     * metadata. A different value means that a node has changed. */
+    uint32_t image_version;
+    uint64_t next_ns; /* When to send the list, or retry saving it. */
     struct file_write *write;
 };
 
