@@ -69,8 +69,9 @@ static void usage_append(struct usage_series *series, int64_t time_ms, int64_t v
     series->values[series->count++] = value;
 }
 
-/* Return the growth per millisecond over the last @interval_count intervals, without the largest
- * burst. It is 0 if the series has fallen. */
+/* Return the growth of @series per millisecond over the last @interval_count sampling intervals.
+ * The short period with the most growth is left out, so that a single burst does not count. The
+ * result is 0 if usage has fallen. */
 static double rate_over(const struct usage_series *series, int64_t interval_ms, int interval_count)
 {
     const int64_t *times_ms = series->times_ms;
@@ -87,8 +88,9 @@ static double rate_over(const struct usage_series *series, int64_t interval_ms, 
     int64_t burst = 0;
     for (uint32_t start = first; start < last; start++) {
         uint32_t end = start + 1;
-        /* The first interval does not count toward the burst's duration, because it may include
-         * downtime. */
+        /* Find the end of a time window of length burst_ms that begins at sample `start`. The
+         * window's first sampling interval does not count toward its length, because the node may
+         * have been down for part of that interval. */
         while (end < last && times_ms[end + 1] - times_ms[start + 1] < burst_ms) {
             end++;
         }
@@ -130,8 +132,8 @@ int64_t disk_forecast_ms(const struct disk_history *history,
     double bounded_growth = (rate - lasting_rate) * (double)headroom->duration_ms;
     bounded_growth = MIN(bounded_growth, (double)headroom->amounts[resource]);
 
-    /* `remainder` is what will still be free once retention has stopped the growth of all logs that
-     * it limits. */
+    /* Logs with a retention limit stop growing at some point. `remainder` is the space that will
+     * still be free after their growth. */
     double remainder = (double)available - bounded_growth;
     if (rate <= 0 || (remainder > 0 && lasting_rate <= 0)) {
         return INT64_MAX;

@@ -20,16 +20,20 @@ enum disk_resource { DISK_BYTES_USED, DISK_INODES_USED, DISK_RESOURCES };
 enum {
     /* Minimum length of a history, in sampling intervals, for which a forecast is made. */
     FORECAST_INTERVALS_MIN = 8,
-    /* Number of sampling intervals that a forecast looks back, and that it warns ahead. */
+    /* A forecast uses the samples of this many past sampling intervals. It warns if the disk will
+     * be full within the same number of future intervals. */
     FORECAST_HORIZON_INTERVALS = 56,
     FORECAST_SAMPLES_MAX = FORECAST_HORIZON_INTERVALS + 1,
     FORECAST_FILE_BYTES = 12 + (FORECAST_SAMPLES_MAX * (8 + (16 * DISK_RESOURCES))),
 };
 
 struct disk_sample {
-    int64_t time_ms; /* When the sample was taken, on the expiry clock, which includes downtime. */
+    /* When the sample was taken. The time is that of the clock used for retention
+     * (io/expiry_clock.h), which also counts the time when the node was down. */
+    int64_t time_ms;
     int64_t used[DISK_RESOURCES];
-    int64_t bounded[DISK_RESOURCES]; /* The part of `used` that retention limits. */
+    /* The part of `used` that belongs to logs with a retention limit. */
+    int64_t bounded[DISK_RESOURCES];
 };
 
 struct disk_history {
@@ -37,7 +41,7 @@ struct disk_history {
     struct disk_sample samples[FORECAST_SAMPLES_MAX]; /* The samples, oldest first. */
 };
 
-/* Upper bounds on the future growth of the logs that retention limits. */
+/* Upper bounds on how much more the logs that have a retention limit can grow. */
 struct disk_headroom {
     int64_t amounts[DISK_RESOURCES];
     int64_t duration_ms;
@@ -51,8 +55,9 @@ struct bounded_log {
     int64_t age_ms_max;
 };
 
-/** Add to @headroom how much @log can still grow before retention limits it. Look ahead as far as a
- * forecast does whose samples are @interval_ms apart. */
+/** Add to @headroom how much @log can still grow before retention limits it. Consider only growth
+ * within the period that the forecast covers, which is a fixed number of sampling intervals of
+ * @interval_ms. */
 void disk_headroom_add(struct disk_headroom *headroom,
                        const struct bounded_log *log,
                        int64_t interval_ms);

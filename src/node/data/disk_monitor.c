@@ -13,8 +13,8 @@
 #define SURVEY_INTERVAL_NS   (10 * NS_PER_S)
 #define TRIM_INTERVAL_NS     (50 * NS_PER_MS)
 #define WARN_INTERVAL_NS_MIN (300 * NS_PER_S)
-/* No samples are stored for this long after a start. By then the node has opened its replicas, and
- * knows how long it was down. */
+/* No disk usage samples are stored for this long after the node starts. By then it has opened its
+ * replicas, and knows how long it was down. */
 #define STARTUP_NS (600 * NS_PER_S)
 
 /* The number of free inodes at which a disk counts as full. With fewer, rolling segments and taking
@@ -118,9 +118,9 @@ static struct disk_outlook forecast_resource(const struct disk_space *space,
             disk_forecast_ms(&space->monitor.histories[horizon], interval_ms, &samples[horizon],
                              &survey->headroom[horizon], resource, available);
         bool is_near = left_ms < FORECAST_HORIZON_INTERVALS * interval_ms;
-        /* Use the one-hour forecast only if it predicts a full disk within the hour, and the disk
-         * is already 80% full. Minutes of growth say nothing about tomorrow, and a mostly empty
-         * disk may just be receiving an import. */
+        /* The short-term forecast is based on only an hour of samples. Use it only if it predicts a
+         * full disk within the next hour, and the disk is already 80% full. It is unreliable
+         * further ahead, and rapid growth on a mostly empty disk may just be a bulk import. */
         if (horizon == HORIZON_HOUR && (!is_near || available > total / 5)) {
             continue;
         }
@@ -226,8 +226,9 @@ static void warn_of_inodes(struct broker_shard *broker)
 
 /* -- Surveys -- */
 
-/* Return how much disk space to free for the snapshots of tables by deleting old records. Return 0
- * if limits.disk_policy forbids that, or if the snapshot would not fit even then. */
+/* Return how much disk space to keep free, by deleting old records, so that a key-value table can
+ * save its snapshot. Return 0 if limits.disk_policy forbids deleting records, or if the snapshot
+ * would not fit even after deleting them. */
 static int64_t space_for_snapshots(struct broker_shard *broker, const struct disk_survey *survey)
 {
     const struct disk_space *space = broker->node->disk;

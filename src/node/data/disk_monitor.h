@@ -21,7 +21,8 @@ struct disk_outlook {
     bool is_running_out; /* The operator should be warned. */
 };
 
-/* The state of a node's disk usage forecasts. Only shard 0 uses it, except for `parts`. */
+/* The state of a node's disk usage forecasts. Only shard 0 uses it, except that each shard reports
+ * its own disk usage in its element of `parts`. */
 struct disk_monitor {
     struct survey_part parts[STORE_SHARDS_MAX];
     bool is_surveying;
@@ -35,7 +36,9 @@ struct disk_monitor {
     /* When a warning was last logged for each resource, or 0. */
     uint64_t warned_ns[DISK_RESOURCES];
 
-    struct io_job job; /* Saves the week's history, which does not change meanwhile. */
+    /* The background job that writes the last week's usage samples to a file. The samples must not
+     * change while it runs. */
+    struct io_job job;
     bool is_saving;
 };
 

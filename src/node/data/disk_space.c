@@ -10,7 +10,8 @@
 #include "partition/datadir/ballast.h"
 #include "record/iterator.h"
 
-/* The limit on measured bytes and inodes, so that no sum overflows. */
+/* Measured amounts of bytes and inodes are capped at this value, so that their sums cannot
+ * overflow. */
 #define AMOUNT_MAX ((uint64_t)INT64_MAX / 16)
 
 #define MEASURE_INTERVAL_NS_MAX (60 * NS_PER_S)
@@ -18,7 +19,9 @@
 #define RESERVE_BYTES_MIN (16 * MIB)
 #define RESERVE_BYTES_MAX GIB
 #define BALLAST_BYTES_MIN (512 * KIB)
-/* The ballast file keeps this much, to be freed at the next start of the node. */
+/* The ballast file reserves disk space, which the node frees when the disk is full. A running node
+ * does not shrink the file below this size, so that there is still space to free at the next
+ * start. */
 #define BALLAST_BYTES_KEPT (64 * KIB)
 
 static int64_t default_reserve(uint64_t total_bytes)
@@ -71,10 +74,10 @@ static bool is_below(const struct disk_space *space, int64_t bytes)
 
 /* -- Measuring, on the job pool -- */
 
-/* Return the size that the ballast file should have. The node allocates this file so that it can
- * free some space when the disk is full. The file grows with the appends, so that a node with
- * little data takes little space. It shrinks by half at a time, because the program that has filled
- * the disk may also take the space that is freed first. */
+/* Return the size that the ballast file should have. The node allocates this file so that it has
+ * some space to free when the disk is full. The file grows as data is appended, so that it stays
+ * small on a node with little data. It shrinks by only half at a time, because another program that
+ * is filling the disk may take the freed space. */
 static int64_t ballast_wanted(const struct disk_space *space)
 {
     int64_t bytes = space->ballast_bytes;
@@ -125,8 +128,9 @@ static void measure(const struct broker_node *node)
     space->total_inodes = (int64_t)MIN(volume.total_inodes, AMOUNT_MAX);
 }
 
-/* Return the time between two measurements of the disk. Adding up the files may take 1% of a
- * thread's time, or 10% while producers may be waiting for the deletion of old records. */
+/* Return the time between two measurements of the disk usage. The interval is chosen so that adding
+ * up the file sizes takes about 1% of a thread's time. That rises to 10% while old records are
+ * being deleted to free space, because producers may be waiting for it. */
 static uint64_t measure_interval_ns(const struct disk_space *space)
 {
     uint64_t interval_ns = 100 * space->walk_ns;
@@ -378,8 +382,9 @@ enum pyr_err disk_space_check_produce(const struct hosted_partition *hosted,
     if (err == PYR_OK && (voters == disk_space_voters(hosted) || !only_deletes(produce))) {
         return PYR_OK;
     }
-    /* Speed up compaction on this leader even if only a follower's disk is full. The follower can
-     * roll and compact an idle log only after the leader has recorded the time in it. */
+    /* Speed up compaction on this leader even if only a follower's disk is full. If a log is idle,
+     * the follower can roll and compact its active segment only after the leader has written the
+     * current time into that log. */
     shard_hurry_compaction(hosted->broker->shard);
     bool has_space = !is_below(space, space->reserve_bytes / 2) &&
                      1 + __builtin_popcount(voters) >= hosted_write_quorum(hosted);
@@ -400,7 +405,8 @@ static bool has_records(struct bytes batches)
 bool disk_space_rejects(struct hosted_partition *hosted, const struct wire_message *message)
 {
     const struct disk_space *space = hosted->broker->node->disk;
-    /* Many messages can arrive before disk_space_step() counts them. */
+    /* Include this shard's appends that disk_space_step() has not yet subtracted from the free
+     * space. Many replication messages can arrive between two of its calls. */
     int64_t uncounted = shard_disk_use(hosted->broker->shard).appended_bytes -
                         hosted->broker->disk_use.appended_bytes;
     if (hosted->is_internal || !is_below(space, space->reserve_bytes / 2 + uncounted)) {
@@ -412,13 +418,15 @@ bool disk_space_rejects(struct hosted_partition *hosted, const struct wire_messa
     const struct wire_append *append = &message->as.append;
     int64_t end = replica_status(hosted->replica).end;
     if (message->payload.count == 0) {
-        /* Also drop an empty append while the rejected records are missing. A response would only
-         * make the leader resend them. */
+        /* This follower has dropped records for lack of disk space, and still lacks them. Drop the
+         * leader's empty append messages too, because a response would only make the leader resend
+         * those records. */
         return hosted->rejected_end > end && append->before.end <= end && append->committed > end;
     }
-    /* Accept uncommitted records that cannot commit without this replica, because elections and
-     * trims would be stuck behind them. The leader refuses further produces in this state, so the
-     * amount is limited. */
+    /* Although the disk is full, accept uncommitted records that cannot reach a write quorum
+     * without this replica. Until they commit, neither an election nor a deletion of old records
+     * can complete. There are only few such records, because the leader refuses further produces in
+     * this state. */
     if (append->offset_end > append->committed &&
         __builtin_popcount(disk_space_voters(hosted)) < hosted_write_quorum(hosted)) {
         return false;

@@ -33,8 +33,9 @@ struct hosted_partition;
 struct produce_op;
 struct wire_message;
 
-/* How full a node's disk is. These values are part of the peer protocol. An exhausted disk has less
- * than half of its reserve left. */
+/* How full a node's disk is. These values are part of the peer protocol. A node keeps a reserve of
+ * free space: DISK_FULL means that it is using that reserve, and DISK_EXHAUSTED that less than half
+ * of the reserve is left. */
 enum disk_state { DISK_OK = 0, DISK_LOW = 1, DISK_FULL = 2, DISK_EXHAUSTED = 3 };
 
 /* A flag that is added to a disk_state if the disk is low, or close to becoming low. */
@@ -43,25 +44,34 @@ enum { DISK_TIGHT = 4 };
 /* The free space of a node's disk. All shards of the node share it. */
 struct disk_space {
     int64_t reserve_bytes;
-    uint64_t total_bytes; /* The disk budget; 0 if unknown. */
-    bool is_limited;      /* The budget is smaller than the file system. */
+    /* The disk space that the node may use: the size of the file system, or the setting limits.disk
+     * if that is smaller. 0 if unknown. */
+    uint64_t total_bytes;
+    bool is_limited; /* The setting limits.disk is smaller than the file system. */
 
-    /* The bytes that entered and left the write caches since the process started. */
+    /* Running totals since the process started: the bytes appended to the in-memory write caches,
+     * and (in the next field) the bytes flushed from them to disk. */
     _Atomic int64_t appended_bytes;
     _Atomic int64_t flushed_bytes;
-    _Atomic int64_t limit_bytes; /* The value of appended_bytes at which no space is left. */
-    /* Like limit_bytes, but considering only the setting limits.disk. */
+    /* The disk will have no free space left when the counter `appended_bytes` reaches this
+     * value. */
+    _Atomic int64_t limit_bytes;
+    /* The data directory will reach the size limit limits.disk when the counter `appended_bytes`
+     * reaches this value. Unlike `limit_bytes`, this ignores the free space of the file system. */
     _Atomic int64_t budget_limit_bytes;
     _Atomic int64_t
         snapshot_bytes; /* The space that limits.disk_policy keeps free for snapshots. */
     _Atomic int64_t free_inodes;
     _Atomic int64_t total_inodes;
-    _Atomic uint64_t walk_ns;      /* How long it last took to add up the sizes of the files. */
-    _Atomic int32_t failing_count; /* Shards whose writes fail for lack of space. */
-    _Atomic uint8_t states[EPOCH_NODES]; /* For each node id: a disk_state, and DISK_TIGHT. */
+    /* How long it took to add up the sizes of the files in the data directory the last time. */
+    _Atomic uint64_t walk_ns;
+    /* The number of shards whose writes are failing for lack of disk space. */
+    _Atomic int32_t failing_count;
+    /* For each node id: that node's enum disk_state, possibly combined with the flag DISK_TIGHT. */
+    _Atomic uint8_t states[EPOCH_NODES];
 
-    /* Only shard 0 uses the remaining fields. While the job that measures the disk runs, it owns
-     * the next two. */
+    /* Only shard 0 uses the fields from here on. While `job`, the background job that measures the
+     * disk, is running, only that job may access `ballast_bytes` and `measured_bytes`. */
     struct io_job job;
     int64_t ballast_bytes;
     int64_t measured_bytes; /* The free space at the last measurement. */

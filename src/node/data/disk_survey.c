@@ -26,7 +26,8 @@ bool disk_policy_covers(const struct hosted_partition *hosted)
     const struct partition_options *options = replica_status(hosted->replica).options;
     bool is_state =
         hosted->is_internal || hosted_is_of_topic(hosted, REGISTRY_TOPIC) || options->is_compacted;
-    /* The object store, or the source of the migration, decides where such a log starts. */
+    /* Never delete the records of a tiered log or of a log that is being migrated from another
+     * cluster. Their log start offset is set by tiered storage or by the source cluster. */
     bool is_managed = options->is_tiered || hosted->limits.is_migrating;
 
     return !is_state && !is_managed && disk_policy_deletes(hosted->broker);
@@ -67,8 +68,9 @@ static int64_t limited_setting(uint64_t value)
     return (int64_t)MIN(value, INT64_MAX / 2);
 }
 
-/* If retention or deletion limits the growth of @hosted, add to @survey how much it can still grow.
- * @log holds its current size and age. */
+/* Add to @survey, the totals of the node's disk usage, how much the log of @hosted can still grow.
+ * Do nothing if neither retention nor deletion at low disk space limits its growth. @log holds the
+ * log's current size and age. */
 static void survey_growth(const struct hosted_partition *hosted,
                           struct bounded_log log,
                           struct disk_survey *survey)
@@ -77,7 +79,9 @@ static void survey_growth(const struct hosted_partition *hosted,
     bool gives_way = options->is_tiered || disk_policy_covers(hosted);
 
     log.bytes_max = limited_setting(options->retention_bytes);
-    if (options->retention_ms > 0) { /* A segment stays until its last record has expired. */
+    if (options->retention_ms > 0) {
+        /* A segment is deleted only when its newest record has expired, so records can outlive the
+         * retention time by the time that a segment spans. */
         log.age_ms_max =
             limited_setting(options->retention_ms) + limited_setting(options->segment_age_ms);
     }
@@ -96,8 +100,8 @@ static void survey_growth(const struct hosted_partition *hosted,
         int64_t bytes_before = headroom->amounts[DISK_BYTES_USED];
         disk_headroom_add(headroom, &log, disk_horizon_interval_ms(horizon));
         if (gives_way) {
-            /* The node deletes this log's local segments when space runs low, so its growth can
-             * exhaust only the inodes. */
+            /* The node deletes this log's local segments when disk space runs low, so the log
+             * cannot fill the disk. Do not count its growth in bytes, but only in inodes. */
             headroom->amounts[DISK_BYTES_USED] = bytes_before;
         }
     }
@@ -109,7 +113,8 @@ static void survey_log(const struct hosted_partition *hosted,
 {
     const struct replica *replica = hosted->replica;
     const struct replica_storage storage = replica_storage(replica);
-    /* Deleting tiny segments one by one would not keep up with the producers. */
+    /* When space is low, the oldest segments are deleted in groups of at least this size. Deleting
+     * tiny segments one by one would not keep up with the producers. */
     int64_t step_bytes =
         MIN((int64_t)storage.segment_bytes / 32, hosted->broker->node->disk->reserve_bytes / 2);
     const struct segment_extent extent = replica_extent(replica, step_bytes);
@@ -125,7 +130,8 @@ static void survey_log(const struct hosted_partition *hosted,
         }
     }
     if (replica_status(replica).options->is_tiered) {
-        /* Leave out the data that is not uploaded yet, because nothing limits its growth. */
+        /* For a tiered log, leave out the data that is not yet uploaded to the object store. Local
+         * retention cannot delete that data, so nothing limits its growth. */
         const struct log_suffix backlog =
             replica_suffix(replica, replica_uploaded_end(replica).value);
         bytes -= MIN(bytes, (int64_t)backlog.bytes);

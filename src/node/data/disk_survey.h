@@ -14,18 +14,19 @@
 
 struct hosted_partition;
 
-/* How far ahead a forecast warns: about an hour, or a week. A node keeps a history of its disk
- * usage for each. */
+/* How far ahead a forecast of a full disk looks: about an hour, or a week. A node keeps a separate
+ * history of its disk usage for each of the two. */
 enum disk_horizon { HORIZON_HOUR, HORIZON_WEEK, HORIZONS };
 
-/* A log whose records the node may delete at its disk limit. */
+/* A log whose oldest records the node may delete when it is short of disk space. */
 struct trimmable_log {
     struct log_id id;
     uint32_t topic; /* A hash of the topic's name. */
     bool is_chosen; /* The deletion of the oldest segments has been requested. */
     int64_t bytes;
-    /* The oldest segments that may be deleted: their size, their time and their end offset. The
-     * size is 0 if no segment may be deleted. */
+    /* This field and the next two describe the oldest segments that may be deleted: their total
+     * size, the time of their newest record, and their end offset. The size is 0 if no segment may
+     * be deleted. */
     int64_t oldest_bytes;
     int64_t oldest_ms;
     int64_t end;
@@ -33,24 +34,29 @@ struct trimmable_log {
 };
 
 struct disk_survey {
-    int64_t log_bytes; /* The size of all logs, once the pending trims have finished. */
+    /* The total size that the logs will have once the pending deletions of old records have
+     * finished. */
+    int64_t log_bytes;
     int64_t trimmable_bytes;
     int64_t uploaded_bytes; /* Local data that is in the object store too. */
     int64_t snapshot_bytes; /* The free space that the largest snapshot of a table needs. */
     int64_t bounded[DISK_RESOURCES];
     struct disk_headroom headroom[HORIZONS];
-    bool is_changing; /* Replicas are starting, or deleted ones still take space. */
-    bool is_listed;   /* The survey was asked to list the trimmable logs. */
+    /* The totals are about to change, because some replicas are still starting, or deleted replicas
+     * still take disk space. */
+    bool is_changing;
+    /* The survey was asked to also list the logs whose oldest records may be deleted. */
+    bool is_listed;
     uint32_t log_count;
 };
 
-/* One shard's part of a survey of the node's disk usage. That shard owns `survey` while `is_wanted`
- * is set. */
+/* One shard's contribution when the node adds up the disk usage of its logs. While `is_wanted` is
+ * set, only that shard may access `survey`. */
 struct survey_part {
     _Atomic bool is_wanted;
     struct disk_survey survey;
-    /* The shard's trimmable logs. The shard that atomically replaces this pointer with NULL owns
-     * the array. */
+    /* This shard's logs whose oldest records may be deleted to free space. Whichever shard
+     * atomically replaces this pointer with NULL takes ownership of the array. */
     struct trimmable_log *_Atomic logs;
 };
 

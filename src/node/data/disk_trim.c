@@ -10,11 +10,12 @@
 
 enum { TRIM_CALLS_MAX = 32, TRIM_TIMEOUT_MS = 2000 };
 
-/* How long it takes until a measurement shows the space that purging a deleted topic has freed. */
+/* After a deleted topic's files are removed, this much time passes until a measurement of the disk
+ * shows the freed space. */
 #define PURGE_SETTLE_NS (2 * NS_PER_S)
 
-/* How long `pyralog why` reports that records were deleted to free space. A daily check thus sees
- * each deletion. */
+/* After the node has deleted records to free disk space, the diagnostic command `pyralog why`
+ * reports that for this long. An operator who runs it daily thus sees every deletion. */
 #define TRIM_WARNING_NS (NS_PER_S * 3600 * 24)
 
 /* -- The node that lacks space -- */
@@ -36,8 +37,10 @@ static int compare_trimmable(const void *left_log, const void *right_log)
 struct trimmable_topic {
     uint32_t log_count;
     int64_t bytes;
-    bool has_segments;            /* The survey has found segments that can be deleted. */
-    struct trimmable_log *oldest; /* The log to choose next, or NULL. */
+    bool has_segments; /* At least one of the topic's logs has segments that may be deleted. */
+    /* The topic's log whose segments are to be deleted next, because they are the oldest; or
+     * NULL. */
+    struct trimmable_log *oldest;
 };
 
 static struct trimmable_topic sum_first_topic(struct trimmable_log *logs, uint32_t count)
@@ -57,8 +60,10 @@ static struct trimmable_topic sum_first_topic(struct trimmable_log *logs, uint32
     return topic;
 }
 
-/* Among the sorted @logs, return the one with the oldest segments in the largest topic that has any
- * to delete. Return NULL if there is none, or if only the next survey can tell. */
+/* Choose the log in the sorted @logs to delete segments from. Take the largest topic that has
+ * deletable segments, and return its log with the oldest ones. Return NULL if there is no such
+ * topic. Also return NULL if all such logs of that topic were already chosen since their sizes were
+ * measured. */
 static struct trimmable_log *choose_log(struct trimmable_log *logs, uint32_t count)
 {
     struct trimmable_log *chosen = NULL;
@@ -139,7 +144,9 @@ void disk_trim(struct broker_shard *broker,
     }
     int64_t free_bytes = expected_free_bytes(broker, survey, low_since_ns);
     if (free_bytes + survey->trimmable_bytes < disk_space_resume_bytes(space)) {
-        return; /* Deleting all that is allowed would lose records and still leave the disk full. */
+        /* Even deleting every record that may be deleted would leave the disk full, so delete
+         * none. */
+        return;
     }
     qsort(logs, survey->log_count, sizeof *logs, compare_trimmable);
     int64_t wanted_bytes = disk_space_low_bytes(space) + (space->reserve_bytes / 2);

@@ -21,16 +21,18 @@ struct op;
 #define DISK_FREEING_NS (45 * NS_PER_S)
 
 struct disk_trimmer {
-    uint32_t call_count; /* Calls to leaders that are in flight. */
-    uint64_t resume_ns;  /* Nothing is deleted before this time. */
-    /* The free space plus the size of the logs, and when that was determined. */
+    /* The number of requests in flight that ask leaders to delete old segments. */
+    uint32_t call_count;
+    uint64_t resume_ns; /* No old records are deleted to free space before this time. */
+    /* The space that the logs can use in total: their size plus the free space. `capacity_ns` is
+     * the time when this was computed. */
     int64_t capacity_bytes;
     uint64_t capacity_ns;
 };
 
-/** Ask the leaders of @logs to delete their oldest segments, until this node will have enough free
- * space. @survey holds the node's disk usage, and space has been low since @low_since_ns. This
- * reorders and modifies @logs. Call only on shard 0. */
+/** Ask the leaders of @logs to delete their oldest segments, as many as are needed to give this
+ * node enough free space. @survey holds the node's disk usage, and space has been low since
+ * @low_since_ns. This reorders and modifies @logs. Call only on shard 0. */
 void disk_trim(struct broker_shard *broker,
                const struct disk_survey *survey,
                struct trimmable_log *logs,

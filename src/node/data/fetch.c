@@ -31,7 +31,8 @@ void read_check_end(struct hosted_partition *hosted, struct read_check *check)
     }
 }
 
-/* Return the last stable offset, or -1 in both fields if it is unknown. */
+/* Return the last stable offset, both as clients see it and as a raw offset, which also counts the
+ * log's internal entries. Both are -1 if it is unknown. */
 static struct offset_pair stable_offset(const struct hosted_partition *hosted)
 {
     struct offset_pair stable;
@@ -87,8 +88,8 @@ enum pyr_err fetch_check_divergence(struct fetch_op *fetch,
     return fetch->has_diverged ? divergence_error(fetch, reterr) : PYR_OK;
 }
 
-/* Return whether the consumer's position has diverged from this log, which can happen after a
- * forced reconfiguration lost records. */
+/* Return whether the consumer has read records that this log does not have. That can happen after
+ * an operator has forced an election that lost committed records. */
 static bool has_diverged(const struct hosted_partition *hosted,
                          const struct fetch_op *fetch,
                          struct record_bounds bounds)
@@ -119,10 +120,13 @@ static void fetch_fail(struct hosted_partition *hosted,
 
     enum status status = status_of(error->code);
     if (error->code == PYR_ERR_NOT_FOUND) {
-        status = STATUS_NOT_LEADER; /* The partition may still exist on other nodes. */
+        /* Only this node's replica is gone. The partition may still exist on other nodes. */
+        status = STATUS_NOT_LEADER;
     } else if (error->code == PYR_ERR_CORRUPT && hosted->replica &&
                replica_damage(hosted->replica).loss.record_count > 0) {
-        /* Kafka clients would silently retry an ordinary storage error. */
+        /* The damaged records have no intact copy on any replica. Report a status that Kafka
+         * clients pass on to the application; they would silently retry an ordinary storage
+         * error. */
         status = STATUS_RECORDS_DAMAGED;
     }
     fetch_complete(hosted, fetch, status);
@@ -160,7 +164,9 @@ static enum pyr_err quorum_read_poll(struct hosted_partition *hosted,
     return PYR_OK;
 }
 
-/* Return whether this leader has committed everything acknowledged before @op arrived. */
+/* Return whether this node is sure to still be the leader, and has committed every write that was
+ * acknowledged before the read @op arrived. (A write may be acknowledged before its fsync, and so
+ * before it commits.) */
 static bool is_newest(struct hosted_partition *hosted,
                       const struct op *op,
                       const struct read_check *check)
@@ -206,8 +212,8 @@ void fetch_budget_take(struct fetch_op *fetch, size_t wanted)
     }
     fetch->bytes_granted = (size_t)granted;
     if (!fetch->may_exceed) {
-        /* Among the fetches that share a size limit, only the first that finds records may exceed
-         * the limit. */
+        /* Several fetches may share one size limit, as the partitions of a Kafka Fetch request do.
+         * Only the first of them that finds records may exceed the limit. */
         fetch->may_exceed = !budget || !atomic_exchange(&budget->has_records, true);
     }
 }
@@ -222,8 +228,8 @@ void fetch_budget_settle(const struct fetch_op *fetch)
 
 /* -- Reading -- */
 
-/* Park @fetch until the corruption that it found is repaired, or the replica's state is rebuilt.
- * Return false if it has waited too long. */
+/* Make @fetch wait until the corrupt data that it found is repaired from another replica, or until
+ * the replica's state is rebuilt. Return false if it has waited too long. */
 static bool wait_for_repair(struct hosted_partition *hosted, struct fetch_op *fetch)
 {
     uint64_t now_ns = hosted->broker->now_ns;
@@ -253,8 +259,9 @@ static void segment_read_finish(struct hosted_partition *hosted,
     struct fetch_op *fetch = read->ctx;
 
     fetch_memory_promise(hosted->broker, fetch, -read_charge(fetch));
-    /* The first batch is read whole, so it may be far larger than the reserved memory. Retry later
-     * if the client's account cannot afford it. */
+    /* A read always returns its first batch whole, so the result may be far larger than the memory
+     * that was reserved for it. If so, and the client has used up its share of the node's memory,
+     * retry the read later. */
     if (read->err == PYR_OK && read->reader.run.data.count > (size_t)read_charge(fetch) &&
         !session_memory_is_ready(hosted->broker->io, fetch->op.session)) {
         read->err = PYR_ERR_BUSY;
@@ -288,9 +295,10 @@ static void outcomes_read(struct io_job *job)
     abort_search_run(&((struct outcome_lookup *)job->ctx)->search);
 }
 
-/* Cut off the batches in @run at the first transactional one at or after the raw offset @end, from
- * where it is unknown which transactions were aborted. Return whether any batch that clients see
- * remains. */
+/* The outcome of transactions is known only below @end, a raw offset (one that also counts the
+ * log's internal entries). Truncate @run, the batches read from a segment, before the first
+ * transactional batch at or after @end. Return whether any batch remains that is visible to
+ * clients. */
 static bool keep_settled_batches(struct segment_run *run, int64_t end)
 {
     struct batch_iter iter = {.rest = run->data};
@@ -302,7 +310,9 @@ static bool keep_settled_batches(struct segment_run *run, int64_t end)
             iter.header.base_offset >= end) {
             run->data.count = iter.position;
             run->offset_next = iter.header.base_offset;
-            run->record_next = 0; /* The fetch's next offset is then taken from its last batch. */
+            /* The stored next offset no longer applies. With 0, the fetch derives it from the last
+             * batch that remains. */
+            run->record_next = 0;
             break;
         }
         if (kind != BATCH_INTERNAL) {
@@ -347,8 +357,8 @@ static void outcomes_continue(struct io_job *job)
     io_free(hosted->broker->io, lookup);
 }
 
-/* Take over the batches of @read, and start looking up which of their transactions were aborted.
- * The fetch completes when that is known. */
+/* Take ownership of the batches that @read has read from a segment, and start looking up which of
+ * their transactions were aborted. The fetch completes when that is known. */
 static enum pyr_err outcomes_start(struct hosted_partition *hosted, struct log_read *read)
 {
     struct io *io = hosted->broker->io;
@@ -451,9 +461,10 @@ static void fetch_segment(struct hosted_partition *hosted,
     }
 }
 
-/* Locate the data at the offset of @fetch: store a reference to its cache chunk or segment in
- * @ret_view, and its raw offset in *@ret_raw. If the offset is in the object store, only set
- * fetch->is_remote. Returns PYR_ERR_BUSY until the consistency level of @fetch is satisfied. */
+/* Locate the data at the offset of @fetch, and store a reference to its cache chunk or segment in
+ * @ret_view. *@ret_raw receives the matching raw offset, which also counts the log's internal
+ * entries. If the data is in the object store, only set fetch->is_remote. Returns PYR_ERR_BUSY
+ * until the consistency level of @fetch is satisfied. */
 static enum pyr_err fetch_view(struct hosted_partition *hosted,
                                struct fetch_op *fetch,
                                struct partition_view *ret_view,
@@ -489,13 +500,16 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
          * tombstones that compaction removed. Disable the check for missed tombstones. */
         fetch->cleaned_to_given = INT64_MAX;
     }
-    /* An earlier try may have changed `cleaned_to` without returning any records. */
+    /* Reset `cleaned_to`, the compaction point used to detect missed tombstones, to the value that
+     * the client sent. An earlier attempt at this fetch may have changed it without returning any
+     * records. */
     fetch->cleaned_to = fetch->cleaned_to_given;
     return partition_view_consume(partition, *ret_raw, &fetch->cleaned_to, ret_view, reterr);
 }
 
-/* Return the raw offset of the first transactional batch in the cached @view, or the end of @view
- * if it has none. */
+/* Return the offset of the first transactional batch among the cached batches in @view, or the end
+ * of @view if there is none. The result is a raw offset, which also counts the log's internal
+ * entries. */
 static int64_t plain_end(const struct partition_view *view)
 {
     for (struct batch_iter iter = {.rest = view->data}; batch_iter_next(&iter);) {
@@ -506,8 +520,9 @@ static int64_t plain_end(const struct partition_view *view)
     return view->offset_next;
 }
 
-/* If @fetch reads only committed transactions, cut off @view at the last stable offset. @view
- * starts at the raw offset @raw. */
+/* If @fetch has the isolation level read_committed, make @view, the range of the log to read, end
+ * at the last stable offset. @view starts at @raw, a raw offset (one that also counts the log's
+ * internal entries). */
 static void view_isolate(struct hosted_partition *hosted,
                          struct fetch_op *fetch,
                          struct partition_view *view,
@@ -525,8 +540,9 @@ static void view_isolate(struct hosted_partition *hosted,
 
     fetch->stable = stable.record;
     if (stable.raw < 0) {
-        /* The last stable offset is not known yet, so return no transactional batch. For a segment,
-         * outcomes_start() checks that after the read. */
+        /* The last stable offset is not known yet, so the fetch must not return any transactional
+         * batch. Cached batches are cut off here. Batches in a segment are not read yet, so
+         * outcomes_start() cuts them off after the read. */
         end = is_cached ? plain_end(view) : view->offset_end;
     }
     if (end >= view->offset_end || MUTANT(fetch_past_stable)) {
@@ -540,10 +556,10 @@ static void view_isolate(struct hosted_partition *hosted,
     }
 }
 
-/* Update the deadline of @fetch, and return when it must stop waiting. A fetch that is still
- * waiting for its read consistency level to be satisfied gets FETCH_READ_INDEX_NS of extra time. If
- * the fetch needs a leader (any level but `local`) and none is known, the returned time may be
- * earlier than the deadline. */
+/* Update the deadline of @fetch, and return when it must stop waiting. The deadline is extended by
+ * FETCH_READ_INDEX_NS while the fetch is still confirming with other replicas that this one is up
+ * to date. The returned time may be earlier than the deadline if the fetch needs a leader (at any
+ * consistency level but `local`) and none is known. */
 static uint64_t fetch_deadline_ns(const struct hosted_partition *hosted, struct fetch_op *fetch)
 {
     struct op *op = &fetch->op;
@@ -552,7 +568,9 @@ static uint64_t fetch_deadline_ns(const struct hosted_partition *hosted, struct 
     return fetch->level == READ_LOCAL ? op->deadline_ns : hosted_deadline_ns(hosted, op);
 }
 
-/* Serve @fetch from @view, which starts at the raw offset @raw. Takes ownership of @view. */
+/* Serve @fetch from @view, a reference to the cached batches or the segment to read, and take
+ * ownership of @view. It starts at @raw, a raw offset (one that also counts the log's internal
+ * entries). @is_late means that the fetch must not wait for more data. */
 static enum fetch_progress fetch_read(struct hosted_partition *hosted,
                                       struct fetch_op *fetch,
                                       struct partition_view *view,
@@ -592,8 +610,9 @@ static enum fetch_progress fetch_read(struct hosted_partition *hosted,
 
 /* -- Running -- */
 
-/* Complete @watch, a background fetch of a Kafka fetch session, with the new records. Return false
- * if they are not in the cache, or if no client request is waiting for them. */
+/* A Kafka fetch session keeps a background fetch, @watch, waiting on an idle partition. Complete it
+ * with the partition's new records. Return false if those records are not in the cache, or if no
+ * Fetch request from the client is waiting for them. */
 static bool watch_read(struct hosted_partition *hosted, struct fetch_op *watch)
 {
     struct partition_view view = {.kind = PARTITION_VIEW_NONE};
@@ -615,8 +634,9 @@ static bool watch_read(struct hosted_partition *hosted, struct fetch_op *watch)
     return fetch_read(hosted, watch, &view, raw, true) == FETCH_DONE;
 }
 
-/* Return whether the partition's offsets, now @bounds, are still those that the background fetch
- * @watch last saw. */
+/* A Kafka fetch session keeps a background fetch, @watch, waiting on an idle partition. Return
+ * whether the partition's offsets are unchanged since that fetch began. @bounds has their current
+ * values. */
 static bool watch_is_current(struct hosted_partition *hosted,
                              const struct fetch_op *watch,
                              struct record_bounds bounds)
@@ -629,14 +649,14 @@ static bool watch_is_current(struct hosted_partition *hosted,
            stable_offset(hosted).record.value == watch->stable.value;
 }
 
-/* Complete @watch, a background fetch of a Kafka fetch session, if its partition has changed or its
- * time is up. */
+/* A Kafka fetch session keeps a background fetch, @watch, waiting on an idle partition. Complete it
+ * if the partition has changed or the fetch has timed out. */
 static enum fetch_progress watch_try(struct hosted_partition *hosted, struct fetch_op *watch)
 {
     struct record_bounds bounds = hosted_bounds(hosted);
 
-    /* The session's first read has checked the leader's lease. As in a long poll, that is
-     * enough. */
+    /* Skip the check of the leader's lease, which the fetch session's first read of this partition
+     * has passed. An ordinary long poll also checks the lease only once, when it starts. */
     watch->check.is_allowed = true;
     bool is_unchanged = watch_is_current(hosted, watch, bounds) &&
                         (watch->level != READ_LEADER || replica_leads(hosted->replica, NULL));
@@ -649,7 +669,8 @@ static enum fetch_progress watch_try(struct hosted_partition *hosted, struct fet
     return FETCH_DONE;
 }
 
-/* Complete @fetch or start its segment read, if that is possible yet. */
+/* Try to serve @fetch now: complete it from the cache, or start reading its segment. The result
+ * says whether it must wait instead. */
 static enum fetch_progress fetch_try(struct hosted_partition *hosted, struct fetch_op *fetch)
 {
     struct pyr_error error;
@@ -706,9 +727,10 @@ static enum fetch_progress fetch_run(struct hosted_partition *hosted, struct fet
     return progress;
 }
 
-/* Make @fetch wait for the commit of all records that the leader has acknowledged before their
- * fsync. Skip this for consumers of a topic with a long sync interval, because each of their
- * fetches would force an fsync. They see those records after the next regular one. */
+/* The leader may acknowledge records before their fsync, but they commit only after it. Make @fetch
+ * wait until all acknowledged records have committed. Skip this for consumers of a topic with a
+ * long interval between fsyncs, because each of their fetches would force an early fsync. They see
+ * the records after the next regular fsync. */
 static void require_acknowledged(struct hosted_partition *hosted, struct fetch_op *fetch)
 {
     const struct partition *partition = hosted->partition;

@@ -21,10 +21,13 @@
 
 /* The outcome of an attempt to serve a fetch. */
 enum fetch_progress {
-    FETCH_DONE,    /* No retry needed: the fetch completed, or its disk read has started. */
-    FETCH_SLEEPS,  /* Try again after a commit, or at the deadline. */
-    FETCH_LOADS,   /* Try again when remote records arrive. A timer is set. */
-    FETCH_RETRIES, /* The partition is blocked; see hosted_partition.h. */
+    FETCH_DONE,   /* No retry needed: the fetch completed, or its disk read has started. */
+    FETCH_SLEEPS, /* Try again after a commit, or at the deadline. */
+    /* Try again when the records have been loaded from the object store. A timer is already set. */
+    FETCH_LOADS,
+    /* Try again when a resource of the whole shard, such as memory for results, becomes
+     * available. */
+    FETCH_RETRIES,
 };
 
 /** Check whether the read @op may proceed at its consistency @level. Return PYR_OK if so, or
@@ -36,7 +39,8 @@ MUST_CHECK enum pyr_err read_check_poll(struct hosted_partition *hosted,
                                         struct read_check *check,
                                         struct pyr_error *reterr);
 
-/** Stop the quorum read of @check, if one is pending. */
+/** If the read that @check belongs to is still waiting for responses from a quorum of replicas,
+ * cancel that wait. */
 void read_check_end(struct hosted_partition *hosted, struct read_check *check);
 
 /** Start the OP_FETCH operation @op, which reads records from @hosted. */
@@ -54,12 +58,12 @@ void fetch_drop(struct hosted_partition *hosted, const struct pyr_error *error);
 
 /* -- For the feature that serves remote records; see remote_log.h -- */
 
-/** Decide how much @fetch may return of the @wanted bytes, and take that from fetch->budget, a
- * limit that several fetches may share. */
+/** Decide how many of the @wanted bytes @fetch may return, and subtract that amount from
+ * fetch->budget, a size limit that several fetches may share. */
 void fetch_budget_take(struct fetch_op *fetch, size_t wanted);
 
-/** Give the bytes that @fetch has reserved, but not used, back to the size limit that it shares
- * with other fetches. */
+/** @fetch shares a size limit with other fetches, and has reserved part of it. Give back the bytes
+ * that it has not used. */
 void fetch_budget_settle(const struct fetch_op *fetch);
 
 /** Check whether the consumer of @fetch has read records that this log no longer has. @end is where

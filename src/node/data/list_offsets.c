@@ -75,8 +75,9 @@ static void complete_with_offset(struct hosted_partition *hosted,
     op_complete(hosted->broker, &find->op, STATUS_OK);
 }
 
-/* Answer as Kafka's OffsetForLeaderEpoch does: an epoch that is newer than the log has no end, and
- * one that is older than the epoch table ends where that table starts. */
+/* Complete @find with the end offset of the leader epoch that it names, as Kafka's
+ * OffsetForLeaderEpoch does. For an epoch newer than any in the log, the result is -1. For an epoch
+ * older than any that the replica remembers, it is the start of the oldest remembered epoch. */
 static void complete_with_epoch_end(struct hosted_partition *hosted, struct find_offset_op *find)
 {
     struct epoch_end end = hosted_epoch_end(hosted, find->epoch);
@@ -101,7 +102,8 @@ static void complete_with_epoch_end(struct hosted_partition *hosted, struct find
     op_complete(hosted->broker, &find->op, STATUS_OK);
 }
 
-/* Return whether the answer to @find may change when the log's last entries are committed. */
+/* Return whether the result of the offset lookup @find may change when the uncommitted entries at
+ * the end of the log are committed. */
 static bool depends_on_last_commits(const struct hosted_partition *hosted,
                                     const struct find_offset_op *find)
 {
@@ -124,8 +126,9 @@ static bool reject_unless_leader(struct broker_shard *broker,
         return true;
     }
     const struct replica_status status = replica_status(hosted->replica);
-    /* A new leader's high watermark may be below records, or a deletion of records, that its
-     * predecessor committed. */
+    /* Until a new leader has committed an entry of its own epoch, its high watermark may be behind
+     * that of the previous leader. It may then miss committed records, or a committed DeleteRecords
+     * request. */
     bool is_new_leader = status.committed <= status.epoch_start;
     if (is_new_leader && depends_on_last_commits(hosted, find)) {
         find->op.leader = hosted_leader(hosted);
@@ -151,8 +154,9 @@ static void search_want_end(struct time_search *search, struct hosted_partition 
     }
 }
 
-/* Make @find the shard's running timestamp search, for find->guess_ms. Search the next block in the
- * object store that may contain that time or, if there is none, the local log. */
+/* Start a search for the first record at or after the time find->guess_ms. If a block of batches in
+ * the object store may contain such a record, search the next such block. Otherwise search the
+ * local log. A shard runs only one search at a time. */
 static void search_begin(struct hosted_partition *hosted, struct find_offset_op *find)
 {
     struct io *io = hosted->broker->io;
@@ -222,8 +226,9 @@ static bool lookup_take_result(struct hosted_partition *hosted, const struct tim
     struct find_offset_op *find = lookups->find;
     const struct time_search *search = &lookups->search;
 
-    /* Search again if a block from the object store had no match. Also do so if records were
-     * deleted from the local disk during a local search, which then skipped them (TIR-7). */
+    /* Search again if the block of batches from the object store had no match. Also search again if
+     * records were deleted from the local disk during a search of the local log, because that
+     * search has skipped them (TIR-7). */
     if (lookups->block
             ? !search->is_found
             : hosted_remote_mark(hosted) && partition_record_bounds(hosted->partition).start.value >
@@ -236,7 +241,9 @@ static bool lookup_take_result(struct hosted_partition *hosted, const struct tim
         find->epoch = lookups->block ? lookups->block_epoch : epoch_at(hosted, find->offset);
     }
     if (find->query == OFFSET_TIME_END && hosted_remote_mark(hosted)) {
-        /* The minimum timestamps of remote records are unknown. */
+        /* This query asks for an offset after which all timestamps exceed a given time. That cannot
+         * be checked for records that are only in the object store, so return no offset below the
+         * start of the local log. */
         find->offset = record_offset_max(find->offset, find->searched_to);
     }
     return find->query == OFFSET_MAX_TIMESTAMP && lookup_guess_again(find, search->is_found);
@@ -333,8 +340,8 @@ void list_offsets_resume(struct hosted_partition *hosted, struct op *op)
     if (must_await_start) {
         broker->remote_log->await_start(hosted, find);
     } else if (is_bound) {
-        /* The epoch stays unknown for an offset in the object store, which is not worth a
-         * request. */
+        /* Report the leader epoch as unknown if the offset is in the object store. Finding the
+         * epoch is not worth a request to that store. */
         find->epoch = -1;
         complete_with_offset(hosted, find, bound_of(hosted, find->query), -1);
     } else if (find->query == OFFSET_EPOCH_END) {

@@ -29,7 +29,8 @@ struct time_lookups {
     struct op_queue waiting;
     struct hosted_partition *hosted; /* The partition being searched; NULL if no search runs. */
     struct find_offset_op *find;
-    uint8_t *block; /* A copy of the remote block that is being searched, or NULL. */
+    /* A copy of the block of batches from the object store that is being searched, or NULL. */
+    uint8_t *block;
     int32_t block_epoch;
     struct io_job job;
     struct time_search search;
@@ -38,7 +39,8 @@ struct time_lookups {
 /* A replica's offset lookups. */
 struct hosted_lookups {
     struct op_queue awaiting_end; /* Lookups that wait for acknowledged batches to commit. */
-    /* Cached minimum timestamps of ranges of the log; NULL until the first OFFSET_TIME_END
+    /* Cached minimum timestamps of ranges of the log. They speed up OFFSET_TIME_END lookups, which
+     * find the offset after which all timestamps exceed a given time. NULL until the first such
      * lookup. */
     struct time_minimums *time_minimums;
 };
@@ -53,16 +55,18 @@ void list_offsets_resume(struct hosted_partition *hosted, struct op *op);
  * wait. */
 bool list_offsets_poll(struct hosted_partition *hosted);
 
-/** Fail the lookups that wait for a commit of @hosted with @error. */
+/** Fail with @error the offset lookups that are waiting for records of the replica @hosted to
+ * commit. */
 void list_offsets_drop(struct hosted_partition *hosted, const struct pyr_error *error);
 
-/** Free the timestamps that offset lookups have cached for @hosted, which must not be pinned. */
+/** Free the timestamps that offset lookups have cached for the replica @hosted. No read or
+ * background job may still be using the replica. */
 void list_offsets_close(struct hosted_partition *hosted);
 
 /** Fail the timestamp lookups that are queued on @broker, because the shard halts. */
 void list_offsets_halt(struct broker_shard *broker);
 
-/** Return the newest leader epoch in the log that is not above @epoch, and the record offset at
- * which it ends. If it ends among the records that are only in the object store, return EPOCH_NONE
- * and the first local offset, which is an upper bound. */
+/** Find the newest leader epoch in the log that is not above @epoch. Return it with its end offset,
+ * as clients count offsets. If that epoch ends among the records that are only in the object store,
+ * return EPOCH_NONE and the first local offset, which is an upper bound on its end. */
 struct epoch_end hosted_epoch_end(const struct hosted_partition *hosted, int32_t epoch);

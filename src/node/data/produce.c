@@ -15,9 +15,10 @@
 
 /* -- min.insync.replicas -- */
 
-/* Return whether @produce must wait for more replicas than its commit needs, because
- * min.insync.replicas is above the write quorum. That setting does not raise the quorum itself,
- * because a partition that lacks its write quorum has no leader and cannot be read. */
+/* Return whether @produce must wait for more replicas than are needed to commit it. That happens if
+ * min.insync.replicas is greater than the write quorum. The setting does not raise the write quorum
+ * itself, because a partition without a write quorum has no leader, and so could not even be
+ * read. */
 static bool needs_extra_copies(const struct hosted_partition *hosted,
                                const struct produce_op *produce)
 {
@@ -63,8 +64,9 @@ enum status produce_status(const struct replica_response *response)
         return STATUS_UNKNOWN_PRODUCER;
     case REPLICA_FULL:
         return STATUS_TOO_MANY_PRODUCERS;
-    /* The transaction's marker came early or is late. The producer's retry makes the leader ask the
-     * coordinator again. */
+    /* The batch would open a transaction, but the coordinator has not confirmed that transaction,
+     * or the marker of the previous one is still missing. Return a retriable error. When the
+     * producer retries, the leader asks the coordinator again. */
     case REPLICA_UNVERIFIED:
         return STATUS_NOT_ENOUGH_REPLICAS;
     case REPLICA_WRONG_TXN:
@@ -111,7 +113,9 @@ static void produce_complete(struct hosted_partition *hosted, struct produce_op 
     if (status != STATUS_OK) {
         produce->takeover_ns = replica_elections(hosted->replica).takeover_ns;
     }
-    if (status == STATUS_UNKNOWN_PRODUCER) { /* See partition/state/producers.h. */
+    if (status == STATUS_UNKNOWN_PRODUCER) {
+        /* Give the producer the commit offset. It sends that back with its retry, to declare that
+         * the batch is not in the log below it; see partition/state/producers.h. */
         produce->resume_position = replica_status(hosted->replica).committed;
     }
     if (status == STATUS_OK && op_has_records(&produce->op)) {
@@ -127,14 +131,16 @@ static void produce_complete(struct hosted_partition *hosted, struct produce_op 
     }
 }
 
-/* Make the replica wake @hosted once min.insync.replicas replicas have the batch of @produce. */
+/* Arrange for the partition @hosted to be polled once the batch of @produce is on as many replicas
+ * as min.insync.replicas requires. */
 static void await_copies(struct hosted_partition *hosted, const struct produce_op *produce)
 {
     const struct broker_shard *broker = hosted->broker;
 
     replica_await_copies(hosted->replica, produce->response.depends_on.offset_end,
                          hosted->limits.in_sync_min);
-    /* The wait also ends if a follower goes silent, which each round of heartbeats checks. */
+    /* Also poll the partition when the next heartbeats are sent. They may reveal that a follower
+     * has gone silent, in which case the write must stop waiting for it. */
     hosted_wake_at(hosted, broker->heartbeats.due_ns);
 }
 
@@ -153,8 +159,9 @@ static void respond_to_committed_appends(struct hosted_partition *hosted)
             is_acked && needs_extra_copies(hosted, produce) &&
             !replica_has_copies(hosted->replica, produce->response.depends_on.offset_end,
                                 hosted->limits.in_sync_min);
-        /* Keep waiting only while this node leads, because only the leader learns that more
-         * replicas have the batch. */
+        /* The batch is on fewer replicas than min.insync.replicas requires. Keep waiting for more
+         * only while this node is the leader, because only the leader learns of the followers'
+         * progress. */
         bool awaits_copies = lacks_copies &&
                              node_id_equal(hosted_leader(hosted), hosted->self.node) &&
                              check_in_sync(hosted, NULL) == PYR_OK;
@@ -183,7 +190,8 @@ static void respond_to_committed_appends(struct hosted_partition *hosted)
             continue;
         }
         op->leader = hosted_leader(hosted);
-        /* Do not report a retried batch as lost: its first copy may still be in the log. */
+        /* If the batch was a duplicate, do not tell the producer that it was not written. The
+         * original batch may still be in the log. */
         enum replica_append_result result = produce->response.result;
         if (fate == COMMIT_STATUS_LOST && result != REPLICA_REPEATED && result != REPLICA_OLD) {
             op_fail_as(hosted->broker, op, STATUS_NOT_LEADER,
@@ -221,7 +229,9 @@ void produce_cancel(struct hosted_partition *hosted, struct op *op)
         queue_remove(op);
         op->message = NULL;
         op_complete(hosted->broker, op, STATUS_CANCELED);
-        hosted_wake(hosted); /* The next write may have waited only for this one. */
+        /* Poll the partition, because the response to the next write may have been waiting only for
+         * this one. */
+        hosted_wake(hosted);
     }
 }
 
@@ -281,8 +291,9 @@ static size_t batch_copy(const struct hosted_partition *hosted,
     return batch.count;
 }
 
-/* Convert the record offset at which a conditional append expects the log to end to a raw offset.
- * If the log ends elsewhere, return a value that never matches. -1 means no condition. */
+/* A conditional append succeeds only if the log ends at @record_offset, an offset as clients see
+ * it. Convert that to a raw offset, which also counts the log's internal entries. If the log ends
+ * elsewhere, return a value that never matches. -1 means no condition. */
 static int64_t raw_expected_end(const struct hosted_partition *hosted,
                                 struct record_offset record_offset)
 {
@@ -302,7 +313,9 @@ void produce_set_time(const struct hosted_partition *hosted,
     bool may_set_time = !produce->is_restored && produce->append_time_ms < 0;
 
     if (may_set_time && produce->validation.has_ttl && expiry_clock_skew_ms(io) != 0) {
-        /* A TTL counts from the record's timestamp, which must be on the expiry clock. */
+        /* A record's TTL counts from its timestamp, and is checked against the expiry clock, which
+         * ignores jumps of the wall clock. The two clocks differ now, so take the timestamp from
+         * the expiry clock. */
         produce->append_time_ms = expiry_clock_now_ms(io);
     } else if (may_set_time && hosted->limits.sets_append_time) {
         produce->append_time_ms = io_now_wall_ms(io);
@@ -340,7 +353,8 @@ enum pyr_err produce_append(struct hosted_partition *hosted,
         replica_unreserve(hosted->replica);
     }
     if (err != PYR_OK || produce->response.result != REPLICA_APPENDED) {
-        /* Only a new append gets a time. For a duplicate batch, the original time is unknown. */
+        /* Only a newly appended batch has an append time. For a duplicate, the time of the original
+         * append is unknown. */
         produce->append_time_ms = -1;
     }
     return err;
@@ -405,7 +419,8 @@ static enum status validate_op(struct hosted_partition *hosted,
     return features_check_write(hosted, produce, reterr);
 }
 
-/* Append a producer's valid batch, unless a feature does that itself. */
+/* Append the validated batch of @produce, unless one of the node's features takes over the
+ * append. */
 static enum status append_valid_batch(struct hosted_partition *hosted,
                                       struct produce_op *produce,
                                       struct pyr_error *reterr)
@@ -462,7 +477,7 @@ static void append_queued(struct hosted_partition *hosted)
         struct pyr_error error;
         enum status status = append_op(hosted, produce, &error);
         if (produce->op.queue != queue) {
-            /* The handler has moved the write to a queue of its own. */
+            /* The feature that handles this kind of write has moved it to a queue of its own. */
             ASSERT(status == STATUS_BUSY);
             continue;
         }
@@ -487,9 +502,10 @@ static void append_queued(struct hosted_partition *hosted)
     }
 }
 
-/* Add the record with @index, which has failed validation with @fault, to the list of invalid
- * records of the produce @ctx. Return whether the list has space for more. This may run on the job
- * pool. The size of the batch limits the list, so that a small request cannot take much memory. */
+/* Record number @index of a batch has failed validation with @fault. Add it to the list of invalid
+ * records in the produce request @ctx, and return whether that list has space for more. The list's
+ * capacity depends on the size of the batch, so that a small request cannot take much memory. This
+ * may run on a worker thread. */
 static bool add_invalid_record(void *ctx, uint32_t index, enum record_fault fault)
 {
     enum { RECORDS_MAX = 1024, INDEX_MASK = (1 << 29) - 1 };
@@ -510,8 +526,8 @@ static bool add_invalid_record(void *ctx, uint32_t index, enum record_fault faul
 }
 
 /* Enforce the rules for a topic that `pyralog migrate` copies from another cluster (MIG-2). Until
- * the cutover, only the migration may append to the topic or trim it. After the cutover, the
- * migration may not. */
+ * clients are switched over to this cluster, only the migration may append to the topic or delete
+ * its records. After that, the migration may do neither. */
 static enum status check_migration(const struct hosted_partition *hosted,
                                    const struct produce_op *produce,
                                    struct pyr_error *reterr)
@@ -570,8 +586,8 @@ static enum status check_batch(const struct hosted_partition *hosted,
     validation->visit = hosted->broker->tracing.options.traces_per_s ? tracing_find_parent : NULL;
     validation->reject = add_invalid_record;
     validation->ctx = &produce->op;
-    /* Do not require keys while the topic is being migrated. Its source may have records without a
-     * key from before compaction was turned on. */
+    /* A compacted topic requires keys, but not while it is being migrated from another cluster. The
+     * source may have records without a key from before compaction was turned on there. */
     validation->is_compacted =
         replica_status(hosted->replica).options->is_compacted && !limits->is_migrating;
     validation->table = limits->table;
@@ -650,7 +666,8 @@ void produce_start(struct hosted_partition *hosted, struct op *op)
         return;
     }
     if (is_transactional) {
-        /* No feature has taken the batch, so nothing would ever end its transaction. */
+        /* The transactions feature would have taken over this transactional batch, so this node
+         * lacks that feature. Nothing would ever commit or abort the transaction. */
         op_fail_as(hosted->broker, op, STATUS_UNSUPPORTED,
                    "this node was built without transactions");
     } else {
@@ -669,7 +686,9 @@ bool produce_poll(struct hosted_partition *hosted)
     append_queued(hosted);
     respond_to_committed_appends(hosted);
     respond_to_trims(hosted);
-    /* A commit wakes this partition. Free space and heartbeat responses wake the whole shard. */
+    /* Return true if a write waits for buffer space or for a heartbeat response. Those events are
+     * not tied to one partition, so the shard must poll this one again after them. A write that
+     * only waits for its commit needs no polling, because the commit wakes the partition. */
     const struct produce_op *oldest = (struct produce_op *)hosted->writes.awaiting_commit.first;
     return hosted->writes.awaiting_space.first || (oldest && oldest->response.needs_barrier);
 }

@@ -16,20 +16,24 @@
 
 /* The writes that wait on a replica. */
 struct hosted_writes {
-    struct op_queue awaiting_space;  /* Not appended yet. The validator borrows the first. */
+    /* Writes that are not appended yet. The first one leaves the queue temporarily while a
+     * background job validates its batch. */
+    struct op_queue awaiting_space;
     struct op_queue awaiting_commit; /* Appended, and waiting for their commit. */
     /* Committed deletions of records, waiting for the log start offset to advance. */
     struct op_queue awaiting_trim;
-    uint64_t traced_sync_ns; /* The end of the last fsync that the traces of writes include. */
-    /* The raw end of the last batch that a producer was told is written. */
+    /* When the last fsync ended that has already been added to the request traces of writes. */
+    uint64_t traced_sync_ns;
+    /* The end of the last batch that was acknowledged to a producer. This is a raw offset, which
+     * also counts the log's internal entries. */
     int64_t acknowledged_end;
 };
 
 /** Convert the replica's @response to an append into the status that the client gets. */
 enum status produce_status(const struct replica_response *response);
 
-/** Set the timestamp in the header of @copy, a copy of the batch of @produce. If the topic uses the
- * append time, the first call chooses it. */
+/** Set the timestamp in the header of @copy, a copy of the batch of @produce. If the topic uses
+ * LogAppendTime, the first call for @produce reads the clock, and later calls reuse that time. */
 void produce_set_time(const struct hosted_partition *hosted,
                       struct produce_op *produce,
                       struct bytes_mut copy);

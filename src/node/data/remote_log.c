@@ -31,8 +31,9 @@ struct record_bounds hosted_bounds(const struct hosted_partition *hosted)
     struct record_bounds bounds = partition_record_bounds(hosted->partition);
     const struct tier_mark *mark = replica_tier_mark(hosted->replica);
 
-    /* Count records as gone once their deletion is committed. The replica removes them only after a
-     * snapshot, but the previous leader may already have acknowledged the deletion. */
+    /* Treat records as deleted as soon as a DeleteRecords request for them has committed. The
+     * replica physically removes them only later, after a snapshot, but a previous leader may
+     * already have told the client that they are gone. */
     bounds.start = replica_local_start(hosted->replica);
     if (hosted_start_state(hosted) != LOG_START_KNOWN) {
         bounds.start.value = 0;
@@ -61,8 +62,9 @@ bool hosted_is_epoch_remote(const struct hosted_partition *hosted, int32_t epoch
     }
     const struct replica_status status = replica_status(hosted->replica);
     const struct quorum_position end = epochs_end_of(status.epochs, epoch);
-    /* The epoch table keeps only the newest epochs. One that it has dropped may still have ended on
-     * the local disk, unless the table reaches back to the local log start. */
+    /* The replica remembers only its newest leader epochs. If @epoch is older than those, `end` is
+     * only an upper bound: the start of the oldest remembered epoch. @epoch is then sure to end in
+     * the object store only if that bound is not after the local log start. */
     return end.epoch == EPOCH_NONE ? end.end <= status.start : end.end < status.start;
 }
 

@@ -15,7 +15,8 @@
 enum log_start_state {
     LOG_START_KNOWN,
     LOG_START_UNKNOWN, /* The replica cannot tell yet which records are remote. */
-    /* The start is unknown, and the local log does not continue the remote records yet. The replica
+    /* The partition is being attached to records that already exist in the object store, and its
+     * local log does not yet start where they end. The log start offset is unknown, and the replica
      * serves neither reads nor writes. */
     LOG_START_ATTACHING,
 };
@@ -23,19 +24,23 @@ enum log_start_state {
 enum remote_search {
     REMOTE_SEARCH_FOUND,
     REMOTE_SEARCH_LOCAL, /* Only the local log can have such a record. */
-    REMOTE_SEARCH_TAKEN, /* The feature has taken over the lookup. */
+    /* The tiered storage feature has taken over the lookup, and will resume or fail it later. */
+    REMOTE_SEARCH_TAKEN,
 };
 
 /* Batches that were read from the object store. They all belong to one leader epoch. */
 struct remote_batches {
-    struct bytes_mut data;  /* The caller frees it with io_free. */
-    int64_t internal_count; /* Raw offset minus record offset at their start. */
+    struct bytes_mut data; /* The caller frees it with io_free. */
+    /* The number of internal log entries before these batches. Subtract it from the offsets stored
+     * in the batches to get the offsets that clients see. */
+    int64_t internal_count;
     struct record_offset end;
     int32_t epoch;
 };
 
-/* The callbacks with which a feature serves the records in the object store. A feature that takes
- * over a lookup either fails it, or passes it to list_offsets_resume later. */
+/* The callbacks through which the tiered storage feature serves the records in the object store.
+ * Some of them take over an offset lookup that has to wait. The feature must later fail that
+ * lookup, or pass it to list_offsets_resume. */
 struct remote_log {
     enum log_start_state (*start_state)(const struct hosted_partition *hosted);
     /** Try to serve @fetch, whose offset is in the object store, and finish it with fetch_complete.
@@ -43,12 +48,15 @@ struct remote_log {
     enum fetch_progress (*fetch)(struct hosted_partition *hosted,
                                  struct fetch_op *fetch,
                                  bool is_late);
-    /** Free fetch->remote_state, which `fetch` has set, because the fetch is completing. */
+    /** Called when @fetch completes, to free fetch->remote_state, which the `fetch` callback has
+     * set. */
     void (*end_fetch)(struct fetch_op *fetch);
-    /** Take over the lookup @find, which must wait until the replica knows its log start offset. */
+    /** Take over the offset lookup @find, and resume it once the replica knows its log start
+     * offset. */
     void (*await_start)(struct hosted_partition *hosted, struct find_offset_op *find);
-    /** Like hosted_epoch_end, for an epoch (find->epoch) that ends in the object store. Return
-     * false if the feature has taken over @find, and will resume it later. */
+    /** Find the end offset of the leader epoch find->epoch, which ends among the records in the
+     * object store. The result is as for hosted_epoch_end. Return false if it is not available yet;
+     * the callback has then taken over @find, and resumes it later. */
     bool (*find_epoch_end)(struct hosted_partition *hosted,
                            struct find_offset_op *find,
                            struct epoch_end *ret_end);
@@ -60,8 +68,8 @@ struct remote_log {
                                     struct remote_batches *ret_batches);
 };
 
-/** If the log of @hosted is tiered, return its committed tier mark, the log entry that says which
- * offsets are in the object store. Otherwise return NULL. */
+/** If the log of the replica @hosted uses tiered storage, return the latest committed log entry
+ * that says which offsets are in the object store. Otherwise return NULL. */
 const struct tier_mark *hosted_remote_mark(const struct hosted_partition *hosted);
 
 /** Return whether @hosted knows its log start offset, which for a tiered log may be in the object
@@ -80,7 +88,7 @@ bool hosted_is_remote(const struct hosted_partition *hosted, struct record_offse
  * before the first record on the local disk. */
 bool hosted_is_epoch_remote(const struct hosted_partition *hosted, int32_t epoch);
 
-/** Fail with PYR_ERR_BUSY if @hosted is a leader that is still attaching existing records in the
- * object store to its log. It accepts no writes until then. */
+/** Fail with PYR_ERR_BUSY if the leader @hosted is still taking over records that already exist in
+ * the object store as the beginning of its log. It accepts no writes until that has finished. */
 MUST_CHECK enum pyr_err hosted_check_attached(const struct hosted_partition *hosted,
                                               struct pyr_error *reterr);

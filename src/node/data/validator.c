@@ -64,8 +64,8 @@ static enum pyr_err validate(struct io *io,
     bool is_capped = validation->scratch_bytes > bytes_max;
     validation->scratch_bytes = (size_t)MIN(validation->scratch_bytes, bytes_max);
 
-    /* The buffer is needed only for a moment, but a large one must still fit into the memory
-     * budget. */
+    /* The decompression buffer is freed again right after the validation. Even so, allocate a large
+     * one only if it fits into the node's memory budget. */
     bool fits = validation->scratch_bytes <= client_usual_bytes(io) ||
                 budget_admits(io, ACCOUNT_NODE, MEMORY_REQUESTS, validation->scratch_bytes);
     uint8_t *scratch =
@@ -123,8 +123,9 @@ enum pyr_err validator_check(struct broker_shard *broker,
     validator->step_cost += validation->cost;
     enum pyr_err err = validate(broker->io, validation, reterr);
     produce->is_validated = err == PYR_OK;
-    /* After an LZ4 failure, decompress nothing more in this iteration. liblz4 may have decoded a
-     * block of 4 MiB before it found that the frame declared a smaller size. */
+    /* After an LZ4 failure, decompress nothing more in this event loop iteration. The failure may
+     * have cost far more than was estimated: liblz4 can decode a block of 4 MiB before it finds
+     * that the frame declared a smaller size. */
     if (err != PYR_OK && batch_codec(&validation->header) == BATCH_CODEC_LZ4) {
         validator->step_cost = VALIDATE_STEP_BYTES_MAX;
     }
@@ -177,7 +178,8 @@ static void job_done(struct io_job *job)
     queue_push_front(&hosted->writes.awaiting_space, &produce->op);
 }
 
-/* Return the blocked partition whose first request has waited longest for validation, or NULL. */
+/* Return the partition whose next produce request has waited longest for the validation of its
+ * batch, or NULL if none is waiting. */
 static struct hosted_partition *find_oldest_waiting(const struct broker_shard *broker)
 {
     struct hosted_partition *oldest = NULL;

@@ -20,12 +20,16 @@
 
 /* The state of record validation on a shard. */
 struct validator {
-    /* Codec work, in bytes, done on the shard's thread in this event loop iteration. */
+    /* How much decompression and compression the shard's own thread has done in this event loop
+     * iteration, measured in bytes. */
     size_t step_cost;
-    bool has_waiting;                /* A batch did not fit into this step. */
+    /* A batch is waiting for validation, because it would have exceeded the limit on decompression
+     * in this event loop iteration. */
+    bool has_waiting;
     struct hosted_partition *hosted; /* The partition of the running job; NULL if none runs. */
     struct produce_op *produce;
-    enum batch_codec codec; /* The codec with which the job compresses the batch, if any. */
+    /* The codec with which the background job compresses the batch, if any. */
+    enum batch_codec codec;
     uint64_t compress_ns;
     struct io_job job;
     enum pyr_err err;
@@ -55,7 +59,7 @@ void validator_count_compression(struct broker_shard *broker,
 /** Return the status for the error @err of a batch's validation. */
 enum status validator_status(enum pyr_err err);
 
-/** Call once per event loop step. Resets the count of bytes that the shard may decompress in one
- * step to validate produced batches. If a batch that exceeded this limit is waiting, starts a
- * background job to validate it. */
+/** Call once per event loop iteration. A shard may decompress only a limited number of bytes per
+ * iteration to validate produced batches, and this resets that count. If a batch is waiting because
+ * of the limit, this also starts a background job to validate it. */
 void validator_step(struct broker_shard *broker);
