@@ -32,7 +32,8 @@ struct stats_rows;
 struct stats_summary;
 
 struct feature {
-    const struct op_handler *handlers; /* For the feature's rows in wire/ops.def. */
+    /* The handlers of the operations that wire/ops.def lists for this feature. */
+    const struct op_handler *handlers;
     size_t handler_count;
 
     /* -- Shards -- */
@@ -65,7 +66,8 @@ struct feature {
 
     /* -- Partitions -- */
 
-    size_t partition_bytes; /* The size of its state for a partition; see feature_create_state. */
+    /* The size of the feature's private state for one partition; see feature_create_state. */
+    size_t partition_bytes;
     /** Called for every replica that opens. After a failure, the node retries the whole opening. */
     enum pyr_err (*open)(struct hosted_partition *hosted, struct pyr_error *reterr);
     /** Called for every replica after `open`, and whenever its topic's settings may have changed.
@@ -75,8 +77,9 @@ struct feature {
                               const struct cluster_topic *topic,
                               int32_t number,
                               struct pyr_error *reterr);
-    /** Called after each event of the replica. Return true if the feature is waiting for a resource
-     * that the whole shard shares, so that it must be polled again; see hosted_partition.h. */
+    /** Called after each event of the replica, such as an append or a commit. Return true if the
+     * feature is waiting for a resource of the whole shard, such as cache space. The node then
+     * calls this again when such a resource becomes available; see hosted_partition.h. */
     bool (*poll)(struct hosted_partition *hosted, void *state);
     /** Fail the operations that wait on the closing replica. May be called repeatedly. */
     void (*stop)(struct hosted_partition *hosted, void *state);
@@ -95,7 +98,8 @@ struct feature {
 
     /* -- The path of a read -- */
 
-    /* Serves the records before the local start; see data/remote_log.h. One feature at most. */
+    /* The callbacks that read records which are no longer on the local disk, but in the object
+     * store (data/remote_log.h). At most one feature may set this. */
     const struct remote_log *remote_log;
 
     /* -- The path of a write -- */
@@ -111,9 +115,10 @@ struct feature {
                                void *state,
                                struct produce_op *produce,
                                struct pyr_error *reterr);
-    /** Return true if the feature takes over appending a producer's validated batch. It must then
-     * call produce_append or refuse the batch, and set *@ret_status to the result. STATUS_BUSY
-     * keeps the write in the queue; see append_fn. */
+    /** Called when a producer's batch has been validated. Return false to let the node append it as
+     * usual. To return true, the feature must either call produce_append itself or refuse the
+     * batch, and set *@ret_status to the result. With STATUS_BUSY, the write stays queued and is
+     * tried again; see append_fn. */
     bool (*append_batch)(struct hosted_partition *hosted,
                          void *state,
                          struct produce_op *produce,

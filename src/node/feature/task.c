@@ -12,8 +12,8 @@
 #define TASK_RETRY_NS_MIN (20 * NS_PER_MS)
 #define LOG_REPEAT_NS     (60 * NS_PER_S)
 
-/* The most tasks that one event loop iteration runs. The simulator needs this limit, because its
- * clock stands still during an iteration, so the time slice never ends. */
+/* The most tasks that one event loop iteration runs. Normally a time limit ends the iteration
+ * first. But the simulator's clock stands still during an iteration, so it needs this limit. */
 enum { TASK_RUNS_PER_STEP = 4096 };
 
 /* An operation that a task has started. */
@@ -21,7 +21,9 @@ struct task_request {
     struct list_node link;
     struct task *task;
     struct op *op;
-    void *ctx; /* The step's value for op->ctx, which points here while the operation runs. */
+    /* The task's own value for op->ctx, saved here. While the operation runs, op->ctx points to
+     * this struct instead. */
+    void *ctx;
     bool is_call;
 };
 
@@ -89,8 +91,8 @@ void task_leave_queue(struct task *task)
     list_remove(&task->queue_link);
     task->queue = NULL;
     if (was_first) {
-        /* This task may have been woken for a resource that it did not use, so pass the wake-up
-         * on. */
+        /* This task may have been woken because a resource became free, without then using it. Wake
+         * the next task in the queue, so that it can. */
         task_wake_first(queue);
     }
 }
@@ -150,7 +152,8 @@ static void free_request(struct task_request *request)
     io_free(io, request);
 }
 
-/* Free the memory and the responses of the last attempt of @task, and release its gate. */
+/* Free the memory and the responses of the last attempt of @task, and release the semaphore (struct
+ * task_gate) that it holds, if any. */
 static void clear_attempt(struct task *task)
 {
     ASSERT(task->request_count == 0); /* TSK-3 */
@@ -235,8 +238,8 @@ static void end_request(struct task *task)
     }
 }
 
-/* Cancel the requests of @task. Its calls to leaders are freed at once, and its local operations
- * complete soon. */
+/* Cancel the requests that @task has in flight. Requests sent to partition leaders (task_call) are
+ * freed at once. Operations submitted on this node (task_submit) complete soon afterward. */
 static void cancel_requests(struct task *task)
 {
     LIST_FOREACH (link, &task->operations) {
@@ -266,7 +269,8 @@ static void on_task_response(struct op *op)
     end_request(task);
 }
 
-/* Make @op, which has not started yet, a request of @task. Return false if out of memory. */
+/* Register @op, which has not started yet, as a request that @task waits for. Return false if out
+ * of memory. */
 static bool adopt_operation(struct task *task, struct op *op, bool is_call)
 {
     struct task_request *request =
@@ -337,7 +341,8 @@ enum task_result task_submit(struct task *task, const struct op *op, size_t byte
 
 struct op *task_response(struct task *task)
 {
-    ASSERT(!task->job_run); /* TSK-3: the job may be reading the current response. */
+    /* TSK-3: the task's background job may be reading the response that is freed below. */
+    ASSERT(!task->job_run);
 
     if (task->response) {
         free_request(task->response);
@@ -551,7 +556,8 @@ void task_cancel(struct task *task)
 
 void tasks_end_all(struct list *scoped)
 {
-    /* The `stop` of one task may cancel others. */
+    /* Get the first task again each time, because the `stop` callback of one task may cancel other
+     * tasks in the list. */
     while (!list_is_empty(scoped)) {
         task_cancel(container_of(list_first(scoped), struct task, scope_link));
     }
@@ -602,9 +608,10 @@ void tasks_close(struct broker_shard *broker)
 
 /* -- Running -- */
 
-/* Set the time at which the failed @task is retried. The delay is half the time for which the task
- * has been failing, so a brief outage delays it only briefly. It counts from the start of the
- * failed attempt, so an attempt that has waited for a timeout is repeated almost at once. */
+/* Set the time at which the failed @task is retried. The delay is half of the time for which the
+ * task has been failing, so a brief outage delays it only briefly. The delay counts from the start
+ * of the failed attempt. An attempt that failed by timing out is therefore repeated almost at
+ * once. */
 static void schedule_retry(struct task *task)
 {
     struct broker_shard *broker = task->broker;
@@ -661,7 +668,8 @@ static bool resume_task(struct task *task)
     return true;
 }
 
-/* End the current attempt of @task, and schedule the next. Other ready tasks run in between. */
+/* End the current attempt of @task (one pass through its steps), and schedule the next attempt.
+ * Other ready tasks get to run before it. */
 static void end_attempt(struct task *task, bool has_failed)
 {
     if (has_failed) {
@@ -735,7 +743,9 @@ void tasks_report_failures(struct broker_shard *broker)
     LIST_FOREACH (link, &broker->tasks.failing) {
         struct task *task = container_of(link, struct task, failing_link);
         if (broker->now_ns < task->failing_ns + NS_PER_S) {
-            return; /* The remaining tasks began to fail even later. */
+            /* The list is ordered by the time of the first failure, so the remaining tasks have not
+             * been failing long enough either. */
+            return;
         }
         report_task(task);
         bool is_due = task->logged_ns == 0 || broker->now_ns >= task->logged_ns + LOG_REPEAT_NS;

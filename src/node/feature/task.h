@@ -35,19 +35,25 @@ struct object_request;
 struct task;
 
 enum task_scope {
-    TASK_SCOPE_SHARD,   /* Until the shard halts. */
-    TASK_SCOPE_REPLICA, /* Until the replica starts to close. */
-    TASK_SCOPE_EPOCH,   /* Likewise, or until the replica stops leading in its current epoch. */
+    TASK_SCOPE_SHARD,   /* The task lasts until its shard halts. */
+    TASK_SCOPE_REPLICA, /* The task lasts until its replica starts to close. */
+    /* The task lasts until its replica starts to close, or stops being the leader in its current
+     * epoch. */
+    TASK_SCOPE_EPOCH,
 };
 
 enum task_result {
-    TASK_NEXT, /* Go on when no request is in flight. After the last step, the task is done. */
+    /* Run the task's next step once all its requests have completed. After the last step, the task
+     * is done. */
+    TASK_NEXT,
     /* Run this step again after task_wake, a response, or an event that the step has asked for in
      * this run with task_sleep or task_wait_in. The step may also run again without a reason. */
     TASK_WAIT,
-    TASK_REPEAT, /* The attempt has succeeded. Start another one. */
-    TASK_DONE,   /* End the task. */
-    /* Retry later. Only task_fail and the functions that start requests return this. */
+    /* This pass through the task's steps has succeeded. Start again at the first step. */
+    TASK_REPEAT,
+    TASK_DONE, /* End the task. */
+    /* The step has failed, and the task restarts at its first step after a delay. A step gets this
+     * value only from task_fail or from a function that starts a request. */
     TASK_FAILED,
 };
 
@@ -59,29 +65,35 @@ enum task_result {
 enum { TASK_STEPS_MAX = 10 };
 
 struct task_kind {
-    const char *activity; /* Names the work in the node's health, such as "writing markers". */
+    /* Describes the task in the node's health reports, for example "writing markers". */
+    const char *activity;
     enum task_scope scope;
-    size_t bytes; /* The size of the feature's struct, which starts with a struct task. */
+    /* The size to allocate for a task: that of the feature's own struct, whose first member is a
+     * struct task. */
+    size_t bytes;
     enum task_result (*steps[TASK_STEPS_MAX])(struct task *task);
 
     /** Called when the task ends. Detach the task from its owner, and complete the operations that
      * it holds. A job may still be running. Optional. */
     void (*stop)(struct task *task);
-    /** Release what may block, such as an open file. Runs on the job pool, once, after `stop` and
-     * the last request. The replica stays open until it returns. Optional. */
+    /** Release resources whose release may block, such as an open file. Runs once, on a worker
+     * thread, after the `stop` callback and after the task's last request has completed. The task's
+     * replica stays open until this returns. Optional. */
     void (*close)(struct task *task);
     /** Free what one attempt has allocated. Runs after each attempt and at the end, when no request
      * is in flight. Only the task's own memory and the shard are sure to be valid. Optional. */
     void (*clear)(struct task *task);
 
     uint64_t retry_ns_max; /* The longest delay between two attempts; 0 for one second. */
-    /* Start calls only while the shard has fewer than this many; 0 for LEADER_CALLS_MAX. */
+    /* The task may send a request to a leader (task_call) only while its shard has fewer than this
+     * many such requests in flight. 0 means LEADER_CALLS_MAX. */
     uint32_t calls_max;
-    /* Failures are a user's doing, so they do not make the node unhealthy. `activity` is then the
-     * kind of a warning; see health_warn. */
+    /* Set if a user, not the node, is the cause when the task fails. Failures then only raise a
+     * warning, and do not make the node unhealthy. `activity` is used as the warning's name; see
+     * health_warn. */
     bool is_warning;
-    /* The node only logs the failures, because the feature's own status shows them, or because they
-     * harm no client. */
+    /* Set if the task's failures should only be logged, and not appear in the node's health status.
+     * Use this if the feature reports them itself, or if they do not affect clients. */
     bool is_only_logged;
 };
 
@@ -99,62 +111,80 @@ struct task_gate {
 };
 
 enum task_state {
-    TASK_STEPPING, /* Its step is running or waiting. */
-    TASK_JOINING,  /* It waits for its requests before the next step. */
-    TASK_CLEARING, /* Its attempt is over, and it waits for its requests before `clear`. */
-    TASK_PAUSED,   /* It waits for the time of its next attempt. */
-    TASK_ENDED,    /* It has stopped, and waits for its requests before it is freed. */
+    TASK_STEPPING, /* The task's current step is running, or has returned TASK_WAIT. */
+    TASK_JOINING,  /* The task waits for its requests to complete before it runs the next step. */
+    /* A pass through the task's steps has ended. The `clear` callback runs once the remaining
+     * requests have completed. */
+    TASK_CLEARING,
+    TASK_PAUSED, /* The task waits until it is time to start again at its first step. */
+    TASK_ENDED, /* The task has stopped, and is freed once its remaining requests have completed. */
 };
 
 struct task {
     const struct task_kind *kind;
     struct broker_shard *broker;
-    struct hosted_partition *hosted;     /* NULL with TASK_SCOPE_SHARD, and after `stop`. */
+    /* The task's replica. NULL for a task with TASK_SCOPE_SHARD, and after the `stop` callback has
+     * run. */
+    struct hosted_partition *hosted;
     int32_t epoch;                       /* The leader epoch, with TASK_SCOPE_EPOCH. */
     uint32_t request_count;              /* Requests in flight. */
     uint32_t failure_count;              /* Attempts that have failed since the last success. */
-    uint64_t failing_ns;                 /* When the first of those attempts failed. */
-    char failure[PYR_ERROR_MESSAGE_MAX]; /* Why the last of them failed. */
+    uint64_t failing_ns;                 /* When the task first failed after its last success. */
+    char failure[PYR_ERROR_MESSAGE_MAX]; /* The error message of the task's latest failure. */
 
-    /* Private to the node. */
+    /* The fields from here on are private to task.c, except for the flags of `job` (task_job). */
     enum task_state state;
     uint32_t step;
     uint64_t attempt_ns; /* When the attempt began. */
     uint64_t retry_ns;   /* When the next attempt may begin. */
-    uint64_t logged_ns;  /* When the log last mentioned its current failures, or 0. */
+    /* When the task's ongoing failure was last written to the server log, or 0. */
+    uint64_t logged_ns;
     struct list_node scope_link;
     struct list_node ready_link;
     struct list_node failing_link;
     struct timer timer;
-    struct task_queue *queue; /* The queue in which it waits, or NULL. */
+    struct task_queue *queue; /* The queue in which the task waits (task_wait_in), or NULL. */
     struct list_node queue_link;
-    bool keeps_place; /* The running step has asked to wait in that queue. */
+    /* The current run of the step has called task_wait_in, so the task keeps its place in
+     * `queue`. */
+    bool keeps_place;
     struct task_gate *gate;
-    struct list operations;        /* The struct task_request of each operation in flight. */
-    struct list responses;         /* Those that have completed, oldest first. */
-    struct task_request *response; /* The one that task_response returned last. */
+    struct list operations; /* The struct task_request of each operation in flight. */
+    /* The task's completed operations (struct task_request), oldest first. */
+    struct list responses;
+    struct task_request *response; /* The completed operation that task_response returned last. */
     struct io_job job;
-    void (*job_run)(struct task *task); /* NULL unless the job is in flight. */
-    struct hosted_partition *pinned;    /* The replica that the job keeps open, or NULL. */
-    struct hosted_partition *closing;   /* The replica that stays open for `close`, or NULL. */
-    /* NULL unless a segment read is in flight. */
+    /* The function that the task's background job runs (task_job); NULL if no job is in flight. */
+    void (*job_run)(struct task *task);
+    /* The replica that is kept from being freed while the task's background job runs, or NULL. */
+    struct hosted_partition *pinned;
+    /* The replica that is kept open until the task's `close` callback has run, or NULL. */
+    struct hosted_partition *closing;
+    /* The callback that gets the result of the task's segment read (task_read); NULL if no read is
+     * in flight. */
     void (*read_consume)(struct task *task, const struct log_read *read);
 };
 
 /* The tasks of a shard. */
 struct shard_tasks {
-    struct list scoped; /* Those with TASK_SCOPE_SHARD. */
+    /* The tasks that belong to the shard itself, not to a replica (TASK_SCOPE_SHARD). */
+    struct list scoped;
     struct list ready;
     struct list failing;
     uint32_t count; /* All tasks, including those that have ended and are not freed yet. */
-    uint32_t object_request_count; /* Their requests to the object store that are in flight. */
+    /* The number of requests that the shard's tasks have in flight to the object store. */
+    uint32_t object_request_count;
 };
 
 /* The tasks of a replica. */
 struct hosted_tasks {
     struct list scoped;
-    struct task_queue polled; /* See task_await_partition. */
-    int32_t oldest_epoch;     /* No task has an older epoch; 0 if none has any. */
+    /* The tasks that wait for the replica's next event, such as a commit; see
+     * task_await_partition. */
+    struct task_queue polled;
+    /* A lower bound on the leader epochs of the tasks with TASK_SCOPE_EPOCH; 0 if there are no such
+     * tasks. */
+    int32_t oldest_epoch;
 };
 
 /* -- For a task's owner -- */
@@ -208,8 +238,8 @@ void task_leave_queue(struct task *task);
 enum task_result task_await_partition(struct task *task);
 
 /** Acquire the semaphore @gate, which admits at most @holders_max tasks. Return TASK_NEXT once
- * @task holds it, and TASK_WAIT until then. A task holds at most one gate, which is released after
- * its attempt has ended. */
+ * @task holds it, and TASK_WAIT until then. A task holds at most one semaphore, which is released
+ * when its current pass through its steps has ended. */
 enum task_result task_acquire(struct task *task, struct task_gate *gate, uint32_t holders_max);
 
 /** Record why the attempt of @task has failed, and return TASK_FAILED. The message is shown to the
@@ -219,12 +249,14 @@ enum task_result task_fail(struct task *task, const char *format, ...)
 
 /* -- For steps: requests. Each function returns TASK_NEXT or TASK_FAILED. -- */
 
-/* An operation for the leader of a log, which may be on any node; see service/leader_call.h. */
+/* The arguments of a request that a task sends to the leader of a log. That leader may be on any
+ * node; see service/leader_call.h. */
 struct task_call {
     enum op_kind kind;
     struct log_id log;
     uint32_t timeout_ms;
-    void *ctx; /* Becomes op->ctx of the response. */
+    /* Any value that the task needs later. It gets it back as op->ctx of the response. */
+    void *ctx;
     union wire_any args;
 };
 
@@ -237,20 +269,22 @@ enum task_result task_call(struct task *task, const struct task_call *call);
  * replica's log. */
 enum task_result task_submit(struct task *task, const struct op *op, size_t bytes);
 
-/** Return the oldest response to task_call or task_submit that @task has not taken yet, or NULL. It
- * is valid until the next call of this function, or until the attempt is cleared. */
+/** Return the next response to an operation that @task has started with task_call or task_submit,
+ * oldest first, or NULL if there is none. The response is valid until the next call of this
+ * function, or until the task ends or restarts at its first step. */
 struct op *task_response(struct task *task);
 
-/** Call @run on the thread pool, with the flags in task->job. @run may use the task's memory and
- * the last result of task_response(), but not the state of the task's owner. The replica stays open
- * meanwhile. A task may run only one job at a time. */
+/** Call @run on a worker thread, as a job with the flags set in task->job. @run may use the task's
+ * memory and the last result of task_response(), but not the state of the feature that started the
+ * task. The task's replica stays open meanwhile. A task may run only one job at a time. */
 enum task_result task_job(struct task *task, void (*run)(struct task *task));
 
-/** Start the segment read @wanted on the task's replica, and take over the segment reference
- * `wanted->view`. Unless the task's scope has ended, @consume gets the result, which is valid only
- * during that call. @consume may run before this function returns, and must not start requests. If
- * the segment was replaced, the read fails with PYR_ERR_BUSY: look the offset up again. A task may
- * run only one read at a time. */
+/** Start reading from a segment of the task's replica, as @wanted describes, and take ownership of
+ * the segment reference `wanted->view`. The callback @consume gets the result, unless the task's
+ * scope has ended by then. The result is valid only during that callback. @consume may run before
+ * this function returns, and must not start requests. If the segment was replaced meanwhile, the
+ * read fails with PYR_ERR_BUSY, and the task must look up the offset again. A task may run only one
+ * read at a time. */
 enum task_result task_read(struct task *task,
                            const struct log_read *wanted,
                            void (*consume)(struct task *task, const struct log_read *read));
@@ -260,7 +294,8 @@ enum task_result task_read(struct task *task,
  * store that hangs delays the task's next attempt, but never the closing of its replica. */
 enum task_result task_object(struct task *task, struct object_request *request);
 
-/** Return whether @request, which is zeroed or was passed to task_object, is in flight. */
+/** Return whether the object store @request is in flight. @request must be zeroed, or have been
+ * passed to task_object. */
 bool task_object_is_pending(const struct object_request *request);
 
 /* -- For the node -- */
@@ -272,8 +307,8 @@ void tasks_step(struct broker_shard *broker);
 /** Log the tasks of @broker that keep failing, and report them in the shard's health status. */
 void tasks_report_failures(struct broker_shard *broker);
 
-/** End the tasks of @hosted that belong to a leader epoch that is over, and wake the tasks that
- * wait in task_await_partition(). */
+/** End the tasks of the replica @hosted that were tied to a leader epoch in which it no longer
+ * leads. Also wake the tasks that wait in task_await_partition(). */
 void tasks_poll_partition(struct hosted_partition *hosted);
 
 /** End all tasks in @scoped, the list of a closing replica or of a halting shard. */
