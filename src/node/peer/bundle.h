@@ -11,8 +11,9 @@
 
 #include "wire/messages.h"
 
-/* The size limit of a bundle, and of the batches of one of its messages. Larger batches are not
- * worth the extra copy. */
+/* The size limit of a bundle (several replication messages in one frame), and the limit on the
+ * record batches in each of its messages. A message with more batch data is sent on its own,
+ * because bundling would have to copy that data. */
 enum { BUNDLE_BYTES_MAX = 16 << 10, BUNDLE_BATCH_BYTES_MAX = 4 << 10 };
 
 /** Return the size of @message in a bundle for a peer with protocol @version, or 0 if it must be
@@ -22,7 +23,7 @@ size_t bundle_message_bytes(const struct wire_message *message, uint8_t version)
 /** Write @message to @out, which has space for bundle_message_bytes(). */
 void bundle_put(const struct wire_message *message, uint8_t *out);
 
-/** Remove the first message from *@rest, the untrusted payload of a bundle, and store it in
- * @message. The version and sender of @message must be those of the bundle. Return false if no
- * valid message is left. */
+/** Remove the first message from *@rest, the untrusted payload of a bundle (several replication
+ * messages in one frame), and store it in @message. The caller must first set the version and
+ * sender of @message to those of the bundle. Return false if no valid message is left. */
 bool bundle_take(struct bytes *rest, struct wire_message *message);

@@ -23,7 +23,8 @@ void cluster_clock_on_peer(struct broker_shard *broker,
         return;
     }
     expiry_clock_confirm(io, report->clock_ms);
-    /* Without the tolerance, rounding would let two nodes push each other ahead. */
+    /* Adopt the peer's time only if it is ahead by more than the tolerance. Otherwise rounding
+     * errors would let two nodes keep advancing each other's clocks. */
     if (report->clock_ms - expiry_clock_now_ms(io) > CLOCK_TOLERANCE_MS) {
         expiry_clock_advance(io, report->clock_ms);
     }
@@ -63,12 +64,14 @@ static void confirm_by_vote(struct broker_shard *broker, const struct cluster_pe
             estimates[count++] = peer->clock_offset_ms + (int64_t)(broker->now_ns / NS_PER_MS);
         }
     }
-    /* A node that is joining does not know how far the cluster's expiry clock is from the wall
-     * clock, so new nodes must not outvote the members. */
+    /* Only a node that is already a cluster member may confirm the time without hearing from all
+     * nodes. A joining node does not know how far the cluster's clock for retention and TTLs
+     * differs from the wall clock, so a majority of joining nodes could confirm a wrong time. */
     bool is_member = broker->node->identity->state == IDENTITY_FORMED;
     bool has_majority = 2 * count > node_count;
-    /* A large cluster can serve clients while only a minority of its nodes is up, so do not wait
-     * for a majority once there is a controller. */
+    /* Confirming the clock normally needs estimates from a majority of the nodes. But a large
+     * cluster can serve clients with only a minority of its nodes up, so do not wait for a majority
+     * once there is a controller. */
     bool is_serving = count > 1 && service_metadata(broker)->controller.value != 0;
     if (count == node_count || (is_member && (has_majority || is_serving))) {
         expiry_clock_confirm(broker->io, majority_time_ms(estimates, count));

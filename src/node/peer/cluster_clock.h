@@ -22,17 +22,20 @@ struct peer;
 struct wire_leaders;
 
 struct cluster_clock {
-    int64_t logged_skew_ms; /* The skew of the wall clock that the server log last reported. */
-    uint64_t due_ns;        /* When to look for a step of the wall clock again. */
+    /* The difference between the wall clock and the clock used for retention and TTLs, as last
+     * written to the server log. */
+    int64_t logged_skew_ms;
+    uint64_t due_ns; /* When to next check whether the wall clock has jumped. */
 };
 
-/** Process the expiry clock that @peer has sent in the LEADERS message @report, which is untrusted.
- * Adopt the peer's time if it is confirmed and ahead, and otherwise keep an unconfirmed time as the
- * peer's estimate. */
+/** Process the time in the untrusted LEADERS message @report from @peer. It is the peer's expiry
+ * clock, the time used for retention and TTLs. If the peer has confirmed that time and it is ahead
+ * of this node's, adopt it. If it is unconfirmed, keep it as the peer's estimate. */
 void cluster_clock_on_peer(struct broker_shard *broker,
                            struct peer *peer,
                            const struct wire_leaders *report);
 
-/** Confirm this node's expiry clock once enough nodes have reported their estimates. After that,
- * log jumps of the wall clock. @nodes lists the cluster's nodes, indexed by id. */
+/** After a start, this node has only an estimate of the cluster's expiry clock (the time used for
+ * retention and TTLs). Confirm that clock once enough nodes have reported their estimates. After
+ * that, log any jump of the wall clock. @nodes lists the cluster's nodes, indexed by id. */
 void cluster_clock_step(struct broker_shard *broker, const struct cluster_peer *nodes);

@@ -10,8 +10,9 @@
  * other those that it no longer leads. */
 enum { ROWS_MAX = BROKER_ROWS_BYTES / 2 / sizeof(struct wire_leadership) };
 
-/* A peer that has just started can have thousands of exceptions (logs for which it does not follow
- * the leader). Each heartbeat or response runs the replicas of at most this many, in rotation. */
+/* A peer that has just started can report thousands of logs for which it does not yet follow the
+ * leader ("exceptions"). Each heartbeat or response is passed to the replicas of at most this many
+ * of those logs, in rotation. */
 enum { EXCEPTIONS_PER_HEARTBEAT = 512 };
 
 /* The minimum time, in election timeouts, between two checks of which peer shards still need
@@ -21,7 +22,8 @@ enum { RECOUNT_TIMEOUTS = 4 };
 /* Every RTT_SAMPLE_PERIOD-th heartbeat of shard 0 is timed, to measure the round trip. */
 enum { RTT_SAMPLE_PERIOD = 64 };
 
-/* Even an idle shard sends this many heartbeats within the silence timeout. */
+/* Even an idle shard sends at least this many heartbeats within the time after which its peers
+ * would consider it silent. */
 enum { HEARTBEATS_PER_SILENCE = 4 };
 
 /* Return the time between the heartbeats of an idle shard, if a response takes @response_ns. It is
@@ -70,9 +72,9 @@ static bool is_at(const struct replica_id *member, const struct replica_id *node
            storage_id_same_disk(&member->storage, &node->storage);
 }
 
-/* Look up @node among the members of @hosted's log, by node id and disk. Return the member's full
- * replica id, which also identifies the reassignment that added it, or @node if there is no such
- * member. */
+/* Look up @node among the members of the log of @hosted, by node id and disk. Return the member's
+ * full replica id, which also includes the number of the reassignment that added it. Return @node
+ * if there is no such member. */
 static struct replica_id member_at(const struct hosted_partition *hosted,
                                    const struct replica_id *node)
 {
@@ -100,8 +102,8 @@ void heartbeat_remove_peer(struct broker_shard *broker, struct peer *peer)
     peer->pair_count = 0;
 }
 
-/* Schedule the local replicas that may be idle because they rely on the heartbeats of @peer: those
- * that follow @peer, and all leaders. */
+/* Wake the local replicas that rely on heartbeats exchanged with @peer, and so may be idle. These
+ * are the replicas that follow @peer, and all leaders. */
 static void wake_replicas(struct broker_shard *broker, const struct peer *peer)
 {
     for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
@@ -113,7 +115,8 @@ static void wake_replicas(struct broker_shard *broker, const struct peer *peer)
     }
 }
 
-/* Return how much longer than an election timeout this shard waits for a heartbeat from @pair. */
+/* Return how much longer than an election timeout this shard waits for a heartbeat from the peer
+ * shard that @pair tracks. */
 static uint64_t extra_wait_ns(const struct broker_shard *broker,
                               const struct peer *peer,
                               const struct heartbeat_pair *pair,
@@ -146,7 +149,9 @@ uint64_t heartbeats_heard_ns(void *ctx, const struct replica_id *leader, int32_t
         if (now_ns < next_ns + broker->node->heartbeat_ns) {
             return 0;
         }
-        /* The leader may have stalled between its election and its next heartbeat. */
+        /* No heartbeat has named the peer as leader in this epoch, and its next heartbeat is
+         * overdue. The peer may have stalled right after its election, so count the silence from
+         * its last heartbeat of any kind. */
         heard.heard_ns = pair->heard_ns;
     }
     uint64_t tolerated_ns = heard.heard_ns + extra_wait_ns(broker, peer, pair, now_ns);
@@ -201,8 +206,9 @@ bool heartbeats_are_arriving(const struct broker_shard *broker, const struct pee
 
 /* -- List updates -- */
 
-/* Return whether heartbeats to @node must cover @hosted's log. Every node follows the metadata
- * log, as a member or as an observer. */
+/* Return whether heartbeats to @node must cover the log of @hosted. That is so if @node has a
+ * replica of it. For the metadata log it is always so, because even nodes that are not members of
+ * that log keep a copy. */
 static bool is_peer(const struct hosted_partition *hosted, const struct replica_id *node)
 {
     int32_t count = replica_status(hosted->replica).peer_count;
@@ -256,9 +262,9 @@ static void follow_update(struct hosted_partition *hosted, struct peer *peer)
     }
 }
 
-/* Mark the peer shards that host the other replicas of @hosted as needing heartbeats from this
- * shard. If @updates_lists, which requires that @hosted leads, also update the commit offset in
- * those heartbeats. */
+/* Record that this shard must exchange heartbeats with the peer shards that host the other replicas
+ * of @hosted. If @updates_lists is set, also update the commit offset that those heartbeats report
+ * for this log; @hosted must then be the leader. */
 static void share_with_members(struct hosted_partition *hosted, bool updates_lists)
 {
     const struct replica_status status = replica_status(hosted->replica);
@@ -284,8 +290,8 @@ void heartbeats_update(struct hosted_partition *hosted)
     bool is_same_config = hosted->heartbeat.config_version == (uint32_t)status.config_version;
     bool is_same_leader = (leads || follows) && hosted->heartbeat.epoch == epoch;
 
-    /* Usually only the commit offset has changed, which concerns only the nodes with a replica of
-     * the log. */
+    /* Usually only the commit offset has changed. Then only the heartbeats to the nodes that have a
+     * replica of the log need updating. */
     if (is_same_config && is_same_leader && !hosted_is_metadata(hosted)) {
         if (leads) {
             share_with_members(hosted, true);
@@ -376,14 +382,15 @@ void heartbeat_remove_partition(struct hosted_partition *hosted)
 
 /* -- Sending and receiving -- */
 
-/* Return whether heartbeat number @sequence of the shard @sender measures the round trip. */
+/* Return whether the heartbeat with number @sequence from the shard @sender is one of those that
+ * are used to measure the round-trip time. */
 static bool is_timed(uint32_t sender, uint64_t sequence)
 {
     return sender == 0 && sequence % RTT_SAMPLE_PERIOD == 0;
 }
 
-/* Send @message to @peer at once if @is_urgent. Otherwise queue it for the next message that
- * combines the heartbeats of all shards. */
+/* Send the heartbeat or heartbeat response @message to @peer at once if @is_urgent. Otherwise queue
+ * it, to be sent in one frame with those of this node's other shards. */
 static void send_to_peer(struct broker_shard *broker,
                          const struct peer *peer,
                          struct wire_message *message,
@@ -418,8 +425,8 @@ static void heartbeat_send(struct broker_shard *broker,
 }
 
 /* Respond to @heartbeat from a shard of @peer. The response lists the logs for which this shard
- * does not accept @peer as leader. If there are none and the heartbeat came in its short form
- * (@is_renewal), the response is short too. */
+ * does not accept @peer as leader. @is_renewal says that the heartbeat came in a short form, which
+ * reports no changes. If so, and there are no logs to list, the response has a short form too. */
 static void send_response(struct broker_shard *broker,
                           const struct peer *peer,
                           struct heartbeat_pair *pair,
@@ -447,14 +454,16 @@ static bool sends_heartbeats(const struct heartbeat_pair *pair)
     return pair->is_shared || !heartbeats_out_is_finished(&pair->out);
 }
 
-/* Return whether this shard has nothing to report to the other shard of @pair. */
+/* Return whether this shard has nothing new to report in heartbeats to the peer shard that @pair
+ * tracks. */
 static bool is_quiet(const struct broker_shard *broker, const struct heartbeat_pair *pair)
 {
     return broker->heartbeats.is_idle && heartbeats_out_settled_ns(&pair->out) > 0;
 }
 
-/* Return whether this node, when idle, sends its heartbeats to @peer together with its responses,
- * which saves a message. Of two nodes, the one with the higher id does so. */
+/* Return whether this node, when idle, sends its own heartbeats to @peer in the same message as its
+ * responses to the heartbeats of @peer. That saves a message. Of any two nodes, the one with the
+ * higher id does so. */
 static bool answers_with_heartbeat(const struct broker_shard *broker, const struct peer *peer)
 {
     return broker->node->self.node.value > peer->member.node.value;
@@ -510,7 +519,8 @@ static void peer_step(struct broker_shard *broker, struct peer *peer)
     }
     peer->is_silent = is_monitored ? is_silent : !is_up;
     if (!is_monitored && is_up && broker->index > 0) {
-        /* Only shard 0 knows exactly when the peer was last heard. */
+        /* This shard exchanges no heartbeats with the peer, but shard 0 reports that the peer is
+         * up. Only shard 0 knows when it was last heard from, so assume that was just now. */
         peer->heard_ns = broker->now_ns;
     }
     if (has_changed) {
@@ -567,10 +577,11 @@ static void notify_follower(struct broker_shard *broker,
      * tell the leader that this replica follows it only once the membership configuration in the
      * replica's own log includes the replica. */
     bool is_member = status.is_member;
-    /* The metadata log needs no such check, because its replicas are never deleted. A non-voter of
-     * that log instead withholds its confirmation while it is behind, which makes the leader send
-     * the missing batches. This includes a learner, because the leader may have removed it from the
-     * configuration without its knowledge. */
+    /* The metadata log needs no check of membership, because its replicas are never deleted.
+     * Instead, a non-voting replica of that log reports that it does not follow the leader for as
+     * long as it is behind. That makes the leader send it the missing batches. Learners do so too,
+     * because the leader may have removed a learner from the configuration without the learner
+     * knowing. */
     bool may_confirm = hosted_is_metadata(hosted)
                            ? status.is_voter || led->committed <= status.committed
                            : is_member;
@@ -592,8 +603,9 @@ static struct heartbeat_pair *sender_pair(struct broker_shard *broker,
     return pair && pair->shard == message->correlation ? pair : NULL;
 }
 
-/* Run the local replica of each log that the sender of @heartbeat no longer leads. An idle replica
- * would otherwise not notice the loss of its leader until its next timer, which may be far off. */
+/* Wake the local replica of each log that the sender of @heartbeat no longer leads. An idle replica
+ * would otherwise not notice that its leader has stepped down until its next timer, which may be
+ * far off. */
 static void wake_unled_replicas(struct broker_shard *broker, const struct wire_heartbeat *heartbeat)
 {
     for (uint32_t row = 0; row < heartbeat->unled_count; row++) {
@@ -604,9 +616,9 @@ static void wake_unled_replicas(struct broker_shard *broker, const struct wire_h
     }
 }
 
-/* Choose which of the @count exceptions (logs whose leader the follower does not accept) to handle
- * this time, continuing a rotation through all of them. The chosen range starts at the updated
- * *@cursor and ends before the returned index. */
+/* An "exception" is a log for which a heartbeat's receiver does not accept the sender as leader.
+ * There are @count of them, and only a limited number is handled per heartbeat, in rotation. Choose
+ * the next range of them: it starts at the updated *@cursor, and ends before the returned index. */
 static uint32_t next_exceptions(uint32_t *cursor, uint32_t count)
 {
     uint32_t end = *cursor > 0 && *cursor < count ? *cursor : count;
@@ -626,8 +638,9 @@ static void receive_heartbeat(struct broker_shard *broker,
     bool is_new = false;
 
     const struct peer *peer = broker_find_peer(broker, from.node);
-    /* Applying this heartbeat discards the previous heartbeat's time for each log that the sender
-     * no longer leads. Let this node's replicas of those logs read that time first. */
+    /* A follower counts its election timeout from the last heartbeat that listed its log. Applying
+     * this heartbeat forgets that time for the logs that the sender no longer leads, so first let
+     * their local replicas read it. */
     wake_unled_replicas(broker, heartbeat);
     uint64_t version = pair->in.version;
     if (heartbeats_in_apply(&pair->in, heartbeat, message->sender.boot_id, broker->now_ns, &is_new,
@@ -640,8 +653,9 @@ static void receive_heartbeat(struct broker_shard *broker,
     }
     wake_unled_replicas(broker, heartbeat);
     if (heartbeat->is_full && pair->in.version != version) {
-        /* A full list of the logs that the peer leads does not say which ones were removed, so wake
-         * all followers of the peer. */
+        /* This heartbeat has the full list of logs that the peer leads. Such a list does not say
+         * which logs the peer has stopped leading, so wake all local replicas that follow the
+         * peer. */
         wake_replicas(broker, peer);
     }
     pair_reset_timeout(broker, pair);
@@ -675,7 +689,9 @@ static void receive_response(struct broker_shard *broker,
     if (settled_ns > 0 && settled_ns <= broker->now_ns) {
         pair->response_ns = broker->now_ns - settled_ns;
     }
-    hosted_unblock(broker); /* Leases and read barriers wait for this response. */
+    /* Poll the waiting partitions, because this response may let them confirm their leadership and
+     * serve reads. */
+    hosted_unblock(broker);
     if (heartbeats_in_is_empty(&pair->in)) {
         /* The peer shard leads nothing that this shard follows, so it may send no heartbeats of its
          * own. Count its response as a sign of life. */

@@ -47,31 +47,49 @@ struct heartbeat_pair {
     struct heartbeats_out out;
     struct heartbeats_in in;
     struct failure_detector detector;
-    uint64_t heard_ns;    /* When the peer shard's last heartbeat arrived. */
-    uint64_t response_ns; /* How long the last response took, with its waits in the outboxes. */
-    uint64_t sent_ns;     /* When this shard sent its last heartbeat. */
-    bool is_shared; /* Both shards have a member of the same log, or had one until recently. */
-    bool is_late;   /* Followers of the peer shard are about to time out, or have. */
-    /* Positions of the rotations through this shard's exceptions and those of the peer. */
+    uint64_t heard_ns; /* When the peer shard's last heartbeat arrived. */
+    /* The round-trip time of the last heartbeat. It includes the time that the heartbeat and its
+     * response waited to be combined with those of other shards. */
+    uint64_t response_ns;
+    uint64_t sent_ns; /* When this shard sent its last heartbeat. */
+    /* This shard and the peer's shard host replicas of the same log, or did until recently. */
+    bool is_shared;
+    /* The peer shard's heartbeat is overdue, so the local replicas that follow it have reached
+     * their election timeout, or soon will. */
+    bool is_late;
+    /* Logs whose follower does not accept the leader are handled a limited number per heartbeat, in
+     * rotation. These are the positions in that rotation: `in_cursor` for the logs that the peer
+     * leads, and `out_cursor` for those that this shard leads. */
     uint32_t in_cursor;
     uint32_t out_cursor;
 };
 
-/* The state of a replica when the heartbeats to all peers were last updated. */
+/* The consensus state of a local replica, as it was when its entries in the heartbeats to peers
+ * were last updated. */
 struct hosted_heartbeat {
-    int32_t epoch; /* The epoch in which it led or followed, or EPOCH_NONE. */
+    int32_t epoch; /* The epoch in which the replica was leader or follower, or EPOCH_NONE. */
     uint32_t config_version;
 };
 
 /* The schedule of a shard's heartbeats. */
 struct shard_heartbeats {
     uint64_t due_ns;
-    bool is_urgent;    /* Send heartbeats now, in addition to those at `due_ns`. */
-    uint64_t progress; /* shard_progress() at the last heartbeat; shows an idle shard. */
-    bool is_idle; /* The shard made no progress in the last interval, and no request is blocked. */
-    bool may_share_less;        /* A replica has closed, or its members have changed. */
-    uint64_t recount_ns;        /* The earliest time to look for heartbeats that can stop. */
-    int64_t metadata_committed; /* The last commit offset for which the controller sent early. */
+    /* Send heartbeats now, in addition to the regular ones that are sent at `due_ns`. */
+    bool is_urgent;
+    /* The value of the storage activity counter shard_progress() at the last heartbeat. If it has
+     * not changed since, the shard is idle. */
+    uint64_t progress;
+    /* During the last heartbeat interval no offset advanced and no storage was freed, and no
+     * request is waiting for a resource of the shard. */
+    bool is_idle;
+    /* A replica has closed, or its log's membership has changed, so some peer shards may no longer
+     * need heartbeats from this one. */
+    bool may_share_less;
+    /* The earliest time to check again which peer shards no longer need heartbeats. */
+    uint64_t recount_ns;
+    /* The controller sends an extra heartbeat as soon as the metadata log's commit offset advances.
+     * This is the last commit offset for which it did so. */
+    int64_t metadata_committed;
 };
 
 /** Start tracking a new or restarted peer. Return false if out of memory. */
@@ -112,9 +130,9 @@ uint64_t heartbeats_heard_ns(void *ctx, const struct replica_id *leader, int32_t
  * Implements replica_options.confirmed_ns. */
 uint64_t heartbeats_confirmed_ns(void *ctx, const struct replica_id *voter, int32_t epoch);
 
-/** Return whether the replica of the hosted partition @ctx may stay idle, because this module will
- * wake it when a node that it depends on goes silent or returns. Implements
- * replica_options.is_watched. */
+/** Return whether the local replica @ctx (a struct hosted_partition) may stay idle instead of
+ * polling. It may if this module is sure to wake it when a node that it depends on goes silent or
+ * comes back. Implements replica_options.is_watched. */
 bool heartbeats_are_watched(void *ctx);
 
 /** Return whether heartbeats have stopped arriving from the peer shard that hosts @member, a

@@ -96,9 +96,9 @@ static enum pyr_err grow(struct heartbeats_out *out, struct pyr_error *reterr)
         return PYR_OK;
     }
     if (out->row_count > SHARD_PARTITIONS_MAX && out->unled_count > 0) {
-        /* The list is full, partly with entries for logs that this shard no longer leads. Such
-         * entries stay until the peer acknowledges their removal, but the peer is not responding.
-         * Reset the list to free those entries. */
+        /* The list of logs that this shard leads is full. Some of its entries are for logs that the
+         * shard no longer leads. Those stay until the peer acknowledges their removal, but the peer
+         * is not responding. Reset the list to free them. */
         restart_list(out);
         return PYR_OK;
     }
@@ -140,8 +140,9 @@ static enum pyr_err add_row(struct heartbeats_out *out,
     return PYR_OK;
 }
 
-/* Mark row @number of the list of led logs as changed, so that the next heartbeat carries it. It
- * gets the list's next version, unless it is already waiting to be sent. */
+/* Mark entry @number in the list of logs that this shard leads as changed, so that the next
+ * heartbeat carries it. The entry gets the list's next version number, unless it is already waiting
+ * to be sent. */
 static void touch(struct heartbeats_out *out, uint32_t number)
 {
     struct heartbeats_out_row *row = &out->rows[number];
@@ -295,7 +296,9 @@ bool heartbeats_out_expand(const struct heartbeats_out *out,
     if (renewal->turn != (uint32_t)out->renewal_sequence) {
         return false;
     }
-    /* If another version was acknowledged since the renewal, this response is stale (BEA-3). */
+    /* The peer's short response does not name a version of the list of led logs, so fill in the
+     * last acknowledged one. If that has changed since the request was sent, the response is stale
+     * (BEA-3). */
     *ret_response = (struct wire_heartbeat_response){.list_version = out->acked_version,
                                                      .turn = out->renewal_sequence};
     return true;
@@ -434,7 +437,8 @@ static enum pyr_err upsert_row(struct heartbeats_in *in,
         row->is_followed = true;
     }
     row->led = *led;
-    /* BEA-2: report the log as not followed until the local replica accepts its new leader. */
+    /* BEA-2: until the local replica has accepted the peer as this log's new leader, heartbeat
+     * responses must say that it does not follow the peer. */
     return needs_exception ? begin_exception(in, row, reterr) : PYR_OK;
 }
 

@@ -54,10 +54,12 @@
 /* An entry in this shard's heartbeat list: one log that the shard leads. The fields are private. */
 struct heartbeats_out_row {
     struct wire_leadership led;
-    uint64_t version; /* The list's version when this row last changed. Rows are in this order. */
-    uint64_t since;   /* The list's version number when this log's leader epoch last changed. */
-    /* Sequence number of the last heartbeat response in which the peer reported not following this
-     * log. */
+    /* The version of the list of led logs in which this entry last changed. The entries are linked
+     * in the order of this field. */
+    uint64_t version;
+    uint64_t since; /* The list's version number when this log's leader epoch last changed. */
+    /* The sequence number of the last heartbeat response in which the peer said that it does not
+     * accept this node as the log's leader. */
     uint64_t excepted;
     uint32_t previous;
     uint32_t next;
@@ -77,15 +79,20 @@ struct heartbeats_out {
     uint64_t version;
     uint64_t version_sent;  /* Highest version sent. */
     uint64_t acked_version; /* Version that the peer acknowledged; 0 if none. */
-    uint64_t covered;       /* The peer has all changes of a leader epoch up to this version. */
-    /* A backlog of changes can take several heartbeats. The peer has the whole latest backlog once
-     * it acknowledges this version. UINT64_MAX while part of the backlog is unsent. */
+    /* The peer knows of every change of a log's leader epoch that was made in this version of the
+     * list or earlier. */
+    uint64_t covered;
+    /* Changes to the list of led logs may need several heartbeats. This is the list version in the
+     * first heartbeat that left no change unsent, so the peer has caught up once it acknowledges
+     * this version. UINT64_MAX until such a heartbeat has been sent. */
     uint64_t whole_first;
     uint64_t responses;
     uint64_t acked_sequence;
-    uint64_t confirmed_ns;           /* Send time of the last acknowledged heartbeat. */
-    bool has_exceptions;             /* The last response listed any. */
-    uint64_t renewal_sequence;       /* The sequence number of the last renewal, */
+    uint64_t confirmed_ns; /* Send time of the last acknowledged heartbeat. */
+    /* The peer's last response listed logs for which it does not accept this node as leader. */
+    bool has_exceptions;
+    /* The sequence number of the last renewal (a short heartbeat that reports no changes). */
+    uint64_t renewal_sequence;
     uint64_t renewal_ns;             /* and its send time. */
     struct log_map row_index;        /* Maps a log id to its row index. */
     struct heartbeats_out_row *rows; /* Row 0 is the list's sentinel. */
@@ -135,8 +142,9 @@ bool heartbeats_out_renew(struct heartbeats_out *out,
                           uint64_t now_ns,
                           struct wire_renewal *ret_renewal);
 
-/** Expand @renewal, the peer's short response to a renewal, into the full heartbeat response that
- * it stands for. Return false if it does not answer the last renewal that was sent. */
+/** A renewal is a short heartbeat that reports no changes, and its response is short too. Expand
+ * that short response, @renewal, into the full heartbeat response that it stands for. Return false
+ * if it does not answer the last renewal that was sent. */
 bool heartbeats_out_expand(const struct heartbeats_out *out,
                            const struct wire_renewal *renewal,
                            struct wire_heartbeat_response *ret_response);
@@ -166,14 +174,17 @@ uint64_t heartbeats_out_confirmed_ns(const struct heartbeats_out *out,
 struct heartbeats_in_row {
     struct wire_leadership led;
     bool is_followed;
-    uint32_t exception_index; /* The log's index in `exceptions`, unless it is followed. */
+    /* While the local replica does not follow the peer, this is the log's index in
+     * heartbeats_in.exceptions, the array of such logs. */
+    uint32_t exception_index;
 };
 
 /* The receiver's state for heartbeats from one peer shard: a copy of the list of logs that the peer
  * leads. The fields are private. */
 struct heartbeats_in {
     struct io *io;
-    uint64_t boot_id; /* The peer's boot id. */
+    /* A random number that identifies the peer's process, and changes when the peer restarts. */
+    uint64_t boot_id;
     uint64_t sequence;
     uint64_t version;
     uint64_t heard_ns;
@@ -214,8 +225,8 @@ MUST_CHECK enum pyr_err heartbeats_in_apply(struct heartbeats_in *in,
                                             struct pyr_error *reterr);
 
 /** Expand @renewal, a short message that repeats the peer's previous heartbeat, into a full
- * heartbeat without a send time. Return false if the renewal must be ignored, because this node has
- * not applied that previous heartbeat. */
+ * heartbeat. The result has no send time. Return false if this node has not applied that previous
+ * heartbeat, in which case the renewal must be ignored. */
 bool heartbeats_in_expand(const struct heartbeats_in *in,
                           const struct wire_renewal *renewal,
                           struct wire_heartbeat *ret_heartbeat);

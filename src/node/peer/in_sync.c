@@ -22,8 +22,8 @@ enum {
     /* Every Nth in-sync check is thorough: it also verifies that caught-up followers still answer
      * heartbeats, and that the metadata served to clients names this node as the leader. */
     THOROUGH_CHECKS = 8,
-    /* A shard reports at most about this many high watermarks per check. With more partitions,
-     * they take turns. */
+    /* Each periodic check of the in-sync replicas also reports high watermarks, for at most about
+     * this many partitions. If a shard leads more, successive checks rotate through them. */
     WATERMARKS_PER_CHECK = 512,
 };
 
@@ -55,8 +55,8 @@ static uint8_t checks_left(struct hosted_partition *hosted, int32_t peer, bool i
     }
     int32_t index = in_sync_find(&state->report, member.id->node);
     uint8_t left = index >= 0 ? state->checks_left[index] : 0;
-    /* Followers of an idle log send no acknowledgements, so only heartbeats show that they still
-     * run. */
+    /* The followers of an idle log have nothing to acknowledge, so only their responses to
+     * heartbeats show that they are still alive. */
     bool is_caught_up = member.match >= state->committed &&
                         ((left == LAG_CHECKS && !is_thorough) ||
                          heartbeats_confirmed_ns(hosted, member.id, state->report.epoch) > 0);

@@ -13,11 +13,16 @@
 #include "node/peer/heartbeat.h"
 #include "node/peer/peer_memory.h"
 
-/* The following times are multiples of the election timeout. */
+/* Intervals for the exchange of LEADERS messages, in multiples of the election timeout. */
 enum {
-    IDLE_TIMEOUTS = 2,    /* A peer gets a message at least this often. */
-    QUIET_TIMEOUTS = 16,  /* Replaces IDLE_TIMEOUTS for a quiet link; see is_empty_message_due. */
-    SILENT_TIMEOUTS = 2,  /* Election timeouts from suspecting a peer to declaring it dead. */
+    /* Each peer is sent a LEADERS message at least once in this many election timeouts. */
+    IDLE_TIMEOUTS = 2,
+    /* Used instead of IDLE_TIMEOUTS when there has been nothing to report for a while, and
+     * heartbeats already show the peer that this node is up; see is_empty_message_due. */
+    QUIET_TIMEOUTS = 16,
+    /* A peer that is suspected to be down is declared dead after this many more election
+     * timeouts. */
+    SILENT_TIMEOUTS = 2,
     DEPOSED_TIMEOUTS = 6, /* See deposed_ns. */
 };
 
@@ -30,21 +35,23 @@ enum { PAGE_ENTRIES_MAX = 8 * WIRE_LEADERS_MAX };
  * event loop iteration. */
 #define SCAN_NS UINT64_C(1000000)
 
-/* Kafka clients are told about a silent node for this long, which is the default of Kafka's
- * broker.session.timeout.ms. */
+/* A node that has gone silent stays in the list of brokers that Kafka clients see for this long.
+ * This is the default of Kafka's broker.session.timeout.ms. */
 #define LISTED_NS (9 * NS_PER_S)
 
 struct entry {
     struct leader_report report;
-    /* How many times the peer had begun to list all partitions that it leads when `report` arrived.
-     * Once a later list is complete, an entry that still has the old count is stale. */
+    /* A peer sometimes sends the full list of the partitions that it leads, and these lists are
+     * numbered (link.lists). This is the number of the latest list when `report` arrived. If a
+     * later list ends without updating this entry, the entry is stale. */
     uint32_t list;
     uint64_t since_ns; /* When `report` arrived, or when its leader was found to be gone. */
 };
 
 enum link_state {
-    LINK_STALE,   /* The table may lack reports of the peer. */
-    LINK_LOADING, /* A full list is arriving. */
+    /* This node may have missed some of the peer's reports of which partitions it leads. */
+    LINK_STALE,
+    LINK_LOADING, /* The peer is sending the full list of the partitions that it leads. */
     LINK_CURRENT,
 };
 
@@ -52,36 +59,45 @@ enum link_state {
 struct link {
     uint64_t boot_id;
     bool is_alive;
-    uint64_t alive_ns; /* When the peer was last not suspected. */
-    bool is_stopping;  /* The process with `boot_id` has announced its shutdown. */
+    uint64_t alive_ns; /* The last time at which the peer was not suspected to be down. */
+    /* The peer's current process, which `boot_id` identifies, has announced its shutdown. */
+    bool is_stopping;
 
     /* Receiving. */
     enum link_state state;
-    uint64_t received; /* The number of the last message. */
-    uint32_t lists;    /* Times that the peer began to list all partitions that it leads. */
+    uint64_t received; /* The sequence number of the last LEADERS message from the peer. */
+    /* How many times the peer has begun to send the full list of the partitions that it leads. */
+    uint32_t lists;
     /* When to ask the peer for the full list of partitions that it leads; 0 if not needed. */
     uint64_t request_ns;
 
     /* Sending. */
     uint64_t sent;
-    uint8_t disk_state;   /* The state that the peer was last told. */
-    uint64_t sent_ns;     /* When the last message was sent. */
-    uint32_t empty_count; /* Empty messages that were sent in a row. */
-    bool is_listing;      /* A full list is being sent. */
-    struct log_id cursor; /* Resume sending the leader list after this log; 0 at first. */
+    /* The state of this node's disk (enum disk_state), as last reported to the peer. */
+    uint8_t disk_state;
+    uint64_t sent_ns; /* When the last message was sent. */
+    /* The number of consecutive LEADERS messages to the peer that had nothing to report. */
+    uint32_t empty_count;
+    /* This node is sending the peer the full list of the partitions that it leads. */
+    bool is_listing;
+    /* The full list of the partitions that this node leads is sent in pages. The next page starts
+     * after this log, or at the beginning if this is all zeros. */
+    struct log_id cursor;
 };
 
 struct leader_table {
-    struct kv_map entries;                 /* Maps a log id to its struct entry. */
-    struct link *links;                    /* Indexed like broker->peers. */
-    uint8_t live_peers[EPOCH_NODES / 8];   /* link.is_alive, as one bit per node id. */
-    uint8_t listed_peers[EPOCH_NODES / 8]; /* See leaders_listed_peers. */
+    struct kv_map entries;               /* Maps a log id to its struct entry. */
+    struct link *links;                  /* Indexed like broker->peers. */
+    uint8_t live_peers[EPOCH_NODES / 8]; /* link.is_alive, as one bit per node id. */
+    /* The nodes that Kafka clients see in the list of brokers, as one bit per node id. */
+    uint8_t listed_peers[EPOCH_NODES / 8];
     bool has_announced_stop;
     uint64_t scan_ns;  /* The earliest time to look at all peers again. */
     uint64_t prune_ns; /* The earliest time to remove obsolete entries. */
 
-    /* The entries of the next LEADERS message, which tells peers who leads each partition. Between
-     * event loop steps, they are the leadership changes that this node has not sent yet. */
+    /* The number of entries in `rows`, which are the entries for the next LEADERS message (the
+     * message that tells peers who leads each partition). Between event loop iterations, these are
+     * the leadership changes that this node has not sent yet. */
     uint32_t row_count;
     struct wire_leader rows[WIRE_LEADERS_MAX];
     struct wire_replica_node in_sync[WIRE_LEADERS_MAX][VIEW_REPLICAS_MAX];
@@ -92,8 +108,8 @@ static uint64_t timeouts_ns(const struct broker_shard *broker, uint64_t count)
     return count * broker->node->timeout_ns;
 }
 
-/* Return the time within which a deposed leader steps down. A node that keeps claiming leadership
- * for longer than that cannot have been deposed. */
+/* Return how long a deposed leader can take to notice that and step down. A node that still claims
+ * to be the leader after this time has not been deposed. */
 static uint64_t deposed_ns(const struct broker_shard *broker)
 {
     return timeouts_ns(broker, DEPOSED_TIMEOUTS) + broker->node->silence_grace_ns;
@@ -136,9 +152,9 @@ static bool is_led_by(const struct leader_report *report, struct node_id node)
     return report->is_leading && node_id_equal(epoch_node(report->epoch), node);
 }
 
-/* Schedule a request that asks the leader of @epoch which partitions it still leads. Delay it by
- * deposed_ns, so that a deposed leader has time to step down first. Do nothing if that leader
- * is on this node, since local leaders report their status repeatedly without being asked. */
+/* Schedule a request that asks the node which won @epoch which partitions it still leads. Delay the
+ * request by deposed_ns, so that a deposed leader has time to step down first. Do nothing if that
+ * node is this one, because local leaders report their status repeatedly without being asked. */
 static void request_later(struct broker_shard *broker, int32_t epoch)
 {
     struct link *link = link_of(broker, epoch_node(epoch));
@@ -179,8 +195,9 @@ static bool entry_update(struct broker_shard *broker,
     if (!is_newer && is_abandoned) {
         return report->is_leading;
     }
-    /* Two leaders were reported for this log. With unclean elections, the one with the lower epoch
-     * may never hear of its rival and may even outlive it, so ask later whether it still leads. */
+    /* Two different nodes have claimed to lead this log. After an unclean election, the one with
+     * the lower epoch may never hear of the other, and may keep leading after the other has gone.
+     * So ask it later whether it still leads. */
     if (older->is_leading && report->epoch != known.report.epoch) {
         request_later(broker, older->epoch);
     }
@@ -249,7 +266,8 @@ static void rows_send(struct broker_shard *broker, uint32_t index, struct wire_l
     body.leader_count = table->row_count;
     body.wants_list = link->is_alive && link->request_ns != 0 && link->request_ns <= broker->now_ns;
     if (body.wants_list) {
-        /* Ask again if the request is lost. */
+        /* Schedule a repeat of this request for the peer's full list of leaderships, in case it is
+         * lost. */
         link->request_ns = broker->now_ns + timeouts_ns(broker, 1);
     }
     link->sent_ns = broker->now_ns;
@@ -438,9 +456,9 @@ const uint8_t *leaders_listed_peers(const struct broker_shard *broker)
 }
 
 /* Return whether it is time to send an empty LEADERS message to the peer with @index. Such a
- * message shows that this node is up, and its sequence number lets the peer detect a lost report.
- * After a few in a row, any loss has been detected. They then become rare, provided that this
- * node's heartbeat responses show the peer that it is up. */
+ * message shows that this node is up, and its sequence number lets the peer notice if an earlier
+ * message was lost. After a few empty messages in a row, the peer is sure to have noticed. They are
+ * then sent rarely, provided that this node's heartbeat responses show the peer that it is up. */
 static bool is_empty_message_due(const struct broker_shard *broker, uint32_t index)
 {
     enum { EMPTY_MESSAGES_MIN = 4 };
