@@ -214,7 +214,7 @@ void broker_step(struct broker_shard *broker)
     reassignment_step(broker);
     heartbeats_step(broker);
     node_heartbeat_step(broker);
-    shard_replicas_step(broker->shard); /* Replicate what this step appended. */
+    shard_replicas_step(broker->shard); /* Replicate what this event loop iteration has appended. */
     rpc_flush(broker);
     shard_kick(broker->shard);
     io_turn_end_phase("sending heartbeats and batches to other nodes");
@@ -311,7 +311,8 @@ enum pyr_err broker_open(struct io_loop *loop,
 
     struct io *io = io_loop_io(loop);
     struct shard_options shard = options->shard;
-    /* Deleted logs are kept until the metadata purges their topic; see replica_manager.h. */
+    /* The storage engine must not remove a deleted log on its own timer. The log stays until the
+     * cluster metadata says that its topic can no longer be restored; see replica_manager.h. */
     shard.delete_grace_ns = GRACE_NEVER_NS;
     struct broker_shard *broker = io_alloc(io, sizeof *broker, _Alignof(struct broker_shard));
     if (!broker) {

@@ -65,22 +65,24 @@ void broker_stay_listed(struct broker_shard *broker);
  * for completion. */
 void broker_stop(struct broker_shard *broker);
 
-/** Return whether the stopping node has been removed from the list of brokers that Kafka clients
- * see. The server must then accept no more connections, because librdkafka retries an interrupted
- * metadata request only on the same node. */
+/** Return whether this node, which is shutting down, has been removed from the list of brokers that
+ * Kafka clients see. The server must then accept no more connections. A metadata request on a new
+ * connection could be cut off by the shutdown, and librdkafka retries such a request only on the
+ * same node. */
 bool broker_is_unlisted(const struct broker_shard *broker);
 
 /** Return whether the shutdown has finished, so that closing interrupts nothing. */
 bool broker_is_stopped(const struct broker_shard *broker);
 
 /** Return whether @broker is in normal operation, in which it must not block. The server or
- * simulator must then run it in turns (io/turn.h). This is false after broker_halt. On shard 0, it
- * is also false until the cluster is formed and the metadata log is open; blocking is harmless
- * then, because the node has no running replica yet. */
+ * simulator must then run each event loop iteration as a "turn", which checks that rule
+ * (io/turn.h). This is false after broker_halt. On shard 0, it is also false until the cluster is
+ * formed and the metadata log is open. Blocking is harmless then, because the node has no running
+ * replica yet. */
 bool broker_is_serving(const struct broker_shard *broker);
 
-/** Close all replicas now, which completes the operations that wait on them. Blocks. Afterward,
- * broker_step only passes operations and their results between the shards. */
+/** Close all replicas now, which completes the client operations that wait on them. Blocks.
+ * Afterward, broker_step does nothing but pass operations and their results between the shards. */
 void broker_halt(struct broker_shard *broker);
 
 /** Return whether @broker has no operations in progress, no messages waiting for other shards and
@@ -89,7 +91,7 @@ void broker_halt(struct broker_shard *broker);
  * true once for each. */
 bool broker_is_drained(const struct broker_shard *broker);
 
-/** Close @broker (NULL does nothing), which must be drained. Blocks. */
+/** Close @broker (NULL does nothing). broker_is_drained must have returned true for it. Blocks. */
 void broker_close(struct broker_shard *broker);
 
 /** Run pending work. Call after every io_loop_dispatch and when broker_deadline_ns is reached. */
@@ -98,18 +100,20 @@ void broker_step(struct broker_shard *broker);
 /** Return the time by which broker_step must run even without events. */
 uint64_t broker_deadline_ns(const struct broker_shard *broker);
 
-/** Encode the peer handshake (WIRE_HELLO) into @out, with @lane in the shard field of its header.
- * Return its size, or 0 if it does not fit. */
+/** Encode the handshake for a connection to a peer (WIRE_HELLO) into @out. @lane says which of the
+ * sets of connections between the two nodes this one belongs to; it goes into the header's shard
+ * field. Return the encoded size, or 0 if it does not fit. */
 size_t broker_handshake(const struct broker_node *node, uint32_t lane, struct bytes_mut out);
 
 /** Report that the server has refused the handshake of @sender, because that node is not known to
- * be in the cluster. If this node believes that it is alone, broker_health may fail as a result
- * (FRM-4). Any thread may call this. */
+ * be in the cluster. If this node believes that it is the only node, the handshake may show that
+ * its data directory is out of date. broker_health then fails (FRM-4). Any thread may call this. */
 void broker_on_unknown_peer(const struct broker_node *node, const struct frame_sender *sender);
 
-/** Handle an untrusted @frame from a peer and take ownership of it. The caller must deliver a
- * handshake to every shard, and split a node heartbeat (node_heartbeat_split). Any other frame
- * goes to one shard: the frame's shard number modulo the shard count. */
+/** Handle an untrusted @frame from a peer and take ownership of it. The caller must route frames to
+ * the shards as follows. A handshake goes to every shard. A frame that combines the heartbeats of
+ * several shards is first split with node_heartbeat_split. Any other frame goes to one shard: the
+ * frame's shard number modulo the shard count. */
 void broker_on_peer_frame(struct broker_shard *broker, const struct broker_frame *frame);
 
 /** Handle @msg from another shard of this node and take ownership of it. */

@@ -42,15 +42,19 @@
 /* A replica hosted on this shard, with the requests that wait on it.
  * Built by: replica/lifecycle.c. */
 struct hosted_partition {
-    /* Owner: replica/lifecycle.c. */
+    /* Owner: replica/lifecycle.c. Unless noted, only that file assigns the fields below. */
     struct broker_shard *broker;
     struct log_id id;
     const char *name;
-    uint32_t key;           /* The hash of the name, which selects the shard; see dir_shard_key. */
-    struct replica_id self; /* The node, its disk and the assignment epoch. */
-    bool is_metadata;       /* The log is that of the cluster metadata. */
-    bool is_internal;       /* The log belongs to an internal topic. */
-    struct partition *partition; /* For reading records. See replica_status() for its state. */
+    uint32_t key; /* The hash of the log's name, which selects its shard; see dir_shard_key. */
+    /* This replica's identity: its node, its disk, and the number of the reassignment that added
+     * it. */
+    struct replica_id self;
+    bool is_metadata; /* The log is that of the cluster metadata. */
+    bool is_internal; /* The log belongs to an internal topic. */
+    /* The replica's log, used only to read records. Get offsets and other state from
+     * replica_status(). */
+    struct partition *partition;
     struct replica *replica;
     struct replica *opening; /* The replica, until hosted_open() has succeeded. */
     /* The leader's node id at the last poll; 0 if there was no leader, -1 before the first poll. */
@@ -58,42 +62,51 @@ struct hosted_partition {
     uint64_t leader_ns; /* When the leader last changed. */
     struct logged_events logged;
 
-    /* Owner: replica/replica_manager.c. */
+    /* Owner: replica/replica_manager.c. Unless noted, only that file assigns the fields below. */
     struct produce_limits limits;
-    /* hosted_close is waiting for pins. If the partition is assigned again first, it stays open. */
+    /* The replica will be closed once the reads and jobs that still use it have finished. If the
+     * partition is assigned to this node again before that, it stays open. */
     bool is_closing;
-    /* Since it started, this node has seen up-to-date metadata that assigns the partition to it. */
+    /* Since this node started, it has seen up-to-date metadata that assigns the partition to it. */
     bool is_confirmed;
-    /* The features have received up-to-date topic settings, so they can treat any later difference
-     * as a change of those settings. */
+    /* The node's features (feature/feature.h) have received the topic's up-to-date settings at
+     * least once. If they later receive different settings, the settings have really changed. */
     bool is_configured;
 
-    /* Owner: shard/hosted_partition.c. */
+    /* Owner: shard/hosted_partition.c. Unless noted, only that file assigns the fields below. */
     struct hosted_partition *next;     /* Next in the hash bucket. */
     struct hosted_partition *all_next; /* The list of all partitions on this shard. */
     struct hosted_partition *all_prev;
-    bool is_active; /* The partition is on the active list, which the next step polls. */
+    /* The partition is in the list of those to poll in the next event loop iteration. */
+    bool is_active;
     struct hosted_partition *active_next;
     struct hosted_partition **active_link; /* The pointer to this entry in the active list. */
-    struct list_node blocked_link;         /* In hosted_table.blocked. */
-    uint64_t blocked_since;                /* The number of the last event before its last poll. */
-    struct timer timer;                    /* See hosted_wake_at. */
-    uint32_t pin_count;                    /* See hosted_pin. */
+    /* Links the partition into hosted_table.blocked while it waits for a resource of the whole
+     * shard, such as cache space. */
+    struct list_node blocked_link;
+    /* The value of hosted_table.unblock_count when the partition began to wait for a shared
+     * resource. It is polled again once that counter has increased. */
+    uint64_t blocked_since;
+    struct timer timer; /* Makes the shard poll this partition at a set time; see hosted_wake_at. */
+    uint32_t pin_count; /* See hosted_pin. */
 
-    struct hosted_heartbeat heartbeat; /* Owner: peer/heartbeat.c. */
-    struct in_sync in_sync;            /* Owner: peer/in_sync.c. */
+    struct hosted_heartbeat heartbeat; /* Owner: peer/heartbeat.c. Its state in heartbeats. */
+    struct in_sync in_sync;            /* Owner: peer/in_sync.c. The in-sync replicas. */
 
-    struct hosted_tasks tasks;    /* Owner: feature/task.c. */
+    struct hosted_tasks tasks;    /* Owner: feature/task.c. Its features' background tasks. */
     void *features[FEATURES_MAX]; /* Owner: feature/feature.c. Each feature's state, or NULL. */
 
-    struct hosted_writes writes;   /* Owner: data/produce.c. */
-    struct bytes_mut compressed;   /* Owner: data/validator.c. See produce_op.is_compressed. */
+    struct hosted_writes writes; /* Owner: data/produce.c. The pending writes. */
+    /* The batch of the next write, if a background job has compressed it; see
+     * produce_op.is_compressed. */
+    struct bytes_mut compressed;   /* Owner: data/validator.c. */
     struct op_queue fetching;      /* Owner: data/fetch.c. Fetches that wait for records. */
-    struct hosted_lookups lookups; /* Owner: data/list_offsets.c. */
-    int64_t rejected_end; /* Owner: data/disk_space.c. The end of the last append it dropped. */
+    struct hosted_lookups lookups; /* Owner: data/list_offsets.c. The pending offset lookups. */
+    /* The end offset of the last records that this follower dropped for lack of disk space. */
+    int64_t rejected_end; /* Owner: data/disk_space.c. */
 
-    struct deferred_msgs deferred;           /* Owner: replica/rpc.c. */
-    struct hosted_leadership leadership;     /* Owner: replica/leadership.c. */
+    struct deferred_msgs deferred;       /* Owner: replica/rpc.c. Queued peer messages. */
+    struct hosted_leadership leadership; /* Owner: replica/leadership.c. Leadership transfers. */
     struct hosted_reassignment reassignment; /* Owner: replica/reassignment.c. */
     struct node_id preferred; /* Owner: replica/reassignment.c. The preferred leader. */
 };
@@ -101,15 +114,21 @@ struct hosted_partition {
 /* The state of the controller and of the metadata log, as shard 0 knows it. It is all zeros on the
  * other shards. */
 struct controller_state {
-    bool has_lease;      /* See service_controller_has_lease. */
-    bool is_caught_up;   /* See manager_is_caught_up. */
-    int64_t applied_end; /* The end of the metadata image, which the view may not have yet. */
+    /* This node is the controller, and holds the leader lease of the metadata log. */
+    bool has_lease;
+    /* The in-memory metadata has all changes that are known to be committed; see
+     * manager_is_caught_up. */
+    bool is_caught_up;
+    /* The offset up to which shard 0 has applied the metadata log. The read-only copy of the
+     * metadata that the shards use may lag behind this. */
+    int64_t applied_end;
 };
 
 /* The functions through which the node's lower layers call the layers above them. No other calls go
  * in that direction. */
 struct broker_upcalls {
-    /** Take over @msg, which shard 0 has sent to itself. */
+    /** Handle the inter-shard message @msg, which shard 0 has addressed to itself, and take
+     * ownership of it. */
     void (*receive_msg)(struct broker_shard *broker, struct shard_msg *msg);
     /** Stop using the replica of the metadata log, which is about to be freed. */
     void (*forget_metadata_log)(struct broker_shard *broker);
@@ -118,14 +137,17 @@ struct broker_upcalls {
 
 struct shard_shutdown {
     uint64_t since_ns; /* When the shutdown was requested. */
-    /* When the node tells the other nodes that it is stopping; 0 means at once. */
+    /* Until this time the stopping node stays in the list of brokers. It then announces its
+     * shutdown to the other nodes. 0 means that it does so at once. */
     uint64_t listed_until_ns;
-    uint64_t serving_until_ns; /* Until when the node still refers clients to the other nodes. */
+    /* Until this time the stopping node keeps answering clients, to direct them to the new
+     * leaders. */
+    uint64_t serving_until_ns;
 };
 
 /* The state of one shard of a node. Built by: broker_shard.c. */
 struct broker_shard {
-    /* Owner: broker_shard.c. */
+    /* Owner: broker_shard.c. Unless noted, only that file assigns the fields below. */
     const struct broker_node *node;
     struct broker_env env;
     const struct broker_upcalls *upcalls;
@@ -141,55 +163,62 @@ struct broker_shard {
     bool needs_poll; /* Signal: there is pending work for which no event will wake the shard. */
 
     /* Shared. */
-    uint64_t now_ns; /* The time, as read at the start of the step or of a later request. */
+    /* The cached monotonic time. It is updated at the start of each event loop iteration, and when
+     * a request starts. */
+    uint64_t now_ns;
     struct prng prng;
     struct timer_heap timers;
     uint8_t *rows;    /* Holds the array fields of an outgoing message (BROKER_ROWS_BYTES). */
     uint8_t *scratch; /* Holds the array fields of a decoded message (BROKER_SCRATCH_BYTES). */
 
-    /* Owner: shard/hosted_partition.c. */
+    /* Owner: shard/hosted_partition.c. Unless noted, only that file assigns the fields below. */
     struct hosted_table hosted_table;
     struct hosted_partition *all;
     uint32_t hosted_count;
     struct segment_reads reads; /* Owner: shard/hosted_partition.c, data/fetch.c. */
-    struct health health;       /* Owner: shard/health.c. */
+    struct health health;       /* Owner: shard/health.c. The shard's health status. */
 
-    /* Owner: peer/handshake.c. */
+    /* Owner: peer/handshake.c. Unless noted, only that file assigns the fields below. */
     uint32_t peer_count;
     /* For each node id, 1 + the node's index in `peers`; 0 if the node has sent no handshake. */
     uint8_t peer_numbers[EPOCH_NODES];
-    struct peer *peers; /* Owner: peer/. In the order of their handshakes; a new one moves them. */
+    /* The other nodes, in the order of their handshakes. Adding one may reallocate the array. */
+    struct peer *peers; /* Owner: peer/. */
 
-    struct open_bundles bundles;        /* Owner: replica/rpc.c. */
-    struct shard_heartbeats heartbeats; /* Owner: peer/heartbeat.c. */
-    uint64_t outbox_ns; /* Owner: peer/node_heartbeat.c. When to send them, or UINT64_MAX. */
+    struct open_bundles bundles;        /* Owner: replica/rpc.c. Unsent replication messages. */
+    struct shard_heartbeats heartbeats; /* Owner: peer/heartbeat.c. When to send heartbeats. */
+    /* When this shard must send the queued heartbeats of all the node's shards, or UINT64_MAX. */
+    uint64_t outbox_ns;            /* Owner: peer/node_heartbeat.c. */
     struct leader_table *leaders;  /* Owner: peer/leaders.c. NULL except on shard 0. */
-    struct in_sync_checks in_sync; /* Owner: peer/in_sync.c. */
-    struct cluster_clock clock;    /* Owner: peer/cluster_clock.c. */
+    struct in_sync_checks in_sync; /* Owner: peer/in_sync.c. Checks of in-sync replicas. */
+    struct cluster_clock clock;    /* Owner: peer/cluster_clock.c. The clock for retention. */
 
     struct service service;           /* Owner: service/. */
-    struct leader_calls calls;        /* Owner: service/leader_call.c. */
-    struct backlog backlog;           /* Owner: service/backlog.c. */
-    struct fetch_memory fetch_memory; /* Owner: service/fetch_result.c. */
+    struct leader_calls calls;        /* Owner: service/leader_call.c. Requests to leaders. */
+    struct backlog backlog;           /* Owner: service/backlog.c. Reads that must wait. */
+    struct fetch_memory fetch_memory; /* Owner: service/fetch_result.c. Memory for fetch results. */
     struct tracing tracing;           /* Owner: service/tracing.c, service/settings.c. */
-    struct query_log *query_log; /* Owner: service/slow_queries.c. NULL until the first report. */
+    /* The log of slow queries; NULL until the first one is reported. */
+    struct query_log *query_log; /* Owner: service/slow_queries.c. */
 
-    /* Owner: feature/feature.c. */
+    /* Owner: feature/feature.c. Unless noted, only that file assigns the fields below. */
     void *features[FEATURES_MAX]; /* The private state of each feature, or NULL. */
-    /* The callbacks that serve remote records; NULL if no feature provides them. */
+    /* The callbacks that read records from the object store; NULL if no feature provides them. */
     const struct remote_log *remote_log;
-    uint32_t remote_log_feature; /* The index of that feature. */
-    struct shard_tasks tasks;    /* Owner: feature/task.c. */
+    /* The index in `features` of the feature that provides `remote_log`. */
+    uint32_t remote_log_feature;
+    struct shard_tasks tasks; /* Owner: feature/task.c. The features' background tasks. */
 
     struct bytes_mut compress_workspace; /* Owner: data/produce.c. Allocated on first use. */
-    struct validator validator;          /* Owner: data/validator.c. */
-    struct time_lookups lookups;         /* Owner: data/list_offsets.c. */
-    struct shard_disk_use disk_use; /* Owner: data/disk_space.c. As last added to node->disk. */
+    struct validator validator;          /* Owner: data/validator.c. Checks produced batches. */
+    struct time_lookups lookups;         /* Owner: data/list_offsets.c. Lookups by timestamp. */
+    /* This shard's counts of written bytes, as last added to the node's totals in node->disk. */
+    struct shard_disk_use disk_use; /* Owner: data/disk_space.c. */
 
     struct replica_manager replicas;          /* Owner: replica/replica_manager.c. */
     struct shard_reassignments reassignments; /* Owner: replica/reassignment.c. */
-    struct shard_leadership leadership;       /* Owner: replica/leadership.c. */
-    struct leader_changes leader_changes;     /* Owner: replica/leader_changes.c. */
+    struct shard_leadership leadership;   /* Owner: replica/leadership.c. Leadership transfers. */
+    struct leader_changes leader_changes; /* Owner: replica/leader_changes.c. */
 
     struct metadata_manager *manager; /* Owner: controller/. NULL except on shard 0. */
 };

@@ -23,15 +23,17 @@
  * others join it. */
 #define CLUSTER_FOUNDERS_MAX 16
 
-/* Limits on the pending operations of a shard, which bound the time that it spends on them. While
- * REQUESTS_MAX are pending, the shard reads only from connections that have none. Long polls
- * (fetch, group join, group sync) count against LONG_POLLS_MAX instead; beyond that, each session
- * may have SESSION_POLLS_MIN, and further ones are answered at once. */
+/* Limits on the pending requests of a shard, which bound the time that it spends on them. Once
+ * REQUESTS_MAX are pending, the shard reads only from connections that have no pending request.
+ * Long polls (fetch, group join, group sync) count against LONG_POLLS_MAX instead. Once that limit
+ * is reached, each client connection may still have SESSION_POLLS_MIN long polls, and its further
+ * ones are answered without waiting. */
 #define REQUESTS_MAX      32768
 #define LONG_POLLS_MAX    131072
 #define SESSION_POLLS_MIN 64
 
-/* Maximum calls that a shard makes, and that it serves, at a time (node/service/leader_call.h). */
+/* The maximum number of internal requests to partition leaders that a shard has in flight. The same
+ * limit applies to the number that it serves at a time (node/service/leader_call.h). */
 #define LEADER_CALLS_MAX 8192
 
 /* Maximum size of the results of one operation, apart from the batches of a fetch. A small memory
@@ -52,8 +54,8 @@
 /* Maximum segment reads that a shard runs at once. Each holds up to one response in memory. */
 #define SEGMENT_READ_JOBS_MAX 8
 
-/* Replication messages that a replica queues while its log is full. Later ones are dropped and
- * resent. */
+/* The maximum number of replication messages that a replica queues while it has no space to append
+ * them. It drops further messages, and the leader resends them. */
 #define MSGS_HELD_MAX 64
 
 /* Maximum fetch response, unless a single batch is larger. */
@@ -79,5 +81,6 @@
 /* Memory for the table of partition leaders that serves metadata requests. */
 #define LEADER_TABLE_BYTES_MAX ((uint64_t)(32 * MIB))
 
-/* Number of bytes by which a dead letter may exceed max.message.bytes, to cover its headers. */
+/* Number of bytes by which a record that is copied to a dead-letter topic may exceed
+ * max.message.bytes. This leaves space for the headers that are added to it. */
 #define DEAD_LETTER_HEADER_BYTES ((size_t)1024)
