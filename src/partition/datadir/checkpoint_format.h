@@ -31,7 +31,7 @@
  *    .   2  name size, then the name
  *    .   2  tail size, then the tail (see below)
  *    .   4  flags: 1 replicated, 2 may acknowledge before fsync (partition/replica/relaxed_ack.c),
- *           16 the upper 24 bits are a copy of the assignment epoch, 64 no other replica
+ *           16 the upper 24 bits are a copy of the assignment epoch, 128 no other replica
  *    .   4  size of the cached batches (see below)
  *    .   8  offset below which tombstones or transaction markers may have been purged
  *    .   4  size of the log positions that peers have acknowledged (partition/replica/peer_acks.c)
