@@ -25,8 +25,9 @@
 #include "io/budget.h"
 #include "partition/shard/internal.h"
 
-/* Make @partition the one log of the shard that may add uncommitted batches of earlier epochs.
- * Return false if a log with a lower id holds that turn. */
+/* When cache space is short, only one log of the shard at a time may add uncommitted batches of
+ * earlier epochs. Make @partition that log. Returns false if another log is doing so and has a
+ * lower id, which gives it priority. */
 static bool claim_catch_up_turn(struct partition *partition)
 {
     struct shard *shard = partition->shard;

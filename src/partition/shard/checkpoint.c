@@ -163,7 +163,7 @@ static bool checkpoint_is_due(struct shard *shard)
     wal_usage(shard->wal, &usage);
     uint64_t files = usage.files_used + shard->checkpoint.bypassed_bytes / usage.file_bytes;
     if (shard->is_space_low && usage.files_used > 2) {
-        return true; /* Recycle WAL files instead of creating more. */
+        return true; /* Disk space is low, and a checkpoint lets the WAL reuse its files. */
     }
     return 2 * files > usage.files_max && files > 1;
 }
@@ -347,15 +347,15 @@ int64_t checkpoint_purge_offset(const struct partition *partition)
     return MAX(line, partition->checkpoint.written.purge);
 }
 
-/* Return the length of the offset range just below checkpoint_purge_offset() in which compaction
- * may remove transaction markers, but not tombstones. */
+/* Compaction may remove transaction markers up to checkpoint_purge_offset(), but its limit for
+ * tombstones can be lower. Return the distance between the two limits. */
 static int64_t purge_marker_span(const struct partition *partition)
 {
     int64_t span = checkpoint_purge_offset(partition) - partition->cleaned.tombstone_purge_wanted;
     return span > 0 && !MUTANT(purge_unsaved) ? span : 0;
 }
 
-/* The entry describes the log as of the end of its synced data. */
+/* The checkpoint entry describes the log only up to the end of its synced segment data. */
 void checkpoint_entry_fill(const struct partition *partition, struct log_state *state)
 {
     ASSERT(partition->offset_written <= partition->offset_end);
@@ -494,7 +494,9 @@ static void mark_logs_durable(struct shard *shard)
             segment_log_set_start(at->segments, at->checkpoint.durable.start);
             at->has_removal = true;
         }
-        if (at->checkpoint.has_state_file) { /* The checkpoint replaces deleted.state. */
+        /* An undone deletion may have left the log's state in the file deleted.state. The
+         * checkpoint has that state now, so remove the file. */
+        if (at->checkpoint.has_state_file) {
             segment_removal_add_deleted_state(at->segments);
             at->checkpoint.has_state_file = false;
             at->has_removal = true;

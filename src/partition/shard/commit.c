@@ -215,16 +215,17 @@ void commit_write_entry(struct partition *partition)
         .epoch = partition->epoch_last,
         .parts = {{partition->peer_acks, partition->peer_acks_bytes}},
         .commit_lag = wal_commit_lag(partition->offset_end, partition->offset_committed)};
-    /* No caller waits for this WAL entry, which records the commit offset. The next WAL write or a
-     * timer syncs it. That timer must not cut the log's sync interval short. */
+    /* This WAL entry only records the commit offset, so no caller waits for it. It is synced with
+     * the next WAL write, or else by a timer. If the log has a long fsync interval, the timer must
+     * be at least as long, so that it causes no extra fsyncs. */
     uint64_t wait_ns = shard->options.buffer_time_ns;
     if (partition->options.has_long_interval) {
         wait_ns = MAX(wait_ns, partition->options.interval_ns);
     }
     struct wal_need need = {WAL_NEED_DURABLE_BY, io_now_mono_ns(shard->io) + wait_ns};
     if (flush_is_immediate(partition)) {
-        /* Sync at once, because recovery keeps only those batches in the segments that it knows to
-         * be committed. */
+        /* Sync the commit offset at once. This log's batches may have to be recovered from its
+         * segments, and recovery keeps only those that it knows to be committed. */
         need = (struct wal_need){.kind = WAL_NEED_DURABLE_NOW};
     }
     /* A failure does no harm: a later entry records the commit offset. */
@@ -246,7 +247,8 @@ void shard_commit_step(struct shard *shard)
         if (partition->is_inline || flush_deferred_bytes(shard) > 0) {
             commit_write_entry(partition);
         } else {
-            list_remove(node); /* The log's flush is due too, and will write the entry. */
+            /* The log's flush is due too, and will write the commit offset to the WAL. */
+            list_remove(node);
         }
     }
 }

@@ -87,7 +87,7 @@ static uint64_t flush_due_ns(const struct partition *partition)
 static uint64_t flush_deadline_ns(const struct shard *shard)
 {
     if (shard->is_disk_full) {
-        return shard->disk_retry_ns; /* All flushes wait for the next retry. */
+        return shard->disk_retry_ns; /* The disk is full, so all flushes wait. */
     }
     if (shard->flush.shortage_retry_ns > io_now_mono_ns(shard->io)) {
         return shard->flush.shortage_retry_ns;
@@ -124,15 +124,17 @@ int64_t flush_acknowledgeable_end(const struct partition *partition)
     if (!flush_is_immediate(partition)) {
         return INT64_MAX;
     }
-    /* Do not wait for a flush that is impossible now. On a full disk, the operator may have to
-     * delete a topic, which changes the metadata, before any flush can succeed. */
+    /* Do not hold back acknowledgements for a flush that cannot run now. On a full disk, that could
+     * deadlock: the operator may have to delete a topic to free space, and the deletion is itself a
+     * write to the metadata log. */
     if (cannot_flush(partition->shard) || partition->is_inline) {
         return INT64_MAX;
     }
     return partition->offset_synced;
 }
 
-/* Wake the replicas whose appends may be waiting for a flush, which has become impossible. */
+/* Call when flushes have become impossible. Wakes the replicas of the metadata logs, which may be
+ * delaying acknowledgements until a flush completes. */
 static void wake_metadata_logs(const struct shard *shard)
 {
     for (const struct partition *at = shard->partitions; at; at = at->next) {
@@ -144,9 +146,10 @@ static void wake_metadata_logs(const struct shard *shard)
 
 /* -- The dirty list -- */
 
-/* The dirty list is ordered oldest first, except that a log with FLUSH_BYTES_TARGET unflushed bytes
- * moves to the front. A log with immediate flushes counts as such a large one. An unreplicated log
- * becomes dirty on append, and a replicated log on commit (PAR-9). */
+/* The dirty list holds the logs that have data to flush, oldest data first. A log moves to the
+ * front if it has FLUSH_BYTES_TARGET unflushed bytes, or if it must be flushed at once
+ * (flush_is_immediate()). An unreplicated log joins the list on append, and a replicated log on
+ * commit (PAR-9). */
 
 static void dirty_unlink(struct partition *partition)
 {
@@ -225,8 +228,9 @@ static int64_t write_end(const struct partition *partition)
         end = MIN(partition->offset_durable, end);
         end = MIN(partition->offset_durable_before, end);
     }
-    /* Leave the newest batches for the next flush if they bypassed the WAL. The next batch that
-     * bypasses the WAL can then write the disk block that it shares with them. */
+    /* If the newest batches were written directly to the segment (bypassing the WAL), leave them
+     * for the next flush. Their last disk block is only partly filled, and the next direct write
+     * can then complete that block. */
     size_t logged_bytes = partition->cached.bytes_unwritten - partition->run.bytes;
     if (partition->offset_durable_before > partition->offset_written &&
         segment_bypass_ends_after(partition->segments, logged_bytes)) {
@@ -255,9 +259,9 @@ static struct bytes span_of(const struct partition *partition, const struct cach
     return (struct bytes){chunk->data + chunk->bytes_written, bytes_end - chunk->bytes_written};
 }
 
-/* Return the size at which a segment rolls on this disk, whatever the log's settings allow. Space
- * is freed in whole segments, so one segment of every log must add up to a small part of the
- * disk. */
+/* Return the largest segment size that this disk allows, regardless of the log's settings. Space is
+ * freed only in whole segments, so the active segments of all logs together must take only a small
+ * part of the disk. */
 static uint64_t segment_bytes_max(const struct partition *partition)
 {
     const struct shard *shard = partition->shard;
@@ -267,7 +271,8 @@ static uint64_t segment_bytes_max(const struct partition *partition)
     uint64_t logs = (uint64_t)(shard->partition_count + 1) * shard->dir->shards;
     uint64_t bytes = shard->disk_total_bytes / logs / 8;
     if ((uint64_t)segment_log_end(partition->segments).bytes >= bytes) {
-        bytes += segment_log_bytes(partition->segments) / 16; /* A large log needs fewer files. */
+        /* Let a large log have larger segments, so that it needs fewer files. */
+        bytes += segment_log_bytes(partition->segments) / 16;
     }
     return MAX(bytes, ROLL_BYTES_MIN);
 }
@@ -299,8 +304,8 @@ static void parts_acquire(struct partition *partition, size_t bytes_max, struct 
     ASSERT(parts->count > 0);
 }
 
-/* Return the log's clock as of the first batch in @parts. The segment write takes the times of
- * later batches from the clock records among them. */
+/* Return the time that the log had recorded, for retention, as of the first batch in @parts. The
+ * segment write finds later times in the control batches within @parts. */
 static int64_t parts_clock(const struct partition *partition, const struct work_parts *parts)
 {
     if (!partition->is_replicated) {
@@ -416,7 +421,8 @@ static void append_apply(struct shard *shard, struct work *work)
     count_ready_bytes(partition);
     uncommitted_shrink_cache(shard);
     partition->offset_written = segment_log_end(partition->segments).offset;
-    /* If the job wrote nothing, the segments have not recorded its time yet. */
+    /* The job's time reaches the segments only together with data, so ignore it after an empty
+     * write. */
     if (bytes > 0) {
         partition->flush.clock_written_ms = work->as.append.clock_ms;
     }
@@ -431,7 +437,8 @@ static void append_apply(struct shard *shard, struct work *work)
         if (!is_cut_short) {
             partition->flush.since_ns = io_now_mono_ns(shard->io);
         }
-        /* The deadline of the first dirty log sets the flush timer. */
+        /* If data is left over from this flush, put the log first in the list of logs to flush. The
+         * flush timer is set from the first log's deadline. */
         partition->flush.continues = is_cut_short;
         dirty_link(partition, is_cut_short || partition->flush.is_large);
     }
@@ -482,7 +489,8 @@ bool flush_plan_append(struct partition *partition, struct work *work)
     return plan_write(partition, work);
 }
 
-/* Return whether the log has rolled to an empty segment, and the previous one is not sealed yet. */
+/* Return whether the log has rolled to an empty segment, and that roll has not been synced to disk
+ * yet. */
 static bool has_unsynced_roll(const struct partition *partition)
 {
     return !partition->is_replicated && partition->offset_synced == partition->offset_end &&
@@ -490,8 +498,8 @@ static bool has_unsynced_roll(const struct partition *partition)
                segment_log_end(partition->segments).segment;
 }
 
-/* If @partition is unreplicated and has nothing to flush, roll its active segment if @is_due.
- * Otherwise sync an earlier roll, if that is still needed. */
+/* Does nothing unless @partition is unreplicated and has no unflushed data. If @is_due, roll its
+ * active segment. If not, fsync the files of an earlier roll that is not synced yet. */
 static void roll_if_idle(struct partition *partition, bool is_due)
 {
     struct work *work = shard_work_free(partition->shard);
@@ -515,8 +523,8 @@ void flush_roll_idle(struct partition *partition)
 {
     int64_t base = 0;
     bool is_old = segment_roll_due_ms(partition->segments, &base) <= partition->clock.newest_ms;
-    /* A segment that was written before the log first recorded the time has no age. It takes its
-     * age from the next segment, so roll. */
+    /* The age of a segment is unknown if it was written before the log began to record times. Such
+     * a segment takes its age from the next segment, so roll in order to create one. */
     bool lacks_age = partition->clock.newest_ms > 0 &&
                      segment_log_clock(partition->segments) == 0 &&
                      segment_log_end(partition->segments).bytes > 0;
@@ -583,7 +591,7 @@ bool flush_plan_sync(struct partition *partition, struct work *work)
     if (err != PYR_OK) {
         on_plan_error(partition->shard, err, &error);
         if (err_is_shortage(err)) {
-            /* Request a checkpoint, which will retry this segment sync. */
+            /* The sync could not start. Request a checkpoint, which will try it again. */
             shard_checkpoint_request(partition->shard);
         }
         return false;
@@ -820,10 +828,10 @@ static void flush_finish(struct shard *shard, struct work *work)
     ASSERT(work->partition->shard == shard);
 
     struct partition *partition = work->partition;
-    /* A finished job may be followed by an fsync or a preallocation for the same log. Skip this
-     * after a scrub, which only checks data, and after a preallocation, which would be retried in a
-     * loop if it failed. For the same reason, skip it while memory or file descriptors are
-     * lacking. */
+    /* A finished job may be followed by an fsync or a preallocation for the same log. Nothing
+     * follows a scrub job, which only reads data. Nothing follows a preallocation either, because a
+     * failed one would then be retried in a loop. The same loop would occur while memory or file
+     * descriptors are lacking. */
     bool is_followed = work->kind != WORK_PREPARE && work->kind != WORK_SCRUB;
     flush_apply(work);
     if (is_followed && shard->failure.code == PYR_OK && shard->flush.shortage_count == 0) {
@@ -891,7 +899,8 @@ void shard_flush_step(struct shard *shard)
         }
     }
     if (!shard->flush.timer.is_started && now_ns < flush_deadline_ns(shard)) {
-        shard_flush_timer(shard); /* More logs have become dirty, which has moved the deadline. */
+        /* The deadline is later now that more logs have unflushed data, so restart the timer. */
+        shard_flush_timer(shard);
     }
 }
 

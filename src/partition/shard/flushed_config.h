@@ -33,5 +33,6 @@ struct bytes flushed_config_synced(const struct partition *partition);
 /** Forget and free all configuration batches of @partition. */
 void flushed_config_clear(struct partition *partition);
 
-/** Return how many copies of configuration batches @partition holds. Each is one allocation. */
+/** Return how many membership configuration batches @partition has copied into memory. Each copy is
+ * a separate allocation. */
 size_t flushed_config_count(const struct partition *partition);

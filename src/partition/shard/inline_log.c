@@ -6,7 +6,8 @@
 #include "partition/shard/internal.h"
 #include "partition/state/clock_record.h"
 
-enum { CACHE_SHARE = 3 }; /* Inline logs may take a third of the write cache. */
+/* Logs that have no directory yet may together take a third of the write cache. */
+enum { CACHE_SHARE = 3 };
 
 ASSERT_STATIC(sizeof(uint32_t) + LOG_NAME_BYTES_MAX - 1 == WAL_STATE_PAYLOAD_BYTES_MAX,
               "a replica's first WAL entry holds any name, and any name in it fits a log");
@@ -195,8 +196,8 @@ int64_t inline_end_ms(const struct partition *partition)
     if (options->segment_age_ms == 0 || options->segment_age_ms > INT64_MAX / 2) {
         return INT64_MAX;
     }
-    /* Retention removes only segments that have rolled. The first one is as old as the log's first
-     * clock record. */
+    /* Retention removes only segments that have rolled, so find out when the first segment would
+     * roll. Its age counts from the first time that the log has recorded. */
     struct batch_iter iter = {
         .rest = {partition->cached.first->data, partition->cached.first->bytes_used}};
     int64_t first_ms = 0;

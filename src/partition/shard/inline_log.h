@@ -31,7 +31,8 @@ bool inline_is_allowed(const struct shard *shard,
                        const struct partition_options *options);
 
 /** Return whether @entry is the first WAL entry of a replica, which holds the log's name. If so,
- * set *@ret_state to that of an empty log without a directory, on which replay can build. */
+ * set *@ret_state to the state of an empty log that has no directory yet. WAL replay can then add
+ * the log's batches. */
 bool inline_entry_decode(const struct wal_entry *entry, struct log_state *ret_state);
 
 /** Durably create the directory of the log that @state names. If @may_exist, accept a directory
@@ -47,8 +48,8 @@ MUST_CHECK enum pyr_err inline_create_dir(const struct partition *partition,
                                           struct pyr_error *reterr);
 
 /** Call when records are appended to @partition, which has no directory yet. Requests a checkpoint
- * if none lists the log. Otherwise, if the WAL were lost, a log without other replicas would vanish
- * unnoticed and start again as a new one. */
+ * if no checkpoint lists the log yet. Until one does, only the WAL shows that the log exists. If
+ * the WAL were lost, a log without other replicas would silently start again as an empty log. */
 void inline_on_records(struct partition *partition);
 
 /** Request a background job that creates the directory of @partition, if it has none yet. */
@@ -61,14 +62,14 @@ MUST_CHECK enum pyr_err inline_create_now(struct partition *partition, struct py
 MUST_CHECK enum pyr_err partition_require_dir(struct partition *partition,
                                               struct pyr_error *reterr);
 
-/** Return when @partition, which has no directory yet, must get one, because only records in
- * segments can expire or be compacted. The result is a time of partition_now_ms(), or INT64_MAX for
- * never. */
+/** Return the time by which a directory must be created for @partition, which has none yet.
+ * Retention and compaction need one, because they work only on segment files. The result is a time
+ * of partition_now_ms(), or INT64_MAX for never. */
 int64_t inline_end_ms(const struct partition *partition);
 
 /** Start the background jobs that create the directories requested with inline_request_dir(). */
 void shard_inline_step(struct shard *shard);
 
-/** Update the shard's count of logs without a directory, after such a log, @partition, was added to
- * the shard (@is_added) or removed from it. */
+/** Update the shard's count of logs that have no directory yet. @partition is such a log. It was
+ * just added to the shard if @is_added, and otherwise removed from it. */
 void inline_count_log(struct partition *partition, bool is_added);

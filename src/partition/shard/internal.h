@@ -26,7 +26,8 @@ enum shard_checkpoint_state {
 /* A log directory that the checkpoint does not list; see partition/recovery/orphans.c. */
 struct shard_orphan {
     struct log_id id;
-    bool is_known;   /* Already opened or quarantined. */
+    /* Recovery has already opened this log, or moved it to the quarantine directory. */
+    bool is_known;
     bool is_invalid; /* Not a valid log directory. */
     bool has_state;  /* Has a deleted.state file: the log was deleted and then restored. */
     /* The log directory contains segment files. Recovery then opens the log from the state saved in
@@ -40,61 +41,75 @@ struct shard_orphans {
     size_t count;
 };
 
-/* The scrub position. Logs are scrubbed in id order. */
+/* How far the background scan for corruption (the scrub) has come. It visits the logs in id
+ * order. */
 struct scrub_position {
     struct log_id log;
-    int64_t offset; /* The next offset for the scrub to verify. */
+    int64_t offset; /* The next offset whose checksums are to be verified. */
 };
 
 /* State of the scrub, a background scan of the stored logs for corruption. */
 struct shard_scrub {
     struct segment_scrub inner;
-    struct partition *partition; /* The log being scrubbed, during a pass. */
+    /* The log that is being scanned for corruption, if a scan is in progress. */
+    struct partition *partition;
     bool is_in_pass;
-    bool is_running;      /* A background job is scrubbing part of a log. */
+    bool is_running;      /* A background job is scanning part of a log for corruption. */
     uint64_t due_ns;      /* When the corruption scan next runs, or IO_TIME_NEVER. */
     uint64_t step_ns;     /* When the scrub's last step started. */
     uint64_t pass_due_ns; /* Earliest start of the next scrub pass. */
     struct io_timer timer;
     struct shard_scrub_report report;
-    size_t step_bytes; /* Bytes that each step of this pass reads. */
-    bool has_position; /* A pass is in progress, or was when the shard last closed. */
+    size_t step_bytes; /* Bytes that each step of the current scan for corruption reads. */
+    /* `position` is valid: a scan of all logs is in progress, or was in progress when the shard
+     * last closed. */
+    bool has_position;
     struct scrub_position position;
 };
 
-/* The schedule for wal_check_files(). */
+/* The schedule of the periodic check for WAL files that were deleted or truncated from outside. */
 struct shard_wal_check {
-    uint64_t position; /* The end of the WAL at the last check. */
-    uint64_t next_ns;  /* The earliest time of the next check. */
+    uint64_t position; /* The WAL's end position when its files were last checked. */
+    uint64_t next_ns;  /* The earliest time at which the WAL's files are checked again. */
 };
 
-/* See cleanup/progress_file.h. */
+/* State of the progress file, which saves across restarts when each log was deleted and how far the
+ * background scan for corruption has come. See cleanup/progress_file.h. */
 struct shard_progress_file {
     bool may_exist;
-    bool is_stale;           /* Signal: the file lacks a deleted log or the end of a scrub pass. */
-    bool may_list_live_logs; /* The file may list a log that is no longer in the trash. */
-    bool is_running;         /* A job is writing the file. */
-    uint64_t due_ns;         /* When to write it next; 0 if there is nothing to save. */
+    /* Signal: the file is out of date, because a log was deleted or a scan for corruption has
+     * finished since it was written. */
+    bool is_stale;
+    /* The file may still list a log as deleted although that log has been restored. */
+    bool may_list_live_logs;
+    bool is_running; /* A job is writing the file. */
+    uint64_t due_ns; /* When to write the file next; 0 if there is nothing to save. */
     struct io_timer timer;
 };
 
 /* The state of compaction; see partition/cleanup/compaction.c. */
 struct shard_cleaner {
-    uint32_t backlog; /* How far a log has grown beyond twice its compacted size. */
+    /* How far behind compaction is, from 0 to BACKLOG_FULL, for the log that is furthest behind. It
+     * rises once a log has grown to more than twice its compacted size. */
+    uint32_t backlog;
     struct partition *logs[COMPACTIONS_MAX]; /* The logs that have a compaction in progress. */
     uint32_t running;                        /* The number of entries in `logs`. */
-    bool has_waiting;     /* True if some log may be due for a compaction that has not started. */
-    uint64_t position;    /* The WAL position at the last check. */
-    uint64_t checkpoints; /* The number of checkpoints at the last check. */
+    bool has_waiting;  /* True if some log may be due for a compaction that has not started. */
+    uint64_t position; /* The WAL position when the shard last looked for logs to compact. */
+    /* The count of completed checkpoints when the shard last looked for logs to compact. */
+    uint64_t checkpoints;
     /* When compaction next needs a check, as when a log's max_compaction_lag_ms or tombstone
      * retention expires; IO_TIME_NEVER if never. */
     uint64_t wake_ns;
-    uint64_t resume_ns;     /* The compaction rate limit allows no more work before this time. */
-    uint64_t hurry_end_ns;  /* When shard_hurry_compaction() expires, or 0. */
-    struct pyr_error error; /* Why the latest failed compaction failed. */
+    uint64_t resume_ns; /* The compaction rate limit allows no more work before this time. */
+    /* Until this time, every log with new records is compacted in order to free disk space; 0 if
+     * that was not requested. */
+    uint64_t hurry_end_ns;
+    struct pyr_error error; /* The error of the most recent compaction that failed. */
 };
 
-/* The replicas that wait to act on a consensus timeout; see partition/replica/timeout_queue.c. */
+/* A shard limits how many replicas may act on an expired timeout at once, for example by starting
+ * an election. The others wait in this queue. See partition/replica/timeout_queue.c. */
 struct turn_queue {
     struct list first_tries;
     struct list retries;
@@ -103,13 +118,16 @@ struct turn_queue {
 
 struct shard_flush {
     struct list dirty; /* The logs that have batches to write to segments. */
-    uint64_t bytes; /* The sum of `flush.bytes`; cache.active_logs counts the logs that have any. */
-    bool is_requested; /* An append has waited for cache space, most recently at `requested_ns`. */
+    uint64_t bytes;    /* Bytes that are ready to be written to segments, summed over all logs. */
+    /* A flush was requested because an append had to wait for cache space. `requested_ns` is the
+     * time of the latest such request. */
+    bool is_requested;
     uint64_t requested_ns;
     struct io_timer timer;
-    uint64_t appended_seen; /* The last observed `position_end`. */
-    /* Number of consecutive appends and syncs that lacked memory or file descriptors, and when to
-     * try again. */
+    /* The shard's WAL end position at the last flush step, to detect new appends. */
+    uint64_t appended_seen;
+    /* Number of segment writes and syncs in a row that failed for lack of memory or file
+     * descriptors. `shortage_retry_ns` is when to try again. */
     uint32_t shortage_count;
     uint64_t shortage_retry_ns;
 };
@@ -117,24 +135,29 @@ struct shard_flush {
 struct shard_checkpoint {
     enum shard_checkpoint_state state;
     uint64_t position;      /* The WAL position that the checkpoint in progress covers. */
-    struct partition *next; /* The next log that it needs flushed. */
+    struct partition *next; /* The next log that must be flushed for the running checkpoint. */
     uint64_t retry_ns;
     uint64_t start_ns;
     uint64_t wal_file_bytes;
-    uint64_t spread_ns;   /* The running checkpoint may spread its I/O over this time. */
-    uint64_t paced_ns;    /* A paced request waits at least until this time. */
-    uint64_t deadline_ns; /* When the next checkpoint is due by age; 0 if nothing was appended. */
-    bool is_wanted;       /* See checkpoint_request_paced(). */
+    uint64_t spread_ns; /* The running checkpoint may spread its I/O over this time. */
+    uint64_t paced_ns;  /* A checkpoint that is not urgent does not start before this time. */
+    /* Deadline for the next checkpoint, so that no append goes too long without one; 0 if nothing
+     * was appended since the last checkpoint. */
+    uint64_t deadline_ns;
+    bool is_wanted; /* A checkpoint that is not urgent has been requested. */
     bool is_requested;
-    bool is_urgent;          /* A caller waits for the running or the requested checkpoint. */
-    uint64_t count;          /* Checkpoints completed since the shard was opened. */
-    uint64_t bypassed_bytes; /* Signal: bytes that bypassed the WAL since the last one began. */
-    /* Bytes that went through the WAL only because a bypass needs another checkpoint first
-     * (PAR-12). */
+    bool is_urgent; /* A caller waits for the running or the requested checkpoint. */
+    uint64_t count; /* Checkpoints completed since the shard was opened. */
+    /* Signal: bytes written directly to segments, instead of to the WAL, since the last checkpoint
+     * began. */
+    uint64_t bypassed_bytes;
+    /* Bytes that were written to the WAL although they could have gone directly to a segment. A
+     * segment accepts such direct writes only after a checkpoint has recorded it (PAR-12). */
     uint64_t bypass_missed_bytes;
 };
 
-/* See log/runs.h. */
+/* While a large WAL write keeps the disk busy, new small batches are held back in order to be
+ * written together. These are the phases of that cycle; see log/runs.h. */
 enum runs_state {
     RUNS_IDLE,
     RUNS_WRITING,
@@ -144,15 +167,23 @@ enum runs_state {
 
 struct shard_runs {
     enum runs_state state;
-    struct list open; /* The logs that have an open run, oldest first. */
+    /* The logs whose newest batches are held back from the WAL in order to be written together,
+     * oldest first. */
+    struct list open;
     uint32_t count;
     uint64_t bytes;
-    bool has_candidate;     /* A batch that could have opened a run has gone to the WAL instead. */
-    bool is_wal_full;       /* The last attempt to close a run has failed on a full disk. */
-    uint64_t write_end;     /* The WAL position at which the large write in progress ends. */
-    uint64_t write_ns;      /* When that write started. */
-    uint64_t written_bytes; /* The size of that write. */
-    /* When RUNS_WAITING ends. It ends earlier if `bytes` reaches `expected_bytes`. */
+    /* A batch that could have been held back and grouped with later ones was written to the WAL at
+     * once, because the disk was not busy. */
+    bool has_candidate;
+    /* The last attempt to add held-back batches to the WAL failed, because the disk is full. */
+    bool is_wal_full;
+    /* New batches are held back while a large WAL write is in progress. This is the WAL position at
+     * which that write ends. */
+    uint64_t write_end;
+    uint64_t write_ns;      /* When the large WAL write that holds back new batches started. */
+    uint64_t written_bytes; /* Size of the large WAL write that holds back new batches. */
+    /* When to stop waiting for more batches and write the ones that are held back. The wait ends
+     * earlier if their size (`bytes`) reaches `expected_bytes`. */
     uint64_t deadline_ns;
     uint64_t expected_bytes;
     struct io_timer timer;
@@ -162,19 +193,23 @@ struct shard_inline_logs {
     uint32_t count;
     struct list creations; /* Logs that wait for a job to create their directory. */
     struct io_timer timer;
-    uint64_t retry_ns;   /* After a failure, no directory is created before this time. */
-    bool is_cache_short; /* Signal: the whole cache lacked space since the last step. */
+    uint64_t retry_ns; /* After a failure, no directory is created before this time. */
+    /* Signal: the shard's write cache has run out of space since the last step of the event
+     * loop. */
+    bool is_cache_short;
 };
 
 struct shard_retention {
-    uint64_t removal_start_ns;      /* When the current pass of segment removals began. */
-    bool has_removals;              /* Signal: some log has segments to remove. */
-    struct partition *removal_next; /* Where the search for those logs continues; may be NULL. */
+    uint64_t removal_start_ns; /* When the current pass of segment removals began. */
+    bool has_removals;         /* Signal: some log has segments to remove. */
+    /* The log at which the search for removable segments continues; may be NULL. */
+    struct partition *removal_next;
 };
 
-/* Built by: lifecycle.c and recovery/. */
+/* A shard: one event loop, one WAL, and the logs that share them. Besides the file that owns each
+ * field, startup code may set its initial value. Built by: lifecycle.c and recovery/. */
 struct shard {
-    /* Owner: lifecycle.c. */
+    /* Owner: lifecycle.c. Only that file assigns the next fields, as the shard opens and closes. */
     struct io *io;
     struct io_loop *loop;
     struct dir *dir;
@@ -185,7 +220,8 @@ struct shard {
     bool is_stopping;
     char describe[192];
 
-    /* Owner: shard/shard.c. */
+    /* Owner: shard/shard.c. Only that file assigns the next fields: the set of logs, the unsynced
+     * WAL entries, and the shard's health. */
     struct partition *partitions;
     struct partition *by_id[SHARD_LOG_BUCKETS];
     struct partition *by_name[SHARD_LOG_BUCKETS];
@@ -193,84 +229,133 @@ struct shard {
     struct partition_pending *pending; /* A ring of WAL entries that are not durable (SHD-2). */
     uint32_t pending_first;
     uint32_t pending_count;
-    uint64_t pending_since_ns; /* When that queue last became non-empty or made progress. */
-    uint64_t position_end;     /* WAL position after the last entry. */
-    uint64_t durable_seen;     /* The WAL's durable position at the last step. */
-    uint64_t released_seen;    /* wal_released_buffers() at the last step. */
-    uint64_t progress;         /* Signal: see shard_progress(). */
+    /* When the queue of unsynced WAL entries last became non-empty, or last had an entry synced. */
+    uint64_t pending_since_ns;
+    uint64_t position_end; /* WAL position after the last entry. */
+    uint64_t durable_seen; /* The WAL's durable position at the last step. */
+    /* How many buffers the WAL had freed, in total, at the shard's last step. */
+    uint64_t released_seen;
+    /* Signal: incremented whenever space is freed or an offset advances, so that blocked callers
+     * know when to retry. */
+    uint64_t progress;
     struct file_cache files;
-    uint64_t disk_total_bytes; /* This field and the next two come from shard_set_space(). */
+    /* The size of the disk, or 0 if it is unknown. shard_set_space() sets this field and the next
+     * two. */
+    uint64_t disk_total_bytes;
     uint64_t disk_reserve_bytes;
     bool is_space_low;
     struct pyr_error failure; /* Why the shard failed; the code is PYR_OK while it is healthy. */
 
-    /* Owner: shard/flush.c. */
+    /* Owner: shard/flush.c. Only that file assigns the next fields, which track writes to segments
+     * and whether the disk is full. */
     struct shard_flush flush;
     bool is_disk_full; /* Appends fail until a segment write or checkpoint succeeds. */
     char disk_full_reason[256];
     uint64_t disk_full_ns; /* When the disk became full. */
     uint64_t disk_retry_ns;
 
-    /* Owner: shard/segment_memory.c. */
-    uint64_t full_tail_bytes; /* The memory that sealing all full segments would free. */
+    /* Owner: shard/segment_memory.c. Memory in which full segments keep the last blocks of their
+     * files. The next checkpoint frees it. */
+    uint64_t full_tail_bytes;
 
-    /* Owner: shard/commit.c. */
-    struct list commits; /* Logs whose commit offset is not in the WAL, oldest first. */
+    /* Owner: shard/commit.c. Only that file assigns the next fields, which schedule the writes of
+     * commit offsets to the WAL. */
+    struct list commits; /* Logs whose latest commit offset is not in the WAL yet, oldest first. */
     struct io_timer commit_timer;
 
-    /* Owner: shard/idle_timer.c. */
+    /* Owner: shard/idle_timer.c. Only that file assigns the next fields, which wake an idle shard
+     * to check for retention and compaction work. */
     struct io_timer idle_timer;
-    uint64_t idle_progress; /* The value of `progress` when the timer was last set. */
-    uint64_t check_due_ns;  /* Earliest time of the next maintenance check. */
-    bool needs_check;       /* Signal: run that check as soon as allowed. */
+    /* The shard's activity counter (`progress`) when `idle_timer` was last set. */
+    uint64_t idle_progress;
+    uint64_t check_due_ns; /* Earliest time of the next check for retention and compaction work. */
+    bool needs_check;      /* Signal: check for retention and compaction work as soon as allowed. */
 
-    /* Owner: shard/backpressure.c. */
-    struct log_id catch_up_log; /* The log whose turn it is to catch up. */
-    uint64_t catch_up_ns;       /* When it last asked for space; 0 if no log has the turn. */
+    /* Owner: shard/backpressure.c. When the cache is short of space, only one follower at a time
+     * may add uncommitted batches of earlier epochs. `catch_up_log` is that follower's log.
+     * `catch_up_ns` is when it last asked for cache space, or 0 if no log is chosen. */
+    struct log_id catch_up_log;
+    uint64_t catch_up_ns;
 
-    /* Owner: replica/scheduler.c. */
-    struct list scheduled;      /* Replicas that have events to process. */
-    struct list blocked;        /* Replicas that wait for cache or WAL space. */
-    struct io_timer step_timer; /* Wakes the event loop if not all replicas could run. */
-    uint64_t slept_ns;          /* The machine's total time in suspend, at the last lease check. */
-    uint64_t woke_ns;           /* When a suspend was last detected, or 0. */
+    /* Owner: replica/scheduler.c. Only that file assigns the next fields, which decide when each
+     * replica runs. */
+    struct list scheduled; /* Replicas that have events to process. */
+    struct list blocked;   /* Replicas that wait for cache or WAL space. */
+    /* Wakes the event loop again if some scheduled replicas did not get to run in this
+     * iteration. */
+    struct io_timer step_timer;
+    /* Total time that the machine has been suspended (asleep), as of the last check of a leader
+     * lease. */
+    uint64_t slept_ns;
+    uint64_t woke_ns; /* When the machine was last found to have been suspended, or 0. */
 
-    /* Owner: cleanup/trash.c. Deleted logs in their grace period. */
+    /* Owner: cleanup/trash.c. Deleted logs whose files are kept for a grace period, during which
+     * they can be restored. */
     struct deleted *deleted;
-    uint64_t deleted_pass_ns; /* When the removal of the logs that are due began, or 0. */
+    /* When the shard began removing the files of deleted logs whose grace period has ended, or
+     * 0. */
+    uint64_t deleted_pass_ns;
     uint32_t deleted_count;
-    /* The deleted log that is being removed or is due first, or NULL to search for it again. */
+    /* The deleted log whose files are being removed, or else the one whose grace period ends first.
+     * NULL means that it must be looked up again. */
     struct deleted *deleted_soonest;
     struct io_timer deleted_timer;
 
-    /* Owner: delete.c. */
+    /* Owner: delete.c. Only that file assigns the next fields, as logs are deleted and restored. */
     struct list deleted_held; /* Deleted logs that still have an open handle. */
-    struct log_move *moves;   /* Deletions and restores in progress. */
+    struct log_move *moves;   /* The logs that are being deleted, or restored after a deletion. */
 
-    /* Owner: open.c. Creations in progress. */
+    /* Owner: open.c. The number of logs that are being created, and how many of them start without
+     * a directory. */
     uint32_t creating_count;
     uint32_t creating_inline_count;
 
-    struct shard_checkpoint checkpoint;       /* Owner: shard/checkpoint.c. */
-    struct shard_inline_logs inline_logs;     /* Owner: shard/inline_log.c. */
-    struct shard_runs runs;                   /* Owner: log/runs.c. */
-    uint64_t hurry_until_ns;                  /* Owner: shard/jobs.c. */
-    struct throttle throttle;                 /* Owner: shard/throttle.c. */
-    struct replica_effect *effects;           /* Owner: replica/replica.c. See consensus_start. */
-    uint64_t repairs;                         /* Owner: replica/repair.c. */
-    struct turn_queue election_turns;         /* Owner: replica/timeout_queue.c. */
-    struct turn_queue leader_turns;           /* Owner: replica/timeout_queue.c. */
-    struct shard_retention retention;         /* Owner: cleanup/retention.c. */
-    struct shard_cleaner cleaner;             /* Owner: cleanup/compaction.c. */
-    struct shard_scrub scrub;                 /* Owner: cleanup/scrub.c. */
-    struct shard_wal_check wal_check;         /* Owner: cleanup/lost_files.c. */
-    struct shard_progress_file progress_file; /* Owner: cleanup/progress_file.c. */
-    bool is_saving_clock;                     /* Owner: cleanup/clock_file.c. */
-    struct shard_orphans orphans;             /* Owner: recovery/orphans.c. */
+    /* Owner: shard/checkpoint.c. The running checkpoint, and the requests for the next one. */
+    struct shard_checkpoint checkpoint;
+    /* Owner: shard/inline_log.c. Tracks the logs that are so small that they have no directory
+     * yet. */
+    struct shard_inline_logs inline_logs;
+    /* Owner: log/runs.c. Tracks the batches that are held back from the WAL in order to be written
+     * together. */
+    struct shard_runs runs;
+    /* Owner: shard/jobs.c. Until this time, background jobs run without I/O throttling. */
+    uint64_t hurry_until_ns;
+    /* Owner: shard/throttle.c. Limits the rate of sends to followers that are catching up. */
+    struct throttle throttle;
+    /* Owner: replica/replica.c. Buffer in which a consensus state machine returns the actions that
+     * it requests. All replicas of the shard share it. */
+    struct replica_effect *effects;
+    /* Owner: replica/repair.c. Number of corrupt log ranges that have been repaired. */
+    uint64_t repairs;
+    /* Owner: replica/timeout_queue.c. Limits how many replicas run an election at once. */
+    struct turn_queue election_turns;
+    /* Owner: replica/timeout_queue.c. Limits how many leaders run their periodic quorum check at
+     * once. */
+    struct turn_queue leader_turns;
+    /* Owner: cleanup/retention.c. Progress of the removal of old segments. */
+    struct shard_retention retention;
+    /* Owner: cleanup/compaction.c. The running compactions, and when to start more. */
+    struct shard_cleaner cleaner;
+    /* Owner: cleanup/scrub.c. State of the background scan for corruption. */
+    struct shard_scrub scrub;
+    /* Owner: cleanup/lost_files.c. When to check next for WAL files that were deleted from
+     * outside. */
+    struct shard_wal_check wal_check;
+    /* Owner: cleanup/progress_file.c. State of the file that saves the progress of background
+     * cleanup across restarts. */
+    struct shard_progress_file progress_file;
+    /* Owner: cleanup/clock_file.c. A background job is saving the clock that retention uses
+     * (io/expiry_clock.h). */
+    bool is_saving_clock;
+    /* Owner: recovery/orphans.c. Log directories that startup found but the checkpoint does not
+     * list. */
+    struct shard_orphans orphans;
 
-    bool is_recreating; /* Owner: cleanup/lost_files.c. A log may await its deleted files. */
+    /* Owner: cleanup/lost_files.c. Some log's files may have been deleted from outside, and still
+     * have to be recreated. */
+    bool is_recreating;
 
-    /* Shared. */
+    /* Shared. Any file may assign the next fields. */
     struct shard_counters counters; /* Any file may update these; see stats/metrics.def. */
     struct cache cache;
     struct work works[SHARD_JOBS_MAX];
@@ -295,8 +380,9 @@ void pending_push(struct partition *partition, int64_t offset_end);
  * the truncation removed batches which were written directly to the segment (log/bypass.h). */
 void pending_on_truncate(struct partition *partition, bool has_cut_bypass);
 
-/** Call when all data of @partition is being discarded. Sets the end offsets of its unsynced WAL
- * entries to @durable. If @is_new, the shard's last entry records the reset itself and is left
+/** Call when @partition is reset, which discards all its data. Sets the end offsets of the log's
+ * unsynced WAL entries to @durable, so that syncing them does not mark the discarded data as
+ * durable. If @is_new, the shard's last WAL entry is the one for this reset, and is left
  * unchanged. */
 void pending_on_reset(struct partition *partition, int64_t durable, bool is_new);
 
@@ -306,8 +392,8 @@ void pending_pop_durable(struct shard *shard);
 /** Schedule the replica of @partition, if it has one. */
 void shard_wake_replica(const struct partition *partition);
 
-/** Return how long the oldest unsynced appends have waited since the WAL last made any durable, or
- * 0 if none is waiting. */
+/** Return how long the WAL has gone without completing a sync while appends were waiting for one.
+ * Returns 0 if no append is waiting. */
 uint64_t shard_waiting_ns(const struct shard *shard);
 
 /** Add @partition to the shard's list of logs with unflushed data. */
@@ -325,8 +411,8 @@ static inline bool flush_is_immediate(const struct partition *partition)
 }
 
 /** Return the offset up to which committed appends to @partition may be acknowledged. This is
- * normally INT64_MAX. For the only copy of a node's metadata, it is the end of the synced segments
- * (FLU-1). */
+ * normally INT64_MAX, meaning no limit. But a cluster metadata log without other replicas must not
+ * depend on the WAL alone, so its limit is the end of its synced segments (FLU-1). */
 int64_t flush_acknowledgeable_end(const struct partition *partition);
 
 /** Return the first of the shard's logs that have unflushed data, or NULL. */
@@ -337,14 +423,15 @@ struct partition *dirty_first(const struct shard *shard);
 bool flush_allocate(struct partition *partition);
 
 /** Reset the flush state of @partition, because all its segments were replaced. They now end at
- * @offset, and the newest time that they record is @clock_ms. */
+ * @offset, and @clock_ms is the newest time recorded in them for retention. */
 void flush_on_reset(struct partition *partition, int64_t offset, int64_t clock_ms);
 
 /** Update the flush state of @partition, because its segments below @offset were replaced with
  * copies from other replicas. */
 void flush_on_install(struct partition *partition, int64_t offset);
 
-/** Lower the newest time that the segments of @partition are known to record to @clock_ms. */
+/** A log records the current time among its batches, for retention. The flush state of @partition
+ * tracks the newest such time in the segments. Lower that time to @clock_ms. */
 void flush_rewind_clock(struct partition *partition, int64_t clock_ms);
 
 /** Return the offset up to which @partition may be written to segment files (PAR-9). */
@@ -381,15 +468,16 @@ void commit_write_entry(struct partition *partition);
  * options.buffer_time_ns ago and no flush has recorded it since. */
 void shard_commit_step(struct shard *shard);
 
-/** Return the committed bytes that stay unflushed only to make the flushes larger. Neither the
- * limits on uncommitted data nor the disk scheduler count them. */
+/** Return how many committed bytes are deliberately left in the cache so that later flushes to
+ * segments are larger. These bytes count neither toward the limits on uncommitted data nor as a
+ * flush backlog. */
 uint64_t flush_deferred_bytes(const struct shard *shard);
 
 /** Make all logs that have unflushed data now due for a flush to their segments. */
 void flush_request(struct shard *shard);
 
-/** Like flush_request(), for when the write cache is full. Logs without a directory also get one,
- * so that their data can be flushed too. */
+/** Call when the write cache is full. Makes all logs with unflushed data due for a flush. Logs that
+ * are still too small to have a directory get one, so that they can be flushed too. */
 void shard_flush_request(struct shard *shard);
 
 /** Request a checkpoint if @err indicates that the WAL is full. */
@@ -433,13 +521,14 @@ size_t checkpoint_entry_write(const struct partition *partition,
                               const struct log_state *state,
                               uint8_t *data);
 
-/** Set the current end of @partition, and its last WAL entry, as the point that the checkpoint must
- * cover. */
+/** Make the checkpoint that is starting cover all of @partition: record the current log end offset
+ * and last WAL entry as its target. */
 void checkpoint_cover(struct partition *partition);
 
-/** Call after switching to segments that were copied from peers. Marks the offsets below which they
- * lack tombstones and markers (partition->cleaned) as durable without a checkpoint, because the
- * file install.state has recorded them. */
+/** Call after @partition has switched to segments that were copied from other replicas. The offsets
+ * below which compaction may have removed tombstones and transaction markers normally become
+ * durable through a checkpoint. Here the switch has already saved them in the file install.state,
+ * so mark them as durable now. */
 void checkpoint_on_install(struct partition *partition);
 
 /** Request a checkpoint that sets or clears the log's flag for "may have acknowledged writes before
@@ -471,8 +560,9 @@ bool flush_plan_append(struct partition *partition, struct work *work);
  * sync is needed or can start now. */
 bool flush_plan_sync(struct partition *partition, struct work *work);
 
-/** Roll the idle, unreplicated @partition if its active segment is too old. A replicated log rolls
- * when its leader's next clock record is flushed. */
+/** Roll the idle, unreplicated @partition if its active segment is too old. A replicated log does
+ * not need this: its leader appends an entry with the current time, and the log rolls when that
+ * entry is flushed. */
 void flush_roll_idle(struct partition *partition);
 
 /** Roll the idle, unreplicated @partition to a new segment, whatever the age of the active one. */
@@ -481,12 +571,12 @@ void flush_roll_now(struct partition *partition);
 /** Apply the result of the finished background job @work, and mark @work as free for reuse. */
 void flush_apply(struct work *work);
 
-/** Return whether appends to segments and syncs must wait, after a full disk or a lack of memory or
- * file descriptors. */
+/** Return whether segment writes and fsyncs are paused, because the disk is full or because memory
+ * or file descriptors have run out. */
 bool flush_is_paused(const struct shard *shard, uint64_t now_ns);
 
-/** Return PYR_ERR_NO_MEMORY if memory or file descriptors have been lacking for so many attempts
- * that a blocking caller should stop waiting. The shard itself keeps retrying. */
+/** Return PYR_ERR_NO_MEMORY if so many flushes in a row have failed for lack of memory or file
+ * descriptors that a blocking caller should stop waiting. The shard itself keeps retrying. */
 MUST_CHECK enum pyr_err flush_check_shortage(const struct shard *shard, struct pyr_error *reterr);
 
 /** Drop the cached batches of @partition, which must all be flushed. */
@@ -522,8 +612,8 @@ bool flush_check_result(struct partition *partition,
  * have been replaced with a placeholder. */
 void flush_on_lost_segment(struct partition *partition, int64_t base);
 
-/** Start the next flush or sync that @partition needs to be synced up to @offset. Returns false if
- * none could start. */
+/** Take the next step toward having the segments of @partition synced up to @offset: start a flush
+ * or an fsync. Returns false if neither could start. */
 bool flush_advance(struct partition *partition, int64_t offset);
 
 /** Return whether the segments of @partition are synced up to the committed @offset. Also returns
@@ -543,9 +633,9 @@ void shard_checkpoint_step(struct shard *shard);
  * is spread over time. */
 void checkpoint_request_paced(struct shard *shard);
 
-/** Record that @bytes of @partition could have been written directly to the active segment, but
- * went through the WAL because no checkpoint has reached that segment yet (PAR-12). Requests a
- * checkpoint once enough such bytes have added up. */
+/** Record that @bytes of @partition had to be written to the WAL instead of directly to the active
+ * segment. A segment accepts direct writes only after a checkpoint has recorded it (PAR-12), so
+ * this requests a checkpoint once enough such bytes have added up. */
 void checkpoint_on_missed_bypass(struct partition *partition, size_t bytes);
 
 /** Return how far behind the running checkpoint is, from 0 to BACKLOG_FULL. The disk scheduler
@@ -567,7 +657,8 @@ void logs_remove(struct shard *shard, struct partition *partition);
 /** Record that @partition is durable in the WAL up to @offset_end. */
 void partition_commit_durable(struct partition *partition, int64_t offset_end);
 
-/** Add @batch, which is in the reserved cache space and in the WAL, to the log. */
+/** Complete the append of @batch to @partition. The caller has already built the batch in reserved
+ * cache space and added it to the WAL. */
 void partition_commit_appended(struct partition *partition,
                                struct bytes batch,
                                const struct batch_header *header);
@@ -575,13 +666,15 @@ void partition_commit_appended(struct partition *partition,
 /** Drop the cached batches from @offset on. None of them may be flushed or being flushed. */
 void partition_commit_truncated(struct partition *partition, int64_t offset);
 
-/** After a reset of @partition, drop all its cached batches, and move its log end and commit offset
- * to @end, where the segments now end. @durable becomes its durable offset. */
+/** Call after the contents of @partition were discarded or replaced. Drops all its cached batches,
+ * and moves its log end and commit offset to @end, where the segments now end. @durable becomes its
+ * durable offset. */
 void partition_commit_reset(struct partition *partition,
                             struct quorum_position end,
                             int64_t durable);
 
-/** Raise the log start to @start and @record_start. The next checkpoint makes it durable. */
+/** Raise the log start offset to @start. @record_start is the same position as clients see it, not
+ * counting internal entries. The next checkpoint makes the change durable. */
 void partition_advance_start(struct partition *partition,
                              int64_t start,
                              struct record_offset record_start);

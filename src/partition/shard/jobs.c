@@ -22,8 +22,8 @@ static void work_tail_read(struct work *work)
     if (sync->err != PYR_OK || work->tail_bytes == 0) {
         return;
     }
-    /* Take the block from memory. The log has a second copy of its segments, so one damaged file
-     * must not fail the sync. */
+    /* Take the segment's last block from memory instead of reading it back. This log keeps two
+     * local copies of each segment, so one unreadable file must not fail the sync. */
     if (sync->is_mirrored && sync->count > 0) {
         memcpy(work->tail, sync->tail, work->tail_bytes);
         return;
@@ -64,7 +64,8 @@ static uint64_t work_step_bytes(const struct work *work)
     return work->is_paced ? PACED_STEP_BYTES : HURRIED_STEP_BYTES;
 }
 
-/* Run a background job, or its next step, on the thread pool. It touches only its own work. */
+/* Run a background job, or its next step, on the thread pool. The job touches only its own struct
+ * work. */
 static void work_run(struct io_job *job)
 {
     struct work *work = job->ctx;
@@ -113,8 +114,8 @@ static uint64_t step_cost_bytes(const struct work *work, bool is_first)
     if (work->step == SEGMENT_STEP_IO) {
         bool is_buffered =
             transfer->kind == IO_OP_WRITE && transfer->file != work->as.append.direct;
-        /* Count at most one step's worth of a writeback: earlier steps have usually written the
-         * start of its range already. */
+        /* Charge for at most step_bytes. A request to write back a file range may cover more, but
+         * earlier steps have usually written the start of that range already. */
         size_t step_bytes = work->as.append.data.step_bytes;
         size_t bytes = step_bytes > 0 ? MIN(transfer->count, step_bytes) : transfer->count;
         return is_buffered ? 0 : bytes;
@@ -130,7 +131,8 @@ static uint64_t step_cost_bytes(const struct work *work, bool is_first)
     if (is_freeing) {
         return PACED_STEP_BYTES / 2;
     }
-    if (work->kind == WORK_COMPACT) { /* Only the size of the previous step is known. */
+    /* The next step's size is unknown, so use that of the previous step. */
+    if (work->kind == WORK_COMPACT) {
         return MIN(work->partition->compaction.step_bytes, PACED_STEP_BYTES) / 2;
     }
     if (work->kind == WORK_SCRUB) {
@@ -161,7 +163,8 @@ static uint32_t shared_backlog(const struct shard *shard, uint64_t now_ns)
     uint32_t checkpoint = checkpoint_backlog(shard, now_ns);
     uint32_t backlog = MAX(flush, checkpoint);
 
-    /* A compaction may be waiting for the checkpoint. */
+    /* Compaction's backlog also speeds up a running checkpoint, because a compaction may have to
+     * wait for that checkpoint. */
     if (shard->cleaner.running > 0 || shard->checkpoint.state != SHARD_CHECKPOINT_IDLE) {
         backlog = MAX(backlog, shard->cleaner.backlog);
     }
@@ -178,11 +181,13 @@ static uint32_t own_backlog(const struct work *work, uint64_t now_ns)
     if (log && (!log->options.is_cached || log->is_deleting || log->is_compaction_paused)) {
         return BACKLOG_FULL;
     }
-    /* The leader already paces a follower that is catching up (throttle.h). */
+    /* Do not throttle the jobs of a follower that is catching up, because its leader already
+     * throttles what it sends (throttle.h). */
     if (log && log->offset_end < log->offset_awaited) {
         return BACKLOG_FULL;
     }
-    /* A client's acknowledgement waits for this flush. */
+    /* Run at full speed, because a client's write cannot be acknowledged until this flush is
+     * done. */
     if (log && flush_acknowledgeable_end(log) < log->offset_committed) {
         return BACKLOG_FULL;
     }

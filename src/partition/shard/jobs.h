@@ -39,13 +39,15 @@ enum work_kind {
     WORK_PREPARE, /* Preallocate the next segment file. */
     WORK_REMOVE,  /* Remove segments below the log start. */
     WORK_COMPACT, /* One step of a compaction. */
-    WORK_SCRUB,   /* One step of the scrub. */
+    WORK_SCRUB,   /* One step of the background scan for corruption. */
     WORK_CLEAR,   /* Remove a deleted log's directory. A shard-wide job. */
-    /* Save the progress of the corruption scan and of deleted logs' grace periods. Shard-wide. */
+    /* Save how far the scan for corruption has come, and when each restorable log was deleted. This
+     * job belongs to no single log. */
     WORK_PROGRESS_FILE,
-    WORK_CLOCK_FILE, /* Save the expiry clock. Shard-wide. */
-    WORK_CREATE,     /* Create the directory of an inline log (inline_log.h). */
-    WORK_RECREATE,   /* Recreate deleted files (cleanup/lost_files.c). */
+    /* Save the clock that retention uses (io/expiry_clock.h). This job belongs to no single log. */
+    WORK_CLOCK_FILE,
+    WORK_CREATE, /* Create the directory of a small log that has had none so far (inline_log.h). */
+    WORK_RECREATE, /* Recreate log files that were deleted from outside (cleanup/lost_files.c). */
     WORK_KINDS,
 };
 
@@ -55,7 +57,9 @@ struct work_parts {
     struct cache_chunk *chunks[FLUSH_PARTS_MAX];
     struct bytes spans[FLUSH_PARTS_MAX];
     size_t count;
-    int64_t clock_ms; /* For a sync: the newest clock record that it covers. */
+    /* For a sync job: the newest time that the log has recorded, for retention, in the data being
+     * synced. */
+    int64_t clock_ms;
 };
 
 /* WORK_CLEAR: removes the directory of a deleted log; see cleanup/trash.h. */
@@ -71,7 +75,8 @@ struct deleted_clear {
     struct pyr_error error;
 };
 
-/* WORK_PROGRESS_FILE; see cleanup/progress_file.h. */
+/* Input and result of the job that writes the shard's progress file, which keeps the progress of
+ * background cleanup across restarts (cleanup/progress_file.h). */
 struct progress_file_write {
     struct io *io;
     char dir[PATH_BYTES_MAX]; /* The WAL directory. */
@@ -83,14 +88,18 @@ struct progress_file_write {
 struct work {
     struct shard *shard;
     struct io_job job;
-    struct io_timer timer;       /* Fires when the disk scheduler allows the next step. */
-    enum segment_step step;      /* The result of the last step on the thread pool. */
-    struct io_transfer transfer; /* The operation that an append or a sync has asked for. */
-    bool is_paced;       /* The disk scheduler paces the job, so its next step should be small. */
-    uint64_t cost_bytes; /* What the disk scheduler charges for that step. */
-    uint64_t start_ns;   /* When `transfer` was started. */
-    uint64_t compaction_bytes; /* How much the next step of a compaction may read or free. */
-    int64_t removal_bytes;     /* How much the next step of a removal may free. */
+    struct io_timer timer; /* Fires when the disk scheduler allows the next step. */
+    /* What the job needs next, as returned by its last step on the thread pool. */
+    enum segment_step step;
+    /* The disk write or fsync that the event loop performs for this job. */
+    struct io_transfer transfer;
+    bool is_paced; /* The disk scheduler is throttling this job, so its next I/O should be small. */
+    /* The cost of the job's next step in bytes, for the disk scheduler's rate limit. */
+    uint64_t cost_bytes;
+    uint64_t start_ns; /* When `transfer` was started. */
+    /* Bytes that the next step of a compaction may read, or free on disk. */
+    uint64_t compaction_bytes;
+    int64_t removal_bytes; /* Bytes of disk space that the next step of a file removal may free. */
     enum work_state state;
     enum work_kind kind;
     struct partition *partition;
@@ -100,10 +109,13 @@ struct work {
     uint8_t tail[BLOCK_BYTES];
     uint32_t tail_bytes;
     int tail_error; /* The errno from reading the segment's last partial block into `tail`, or 0. */
-    bool is_tail_unreadable; /* That read failed, so `tail` comes from the copy in memory. */
+    /* The segment's last partial block could not be read from disk, so `tail` was filled from a
+     * copy in memory. */
+    bool is_tail_unreadable;
 
-    /* `run` is for the jobs that jobs.c does not run itself. `apply`, which may be NULL, handles
-     * the result on the shard's thread. `run` sets `step` if it needs another step. */
+    /* Callbacks for the kinds of job that jobs.c does not implement itself. `run` does the work on
+     * the thread pool, and sets `step` if it must be called again. `apply`, which may be NULL, then
+     * handles the result on the shard's thread. */
     void (*run)(struct work *work);
     void (*apply)(struct shard *shard, struct work *work);
 
@@ -136,8 +148,8 @@ void work_start(struct work *work, struct shard *shard);
  * for them to finish. */
 void shard_hurry(struct shard *shard);
 
-/** Start at once the job steps that the disk scheduler has delayed, if their work has fallen too
- * far behind. */
+/** The disk scheduler delays background jobs to keep append latency low. Start the delayed jobs of
+ * @shard now if they have fallen too far behind. */
 void shard_hurry_works(struct shard *shard);
 
 /** Run the job that has been set up in @work on the calling thread, for recovery and shutdown.

@@ -35,33 +35,40 @@ enum partition_policy {
 
 struct partition_options {
     enum partition_policy policy;
-    uint64_t interval_ns; /* The interval for policies `batch` and `os`. */
-    /* The interval of this replicated log is too long for a request to wait for the next sync. */
+    /* Sync policy `batch`: the longest time until an append is synced. Sync policy `os`: the
+     * longest time until it is written to the kernel. */
+    uint64_t interval_ns;
+    /* True if this replicated log's fsync interval (interval_ns) is so long that a request which
+     * needs a commit should trigger a sync instead of waiting for the next one. */
     bool has_long_interval;
     /* With PARTITION_POLICY_OS: write to the kernel before the append returns. */
     bool write_through;
     /* Fsync the segment before committing an append. Applies only if is_cached is false. */
     bool sync_on_write;
-    bool is_cached;     /* If false, every append is flushed to its segment at once. */
-    bool use_mmap;      /* Read segments with mmap. */
-    bool is_compacted;  /* Keep the newest record of each key. */
-    bool is_internal;   /* The node appends to this log even while its disk is full. */
+    bool is_cached;    /* If false, every append is flushed to its segment at once. */
+    bool use_mmap;     /* Read segments with mmap. */
+    bool is_compacted; /* Keep the newest record of each key. */
+    /* True for an internal log, to which the node appends even while its disk is full. */
+    bool is_internal;
     bool is_replicated; /* Consensus decides the commit offset; see commit.c. */
     /* The codec with which a node compresses batches that arrive uncompressed. */
     enum batch_codec compression;
-    struct log_id id; /* Replicated: the log id that all replicas share. */
+    struct log_id id; /* For a replicated log: its id, which is the same on all replicas. */
     /* Replicated logs only: distinguishes successive assignments of the partition to this node.
      * Used when creating the log. */
     uint32_t assignment_epoch;
-    uint64_t account;        /* The account that pays for the log's segments (io/budget.h). */
+    /* The memory budget account (io/budget.h) that is charged for the memory of the log's
+     * segments. */
+    uint64_t account;
     uint64_t segment_bytes;  /* Roll a segment at this size. */
     uint64_t segment_age_ms; /* Roll at this age; 0: never. */
     /* Delete data older than this; 0: never. Age counts from the time of the append, not from the
      * timestamps that clients set. */
     uint64_t retention_ms;
     uint64_t retention_bytes; /* Delete the oldest data above this size; 0: never. */
-    /* In a tiered log, the two limits above cover the object store too, and the two below apply to
-     * uploaded data on this disk; 0: no separate limit. */
+    /* True if the log uses tiered storage. retention_ms and retention_bytes then cover the object
+     * store too. local_retention_ms and local_retention_bytes limit the local copies of uploaded
+     * data; 0 means no separate limit. */
     bool is_tiered;
     uint64_t local_retention_ms;
     uint64_t local_retention_bytes;
@@ -72,7 +79,8 @@ struct partition_options {
 MUST_CHECK enum pyr_err compaction_settings_check(const struct pyr_compaction *settings,
                                                   struct pyr_error *reterr);
 
-/* A WAL entry that is not durable yet: a batch, a truncation, a reset or a promise. */
+/* A WAL entry that is not durable yet. The entry records a batch, a truncation, a reset of the
+ * whole log, or a new epoch (Raft's term). */
 struct partition_pending {
     struct partition *partition;
     uint64_t position; /* The entry is durable once the WAL is synced up to here. */
@@ -84,38 +92,51 @@ struct partition_pending {
 /* How long the oldest append that an fsync covered took to become durable. All zeros if latency is
  * not measured. */
 struct partition_sync {
-    uint64_t wal_write_ns; /* From the append until its durable write was submitted. */
-    uint64_t fsync_ns;     /* From then until `end_ns`. */
+    /* Time from the append until the WAL write that makes it durable was submitted. */
+    uint64_t wal_write_ns;
+    uint64_t fsync_ns; /* Time from submitting the WAL write until the append was durable. */
     uint64_t end_ns;
 };
 
-/* What the scrub found in a log since the shard was opened; see partition/cleanup/scrub.c. */
+/* What the scrub (the background scan for corruption) found in a log since the shard was opened;
+ * see partition/cleanup/scrub.c. */
 struct partition_scrub {
     uint64_t passes; /* Completed scrub passes over the log. */
     uint64_t bytes;
-    uint64_t damages; /* Corrupt segments found. Each scrub pass counts the same segment again. */
-    uint64_t errors;  /* Segments that the scrub could not read, counted on every pass. */
+    /* Corrupt segments that the background scan (scrub) has found. A segment that stays corrupt is
+     * counted again in every pass. */
+    uint64_t damages;
+    uint64_t errors; /* Segments that the scrub could not read, counted on every pass. */
 };
 
 /* The checkpointed flag that says that a replica may acknowledge writes before fsync; see
  * replica/relaxed_ack.c. */
 struct partition_relaxed_ack {
-    bool is_wanted;  /* The next checkpoint must have the flag. */
+    /* The next checkpoint must record that this replica may acknowledge writes before fsync. */
+    bool is_wanted;
     bool was_wanted; /* The value of `is_wanted` when the newest checkpoint started. */
-    bool is_written; /* The newest checkpoint has the flag. */
-    bool is_saved;   /* A durable checkpoint has the flag. */
+    /* The newest checkpoint, durable or not, records that this replica may acknowledge writes
+     * before fsync. */
+    bool is_written;
+    /* A durable checkpoint records that this replica may acknowledge writes before fsync. */
+    bool is_saved;
 };
 
 /* The offsets of a log that one checkpoint records. */
 struct checkpoint_marks {
     int64_t start;   /* The log start offset. */
     int64_t segment; /* Base offset of the segment in which crash recovery starts. */
-    int64_t end;   /* The recovery point; 0 until the first checkpoint since the log was opened. */
-    int64_t purge; /* Transaction markers may be dropped below this offset. */
-    int64_t tombstone_purge; /* Tombstones may be dropped below this offset; at most `purge`. */
+    /* The recovery point: the segments are synced up to this offset, and recovery replays the WAL
+     * from there. It is 0 until the first checkpoint after the log was opened. */
+    int64_t end;
+    int64_t purge; /* Compaction may remove transaction markers below this offset. */
+    /* Compaction may remove tombstones below this offset. It never exceeds `purge`, the same limit
+     * for transaction markers. */
+    int64_t tombstone_purge;
 };
 
-/* How far the checkpoint in progress is with the snapshot of a replica's state. */
+/* A checkpoint has each replica save a snapshot of its state. This is the progress of that
+ * snapshot. */
 enum checkpoint_snapshot {
     CHECKPOINT_SNAPSHOT_DONE,
     CHECKPOINT_SNAPSHOT_DUE,
@@ -124,27 +145,42 @@ enum checkpoint_snapshot {
 
 struct partition_checkpoint {
     enum checkpoint_snapshot snapshot;
-    int64_t target;        /* The checkpoint in progress covers the log up to this offset. */
-    uint64_t entry_number; /* The last WAL entry that it covers. */
-    struct checkpoint_marks written; /* The newest checkpoint, which may not be durable yet. */
+    int64_t target; /* The checkpoint in progress covers the log up to this offset. */
+    /* Number of the log's last WAL entry that the running checkpoint covers. */
+    uint64_t entry_number;
+    /* The log's offsets in the newest checkpoint, which may not be durable yet. */
+    struct checkpoint_marks written;
     struct checkpoint_marks durable;
     struct partition_relaxed_ack relaxed_ack;
-    bool is_previous_end_unsaved; /* Signal: no durable checkpoint has previous_log_end. */
-    bool is_previous_end_written; /* The checkpoint being written has previous_log_end. */
-    /* Signal: a deletion that failed or was undone may have left a deleted.state file, which the
-     * next checkpoint makes obsolete. */
+    /* Signal: recovery found the log cut short by corruption, and no durable checkpoint records yet
+     * where the log used to end (previous_log_end). */
+    bool is_previous_end_unsaved;
+    /* The checkpoint being written records where the log ended before corruption cut it short
+     * (previous_log_end). */
+    bool is_previous_end_written;
+    /* Signal: the log's directory may still contain deleted.state, a file that is written when a
+     * log is deleted. That happens if the deletion failed or was undone. The next checkpoint makes
+     * the file obsolete. */
     bool has_state_file;
 };
 
 struct partition_flush {
-    struct list_node link;    /* In the shard's dirty list. */
-    uint64_t since_ns;        /* When the oldest unflushed byte arrived. */
-    size_t bytes;             /* The unflushed bytes that do not wait for a commit. */
-    bool is_large;            /* At least FLUSH_BYTES_TARGET bytes are unflushed. */
-    bool continues;           /* The last write was cut short, so the rest is due at once. */
-    int64_t clock_written_ms; /* The newest clock record below `offset_written`. */
-    int64_t clock_synced_ms;  /* The newest clock record below `offset_synced`. */
-    uint8_t *tail;            /* A copy of the last, partly filled block of the synced data. */
+    struct list_node link; /* Link in the shard's list of logs with unflushed data. */
+    uint64_t since_ns;     /* When the oldest unflushed byte arrived. */
+    /* Cached bytes that may be written to segments now. In a replicated log, this excludes
+     * uncommitted batches. */
+    size_t bytes;
+    bool is_large; /* At least FLUSH_BYTES_TARGET bytes are unflushed. */
+    /* The last flush wrote only part of the ready data, so the rest is due at once. */
+    bool continues;
+    /* The newest time that the log has recorded (log/clock.c) in the data written to its
+     * segments. */
+    int64_t clock_written_ms;
+    /* The newest time that the log has recorded (log/clock.c) in the data synced to its
+     * segments. */
+    int64_t clock_synced_ms;
+    /* A copy of the partly filled disk block in which the synced segment data ends. */
+    uint8_t *tail;
     uint32_t tail_bytes;
 };
 
@@ -152,98 +188,144 @@ struct partition_flush {
 struct roll_limits {
     int64_t bytes;
     int64_t age_ms;
-    /* The size limit that replaces `bytes` while the log's owner is short of memory. */
+    /* The segment size that applies instead of `bytes` while the user who owns the topic is short
+     * of memory. Each segment takes memory, so the log then rolls less often. */
     int64_t deferred_bytes;
 };
 
 enum roll_mode {
     ROLL_AS_CONFIGURED,
-    /* Roll at `age_ms` or `deferred_bytes`. Compaction merges small segments up to that size. */
+    /* To save memory, roll at the age limit or at the larger size roll_limits.deferred_bytes, but
+     * not at the configured segment size. Compaction merges small segments up to the larger
+     * size. */
     ROLL_BY_AGE,
-    ROLL_DEFERRED, /* Roll only at `deferred_bytes`. */
+    /* To save memory, ignore the configured segment size and age, and roll only at the size
+     * roll_limits.deferred_bytes. */
+    ROLL_DEFERRED,
 };
 
-/* See shard/segment_memory.h. */
+/* The memory that is charged for a log's segments, and the roll limits that keep it within the
+ * budget; see shard/segment_memory.h. */
 struct segment_memory {
     struct roll_limits limits;
     enum roll_mode mode;
-    uint64_t account; /* The account that holds `charged_bytes`. */
+    uint64_t account; /* The memory budget account to which `charged_bytes` is charged. */
     uint64_t charged_bytes;
-    uint64_t full_tail_bytes; /* The log's part of the shard's field of the same name. */
+    /* Memory in which this log's full segments keep the last blocks of their files until the next
+     * checkpoint. */
+    uint64_t full_tail_bytes;
 };
 
-/* A log's clock records; see log/clock.c. */
+/* Tracks a log's clock records: internal entries that store the current time, from which retention
+ * computes the age of the data. See log/clock.c. */
 struct partition_clock {
-    int64_t newest_ms;  /* The newest clock record. */
-    int64_t idle_start; /* The newest offset range that holds only clock records. */
+    int64_t newest_ms; /* The newest time that the log has recorded for retention. */
+    /* [idle_start, idle_end) is the newest offset range in which the log has no data, only internal
+     * entries that record the time. */
+    int64_t idle_start;
     int64_t idle_end;
-    bool is_required; /* See partition_require_clock(). */
+    /* Record the time of appends even if retention does not need it; see
+     * partition_require_clock(). */
+    bool is_required;
 };
 
 /* How far the log is compacted, and what the next compaction may drop. */
 struct partition_cleaned {
-    int64_t end;            /* The log is compacted below this offset. */
-    int64_t thinned_to;     /* Compactions since startup may have dropped records below here. */
-    int64_t purged_to;      /* Tombstones and markers may be gone below this offset. */
-    int64_t purge_wanted;   /* See partition_purge_below(). */
-    int64_t keyless_end;    /* See partition_drop_keyless(). */
-    int64_t keyless_done;   /* The last compaction dropped keyless records below this offset. */
-    int64_t failed_ms;      /* When a compaction last failed, by the log's clock, or 0. */
-    struct loss_drop *drop; /* The damage that the next compaction must drop, or NULL; borrowed. */
+    int64_t end;        /* The log is compacted below this offset. */
+    int64_t thinned_to; /* Compactions since startup may have removed records below this offset. */
+    /* Compaction may have removed tombstones and transaction markers below this offset. */
+    int64_t purged_to;
+    /* Compaction may remove tombstones and transaction markers below this offset, once a checkpoint
+     * has saved the offset. */
+    int64_t purge_wanted;
+    int64_t keyless_end;  /* Compaction may remove records without a key below this offset. */
+    int64_t keyless_done; /* The last compaction dropped keyless records below this offset. */
+    int64_t failed_ms; /* When a compaction last failed, as a time of partition_now_ms(), or 0. */
+    /* A request that the next compaction rewrite a segment without its unrepairable, corrupt
+     * batches, or NULL. This struct does not own the request. */
+    struct loss_drop *drop;
 
-    /* Like `purged_to` and `purge_wanted`, but for tombstones alone. They are lower only in a log
-     * that has had transaction markers. */
+    /* Compaction may have removed tombstones below tombstones_purged_to, and is allowed to remove
+     * them below tombstone_purge_wanted. `purged_to` and `purge_wanted` also cover transaction
+     * markers, and can be higher in a log that has had transactions. */
     int64_t tombstones_purged_to;
     int64_t tombstone_purge_wanted;
 };
 
 struct partition_compaction {
     struct segment_compact *job; /* The compaction in progress, or NULL. */
-    /* The compaction drops damaged records; see `drop` in struct partition_cleaned. */
+    /* True if the running compaction rewrites a segment in order to remove corrupt records that
+     * cannot be repaired. */
     bool is_drop;
     uint64_t due_ns;   /* When the log began to wait for a compaction, or 0. */
     uint64_t start_ns; /* When the last compaction started. */
-    /* Earliest time at which a lack of disk space may start another compaction. */
+    /* Low disk space triggers extra compactions. This log gets no further one before this time. */
     uint64_t rest_ns;
-    uint64_t step_bytes;    /* The bytes that the last step processed. */
-    uint64_t charged_bytes; /* The work of `job` that the rate limit has counted. */
+    uint64_t step_bytes; /* Bytes that the last step of the compaction processed. */
+    /* Bytes of the running compaction that have been counted against the compaction rate limit. */
+    uint64_t charged_bytes;
     uint64_t records_dropped;
     int64_t tombstones_end; /* The offset after the last tombstone that compaction has kept. */
     int64_t retained_to;    /* The tombstones below this offset have been retained long enough. */
-    int64_t retaining_to;   /* Tombstones below this have waited since `retaining_since_ms`. */
+    /* The retention time of the tombstones below this offset has been running since
+     * `retaining_since_ms`. */
+    int64_t retaining_to;
     int64_t retaining_since_ms;
 
-    /* Transaction markers share the timer `retaining_since_ms` with tombstones. The `tombstones_`
-     * fields below are the offsets for tombstones alone, which may be lower. */
-    int64_t markers_end; /* The offset after the last marker that compaction has kept. */
+    /* Compaction keeps transaction markers for a retention time, like tombstones, and times both
+     * from `retaining_since_ms`. The two `tombstones_` fields below equal `retained_to` and
+     * `retaining_to`, except that they ignore markers and so may be lower. */
+    int64_t markers_end; /* The offset after the last transaction marker that is kept. */
     int64_t tombstones_retained_to;
     int64_t tombstones_retaining_to;
-    /* A purge is still due: the node restarted between its checkpoint and its compaction. */
+    /* A compaction must still remove expired tombstones. A checkpoint allowed their removal, but
+     * the node restarted before the compaction ran. */
     bool owes_purge;
 };
 
-/* The last batches of a log, which are in the cache but not in the WAL; see log/runs.h. */
+/* A run: the newest batches of a log, which are held in the cache so that they can later be written
+ * to disk together. They are not in the WAL yet. See log/runs.h. */
 struct open_run {
-    struct list_node link; /* In the shard's list, while the run is open. */
-    int64_t offset;        /* Where the run starts. */
-    size_t bytes;          /* 0 if the log has no open run. */
+    /* Link in the shard's list of logs whose newest batches are held back from the WAL. */
+    struct list_node link;
+    int64_t offset; /* First offset of the batches that are held back from the WAL. */
+    size_t bytes;   /* Size of the batches that are held back from the WAL; 0 if there are none. */
 };
 
-/* The effects of holes in the WAL on one log, during recovery; see recovery/holes.h. */
+/* Recovery state of one log if the WAL has holes: corrupt ranges that replay must skip. See
+ * recovery/holes.h. */
 struct partition_holes {
     uint64_t entry_position; /* The WAL position of the last entry that replay has read. */
-    int64_t lost_count;      /* Record offsets for which lost batches were appended. */
-    int64_t wal_end;         /* Where the log ended, according to the last entry that says so. */
-    int64_t flushed_end; /* The end of the last adopted batch that cannot have bypassed the WAL. */
-    int64_t matched_end; /* The log is known to equal its segment files up to this offset. */
-    /* The next batches may be in the segment as part of a run whose entry was never durable. */
+    /* Number of record offsets that recovery has filled with placeholders, because their records
+     * were lost. */
+    int64_t lost_count;
+    /* The log end offset according to the last replayed WAL entry that records one. */
+    int64_t wal_end;
+    /* After WAL corruption, recovery takes missing batches from the segment files. This is the end
+     * offset of the last such batch that was certainly flushed from the cache, and so was
+     * committed. A batch that was written directly to its segment may not have been. */
+    int64_t flushed_end;
+    /* Up to this offset, the replayed log is known to match the batches in its segment files. */
+    int64_t matched_end;
+    /* True if the log's next batches may have been written directly to the segment as a group
+     * (log/runs.h). Finding them in the segment then does not prove that they were ever durable. */
     bool may_precede_run;
-    bool has_gap;     /* Entries are lost, and no later one has said where the log ended. */
-    bool needs_peers; /* Entries are lost, and other replicas can make up for them. */
-    bool is_patched;  /* The log's batches differ from those that the WAL describes. */
-    /* The only difference is batches whose bypass a crash has interrupted before their entry. */
+    /* Some of the log's WAL entries are lost, and replay has not yet found a later entry that
+     * records the log end offset. */
+    bool has_gap;
+    /* Some of the log's WAL entries are lost, and their data must be fetched from other
+     * replicas. */
+    bool needs_peers;
+    /* Recovery has added batches that are not in the WAL: batches found in the segment files, or
+     * placeholders for lost records. */
+    bool is_patched;
+    /* True if recovery has added batches that are not in the WAL, but nothing is corrupt. The
+     * batches were written directly to the segment, and a crash came before their WAL entry was
+     * written. */
     bool is_patch_harmless;
-    bool may_lack_changes; /* A node's own log may have lost its end, but has no lost batch. */
+    /* This log of an internal topic may have lost its last records. Unlike other logs, it gets no
+     * placeholder that would mark them as lost. */
+    bool may_lack_changes;
 };
 
 /* The only calls from the storage layers up to a replica. replica_open installs them. */
@@ -251,148 +333,206 @@ struct partition_hooks {
     /* Schedule @replica to run, because its log has changed or its shard has failed. */
     void (*wake)(struct replica *replica);
 
-    /* Encode the positions that peers have acknowledged into partition->peer_acks, which is about
-     * to be written to the WAL. */
+    /* Encode into partition->peer_acks the log position that each other replica has acknowledged to
+     * @replica. The caller is about to write that buffer to the WAL. */
     void (*collect_peer_acks)(struct replica *replica);
 
-    /* Start saving a snapshot of the state that @replica derives from its log, if startup would
-     * otherwise depend on the segments for that state. No snapshot may be in progress. */
+    /* Start saving a snapshot of the state that @replica derives from its log (such as producer
+     * state), if the next startup would otherwise have to read segments to rebuild that state. Do
+     * not call this while a snapshot is being saved. */
     void (*save_state)(struct replica *replica);
 
     /* Return whether no snapshot of @replica is being written. */
     bool (*is_snapshot_idle)(const struct replica *replica);
 };
 
-/* One log. Built by: recovery/. */
+/* The in-memory state of one partition's log on this node. Besides the file that owns each field,
+ * recovery may set its initial value. Built by: recovery/. */
 struct partition {
-    /* Owner: open.c. */
+    /* Owner: open.c. Only that file assigns the next fields, when it opens the log. */
     struct shard *shard;
     struct log_id id;
     char name[LOG_NAME_BYTES_MAX];
-    uint32_t assignment_epoch; /* See struct partition_options. */
+    /* Distinguishes successive assignments of the partition to this node. */
+    uint32_t assignment_epoch;
     struct partition_options options;
     struct segment_log *segments;
-    bool is_replicated;        /* Consensus decides the commit offset. This is fixed at creation. */
-    bool is_metadata;          /* See flush_log_is_metadata(). */
-    bool is_open;              /* A caller holds an open handle to this log. */
-    bool is_metadata_repaired; /* Opening the log rewrote a damaged partition.metadata. */
-    bool has_lost_dir;         /* The directory was missing, and startup recreated it. */
+    bool is_replicated; /* Consensus decides the commit offset. This is fixed at creation. */
+    bool is_metadata;   /* True for the log of the cluster metadata or of the schema registry. */
+    bool is_open;       /* A caller holds an open handle to this log. */
+    /* The file partition.metadata was corrupt, and was rewritten when the log was opened. */
+    bool is_metadata_repaired;
+    bool has_lost_dir; /* The directory was missing, and startup recreated it. */
 
-    /* Owner: shard/commit.c. See the diagram in log/partition.h. */
+    /* Owner: shard/commit.c. Only that file assigns the next fields, which hold the log's start,
+     * end and commit offsets. log/partition.h has a diagram of them. */
     int64_t offset_start;
-    /* The log start as a record offset. After a deletion up to the middle of a segment,
-     * `offset_start` may lie a little earlier. */
+    /* The log start offset as clients see it. Client offsets do not count the log's internal
+     * entries, whereas `offset_start` does. After a deletion up to the middle of a segment,
+     * `offset_start` may refer to a slightly earlier place in the log. */
     struct record_offset record_start;
     int64_t offset_end;
     int64_t offset_committed;
     int64_t offset_durable;
-    int64_t offset_durable_before; /* Where the batches of the newest durable WAL entry start. */
-    int32_t epoch_last;            /* Epoch of the last batch, or -1. */
+    /* First offset of the batches in the log's newest durable WAL entry. */
+    int64_t offset_durable_before;
+    int32_t epoch_last; /* Epoch of the last batch, or -1. */
     struct cache_cursor commit_cursor;
-    struct list_node commit_link; /* In the shard's `commits`. */
-    uint64_t commit_due_ns;       /* When the commit offset must be in the WAL. */
+    /* Link in the shard's list of logs whose commit offset is not in the WAL yet. */
+    struct list_node commit_link;
+    uint64_t commit_due_ns; /* Deadline for writing the log's new commit offset to the WAL. */
     uint64_t appends;
     uint64_t appends_bytes;
     uint64_t appends_waited; /* Signal: appends rejected for lack of space. */
-    /* The cache may hold a lost batch below this offset, so readers must use the segments there. */
+    /* Below this offset, the cache may hold a placeholder batch for lost records. Such a batch must
+     * be read from the segments, never from the cache. */
     int64_t cached_gap_end;
 
-    /* Owner: shard/flush.c. */
+    /* Owner: shard/flush.c. Only that file assigns the next fields, which track how much of the log
+     * has been written to segments. */
     int64_t offset_written; /* End of the batches in segment files. */
     int64_t offset_synced;
     struct partition_flush flush;
 
-    struct flushed_config *flushed_configs; /* Owner: shard/flushed_config.c. Newest first. */
+    /* Owner: shard/flushed_config.c. Copies of the membership configuration batches that were
+     * flushed to segments, newest first. */
+    struct flushed_config *flushed_configs;
 
-    /* Owner: shard/segment_memory.c. */
+    /* Owner: shard/segment_memory.c. The memory that is charged for the log's segments. */
     struct segment_memory segment_memory;
 
-    /* Owner: shard/shard.c. The shard's list and hash chains, and the log's WAL entries. */
+    /* Owner: shard/shard.c. Only that file assigns the next fields. They link the log into the
+     * shard's list and hash tables, and track the log's WAL entries. */
     struct partition *next;
     struct partition *next_by_id;
     struct partition *next_by_name;
-    int32_t epoch; /* The promised epoch (Raft's currentTerm); local appends use it. */
+    /* The current epoch (Raft's currentTerm). Batches that this node appends as leader get this
+     * epoch. */
+    int32_t epoch;
     int32_t epoch_durable;
-    uint64_t entry_number;  /* The number of the last entry (PAR-5). */
-    uint32_t pending_count; /* Entries in the shard's pending queue. */
-    uint64_t position_end;  /* WAL position after the last entry that was added to that queue. */
-    /* WAL position after the last entry that bypassed the WAL or truncated such batches, while that
-     * entry is not durable; otherwise 0 (PAR-13). */
+    /* The number of this log's last WAL entry. Each log numbers its entries consecutively
+     * (PAR-5). */
+    uint64_t entry_number;
+    uint32_t pending_count; /* Number of this log's WAL entries that are not durable yet. */
+    /* WAL position after this log's last entry that had to wait for a sync. */
+    uint64_t position_end;
+    /* Large batches are written directly to the segment, and get only a small WAL entry that points
+     * to them. This is the WAL position after the log's last entry that adds or truncates such
+     * batches, or 0 once that entry is durable (PAR-13). */
     uint64_t bypass_pending;
     struct partition_sync last_sync;
 
-    struct open_run run; /* Owner: log/runs.c. */
+    /* Owner: log/runs.c. The newest batches, if they are being held back from the WAL in order to
+     * be written together. */
+    struct open_run run;
 
-    /* Owner: shard/inline_log.c. */
-    bool is_inline; /* The log has no directory and no segments. */
+    /* Owner: shard/inline_log.c. Only that file assigns the next fields. They are for a log that is
+     * so small that it has no directory yet. */
+    /* The log has no directory and no segments yet. Its batches are stored only in the WAL and the
+     * checkpoint. */
+    bool is_inline;
     bool wants_dir;
-    struct list_node inline_link; /* In the shard's inline_logs.creations. */
+    /* Link in the shard's list of logs that wait for their directory to be created. */
+    struct list_node inline_link;
 
-    /* Owner: recovery/recovery.c. */
-    uint64_t entry_seen;         /* The last WAL entry that replay has read. */
-    uint64_t entry_checkpointed; /* The last WAL entry that the checkpoint covered at startup. */
+    /* Owner: recovery/recovery.c. Only that file assigns the next fields, during WAL replay. */
+    uint64_t entry_seen; /* Number of the log's last WAL entry that replay has read. */
+    /* Number of the log's last WAL entry that the checkpoint loaded at startup covers. */
+    uint64_t entry_checkpointed;
 
-    /* Used only in recovery/. */
-    bool is_bypass_missing; /* The batch at `offset_end` bypassed the WAL and is unreadable. */
+    /* The next fields are used only during crash recovery. */
+    /* The batch at `offset_end` was written directly to its segment instead of the WAL, and cannot
+     * be read back. */
+    bool is_bypass_missing;
     struct partition_holes holes;
 
-    /* Owner: log/lost_tail.c. */
+    /* Owner: log/lost_tail.c. Only that file assigns the next fields, which are for a log whose end
+     * was lost to corruption. */
     /* Where the log ended before damage cut it short; zero unless recovery has found batches
      * missing. */
     struct quorum_position previous_log_end;
-    struct lost_tail *lost_tail; /* Used only during recovery. */
+    /* State for handling a corrupt log end; used only during recovery. */
+    struct lost_tail *lost_tail;
 
-    /* Owner: delete.c. */
-    bool is_deleting;           /* All calls fail with PYR_ERR_NOT_FOUND. */
+    /* Owner: delete.c. Only that file assigns the next fields, when the log is deleted. */
+    /* The log is being deleted, so all operations on it fail with PYR_ERR_NOT_FOUND. */
+    bool is_deleting;
     bool is_deleted;            /* Removed from the shard but still open. */
-    struct list_node held_link; /* In the shard's deleted_held. */
+    struct list_node held_link; /* Link in the shard's list of deleted logs that are still open. */
 
-    /* Owner: replica/replica.c. All are NULL until a replica drives this log. */
+    /* Owner: replica/replica.c. Only that file assigns the next three pointers. They are NULL until
+     * a replica is opened on this log. */
     struct replica *replica;
     const struct partition_hooks *hooks;
-    struct partition_state *state; /* Updated with each change to the log. */
+    /* State that is derived from the log, such as producer state. Every append and truncation
+     * updates it. */
+    struct partition_state *state;
 
-    /* Owner: replica/install_segments.c. */
+    /* Owner: replica/install_segments.c. Only that file assigns the next fields, while it replaces
+     * segments with copies from other replicas. */
     bool is_compaction_paused; /* A running compaction must end, and none may start. */
-    bool has_install_file;     /* The file install.state exists. */
+    /* The log's directory has the file install.state, which records a switch to segments copied
+     * from other replicas. */
+    bool has_install_file;
 
-    /* Owner: replica/snapshot.c. Signal: the scrub has reached this log. */
+    /* Owner: replica/snapshot.c. Signal: the background scan for corruption has reached this log,
+     * so the replica should verify its snapshot file too. */
     bool wants_snapshot_check;
 
-    /* Owner: replica/snapshot.c. The committed tier mark while `state` is not known. Checkpoints
-     * save it, because nothing else could find the log's objects if its directory were lost. */
+    /* Owner: replica/snapshot.c. The committed record of how much of the log is in the object
+     * store, for use while `state` is not loaded. Checkpoints save this record. Without it, the
+     * log's uploaded objects could not be found if the log's directory were lost. */
     struct tier_mark tier_mark;
 
-    /* Owner: replica/peer_acks.c. What the peers have acknowledged, encoded for the WAL. */
+    /* Owner: replica/peer_acks.c. The log position that each other replica has acknowledged,
+     * encoded for the WAL. */
     uint8_t *peer_acks;
     uint32_t peer_acks_bytes;
 
-    /* Owner: replica/loss.c. When damaged records were last dropped, by the expiry clock, or 0. */
+    /* Owner: replica/loss.c. When unrepairable, corrupt records were last removed from the log, as
+     * a time of io/expiry_clock.h; 0 if never. */
     int64_t loss_ms;
 
-    /* Owner: replica/repair.c. The first unrepaired damage that the scrub has found, or -1. A
-     * replica also sets the offset to any damage that it has confirmed, and checkpoints save it. */
+    /* Owner: replica/repair.c. The segment (by base offset) and the offset of the first unrepaired
+     * corruption that the background scan has found, or -1. A replica also stores corruption that
+     * it has confirmed by other means in `damage_offset`. Checkpoints save that offset. */
     int64_t damage_segment;
     int64_t damage_offset;
-    bool is_damage_saved;     /* A checkpoint was requested for `damage_offset`. */
-    bool has_rewritten_block; /* Signal: a job has rewritten an unreadable block (SEG-19). */
-    bool has_restored_file;   /* Signal: a damaged file was restored from its second copy. */
-    bool has_unreadable_tail; /* Signal: a sync could not read the last block of its data. */
+    /* A checkpoint has been requested to save `damage_offset`, the location of the corruption. */
+    bool is_damage_saved;
+    /* Signal: a background job has rewritten an unreadable disk block of a segment (SEG-19). */
+    bool has_rewritten_block;
+    /* Signal: a corrupt file of this log was restored from its second local copy. */
+    bool has_restored_file;
+    /* Signal: a segment sync job could not read back the last disk block of the data that it
+     * synced. */
+    bool has_unreadable_tail;
 
-    struct partition_checkpoint checkpoint; /* Owner: shard/checkpoint.c. */
-    struct partition_cleaned cleaned;       /* Owner: log/cleaned.c. */
-    struct partition_clock clock;           /* Owner: log/clock.c. */
-    struct partition_compaction compaction; /* Owner: cleanup/compaction.c. */
-    struct partition_scrub scrub;           /* Owner: cleanup/scrub.c. */
+    /* Owner: shard/checkpoint.c. What the shard's checkpoints have recorded about this log. */
+    struct partition_checkpoint checkpoint;
+    struct partition_cleaned cleaned; /* Owner: log/cleaned.c. How far the log is compacted. */
+    /* Owner: log/clock.c. The times that the log has recorded for retention. */
+    struct partition_clock clock;
+    /* Owner: cleanup/compaction.c. The running compaction, and the retention timer of
+     * tombstones. */
+    struct partition_compaction compaction;
+    /* Owner: cleanup/scrub.c. What the background scan for corruption has found in this log. */
+    struct partition_scrub scrub;
 
-    bool works[WORK_KINDS]; /* Owner: shard/jobs.c. The kinds of job that are running. */
-    bool has_removal;       /* Owner: cleanup/retention.c. Signal: segments may await deletion. */
-    int64_t offset_awaited; /* Owner: replica/receive.c. The commit offset to catch up to. */
-    uint64_t quarantined;   /* Owner: replica/quarantine_tail.c. Files in quarantine/. */
+    /* Owner: shard/jobs.c. For each kind of background job, whether one is running for this log. */
+    bool works[WORK_KINDS];
+    /* Owner: cleanup/retention.c. Signal: the log may have old segment files to delete. */
+    bool has_removal;
+    /* Owner: replica/receive.c. On a follower that is behind: the leader's commit offset, which it
+     * is catching up to. */
+    int64_t offset_awaited;
+    /* Owner: replica/quarantine_tail.c. Number of files in the log's quarantine/ directory. */
+    uint64_t quarantined;
 
-    /* Shared. */
+    /* Shared. Any file may assign the next fields. */
     struct cache_log cached;
-    /* An upper bound for compaction, or 0 for none. Compaction keeps the records that were the
-     * newest of their keys at this offset. Any thread may raise it. */
+    /* An offset that limits compaction, or 0 for no limit. For each key, compaction keeps the
+     * record that was the newest when the log ended at this offset. Any thread may raise the
+     * limit. */
     _Atomic int64_t compaction_end;
 };

@@ -26,7 +26,8 @@ static void charge_segments(struct partition *partition, const struct segment_us
     struct shard *shard = partition->shard;
     uint64_t bytes = chargeable_bytes(usage);
 
-    /* The account can change too, because recovery loads a log before its owner is known. */
+    /* Also update the charge if the memory account has changed. That happens because recovery loads
+     * a log before the user who owns it is known. */
     if (bytes != memory->charged_bytes || partition->options.account != memory->account) {
         budget_charge(shard->io, partition->options.account, MEMORY_SEGMENTS, (int64_t)bytes);
         budget_charge(shard->io, memory->account, MEMORY_SEGMENTS, -(int64_t)memory->charged_bytes);

@@ -283,8 +283,9 @@ void shard_set_space(struct shard *shard,
                      uint64_t spare_bytes,
                      bool is_low)
 {
-    /* Limit the size of a preallocation step, so that preallocation takes only a small part of the
-     * spare space. A busy log preallocates up to three steps ahead. */
+    /* Segment files are preallocated in steps, and a busy log stays up to three steps ahead of its
+     * data. Limit the step size, so that preallocation takes only a small part of the free disk
+     * space. */
     enum { STEP_SHARE = 16, BUSY_LOGS_MAX = 32 };
 
     uint64_t logs = (uint64_t)(shard->partition_count + 1) * shard->dir->shards;

@@ -32,14 +32,16 @@ struct shard_options {
     struct dir *dir;          /* Must stay valid until shard_close(). */
     uint32_t index;           /* The shard's number in the data directory. */
     uint64_t cache_bytes_max; /* Size limit of the write cache. */
-    uint64_t buffer_time_ns;  /* Time until an append is flushed; see flush.c. */
-    uint64_t wal_file_bytes;  /* Size of each WAL file; 0 selects the default. */
-    uint32_t wal_files_max;   /* Maximum number of WAL files; 0 selects the default. */
-    uint32_t wal_depth;       /* WAL writes in flight; 0: the default. */
-    /* Minimum size of a batch that bypasses the WAL (log/bypass.h); 0 disables the bypass. */
+    /* How long appended data stays in the write cache before it is flushed to a segment. */
+    uint64_t buffer_time_ns;
+    uint64_t wal_file_bytes; /* Size of each WAL file; 0 selects the default. */
+    uint32_t wal_files_max;  /* Maximum number of WAL files; 0 selects the default. */
+    uint32_t wal_depth;      /* Maximum number of WAL writes in flight; 0 selects the default. */
+    /* A batch of at least this size is written directly to its segment instead of to the WAL
+     * (log/bypass.h). 0 disables this. */
     uint64_t bypass_bytes;
-    /* A new replica may start inline (inline_log.h) if the shard then has at least this many logs.
-     * 0: never. */
+    /* Once the shard has this many logs, counting the new one, a new replica may start without a
+     * directory of its own (inline_log.h). 0 means never. */
     uint32_t inline_from;
     /* A segment write whose first batch is at least this large uses direct I/O. Here and in the
      * next field, 0 selects the default. */
@@ -48,7 +50,8 @@ struct shard_options {
     uint32_t direct_buffer_bytes;
     /* Read rate of the scrub, a background scan of all logs for corruption; 0 disables it. */
     uint64_t scrub_bytes_per_s;
-    uint64_t scrub_interval_ns;      /* Time between the starts of two scrub passes. */
+    /* Time between the starts of two background scans for corruption. */
+    uint64_t scrub_interval_ns;
     uint64_t compaction_bytes_per_s; /* Rate limit of compaction; 0 means unlimited. */
     /* Minimum size at which a compacted log rolls; 0 selects COMPACT_SEGMENT_BYTES_MIN. */
     uint64_t compact_segment_bytes_min;
@@ -58,12 +61,15 @@ struct shard_options {
     /* Optional: records append-to-durable latency. Must outlive the shard. */
     struct histogram *append_ns;
     struct histogram *flush_ns; /* Optional: records WAL write latency. Must outlive the shard. */
-    const struct segment_guard *map_guard; /* Optional: protects logs that use mmap. */
-    /* Disk space that the shards may still use, until the first shard_set_space(); 0 means
-     * unlimited. */
+    /* Optional: handles SIGBUS when a memory-mapped segment cannot be read. */
+    const struct segment_guard *map_guard;
+    /* Disk space that all shards together may still use; 0 means unlimited. This initial value
+     * applies until shard_set_space() is called. */
     uint64_t spare_bytes;
-    bool accepts_clock_step; /* The operator has confirmed a jump of the wall clock. */
-    bool without_direct;     /* Disable direct I/O, to test the fallback. */
+    /* True if the operator has confirmed that a jump of the wall clock is real, so that retention
+     * may go by the new time. */
+    bool accepts_clock_step;
+    bool without_direct; /* Disable direct I/O, to test the fallback. */
     /* Receives the results of background jobs; see shard_report_job(). May be NULL. */
     void (*on_job)(void *ctx, const struct log_id *log, const char *job, const char *error);
     void *on_job_ctx;
@@ -91,21 +97,27 @@ struct shard_report {
      * new one. `batches` and `records` count only the first recovery. */
     bool was_resharded;
     char truncate_reason[160];
-    char damage[200];        /* The first damage that WAL replay has repaired, or empty. */
-    uint32_t logs_with_loss; /* Logs without another copy that have lost records in it. */
-    /* Offset commits or transaction states may be lost: the shard has the only copy of some, and
-     * the contents of a lost part of the WAL are unknown. */
+    /* Description of the first corruption that WAL replay has repaired, or empty. */
+    char damage[200];
+    /* Number of logs that have lost records to WAL corruption, and have no other replica to restore
+     * them from. */
+    uint32_t logs_with_loss;
+    /* True if consumer offset commits or transaction states may have been lost. That is the case if
+     * part of the WAL is unreadable and this shard holds the only replica of such a log. */
     bool may_lack_node_state;
 };
 
-/* Scrub statistics since the shard was opened, summed over its logs. */
+/* Statistics of the background scan for corruption (the scrub), summed over the shard's logs since
+ * the shard was opened. */
 struct shard_scrub_report {
     uint64_t passes; /* Completed passes. */
     uint64_t bytes;
     uint64_t damages;
     uint64_t errors;
     uint64_t repairs; /* Damaged ranges repaired from other replicas. */
-    char first[320];  /* The first damage or error: log, file, position, offset; empty if none. */
+    /* Text that locates the first corruption or read error found (log, file, byte position and
+     * offset); empty if there was none. */
+    char first[320];
 };
 
 /** Return the bytes that @shard has written since it was opened, to its WAL or, for batches that
@@ -152,10 +164,10 @@ enum pyr_err shard_space(const struct shard *shard, struct pyr_error *reterr);
  * full. */
 struct shard_disk_use shard_disk_use(const struct shard *shard);
 
-/** Tell @shard about its disk. The disk's size @total_bytes and its reserve @reserve_bytes, which
- * the node keeps free, limit the size of segments; both are 0 if unknown. @spare_bytes, the space
- * that all shards together may still use, limits preallocation. While @is_low is set, the shard
- * frees space eagerly. */
+/** Tell @shard about its disk. @total_bytes is the disk's size, and @reserve_bytes is the part that
+ * the node keeps free. These two limit the size of segments, and are 0 if unknown. @spare_bytes is
+ * the space that all shards together may still use, and limits preallocation. While @is_low is
+ * true, the shard frees space eagerly. */
 void shard_set_space(struct shard *shard,
                      uint64_t total_bytes,
                      uint64_t reserve_bytes,

@@ -8,7 +8,8 @@ enum {
     /* The pause between sends changes in steps of 1/STEP_PARTS of its value. */
     STEP_PARTS = 512,
     LATE_STEPS = 99,
-    /* A very slow commit counts as several, but at most this many, so that one disk stall does not
+    /* Each slow commit lengthens the pause between sends to lagging followers. A very slow commit
+     * counts as several slow ones, but as at most this many, so that one disk stall does not
      * throttle followers for long. */
     LATE_COMMITS_MAX = 8,
     THROTTLE_STEPS_MAX = STEP_PARTS / 2,
@@ -24,7 +25,8 @@ enum {
     DEBT_PIECES = 16,
 };
 
-/* A fast commit shortens the pause by one step per STEP_NS since the previous commit. */
+/* A fast commit shortens the pause between sends to lagging followers. The pause shrinks by one
+ * step for every STEP_NS that has passed since the previous commit. */
 #define STEP_NS  UINT64_C(1000000)
 #define QUIET_NS UINT64_C(200000000)
 /* The shortest delay between sends to a follower that is catching up. The delay grows by a
