@@ -53,8 +53,8 @@ static struct replica_proposal batch_before(const struct replica *replica, int64
     if (offset_end == 0) {
         return (struct replica_proposal){0};
     }
-    /* The leader epoch cache may not cover the batch yet. The batch is then a clock record that
-     * this leader has just appended, so it has the current epoch. */
+    /* The leader epoch cache may not cover the batch yet. In that case this leader has just
+     * appended it, as a control batch that records the time, so it has the current epoch. */
     bool is_told = offset_end <= epochs->offset_end;
     return (struct replica_proposal){.epoch = is_told ? epochs_before(epochs, offset_end)
                                                       : replica->partition->epoch,
@@ -124,7 +124,9 @@ static struct replica_response response_appended(const struct replica *replica,
         .validated_ns = replica_now_ns(replica)};
 }
 
-/* Append the control batch that uses up the sequence numbers of the refused @batch. */
+/* The conditional append of @batch was refused for @reason. Append a control batch that records
+ * this and uses up the batch's sequence numbers, so that the producer's next batch leaves no
+ * gap. */
 static enum pyr_err append_refusal(struct replica *replica,
                                    const struct batch_sequence *batch,
                                    enum condition_reason reason,
@@ -236,7 +238,8 @@ enum pyr_err replica_append_if(struct replica *replica,
         replica_unreserve(replica);
         *ret_response = response_of(replica, &result);
         ret_response->needs_commit = batch.is_transactional;
-        /* Reserving space may have appended a clock record, which must be replicated. */
+        /* Reserving space may have appended a control batch with the current time, which must be
+         * replicated. */
         replica_schedule(replica);
         return PYR_OK;
     case CONDITION_REFUSE:
@@ -279,7 +282,9 @@ static enum pyr_err append_marker(struct replica *replica,
         *ret_response = response_appended(replica, &proposal, CONDITION_HOLDS);
     } else {
         *ret_response = response_of(replica, &result);
-        replica_schedule(replica); /* Reserving space may have appended a clock record. */
+        /* Reserving space may have appended a control batch with the current time, which must be
+         * replicated. */
+        replica_schedule(replica);
     }
     ret_response->needs_commit = true;
     return PYR_OK;

@@ -138,7 +138,8 @@ static enum pyr_err effect_run(struct replica *replica,
     switch (effect->kind) {
     case CONSENSUS_EFFECT_PERSIST_EPOCH:
         err = partition_promise(partition, effect->epoch, reterr);
-        /* The node must learn of the promise before any message that depends on it is sent. */
+        /* Tell the node of the new epoch before any message in that epoch is sent, so that it stops
+         * confirming the old leader's heartbeats. */
         replica_notify_owner(replica);
         break;
     case CONSENSUS_EFFECT_TRUNCATE:
@@ -194,8 +195,9 @@ static enum pyr_err effect_run(struct replica *replica,
 
 /* -- Deferred effects -- */
 
-/* Let commits overtake a deferred append, up to the current log end. Committed batches can be
- * flushed, which frees the space that the append needs. */
+/* While an append is waiting for cache or WAL space, carry out the commit actions that are queued
+ * behind it, up to the current log end. Committed batches can be flushed, which frees the space
+ * that the append needs. */
 static void commit_early(struct replica *replica)
 {
     struct partition *partition = replica->partition;
@@ -241,8 +243,8 @@ void effects_commit(struct replica *replica, int32_t number, int32_t epoch, int6
     }
 }
 
-/* Raise the cache limit if an append failed (@err) because the cache is full and that append is
- * holding up all further commits. Returns whether to retry the append. */
+/* Raise the cache limit if an append failed with @err because the cache is full, and nothing more
+ * can commit until that append succeeds. Returns whether to retry the append. */
 static bool force_cache_space(struct replica *replica, enum pyr_err err)
 {
     struct partition *partition = replica->partition;

@@ -45,19 +45,29 @@
 
 enum { INSTALL_REQUESTS_PER_PEER = 3, INSTALL_POLLS_PER_TIMEOUT = 8 };
 
-/* In the states marked "job", a background job is running or has just finished. */
+/* The states of copying segments from other replicas. In a state whose comment starts with "Job:",
+ * a background job is running or has just finished. */
 enum install_state {
     INSTALL_STARTING, /* Waiting for compaction to stop. */
-    INSTALL_ASKING,   /* Waiting for batches. */
-    INSTALL_WRITING,  /* Job: stage the batches. */
-    /* Waiting for the next INSTALL_SNAPSHOT or, in a repair, for a checkpoint. */
+    INSTALL_ASKING,   /* Waiting for another replica to send the requested batches. */
+    INSTALL_WRITING,  /* Job: write the received batches to temporary segment files. */
+    /* The copy is complete in temporary files. A follower that is catching up waits for the leader
+     * to repeat its INSTALL_SNAPSHOT message. A replica that is repairing corruption waits for a
+     * checkpoint. */
     INSTALL_STAGED,
-    INSTALL_DISCARDING, /* Job: delete the staged files. */
-    INSTALL_COMMITTING, /* Job: save the snapshot and install.state. */
-    INSTALL_COMMITTED,  /* Waiting until the open log can switch. */
-    INSTALL_SWITCHING,  /* `task` renames the segments, and then switches the open log. */
-    INSTALL_APPLIED,    /* Waiting for a checkpoint that describes the new segments. */
-    INSTALL_FINISHING,  /* Job: delete the old segments and install.state. */
+    INSTALL_DISCARDING, /* Job: delete the temporary files of an abandoned copy. */
+    /* Job: save the snapshot, and record in the file install.state that the copied segments replace
+     * the old ones. */
+    INSTALL_COMMITTING,
+    /* The switch to the copied segments is recorded on disk. Waiting until the log in memory can
+     * start to use them. */
+    INSTALL_COMMITTED,
+    /* A background task renames the copied segments into place. The log in memory then starts to
+     * use them. */
+    INSTALL_SWITCHING,
+    INSTALL_APPLIED, /* Waiting for a checkpoint that describes the new segments. */
+    /* Job: delete the replaced segments, and the file install.state that recorded the switch. */
+    INSTALL_FINISHING,
 };
 
 struct replica_install {
@@ -72,7 +82,8 @@ struct replica_install {
     bool is_canceled; /* Abandon this download of segments once the running I/O job has finished. */
     enum pyr_err err; /* The result of the last job. */
     struct segment_install files;
-    struct bytes_mut input; /* The batches or the snapshot that the job writes. */
+    /* The received batches or the snapshot that the background job writes to disk. */
+    struct bytes_mut input;
     /* Number of control batches (record/control.h) in the log before the batches in `input`. */
     int64_t internal_count;
     int64_t offset; /* The next offset to request. */
@@ -82,22 +93,29 @@ struct replica_install {
     struct node_id txn_source;
     bool has_mixed_txns;
     uint32_t lacking; /* A bit mask of the replicas that lack the batch at `offset`. */
-    /* The lowest position at which the damage of one of the `lacking` replicas ends. */
+    /* Each replica in `lacking` has reported where its corrupt range ends. This is the lowest of
+     * those ends, from which the copy can continue. */
     struct digest_entry gap_end;
-    int64_t gap_offset; /* The start of the gap that the job writes instead of `input`, or -1. */
+    /* If no replica has the next batches, the background job writes a placeholder for them instead
+     * of `input`. This is the placeholder's first offset, or -1. */
+    int64_t gap_offset;
     bool has_gaps;
-    uint32_t source;     /* Selects the replica to ask; see source_of(). */
-    uint32_t failures;   /* Requests in a row that brought no batches. */
-    uint64_t due_ns;     /* When to stop waiting for a response, or to poll again. */
-    uint64_t request_ns; /* When the rate limit of a reassignment allows the next request. */
-    /* The number of checkpoints that the shard must have completed before the install continues. */
+    uint32_t source;   /* A counter that selects the replica to copy from; see source_of(). */
+    uint32_t failures; /* Requests in a row that brought no batches. */
+    uint64_t due_ns;   /* When to stop waiting for a response, or to poll again. */
+    /* The earliest time of the next request, if a partition reassignment has limited the copy
+     * rate. */
+    uint64_t request_ns;
+    /* The copying of segments waits until the shard's count of completed checkpoints reaches this
+     * value. */
     uint64_t checkpoints;
 };
 
 /* -- Jobs -- */
 
-/* Remove the snapshot of the key-value table that is backed by this log, if there is one. It may
- * refer to records that the source of the copy has dropped as lost. */
+/* Remove the snapshot of the key-value table that is backed by this log, if there is one. That
+ * snapshot may refer to records that the copied segments lack, because the replica that supplied
+ * them has removed those records as unrepairable. */
 static enum pyr_err remove_table_snapshot(const struct replica_install *install)
 {
     char path[PATH_BYTES_MAX];
@@ -261,7 +279,8 @@ bool install_start_repair(struct replica *replica, int32_t source)
     return install != NULL;
 }
 
-/* Prepare to replace the segments up to the damaged or the last compacted one. */
+/* Prepare to replace local segments with copies from peers, from the log start through the corrupt
+ * segment or the last compacted segment, whichever is later. */
 static bool repair_init(struct replica_install *install)
 {
     struct replica *replica = install->replica;
@@ -281,8 +300,8 @@ static bool repair_init(struct replica_install *install)
                     segment_manifest_decode((struct bytes){data.data, data.count}, &manifest) &&
                     staging_init(install, &manifest);
     io_free(install->io, data.data);
-    /* Wait for a checkpoint whose recovery point is at or past the end of the new segments, so that
-     * WAL replay never starts inside them. */
+    /* Wait for a checkpoint that covers the log at least up to the end of the copied segments, so
+     * that WAL replay never starts inside them. */
     checkpoint_await(install);
     return is_ready;
 }
@@ -312,7 +331,8 @@ static void task_done(struct io_task *task)
 void install_stop(struct replica *replica)
 {
     struct replica_install *install = replica->install;
-    /* Remove install.state: the log stays open and may change, which makes the copies stale. */
+    /* Cancel the switch to the copied segments by removing the file that records it. The log stays
+     * open and may still change, which would make the copies stale. */
     if (install_is_committing(replica) && install->state != INSTALL_SWITCHING &&
         !install->is_running) {
         install->state = INSTALL_DISCARDING;
@@ -380,8 +400,9 @@ static void request_retry(struct replica_install *install)
     }
 }
 
-/* Return whether the compacted batches in the response @msg may lack the marker of a transaction
- * whose batches were already copied from another replica. */
+/* Return whether accepting the compacted batches in @msg could leave a transaction without its
+ * marker. The sender's compaction may have removed a marker, although this replica has already
+ * copied that transaction's batches from a different replica. */
 static bool may_lack_staged_marker(const struct replica_install *install,
                                    const struct peer_msg *msg)
 {
@@ -406,8 +427,8 @@ static void note_txn_source(struct replica_install *install, const struct peer_m
     }
 }
 
-/* Return whether @install is a repair, and the local segment at @offset is only a placeholder for
- * lost files. */
+/* Return whether @install is copying segments in order to repair corruption, and the local segment
+ * at @offset is only a placeholder for files that were lost. */
 static bool repairs_lost_segment(const struct replica_install *install, int64_t offset)
 {
     const struct segment_log *segments = install->replica->partition->segments;
@@ -751,7 +772,8 @@ void install_step(struct replica *replica)
 {
     if (!replica->install && replica->partition->has_install_file &&
         install_create(replica, INSTALL_APPLIED)) {
-        /* Recovery has switched to copied segments. Their cleanup must wait for a checkpoint. */
+        /* Crash recovery has completed a switch to copied segments. The old segments may be deleted
+         * only after the next checkpoint. */
         checkpoint_await(replica->install);
     }
     struct replica_install *install = replica->install;

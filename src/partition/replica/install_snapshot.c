@@ -108,7 +108,7 @@ static enum pyr_err reset_to_empty(struct replica *replica,
      * is being written. */
     replica_snapshot_await(replica, info->position);
     enum pyr_err err = replica_snapshot_write(replica, snapshot, reterr);
-    if (err == PYR_ERR_IO) { /* As for any write that the disk fails, the node must restart. */
+    if (err == PYR_ERR_IO) { /* The node must restart, as after any failed disk write. */
         shard_fail(partition->shard, reterr);
     }
     TRY(err);
@@ -130,7 +130,8 @@ static enum pyr_err reset_check(struct replica *replica,
 
     replica_unreserve(replica);
     TRY(partition_reset_check(partition, reterr));
-    /* PAR-8: installed segments bypass the WAL, so the promised epoch must be durable first. */
+    /* PAR-8: segments copied from peers do not go through the WAL, so the replica's current epoch
+     * must be durable in the WAL before they are used. */
     bool awaits_epoch = has_segments && partition->epoch_durable < partition->epoch;
     if (!replica_snapshot_is_idle(replica) || install_is_committing(replica) || awaits_epoch) {
         return err_set(reterr, PYR_ERR_BUSY,
@@ -148,7 +149,9 @@ enum pyr_err install_snapshot_apply(struct replica *replica,
     struct partition *partition = replica->partition;
     struct snapshot_info info = {0};
     struct segment_manifest manifest;
-    /* RPL-10. On a retry, the log may already have switched to the copied segments. */
+    /* A reset must not discard needed records (RPL-10), so the log must restart past its commit
+     * offset. The exception is a retry, when the log may already have switched to the copied
+     * segments. */
     ASSERT(head->position.end > partition->offset_committed || install_is_committing(replica));
 
     bool has_segments = manifest_take(&payload, &manifest);

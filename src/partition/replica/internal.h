@@ -30,7 +30,8 @@ enum { REPAIR_PROGRESS_OFFSET = -1 };
  * response. */
 enum { REPAIR_NOTICE_OFFSET = -2 };
 
-/* Number of election timeouts after which a peer's report about itself is out of date. */
+/* A peer's last message, such as a report that its log is corrupt, counts as out of date after this
+ * many election timeouts. */
 enum { SILENT_TIMEOUTS = 8 };
 
 /* Replication state for one follower; see replicator.c. */
@@ -39,7 +40,8 @@ struct follower_stream {
      * because indexes change with the membership. */
     struct replica_id owner;
     struct cache_cursor cursor; /* Cache position of the last batches sent. */
-    /* Batches were sent but not yet reported to the core; the next three fields describe them. */
+    /* True if batches were sent to the follower, but the consensus state machine has not been told
+     * yet. The next three fields describe those batches. */
     bool is_sent;
     int32_t epoch;
     int64_t offset_end;
@@ -50,11 +52,13 @@ struct follower_stream {
     struct consensus_message next;
     uint64_t throttled_until_ns; /* The follower is throttled until this time; 0 if it is not. */
     struct throttle_debt debt;
-    uint64_t heard_ns;   /* When the last message from the follower arrived, or 0. */
-    uint64_t copy_ns;    /* When the follower last asked for compacted batches, or 0. */
-    uint64_t damaged_ns; /* On any replica: when this peer last said that it is damaged, or 0. */
-    /* On any replica: how far this peer has compacted its log, and how many queries for that offset
-     * it has left unanswered in a row. */
+    uint64_t heard_ns; /* When the last message from the follower arrived, or 0. */
+    uint64_t copy_ns;  /* When the follower last asked for compacted batches, or 0. */
+    /* When this peer last reported that its log is corrupt, or 0. Followers track this too, not
+     * only the leader. */
+    uint64_t damaged_ns;
+    /* The offset up to which this peer has compacted its log, and how many queries for that offset
+     * it has left unanswered in a row. Followers track this too, not only the leader. */
     int64_t cleaned_to;
     uint32_t unanswered_count;
 };
@@ -62,7 +66,7 @@ struct follower_stream {
 /* The externally visible status of a replica. */
 struct replica_observed {
     int32_t epoch;
-    int32_t leader; /* The leader's peer number, while following. */
+    int32_t leader; /* On a follower: the leader's index in the array of peers. */
     bool leads;
     bool is_recovering;
     bool follows;
@@ -75,25 +79,32 @@ struct replica_observed {
 enum turn_state {
     TURN_NONE,
     TURN_WAITING,
-    TURN_GRANTED, /* The wait is over, but the replica has not run yet. */
+    TURN_GRANTED, /* The replica may now act on its expired timeout, but has not run yet. */
     TURN_RUNNING,
 };
 
-/* A replica's permission to act on a consensus timeout; see timeout_queue.c. */
+/* A shard limits how many replicas may act on an expired timeout at once, for example by starting
+ * an election. A turn is one replica's permission to do so. See timeout_queue.c. */
 struct replica_turn {
     enum turn_state state;
-    bool is_retry; /* The replica's last turn has not succeeded. */
+    /* The replica's last attempt to act on a timeout, such as an election, has not succeeded. It
+     * then queues behind the other replicas. */
+    bool is_retry;
     struct turn_queue *queue;
     struct list_node link; /* Link in `queue` while the replica waits. */
-    uint64_t end_ns;       /* When a running turn expires. */
+    uint64_t end_ns;       /* When the replica's permission to act on its timeout expires. */
 };
 
-/* The state of the check of a whole log. It returns to NONE when the log is intact. */
+/* The state of a scan of the whole log for corruption. It returns to LOG_CHECK_NONE once no
+ * corruption is left. */
 enum log_check { LOG_CHECK_NONE, LOG_CHECK_WANTED, LOG_CHECK_STARTED };
 
-/* Describes the marks that wait on a replica's segments; see damage_queue.c. */
+/* A replica repairs one corrupt offset at a time, and marks the other corrupt segments for later.
+ * This struct summarizes those marks; see damage_queue.c. */
 struct damage_queue {
-    bool has_marks; /* There may be marks even while no damage is being handled. */
+    /* Some segment may be marked as needing a check or a repair. This can be true even while no
+     * repair is running. */
+    bool has_marks;
     enum log_check check;
     uint32_t gap_segment_count;
 };
@@ -102,19 +113,23 @@ struct replica {
     struct replica_head head; /* Must be first; see replica_status(). */
     struct partition *partition;
     struct list_node schedule_link; /* Link in the shard's list of replicas to step. */
-    bool is_blocked; /* The link is in the list of replicas that wait for space instead. */
+    /* True if `schedule_link` is in the shard's list of replicas that wait for cache or WAL space,
+     * rather than in its list of replicas to run. */
+    bool is_blocked;
     struct consensus consensus;
     struct replica_options options;
     struct replica_counts counts;
     struct epoch_row *rows; /* Storage for the leader epoch cache in `consensus`. */
     struct consensus_progress *progress;
-    struct follower_stream *streams; /* Indexed by peer number, like `progress`. */
+    /* The replication state of each peer, in the order of the consensus state machine's peers. */
+    struct follower_stream *streams;
     int32_t peers_max;
     /* Segment reads that were started for followers that have since been removed. */
     struct peer_read *orphaned_reads;
     struct quorum_config config;      /* The initial configuration. */
     struct config_history membership; /* The configurations found in the log. */
-    /* The configuration change count (membership.changes) last reported to the core. */
+    /* The value of the counter membership.changes when the consensus state machine was last given
+     * the membership configuration. */
     uint64_t configured;
     int64_t catch_up_end; /* The offset that learners must reach to become voters. */
     /* When the leader set `catch_up_end`; 0 if no learner is catching up. */
@@ -127,13 +142,17 @@ struct replica {
     struct replica_observed observed;
     /* On the leader: the highest offset that it may have acknowledged before fsync. */
     int64_t relaxed_ack_max;
-    /* The log end for which the owner awaits copies; see replica_await_copies(). */
+    /* The node wants a callback once `awaited_copy_count` voters have the log up to this offset;
+     * see replica_await_copies(). */
     int64_t awaited_copies_end;
-    /* The number of copies that the owner awaits; 0 if it awaits none. */
+    /* The node wants a callback once this many voters have the log up to `awaited_copies_end`; 0 if
+     * it wants none. */
     int32_t awaited_copy_count;
     struct pyr_error failure;
     bool is_stopping;
-    bool is_processing; /* A step is passing events to the core, and sends what the core queues. */
+    /* True while replica_step() is passing events to the consensus state machine. That step also
+     * sends any batches that are queued meanwhile. */
+    bool is_processing;
     bool has_reserved; /* Space at the log end is reserved for a batch that a caller is building. */
 
     /* When the actions in `deferred`, such as appends, began waiting for cache or WAL space. */
@@ -155,18 +174,24 @@ struct replica {
     struct partition_state state;      /* State derived by applying the log. */
     struct snapshot_write *saving;     /* A running or finished snapshot write. */
     struct state_build *build;         /* A rebuild of `state` in progress; see snapshot.c. */
-    struct file_write *write;          /* A write of a peer's snapshot, or of truncated records. */
-    int64_t quarantined_end; /* How far a deferred truncation has saved its records, or 0. */
+    /* The background file write in progress. It saves either a snapshot from a peer, or a copy of
+     * records that are about to be truncated. */
+    struct file_write *write;
+    /* A truncation after an unclean election first copies the records to quarantine files. This is
+     * the offset up to which they have been copied, or 0. */
+    int64_t quarantined_end;
     int64_t snapshot_offset; /* Log offset of the last saved state snapshot. */
     /* The log position of a saved snapshot that is ahead of the log. The snapshot cannot be loaded
      * until the log catches up. `snapshot_awaited.end` is 0 if there is no such snapshot. */
     struct quorum_position snapshot_awaited;
     enum pyr_err state_failure; /* Why `state` could not be rebuilt from the log. */
-    uint32_t state_failures;    /* Consecutive failures. */
+    uint32_t state_failures;    /* Failed attempts in a row to rebuild `state` from the log. */
     uint64_t state_retry_ns;
-    /* When the leader next looks for expired producers, by the log's clock. */
+    /* When the leader next looks for expired producers, as a time of partition_now_ms(). */
     int64_t producers_due_ms;
-    uint64_t refused_account; /* The last account whose new producer the budget has refused. */
+    /* The memory account (io/budget.h) of the last user whose new producer was refused for lack of
+     * memory. */
+    uint64_t refused_account;
     uint64_t refused_until_ns;
     struct replica_install *install; /* Copying of segments from peers, or NULL if not running. */
     /* Corruption has made the configuration unreadable. The replica takes no part in consensus
@@ -174,8 +199,12 @@ struct replica {
     bool is_config_unknown;
     /* The corruption that made the configuration unreadable is in the snapshot, not in the log. */
     bool lacks_snapshot;
-    bool peers_lack_state;    /* Every peer has responded that it has no snapshot to offer. */
-    int64_t reported_gap_end; /* The end of the last lost batch that was reported as damage. */
+    /* This replica has asked for a snapshot to replace its lost state, and every peer has responded
+     * that it has none. */
+    bool peers_lack_state;
+    /* End offset of the last placeholder batch for lost records that has been reported as
+     * corruption (lost_batch.h). */
+    int64_t reported_gap_end;
     /* The last peer that sent batches while this replica's configuration was unreadable. It is
      * assumed to be the leader, so it can be asked for data to repair the log. */
     struct replica_id presumed_leader;
@@ -183,16 +212,21 @@ struct replica {
     uint64_t repair_ns; /* When to start fetching the damaged batches from a peer; see repair.c. */
     /* When to tell the peers again that the log is damaged; 0 until a scan confirms the damage. */
     uint64_t damage_notice_ns;
-    bool has_repair_failed; /* The last attempt neither repaired `damage` nor proved it a loss. */
-    bool has_closed_gap;    /* A gap was repaired or dropped since the last state build began. */
+    /* The last attempt to repair the corruption at offset `damage` was inconclusive: it neither
+     * succeeded nor showed that no replica has the data. */
+    bool has_repair_failed;
+    /* A range of unreadable batches has been repaired or removed since the last rebuild of `state`
+     * began. If that rebuild skipped the range, it must be repeated. */
+    bool has_closed_gap;
     struct damage_queue damage_queue;
-    struct replica_mirror mirror; /* Owner: mirror.c. */
+    struct replica_mirror mirror; /* Owner: mirror.c. Checks the segment files. */
     struct replica_repair *repair;
     struct replica_loss *loss; /* Damage that no replica can repair, or NULL; see loss.c. */
-    /* The aborted transactions to report with the next loss that is dropped. */
+    /* The transactions that were aborted because their markers may be among corrupt records. They
+     * are reported to the operator once those records have been removed from the log. */
     struct segment_aborts unreported_aborts;
-    /* Local log reads for peers that asked for batches to repair their logs, and for
-     * observers; one per peer. */
+    /* List of local segment reads on behalf of other replicas, at most one for each. They serve
+     * peers that are repairing their logs, and observers (non-member replicas). */
     struct peer_read *repair_sources;
     uint64_t start_retry_ns; /* When to retry advancing the log start, or UINT64_MAX. */
     /* On the leader: when it began waiting for the slowest voter in order to advance the log start
@@ -220,7 +254,7 @@ void replica_dispatch_message(struct replica *replica, const struct peer_msg *ms
  * configuration, if it does not know them yet. */
 void replica_sync_core(struct replica *replica);
 
-/** Call after the consensus state machine has handled an event. Schedules a step of @replica, and
+/** Call after the consensus state machine has handled an event. Schedules @replica to run, and
  * calls options.changed if its status has changed. */
 void replica_after_event(struct replica *replica);
 
@@ -278,8 +312,9 @@ static inline bool replica_accepts_events(const struct replica *replica)
 
 /* -- timeout_queue.c -- */
 
-/** Return whether @replica is involved in the shard's queue for acting on consensus timeouts
- * (timeout_queue.c): it holds a turn, waits for one, or its last turn has not succeeded yet. */
+/** A shard limits how many replicas may act on an expired timeout at once (timeout_queue.c). Return
+ * whether @replica has that permission (a turn), is waiting for it, or had it for an attempt that
+ * has not succeeded yet. */
 static inline bool replica_has_turn(const struct replica *replica)
 {
     return replica->turn.state != TURN_NONE || replica->turn.is_retry;
@@ -295,8 +330,9 @@ bool turn_take(struct replica *replica, uint64_t now_ns);
  * timer. */
 void turn_update(struct replica *replica, bool is_asleep);
 
-/** Take @replica out of the queue for acting on consensus timeouts. If it holds a turn, the next
- * waiting replica gets that turn. */
+/** Give up the permission of @replica to act on an expired timeout, or its place in the queue for
+ * that permission (timeout_queue.c). A permission that is given up goes to the next waiting
+ * replica. */
 void turn_release(struct replica *replica);
 
 /* -- peer_acks.c -- */
@@ -318,8 +354,8 @@ void peer_acks_restore(struct replica *replica);
 /** Return how many entries to allocate at first for the leader epoch cache of @partition. */
 uint32_t replica_epochs_count(const struct partition *partition);
 
-/** Return the position at which the retained segments of @partition start. Everything before it is
- * committed and deleted. */
+/** Return the offset and epoch at which the first remaining segment of @partition starts.
+ * Everything before that point was committed, and has been deleted. */
 struct quorum_position replica_first_position(const struct partition *partition);
 
 /** Fill @table with the leader epochs of @partition. @table must have space for
@@ -341,9 +377,10 @@ bool replica_epochs_reserve(struct replica *replica, uint32_t count);
 
 /* -- reconfigure.c -- */
 
-/** Check whether damage made the replica miss a membership configuration when it applied its log.
- * The checkpoint keeps a copy of the newest configuration in the synced segments (MBS-3). If that
- * copy is newer than all applied configurations, store it in @ret_row and return true. */
+/** Check whether the replica missed a membership configuration because it had to skip corrupt
+ * batches when it replayed its log. The checkpoint keeps a copy of the newest configuration in the
+ * synced segments (MBS-3). If that copy is newer than every configuration that was replayed, store
+ * it in @ret_row and return true. */
 bool config_find_skipped(const struct replica *replica, struct config_history_row *ret_row);
 
 /** Start using the configuration that was read from the log at startup. If corruption made it
@@ -433,8 +470,9 @@ void replicator_sample_latency(struct replica *replica);
  * time at which it may be sent more, or 0 if its rate is unlimited. */
 uint64_t replicator_next_copy_ns(const struct replica *replica, struct node_id node, size_t bytes);
 
-/** The copy rate limits are changing to @rates, while the replica on @node is paused until @due_ns
- * by its old limit. Return the new end of that pause, which is earlier if the limit has risen. */
+/** Call when the rate limits for copying the log to learners change to @rates. Under its old limit,
+ * the learner on @node may be sent nothing until @due_ns. Return the new end of that pause, which
+ * is earlier if the limit has risen. */
 uint64_t replicator_rescale_ns(const struct replica *replica,
                                struct node_id node,
                                uint64_t due_ns,
@@ -551,8 +589,8 @@ bool replica_can_propose(const struct replica *replica);
 /** Return how far toward @wanted the leader may advance the log start now, or 0 if not at all. */
 int64_t replica_start_limit(struct replica *replica, int64_t wanted);
 
-/** Advance the local log start offset to the one that the leader has proposed and committed. This
- * waits until a saved snapshot covers the records to be deleted. */
+/** Advance the local log start offset to the one in the newest committed control batch that sets
+ * it. The offset does not advance until a saved snapshot covers the records to be deleted. */
 void replica_start_step(struct replica *replica);
 
 /* -- install_snapshot.c -- */
@@ -607,22 +645,23 @@ bool install_commit(struct replica *replica, struct bytes snapshot);
  * Returns PYR_ERR_BUSY if the switch has not finished yet, or PYR_ERR_IO. */
 MUST_CHECK enum pyr_err install_apply(struct replica *replica, struct pyr_error *reterr);
 
-/** Return whether segments copied from peers are being written or committed. */
+/** Return whether @replica is copying segments from peers, and its log has not switched to them
+ * yet. */
 bool install_is_copying(const struct replica *replica);
 
-/** Return whether the switch to segments copied from peers has begun on disk, but is not complete
- * in the open log yet. */
+/** Return whether @replica is in the middle of replacing its segments with copies from peers: the
+ * replacement has begun on disk, but the log in memory does not use the copies yet. */
 bool install_is_committing(const struct replica *replica);
 
 /** Take the next step in copying segments from peers and switching to them, if a copy is in
  * progress. */
 void install_step(struct replica *replica);
 
-/** The copy rate limits are changing to @rates. If the limit of this replica rises, shorten the
- * pause before its next request for segment data. */
+/** Call when the rate limits for copying the log to learners change to @rates. If this replica is
+ * copying segments and its limit rises, shorten the pause before its next request. */
 void install_on_rate_change(struct replica *replica, const struct copy_rates *rates);
 
-/** Return when install_step() is next due. */
+/** Return when the copying of segments from peers must next be advanced with install_step(). */
 uint64_t install_due_ns(const struct replica *replica);
 
 /** Free the state of any segment copy in progress (replica->install). If the log has not switched
@@ -640,16 +679,17 @@ void install_stop(struct replica *replica);
  * @replica. */
 void damage_queue_add(struct replica *replica, int64_t offset);
 
-/** Record that the damaged batch at @offset cannot be repaired from any replica. It must be the
+/** Record that the corrupt batch at @offset cannot be repaired from any replica. It must be the
  * first such batch of its segment. */
 void damage_queue_add_gap(struct replica *replica, int64_t offset);
 
-/** Set aside the damage that @replica is repairing, until the replica has read its membership
+/** Postpone the current repair of corrupt data until @replica has been able to read its membership
  * configuration. */
 void damage_queue_postpone(struct replica *replica);
 
-/** Select the next damaged offset for @replica to repair. Call this once the current damage is
- * repaired, or has been recorded on its segment for later. */
+/** Select the next corrupt offset for @replica to repair. Call this once the corruption at the
+ * current offset (replica->damage) has been repaired, or its segment has been marked for a later
+ * attempt. */
 void damage_queue_next(struct replica *replica);
 
 /** If @replica is not repairing anything and more damage is queued, select the next damaged
@@ -714,17 +754,17 @@ struct peer_read *repair_source_add(struct replica *replica,
 /** Handle a peer's repair request by starting to read the range. */
 void repair_on_request(struct replica *replica, const struct peer_msg *msg);
 
-/** Respond to the requests whose reads have finished. */
+/** Answer each peer's request for repair data whose local segment read has finished. */
 void repair_source_step(struct replica *replica);
 
 /* -- loss.c -- */
 
-/** Start to handle the damage at @offset as a loss of records, because a scan has confirmed it and
- * no peer can repair it. */
+/** Start to treat the corrupt records at @offset as lost (loss.c). Call this once a scan has
+ * confirmed the corruption and no peer can repair it. */
 void loss_on_damage(struct replica *replica, int64_t offset);
 
-/** Return whether @replica is already handling a loss of records at @offset, and its count of the
- * lost records is still valid. */
+/** Return whether @replica already knows that the corrupt records at @offset cannot be repaired,
+ * and its count of those records is still valid. */
 bool loss_is_measured(const struct replica *replica, int64_t offset);
 
 /** Return whether @replica is counting lost records or removing them from their segment. No repair
@@ -735,17 +775,19 @@ bool loss_is_busy(const struct replica *replica);
  * lost records, or rewrite their segment. */
 void loss_step(struct replica *replica);
 
-/** Return whether dropping at least one lost record has been approved, and the rewrite of the
- * damaged segment has not started yet. */
+/** Return whether an operator has given up one or more unrepairable records of @replica (with
+ * `topic accept-loss` or the setting storage.accept_loss), and the rewrite that removes them from
+ * their segment has not started yet. */
 bool loss_is_accepted(const struct replica *replica);
 
 /** Fail with PYR_ERR_CORRUPT if the outcome of the last transaction of @producer_id is unknown,
- * because its marker may be among the damaged batches. */
+ * because its marker may be among corrupt batches that could not be read. */
 MUST_CHECK enum pyr_err loss_check_producer(const struct replica *replica,
                                             int64_t producer_id,
                                             struct pyr_error *reterr);
 
-/** Return when loss_step() must run next, or UINT64_MAX. */
+/** Return when loss_step(), which handles corruption that no replica can repair, must run next, or
+ * UINT64_MAX. */
 uint64_t loss_due_ns(const struct replica *replica);
 
 /** Free the state for handling lost records, if @replica has any. Its background job must have
@@ -799,5 +841,6 @@ void replica_state_save(struct replica *replica);
 /** Return whether no snapshot is being written. */
 bool replica_snapshot_is_idle(const struct replica *replica);
 
-/** Free the derived state, and the buffer of any finished snapshot write. */
+/** Free the state that @replica derives from its log (such as producer state), and the buffer of
+ * any finished snapshot write. */
 void replica_state_free(struct replica *replica);

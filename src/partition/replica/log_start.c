@@ -157,7 +157,8 @@ enum pyr_err replica_delete_segments(struct replica *replica,
     const struct record_bounds bounds = partition_record_bounds(partition);
     TRY(start_check(replica, offset, replica_deletion_limit(replica), reterr));
     TRY(start_check(replica, record_offset.value, MIN(offset, bounds.committed.value), reterr));
-    /* There cannot be more records than entries between the boundary and the commit offset. */
+    /* Check that the two forms of the offset agree. Every record is a log entry, so the range up to
+     * the commit offset cannot hold more records than entries. */
     if (bounds.committed.value - record_offset.value > partition->offset_committed - offset) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
                        "log '%s': record %" PRId64 " is not at the raw offset %" PRId64,
@@ -250,7 +251,8 @@ void replica_start_step(struct replica *replica)
     struct record_offset record_start = conditions_record_start(&replica->state.conditions);
     if (replica->leader_start > start && replica->leader_start > partition->offset_start &&
         replica->leader_start <= replica->state.conditions.committed) {
-        /* The record offset is known only at a segment boundary. */
+        /* Round the leader's log start down to a local segment boundary. Only there is it known
+         * which offset clients see, since their offsets do not count internal entries. */
         struct segment_end base = segment_log_base(partition->segments, replica->leader_start);
         if (base.offset > start) {
             start = base.offset;

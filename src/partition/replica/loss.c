@@ -3,8 +3,8 @@
  * Handles damage that cannot be repaired, because no replica has an intact copy.
  *
  * The damaged batches stay where they are. A run of such batches is called a gap, and reads can
- * skip it (segment/gap.h). repair.c keeps checking whether they are readable again. The loss goes
- * through these states:
+ * skip it (segment/gap.h). repair.c keeps checking whether they are readable again. Handling the
+ * lost records goes through these states:
  *
  *   CLOSING    the damaged segment is closed to appends
  *   MEASURING  jobs restore what the WAL still has, and count the rest (log/loss_scan.h)
@@ -14,13 +14,13 @@
  *   ACCEPTED   a snapshot and a checkpoint are made to cover the segment
  *   DROPPING   compaction rewrites the segment without its gaps (cleanup/compaction.c)
  *
- * Normally an operator must accept a loss. If no record is lost, it is accepted at once. That is
- * the case if only internal entries are damaged, or if the WAL, the object store or the page cache
- * had a copy. These states do not survive a restart: the damage is then found again, unless the new
- * segment is already in place.
+ * Normally an operator must accept the loss, which means to give up the records with `topic
+ * accept-loss`. That is not needed if no record is lost, which is the case if only internal entries
+ * are damaged, or if the WAL, the object store or the page cache had a copy. These states do not
+ * survive a restart: the damage is then found again, unless the new segment is already in place.
  *
- * Every replica measures its own loss, but only the leader rewrites a segment. The repairs of the
- * followers then find that the leader has compacted the range, and copy its segments.
+ * Every replica counts its own lost records, but only the leader rewrites a segment. The repairs of
+ * the followers then find that the leader has compacted the range, and copy its segments.
  *
  * A gap may hold the marker of a transaction. If the producer state knows that the transaction has
  * ended, compaction applies the outcome to its batches (segment/lost_markers.h). But if the state
@@ -71,13 +71,21 @@ struct replica_loss {
     bool is_running;
     int64_t offset; /* A damaged offset, which identifies the segment. */
     struct loss_scan scan;
-    struct loss_drop drop;   /* The request to rewrite the segment; valid from LOSS_ACCEPTED on. */
-    struct bytes_mut copies; /* The batches from a backup that `drop` refers to. */
-    struct pyr_error error;  /* Why the last measurement or rewrite has failed. */
-    /* All transactions of the damaged segment have ended below this offset; 0 if not yet known. */
+    /* The request to rewrite the corrupt segment without its lost records. It is valid from the
+     * state LOSS_ACCEPTED on. */
+    struct loss_drop drop;
+    /* Batches from a backup, which the rewrite of the corrupt segment (`drop`) puts in place of the
+     * lost ones. */
+    struct bytes_mut copies;
+    /* Why the last attempt to count the lost records, or to rewrite their segment, has failed. */
+    struct pyr_error error;
+    /* Every transaction with records in the corrupt segment has its marker below this offset; 0 if
+     * that offset is not known yet. */
     int64_t markers_end;
     uint64_t due_ns;
-    int64_t stored_bytes; /* The size of the batches in the fill file, which precede `copies`. */
+    /* A large restore from a backup stores its earlier batches in a temporary file. This is their
+     * size. The batches in `copies` follow them. */
+    int64_t stored_bytes;
     struct pyr_error store_error;
 };
 
@@ -113,8 +121,8 @@ bool loss_is_measured(const struct replica *replica, int64_t offset)
            loss->scan.start.value == replica->partition->record_start.value;
 }
 
-/* Report the measured loss to the node. While it waits for an operator's decision, move on to any
- * other damage in the log. */
+/* Report to the node how many records no replica can repair. An operator must decide whether to
+ * give them up, so meanwhile move on to any other corruption in the log. */
 static void announce_loss(struct replica *replica)
 {
     struct replica_loss *loss = replica->loss;
@@ -126,14 +134,16 @@ static void announce_loss(struct replica *replica)
     marks->loss = *found;
     bool is_margin = found->margin_count > 0 && found->margin_count == found->record_count;
     if (is_margin && replica->damage_queue.check == LOG_CHECK_WANTED) {
-        /* The lost offsets are only those that recovery skipped as a precaution after WAL damage.
-         * That affects every log, and is no reason to scan all segments. */
+        /* No record is known to be corrupt. Recovery only skipped these offsets as a precaution,
+         * because part of the WAL was unreadable. That affects many logs at once, and is no reason
+         * to scan all segments. */
         replica->damage_queue.check = LOG_CHECK_NONE;
     } else if (!is_margin && replica->damage_queue.check != LOG_CHECK_STARTED) {
         replica_check_log(replica);
     }
     repair_record_failure(replica);
-    /* The report calls back into the node, which may already have accepted the loss. */
+    /* The report above calls back into the node, which may have given up the lost records at once
+     * and so changed the state. */
     if (loss->state == LOSS_FOUND) {
         damage_queue_next(replica);
     }
@@ -152,7 +162,7 @@ void loss_on_damage(struct replica *replica, int64_t offset)
     struct replica_loss *loss =
         io_alloc(partition->shard->io, sizeof *loss, _Alignof(struct replica_loss));
     if (!loss) {
-        return; /* The repair tries again. */
+        return; /* Out of memory. The next repair attempt calls this function again. */
     }
     replica->loss = loss;
     loss->replica = replica;
@@ -218,8 +228,8 @@ static void measure_step(struct replica *replica)
     }
 }
 
-/* If lost records have been uploaded, advance the local log start past them, so that they are read
- * from the object store. Report any loss that remains. */
+/* If unrepairable local records also exist in the object store, advance the local log start past
+ * them, so that they are read from there. Report any lost records that remain. */
 static void evict_step(struct replica *replica)
 {
     struct replica_loss *loss = replica->loss;
@@ -360,8 +370,9 @@ static enum pyr_err check_fill_part(const struct replica *replica,
     const struct partition *partition = replica->partition;
     const struct record_offset compacted_end = replica_loss_compacted_end(replica);
 
-    /* LOS-2: the damage may include an abort marker, and compaction has removed aborted batches
-     * only below cleaned.end. Batches above that offset still need their marker. */
+    /* LOS-2: the corrupt batches may include an abort marker, which a backup cannot restore.
+     * Compaction has removed the batches of aborted transactions only below cleaned.end. Any
+     * aborted batches above that offset still need their marker. */
     bool may_drop_needed_marker = compacted_end.value > 0 &&
                                   loss->scan.offset_end > partition->cleaned.end &&
                                   loss->scan.found.abort_count > 0;
@@ -454,8 +465,8 @@ enum pyr_err loss_check_producer(const struct replica *replica,
     return PYR_OK;
 }
 
-/* Abort the transactions that seem open, but whose markers may be among the damaged batches. If an
- * abort marker cannot be appended now, the next step tries again. */
+/* Abort each transaction that appears to be open although its marker may be among the corrupt
+ * batches. If an abort marker cannot be appended now, the next step tries again. */
 static void abort_unmarked_transactions(struct replica *replica)
 {
     const struct producers *producers = &replica->state.producers;
@@ -492,7 +503,8 @@ static bool end_transactions(struct replica *replica, int64_t end)
 
 /* -- Dropping -- */
 
-/* Set the current loss aside, and start a repair of the damage at @offset instead. */
+/* Stop handling the current segment's unrepairable records for now, and start to repair the
+ * corruption at @offset instead. */
 static void turn_to_damage(struct replica *replica, int64_t offset)
 {
     loss_free(replica);
@@ -501,9 +513,10 @@ static void turn_to_damage(struct replica *replica, int64_t offset)
     replica_schedule(replica);
 }
 
-/* Call when the current damage affects no records, but the damaged batches at @offset may hold a
- * transaction marker. No snapshot can be saved until that is resolved (LOS-3), and the rewrite
- * needs one. So handle the damage at @offset first. */
+/* Call when the segment being handled has lost no records, but its rewrite is blocked by corrupt
+ * batches at @offset that may hold a transaction marker. The rewrite needs a snapshot, and none can
+ * be saved while a transaction's outcome is unknown (LOS-3). So handle the corruption at @offset
+ * first. */
 static void turn_to_gap(struct replica *replica, int64_t offset)
 {
     const struct segment_log *segments = replica->partition->segments;
@@ -513,8 +526,8 @@ static void turn_to_gap(struct replica *replica, int64_t offset)
         turn_to_damage(replica, offset);
         return;
     }
-    /* @offset is in the segment that has lost no records, so it is readable again. Rebuild the
-     * producer state from it. */
+    /* @offset is in the segment being handled, whose records have all turned out to be readable.
+     * Rebuild the producer state, so that it includes the batches that were skipped. */
     loss_free(replica);
     partition_state_clear(&replica->state);
     replica->state_retry_ns = 0;
@@ -536,8 +549,9 @@ static void append_gap_record(struct replica *replica, int64_t end)
     }
 }
 
-/* Return whether compaction may rewrite the damaged segment now. If not, start whatever is missing:
- * a newer segment, a checkpoint, the end of the open transactions, or a snapshot. */
+/* Return whether compaction may rewrite the corrupt segment now. The rewrite needs a newer segment
+ * to exist, a checkpoint, a snapshot, and the segment's transactions to have ended. Start whichever
+ * of these is missing. */
 static bool prepare_drop(struct replica *replica)
 {
     int64_t end = replica->loss->scan.offset_end;
@@ -566,14 +580,16 @@ static void finish_drop(struct replica *replica)
     int64_t base = segment_log_segment_of(partition->segments, loss->offset);
 
     if (report->offset_damaged >= 0 && report->offset_damaged < base) {
-        /* A transaction reaches back to a segment whose loss has not been accepted. */
+        /* A transaction in this segment began in an earlier segment that is corrupt too. No
+         * operator has given up that segment's lost records yet, so handle it first. */
         turn_to_damage(replica, report->offset_damaged);
         return;
     }
     if (loss->drop.error.code != PYR_OK) {
         free_copies(loss);
         loss->error = loss->drop.error;
-        loss->state = LOSS_FOUND; /* The next repair measures the segment again. */
+        /* The next repair attempt counts the segment's lost records again. */
+        loss->state = LOSS_FOUND;
         repair_record_failure(replica);
         return;
     }
@@ -603,14 +619,15 @@ bool replica_may_drop_loss(const struct replica *replica)
            segment_log_is_only_copy(replica->partition->segments);
 }
 
-/* Return whether @replica can forget its loss, because the damaged segment was deleted or repaired,
- * or because another replica is responsible for rewriting it. */
+/* Return whether @replica can stop tracking its unrepairable records. It can if their segment was
+ * deleted or repaired, or if another replica is responsible for rewriting that segment. */
 static bool is_loss_obsolete(const struct replica *replica)
 {
     const struct replica_loss *loss = replica->loss;
     struct segment_log *segments = replica->partition->segments;
 
-    if (loss->state == LOSS_DROPPING) { /* The new segment may be in place already. */
+    /* The rewritten segment may already have replaced the corrupt one. */
+    if (loss->state == LOSS_DROPPING) {
         return !segment_damage_at(segments, loss->offset);
     }
     if (loss->state == LOSS_ACCEPTED && !replica_may_drop_loss(replica)) {
@@ -631,7 +648,7 @@ void loss_step(struct replica *replica)
     }
     struct partition *partition = replica->partition;
     if (is_loss_obsolete(replica)) {
-        loss_free(replica); /* The next repair decides what remains to be done. */
+        loss_free(replica); /* The next repair attempt checks whether any corruption remains. */
         return;
     }
     if (loss->state == LOSS_STORING) {

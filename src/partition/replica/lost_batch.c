@@ -17,8 +17,8 @@ enum pyr_err lost_batch_append(struct replica *replica, struct pyr_error *reterr
         return PYR_OK;
     }
     if (partition_holds_node_state(partition)) {
-        /* An internal topic gets no placeholder. The cluster can continue from an earlier state of
-         * it, but could not serve with lost offsets in its log. */
+        /* An internal topic gets no placeholder for its lost records. The cluster can keep running
+         * on an older state of such a topic, but not on a log with unreadable offsets. */
         replica->counts.lost_ends++;
         return PYR_OK;
     }
@@ -60,7 +60,8 @@ void lost_batch_step(struct replica *replica)
     }
     replica->reported_gap_end = end;
     if (end > partition->offset_start) {
-        /* A repair does not examine the last block of an open segment. */
+        /* Stop appending to the segment, because a repair skips the last disk block of a segment
+         * that is still being written. */
         (void)segment_log_close_at(partition->segments, end - 1);
         partition_report_scrub_damage(
             partition, segment_log_segment_of(partition->segments, end - 1), end - 1);

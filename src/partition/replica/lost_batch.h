@@ -20,5 +20,6 @@ MUST_CHECK enum pyr_err lost_batch_append(struct replica *replica, struct pyr_er
  * offsets as damaged. */
 void lost_batch_step(struct replica *replica);
 
-/** Return when lost_batch_step() must run next, or UINT64_MAX. */
+/** Return when lost_batch_step(), which reports placeholders for lost records as corruption, must
+ * run next, or UINT64_MAX. */
 uint64_t lost_batch_due_ns(const struct replica *replica);

@@ -18,9 +18,11 @@
 struct replica;
 
 struct replica_mirror {
-    struct mirror_check *check; /* The running job, or NULL. */
-    uint64_t next_ns;           /* No job starts before this time. */
-    bool has_checked_damage;    /* A check was requested for the replica's `damage`. */
+    struct mirror_check *check; /* The running check of the segment files, or NULL. */
+    uint64_t next_ns;           /* No check of the segment files starts before this time. */
+    /* A check of the segment files was requested for the corrupt offset that the replica is
+     * repairing. */
+    bool has_checked_damage;
 };
 
 /** Return whether the log @name belongs to an internal topic whose segments are stored twice while
@@ -31,7 +33,8 @@ bool mirror_covers_log(const char *name);
  * stop doing so otherwise. Also start the next check of the segment files, if one is due. */
 void mirror_step(struct replica *replica);
 
-/** Return when mirror_step() must run next, or UINT64_MAX. */
+/** Return when mirror_step(), which checks the second local copy of the segments, must run next, or
+ * UINT64_MAX. */
 uint64_t mirror_due_ns(const struct replica *replica);
 
 /** Return whether the repair of replica->damage must wait until the segment has been compared with

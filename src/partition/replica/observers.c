@@ -91,8 +91,8 @@ void observer_on_response(struct replica *replica, const struct peer_msg *msg)
         observer_send(replica, &msg->envelope.from, response->durable);
     } else if (response->outcome == CONSENSUS_OUTCOME_DIVERGED && response->position > 0 &&
                response->position <= consensus->committed && response->epoch_end.end >= 0) {
-        /* The leader cannot probe before its log start. In that case, use an offset below the log
-         * start, so that the observer is sent a snapshot. */
+        /* The leader cannot search for a matching offset before its log start. If the search would
+         * go there, use an offset below the log start, so that the observer is sent a snapshot. */
         int64_t next = response->position > consensus->log_start.end
                            ? consensus_next_probe_offset(consensus, response)
                            : response->position - 1;

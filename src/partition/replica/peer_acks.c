@@ -39,7 +39,8 @@ void peer_acks_store(struct partition *partition, struct bytes peer_acks)
         partition->peer_acks = is_ours ? io_alloc(io, peer_acks.count, 1) : NULL;
         partition->peer_acks_bytes = partition->peer_acks ? (uint32_t)peer_acks.count : 0;
     }
-    /* A failed allocation is tolerable: the list only helps a peer's rollback check. */
+    /* A failed allocation is tolerable: the saved positions only help a restarted peer to detect
+     * that its disk has lost writes. */
     if (partition->peer_acks_bytes > 0) {
         memcpy(partition->peer_acks, peer_acks.data, partition->peer_acks_bytes);
     }

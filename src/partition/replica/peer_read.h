@@ -16,10 +16,11 @@ struct peer_read {
     struct replica *replica;
     /* The replication message that will carry the batches read. */
     struct consensus_message message;
-    /* The replica that requested this read to repair its log, or the observer; otherwise
-     * unset. */
+    /* The replica that gets the batches, if it is repairing its log or is an observer (a non-member
+     * replica). Unset in a read for a follower. */
     struct replica_id to;
-    uint64_t send_ns; /* For a repair: when the catch-up throttle allows the response. */
+    /* For a repair request: the earliest time at which the throttle allows sending the response. */
+    uint64_t send_ns;
     /* Next read in the replica's list: either `repair_sources` or `orphaned_reads`. */
     struct peer_read *next;
     bool is_done;

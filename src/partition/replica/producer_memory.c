@@ -8,10 +8,10 @@
  * Another kind removes the idle producers of one account.
  *
  * A producer normally expires after PRODUCER_EXPIRY_MS. If its account is close to its share of the
- * budget, it expires after PRODUCER_RETRY_MS. The largest account reaches its share first. If that
- * does not free enough, the leader refuses the account's new producers (PRD-10). The fixed memory
- * charge for a replica covers a few producers, which are never refused: even a user without free
- * memory must be able to write tombstones to its key-value tables.
+ * budget, it expires after PRODUCER_RETRY_MS. The account that uses the most memory reaches its
+ * share first. If early expiry does not free enough, the leader refuses the account's new producers
+ * (PRD-10). The fixed memory charge for a replica covers a few producers, which are never refused:
+ * even a user without free memory must be able to write tombstones to its key-value tables.
  */
 #include "base/time_units.h"
 #include "io/budget.h"
@@ -89,9 +89,10 @@ static bool admit_to_shared_account(struct io *io)
     return budget_admits_margin(io, ACCOUNT_PRODUCERS, MEMORY_PRODUCERS, PRODUCER_BYTES_MAX);
 }
 
-/* The log must remember the marker even of a producer that wrote nothing to it, in order to reject
- * late batches (PRD-7) and repeated markers (PRD-8). If the owner's account is out of memory, the
- * shared account pays, so that the transaction can still end. */
+/* The log must remember a transaction marker even if its producer wrote nothing to this log, in
+ * order to reject late batches (PRD-7) and repeated markers (PRD-8). That takes memory. If the
+ * budget of the producer's user is exhausted, charge a shared account instead, so that the
+ * transaction can still end. */
 bool replica_admit_marker(struct replica *replica, int64_t id, uint64_t *account)
 {
     struct io *io = replica->state.io;
@@ -115,9 +116,9 @@ static bool is_short_of_memory(struct io *io, uint64_t account)
            (account == ACCOUNT_PRODUCERS && !admit_to_shared_account(io));
 }
 
-/* Decide which producers of one memory account expire at @now_ms. @oldest is the account's longest
- * idle producer. Return the time before which their last write must lie, or 0 if none expires. This
- * waits until @oldest is well overdue, so that one control batch removes many producers. */
+/* Return the cutoff for expiring one user's producers at @now_ms: those whose last write is older
+ * expire. Returns 0 if none should expire yet. @oldest is the user's longest idle producer. Nothing
+ * expires until @oldest is well overdue, so that one control batch removes many producers. */
 static int64_t expiry_limit_ms(struct io *io, const struct producer_row *oldest, int64_t now_ms)
 {
     int64_t idle_ms = now_ms - producer_stamp_ms(oldest);
@@ -128,8 +129,9 @@ static int64_t expiry_limit_ms(struct io *io, const struct producer_row *oldest,
     return idle_ms > PRODUCER_EXPIRY_MS + PRODUCER_RETRY_MS ? now_ms - PRODUCER_EXPIRY_MS : 0;
 }
 
-/* Lower the expiry time @limit_ms so that it expires not many more than PRODUCER_EXPIRY_STEP
- * producers. @index is the longest idle one. */
+/* Producers whose last write is before @limit_ms are about to expire. Return that cutoff, lowered
+ * if necessary so that only about PRODUCER_EXPIRY_STEP producers expire at once. @index is the
+ * longest idle producer. */
 static int64_t cap_expiry_ms(const struct producer_table *table, uint32_t index, int64_t limit_ms)
 {
     for (uint32_t count = 1; index != 0; count++, index = producer_table_newer(table, index)) {

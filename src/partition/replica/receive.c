@@ -66,7 +66,8 @@ static void note_follower_is_up(struct replica *replica, const struct peer_msg *
     }
 }
 
-/* What msg_needs_step() compares. */
+/* The replica's state before it handled a message. msg_needs_step() compares it with the state
+ * afterward. */
 struct before_msg {
     int32_t epoch;
     enum consensus_role role;
@@ -75,8 +76,8 @@ struct before_msg {
     int64_t end;
 };
 
-/* Return whether @replica needs a step after it has handled @message. Half of the messages of a
- * busy log need none, because they leave it waiting for another event. */
+/* Return whether replica_step() must run for @replica after it has handled @message. On a busy log,
+ * half of all messages leave nothing to do until the next event. */
 static bool msg_needs_step(const struct replica *replica,
                            const struct consensus_message *message,
                            const struct before_msg *before)
@@ -90,15 +91,15 @@ static bool msg_needs_step(const struct replica *replica,
     if (!replica_accepts_events(replica) || replica_has_turn(replica) || has_leadership_changed) {
         return true;
     }
-    /* A successful APPEND response that commits nothing needs no step. If it lets the leader send
-     * more batches, replicator_queue() schedules the step. */
+    /* The leader need not run replica_step() after a successful APPEND response that commits
+     * nothing. If the response lets it send more batches, replicator_queue() schedules that run. */
     if (consensus->role == CONSENSUS_LEADER) {
         return message->kind != CONSENSUS_APPEND_RESPONSE ||
                message->as.response.outcome != CONSENSUS_OUTCOME_MATCHED ||
                partition->offset_committed != before->committed;
     }
-    /* A follower that has just appended batches needs no step now: their fsync has started, and its
-     * completion schedules one. */
+    /* A follower that has just appended batches need not run replica_step() now. Their fsync has
+     * started, and the follower is scheduled when it completes. */
     return partition->options.policy != PARTITION_POLICY_ALWAYS ||
            partition->offset_end <= before->end ||
            partition->offset_durable == partition->offset_end;
@@ -168,7 +169,8 @@ static enum pyr_err msg_route(struct replica *replica,
             replica->presumed_leader = msg->envelope.from;
         }
         replica_schedule(replica);
-        return PYR_OK; /* The sender will retry. */
+        /* Drop the message while the membership is unknown. The sender will retry. */
+        return PYR_OK;
     }
     if (kind == CONSENSUS_INSTALL_SNAPSHOT) {
         struct peer_msg offer = *msg;
@@ -194,7 +196,9 @@ enum pyr_err replica_receive(struct replica *replica,
     if (replica->failure.code == PYR_OK && msg->message.epoch > replica->consensus.promised_epoch) {
         effects_abandon_append(replica); /* A newer epoch cancels an append that waits for space. */
     }
-    /* MEM-5. This must follow the cancellation, because a waiting append holds back heartbeats. */
+    /* MEM-5: process the latest heartbeats before a vote request. This must come after the waiting
+     * append was canceled above, because no heartbeat is processed while an append waits for
+     * space. */
     if (msg->message.kind == CONSENSUS_PREVOTE || msg->message.kind == CONSENSUS_VOTE) {
         replica_poll_heartbeats(replica);
     }

@@ -195,8 +195,9 @@ struct consensus_event config_event(struct replica *replica)
     return event;
 }
 
-/* A replica that dropped the corrupt end of its log cannot start until the next checkpoint has
- * saved where the log used to end. It checks for that this many times per election timeout. */
+/* A replica that dropped the corrupt end of its log cannot start until a checkpoint has saved where
+ * the log used to end. The replica polls for that checkpoint this many times per election
+ * timeout. */
 enum { POLLS_PER_TIMEOUT = 8 };
 
 bool config_find_skipped(const struct replica *replica, struct config_history_row *ret_row)
@@ -231,7 +232,9 @@ enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
     if (replica->lacks_snapshot) {
         replica->damage = replica->partition->offset_start;
     }
-    if (replica->partition->checkpoint.is_previous_end_unsaved) { /* See log/lost_tail.c. */
+    /* Corruption has shortened the log, and no checkpoint records its former end yet
+     * (log/lost_tail.c). */
+    if (replica->partition->checkpoint.is_previous_end_unsaved) {
         replica->is_config_unknown = true;
         replica->state_retry_ns =
             replica_now_ns(replica) + replica->consensus.timeout_ns / POLLS_PER_TIMEOUT;
@@ -492,7 +495,8 @@ static enum pyr_err catch_up_check(struct replica *replica,
                        replica->partition->name, caught_up, least);
     }
     if (now_ns - replica->catch_up_ns > consensus->timeout_ns) {
-        replica->catch_up_ns = 0; /* The round took too long, so start another. */
+        /* The learners took too long to reach the target offset, so try again with a new target. */
+        replica->catch_up_ns = 0;
         return err_set(
             reterr, PYR_ERR_BUSY,
             "log '%s': the replicas that will become voters are still catching up; retry",

@@ -57,8 +57,8 @@ enum {
     /* After a read finds corruption, scan this many bytes to locate it. This is more than any read
      * covers, so the scan includes all the data of the failed read. */
     SEEK_BYTES = 8 << 20,
-    /* The page cache reads and fails a folio as a whole, so a bad sector can lie this far before a
-     * read that failed. */
+    /* The page cache reads a group of pages (a folio) at once, and one bad sector fails them all.
+     * So the bad sector can lie up to this many bytes before a read that failed. */
     FOLIO_BYTES_MAX = 2 << 20,
 };
 
@@ -71,7 +71,7 @@ struct replica_repair {
     struct replica *replica;
     enum repair_state state;
     bool is_done;      /* The repair's current background job has finished. */
-    bool is_rewound;   /* The scan starts before the reported offset. */
+    bool is_rewound;   /* The scan for corruption starts before the offset that was reported. */
     bool must_replace; /* The damage cannot be repaired in place. */
     /* The segment's end offset if the repair checks all of it; otherwise 0. */
     int64_t check_end;
@@ -89,10 +89,10 @@ struct replica_repair {
     struct replica_id holders[CONSENSUS_PEERS_MAX];
     uint32_t holder_count;
     uint32_t lacking;
-    int64_t lacking_end;    /* The first offset at which the damage of one of those ends. */
-    int32_t compacted_peer; /* A peer that has rewritten the range, or QUORUM_NO_MEMBER. */
+    int64_t lacking_end;    /* Lowest end offset of the corruption in `lacking` peers. */
+    int32_t compacted_peer; /* A peer that has compacted the corrupt range, or -1. */
     uint32_t requests;
-    uint32_t refusals; /* Requests for this range that revealed a missing batch. */
+    uint32_t refusals; /* Responses that said that a batch of the corrupt range is missing. */
     uint64_t asked_ns;
     enum pyr_err err;
     struct pyr_error error;
@@ -187,7 +187,7 @@ void partition_check_read(struct partition *partition, struct log_read *read)
     if ((!is_corrupt && read->err != PYR_ERR_IO) || segment_view_is_stale(&read->view)) {
         return;
     }
-    /* A read that could not open the segment reports no offset. */
+    /* If the read could not even open the segment, report the segment's base offset instead. */
     int64_t base = read->view.info.identity.offset_base;
     int64_t offset = read->reader.run.offset_next;
     if (is_corrupt) {
@@ -206,7 +206,7 @@ static void remember_damage(struct partition *partition, int64_t offset)
     }
 }
 
-/* Return whether the index of the damaged segment has no hashes to verify a peer's batches. */
+/* Return whether the corrupt segment's index lacks the hashes needed to verify a peer's batches. */
 static bool lacks_hashes(const struct replica_repair *repair)
 {
     return repair->view.info.is_cleaned || segment_is_reconstructed(&repair->view.info);
@@ -304,7 +304,7 @@ static void repair_give_up(struct replica *replica)
          * rewrite. Roll the segment, so that the next repair can rewrite that block. */
         (void)segment_log_close_at(replica->partition->segments, repair->offset);
     }
-    loss_free(replica); /* Forget any loss: a peer may have a copy after all. */
+    loss_free(replica); /* Stop treating the records as lost: a peer may have them after all. */
     bool is_replaced = repair->must_replace && !replica->is_config_unknown &&
                        install_start_repair(replica, repair->compacted_peer);
     replica->has_repair_failed = !is_replaced && repair->state != REPAIR_FINDING;
@@ -329,7 +329,7 @@ static void repair_give_up_after(struct replica *replica, enum pyr_err err)
     repair_give_up(replica);
 }
 
-/* Leave the damage at @offset to loss.c, because no replica can repair it. */
+/* No replica can repair the corruption at @offset, so treat its records as lost (loss.c). */
 static void repair_leave_damage(struct replica *replica, int64_t offset)
 {
     struct segment_damage *marks = segment_damage_at(replica->partition->segments, offset);
@@ -363,7 +363,7 @@ static void repair_finish(struct replica *replica)
     if (marks && repair->check_end > 0) {
         *marks = (struct segment_damage){0};
     } else if (marks && marks->has_gaps) {
-        marks->needs_check = true; /* The first damage is gone, but there may be more. */
+        marks->needs_check = true; /* The segment may have more corruption. */
     }
     repair_release_buffers(replica);
     damage_queue_next(replica);
@@ -403,7 +403,7 @@ static void repair_seek(struct replica *replica, int64_t offset)
     }
 }
 
-/* Scan and repair the whole segment that contains replica->damage. */
+/* Scan and repair the whole segment that contains the corrupt offset replica->damage. */
 static void repair_check_segment(struct replica *replica)
 {
     struct replica_repair *repair = replica->repair;
@@ -411,7 +411,7 @@ static void repair_check_segment(struct replica *replica)
     struct segment_view view;
 
     if (segment_log_view_retained(segments, replica->damage, &view, NULL) != PYR_OK) {
-        repair_release_buffers(replica); /* The next repair decides what remains to be done. */
+        repair_release_buffers(replica); /* The next attempt starts with a new scan. */
         return;
     }
     int64_t base = view.info.identity.offset_base;
@@ -440,7 +440,7 @@ static void repair_pass_gap(struct replica *replica)
     }
 }
 
-/* Return whether nothing can write to the log, so that its last block may be repaired too. */
+/* Return whether the log cannot be written to, so that even its last block can be repaired. */
 static bool is_repair_quiescent(const struct replica *replica)
 {
     const struct partition *partition = replica->partition;
@@ -554,7 +554,7 @@ static void repair_on_seek_done(struct replica *replica)
         return;
     }
     if (repair->check_end > 0 && err_is_shortage(err)) {
-        repair_release_buffers(replica); /* The next repair starts over. */
+        repair_release_buffers(replica);
         return;
     }
     if (repair->check_end > 0 && err != PYR_OK) {
@@ -573,7 +573,7 @@ static void repair_on_seek_done(struct replica *replica)
     }
     replica->damage_notice_ns = replica_now_ns(replica);
     if (err == PYR_ERR_IO && !replica->partition->works[WORK_APPEND]) {
-        /* The bad sector may be in the block that the next append would have to read. */
+        /* Roll the segment: its last block, which the next append reads, may be the bad one. */
         (void)segment_log_close_at(segments, repair->offset);
     }
     if (segment_log_is_only_copy(segments) && !replica->is_config_unknown) {
@@ -672,7 +672,7 @@ static void repair_request(struct replica *replica)
     }
     repair->requests++;
     repair->asked_ns = replica_now_ns(replica);
-    /* The local log may have a batch of the range that a peer lacks. */
+    /* Once a peer lacks a batch, ask the local log too: that batch may be intact here. */
     if (to->node.value > 0 && (!replica_is_self(replica, to) || repair->refusals > 0)) {
         repair_send_request(replica, to,
                             (struct consensus_repair){.offset = repair->next,
@@ -744,10 +744,10 @@ static void repair_on_find_done(struct replica *replica)
     struct replica_repair *repair = replica->repair;
 
     size_t bytes = repair->place.after.position - repair->place.before.position;
-    /* If the index has no hashes, the requests only probe whether any replica has the range. */
+    /* Without index hashes, no data can be verified, so only ask whether any replica has it. */
     bool is_probe = repair->err == PYR_OK && lacks_hashes(repair);
     int64_t start = replica->partition->offset_start;
-    if (is_probe && start < repair->place.after.offset) { /* Peers may have deleted the rest. */
+    if (is_probe && start < repair->place.after.offset) { /* Skip what peers may have deleted. */
         repair->place.before.offset = MAX(repair->place.before.offset, start);
     }
     if (repair->err == PYR_OK && !is_probe) {
@@ -759,7 +759,7 @@ static void repair_on_find_done(struct replica *replica)
     } else if (replica->is_config_unknown) {
         repair_request_snapshot(replica, MAX(repair->offset, replica->damage));
     } else {
-        /* Opening the files can fail for reasons that have nothing to do with the disk. */
+        /* Do not blame the disk if the files could not be opened, unless they are missing. */
         bool is_disk_fault = repair->view.handle || repair->err == PYR_ERR_NOT_FOUND;
         repair_give_up_after(replica, is_disk_fault ? repair->err : PYR_OK);
     }
@@ -783,7 +783,7 @@ static void repair_on_write_done(struct replica *replica)
     repair_seek(replica, repair->place.before.offset);
 }
 
-/* No replica has a snapshot to offer. If log files were lost, rebuild the state without them. */
+/* Call when no peer has a snapshot. If log files were lost, rebuild the state without them. */
 static void repair_forgo_snapshot(struct replica *replica)
 {
     const struct replica_repair *repair = replica->repair;
@@ -832,7 +832,7 @@ static void repair_on_missing(struct replica *replica, const struct peer_msg *ms
     } else if (wants_snapshot) {
         repair_forgo_snapshot(replica);
     } else if (has_more && segment_is_reconstructed(&repair->view.info)) {
-        /* A peer may have a later part of the segment. */
+        /* No replica has this batch, but a peer may have a later part of the lost segment. */
         repair->place.before.offset = repair->lacking_end;
         repair->requests = 0;
         repair->refusals = 0;
@@ -858,7 +858,7 @@ void repair_on_response(struct replica *replica, const struct peer_msg *msg)
         return;
     }
     if (wants_batches && lacks_hashes(repair)) {
-        repair_give_up(replica); /* The responder has the range, so a copy can succeed. */
+        repair_give_up(replica); /* The sender has the data, so copy whole segments. */
         return;
     }
     if (is_ours && response->is_compacted) {
@@ -872,7 +872,7 @@ void repair_on_response(struct replica *replica, const struct peer_msg *msg)
     }
     if (consensus_message_has_snapshot(&msg->message) &&
         accept_peer_snapshot(replica, msg->batches)) {
-        /* The state can now be built without the damaged batches. */
+        /* The peer's snapshot lets the replica rebuild its state without the corrupt batches. */
         repair_release_buffers(replica);
         damage_queue_postpone(replica);
         return;

@@ -111,9 +111,10 @@ void repair_on_request(struct replica *replica, const struct peer_msg *msg)
     if (offers_snapshot && send_snapshot_for_config(replica, from, &msg->message)) {
         return;
     }
-    /* While this replica checks with its peers whether it has lost writes, it commits nothing, and
-     * it may be waiting for the requester's answer. So report uncommitted batches as missing
-     * instead of letting the requester wait. It asks again once it has its configuration. */
+    /* Avoid a deadlock. This replica commits nothing while it asks its peers whether it has lost
+     * writes. The requester cannot answer that question until it has repaired its membership
+     * configuration. So report uncommitted batches as missing instead of making the requester wait
+     * for their commit. The requester asks again once it has its configuration. */
     bool awaits_requester = replica->consensus.rollback.is_checking &&
                             replica->consensus.rollback.has_unknown_loss &&
                             msg->message.config_end == QUORUM_END_UNKNOWN;
@@ -129,7 +130,8 @@ void repair_on_request(struct replica *replica, const struct peer_msg *msg)
     if (end <= wanted->offset) {
         return;
     }
-    inline_request_dir(partition); /* Repairs are served from segments only. */
+    /* Repair data is read only from segments, so a log that has no directory yet needs one. */
+    inline_request_dir(partition);
     struct peer_read *read = repair_source_add(replica, from, &msg->message, wanted->offset, end);
     if (!read) {
         return;
@@ -151,8 +153,9 @@ static void repair_send_response(struct replica *replica, const struct peer_read
 
     bool is_damaged = read->log.err == PYR_ERR_CORRUPT && !segment_view_is_stale(&read->log.view);
     if (is_damaged) {
-        /* Send a snapshot if the requester can use one. This replica may have built its state
-         * before the damage occurred, so it may be more complete than any that the requester could
+        /* The requested batches are corrupt here too, so send a snapshot if the requester can use
+         * one. This replica may have built its state before the corruption occurred. Its snapshot
+         * would then include the effects of the corrupt batches, which the requester cannot
          * rebuild. */
         (void)send_snapshot_for_config(replica, &read->to, &read->message);
         response->is_missing = true;

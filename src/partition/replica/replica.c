@@ -22,8 +22,10 @@ enum {
     IDLE_TIMEOUTS = 64,
     /* An idle replica's timer is rounded to a multiple of this many election timeouts. */
     IDLE_TICK_TIMEOUTS = 2,
-    /* On a shard with many logs, a leader waits longer for a quorum before it steps down. The
-     * elections that follow would take longer than the wait, and would delay more heartbeats. */
+    /* A leader that has not heard from a quorum waits one more election timeout before it steps
+     * down for every this many logs on its shard, up to GRACE_TIMEOUTS_MAX. If that many leaders
+     * stepped down over late heartbeats, the resulting elections would take longer than this wait,
+     * and would delay even more heartbeats. */
     LOGS_PER_GRACE_TIMEOUT = 1024,
     GRACE_TIMEOUTS_MAX = 4,
 };
@@ -35,9 +37,9 @@ static void timer_fire(struct io_timer *timer)
     replica_schedule(timer->ctx);
 }
 
-/* Return whether @replica needs only heartbeats: it is a follower that is up to date, or a leader
- * whose log is fully replicated to the nodes that are up, provided that those formed a quorum at
- * its last check. */
+/* Return whether @replica has nothing to do except heartbeats. That is true of a follower that is
+ * up to date. It is also true of a leader if all live replicas have its whole log, and they formed
+ * a quorum when it last checked. */
 static bool is_quiescent(const struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;
@@ -64,8 +66,9 @@ static bool is_quiescent(const struct replica *replica)
             contact_ns[peer] = consensus->confirmed_ns[peer];
         }
     }
-    /* The voters that are up must also have formed a quorum at the leader's last check. That check
-     * was a fraction of a timeout before the leader's current deadline. */
+    /* The live voters must also have formed a quorum when the leader last checked that it still has
+     * one. That check ran a fraction of an election timeout before the leader's current
+     * deadline. */
     return is_quiescent &&
            quorum_last_contact_ns(&consensus->set, contact_ns) + consensus->timeout_ns >=
                consensus_deadline_ns(consensus);
@@ -114,8 +117,8 @@ static uint64_t deadline_of(const struct replica *replica, bool is_asleep)
 static void timer_set(struct replica *replica)
 {
     struct io_loop *loop = replica->partition->shard->loop;
-    /* An idle replica only postpones its consensus timeout. If the timer is already set to fire
-     * before that timeout, skip the costly check for idleness. */
+    /* Being idle can only make a replica's consensus timeout later. So if the timer is already set
+     * to fire before that timeout, skip the costly check for idleness. */
     bool fires_first = replica->timer.is_started &&
                        replica->timer.deadline_ns <= consensus_deadline_ns(&replica->consensus);
     bool is_asleep = (replica_has_turn(replica) || !fires_first) && may_sleep(replica);
@@ -138,7 +141,8 @@ static void timer_set(struct replica *replica)
         io_timer_stop(loop, &replica->timer);
         return;
     }
-    /* If the deadline is now later, the timer is reset when it fires. */
+    /* This only moves the timer earlier. If the deadline has moved later, the timer fires early and
+     * is set again then. */
     shard_wake_by(replica->partition->shard, &replica->timer, deadline_ns);
 }
 
@@ -292,7 +296,8 @@ enum pyr_err replica_open(struct partition *partition,
     enum pyr_err err = replica_open_start(partition, options, &replica, reterr);
     if (replica) {
         bool is_read = replica_open_poll(replica);
-        /* Loading blocks until it is done, except on a shard that is serving requests. */
+        /* One poll is enough: it blocks until the state is loaded, unless the shard is already
+         * serving requests. replica_open() must not be called in that case. */
         ASSERT(is_read);
         err = replica_open_finish(replica, reterr);
     }
@@ -336,7 +341,8 @@ void replica_close(struct replica *replica)
     ASSERT(replica_is_idle(replica));
     ASSERT(!replica->quorum_reads); /* Callers must end their quorum reads first. */
     replica_halt(replica);
-    /* Drain the halted replica's queue of batches for its followers, to free their buffers. */
+    /* The replica has stopped. Drain the batches that are still queued for its followers, to free
+     * their buffers. */
     while (replicator_send(replica)) {
     }
     replicator_free_orphaned_reads(replica);

@@ -49,7 +49,8 @@ struct partition_state;
 
 /* Default time for which the leader delays advancing the log start offset while a lagging voter
  * still needs the old records. These 15 minutes are enough to restart, repair or replace a node by
- * hand, and the delay does not fill a disk that has space for another hour of writes. */
+ * hand. They are also short enough not to fill the disk, provided that it has space for another
+ * hour of writes. */
 #define START_WAIT_NS UINT64_C(900000000000)
 
 /* A message between replicas. Its contents are valid only until the function that receives it
@@ -60,8 +61,9 @@ struct peer_msg {
     struct bytes batches; /* For APPEND: whole batches, exactly as stored in the log. */
 };
 
-/* How many of a shard's replicas may be in an election or a rollback check at a time, and how many
- * of its leaders may run their periodic check per interval; see timeout_queue.c. */
+/* REPLICA_ELECTION_TURNS limits how many of a shard's replicas may at the same time run an
+ * election, or ask their peers at startup whether they have lost writes. REPLICA_LEADER_TURNS
+ * limits how many leaders may run their periodic quorum check per interval. See timeout_queue.c. */
 enum { REPLICA_ELECTION_TURNS = 128, REPLICA_LEADER_TURNS = 512 };
 
 struct replica_options {
@@ -69,10 +71,11 @@ struct replica_options {
      * applies until a membership change is appended to the log. The replica makes its own copy. */
     const struct quorum_config *config;
     struct replica_id self;
-    uint64_t incarnation; /* The node's incarnation. */
+    uint64_t incarnation; /* Number of times that this node has started. */
     uint64_t boot_id;     /* Identifies this start of the process. */
     uint64_t timeout_ns;  /* The minimum election timeout. */
-    /* How much longer than that a leader tolerates silent followers or a slow disk. */
+    /* Extra time, beyond the election timeout, for which a leader tolerates silent followers or a
+     * slow disk before it steps down. */
     uint64_t leader_grace_ns;
     uint64_t seed;
     /* The longest that the leader waits for the slowest voter to copy old records before the leader
@@ -85,7 +88,9 @@ struct replica_options {
     bool has_peers;
     /* As the leader, also serve replicas that the configuration does not list (observers.c). */
     bool has_observers;
-    bool is_urgent; /* The replica's elections never wait for those of other logs. */
+    /* True if this replica's elections are exempt from the shard's limit on concurrent
+     * elections. */
+    bool is_urgent;
     /** Send @msg to @to; delivery is not guaranteed. Must not call back into any replica of this
      * shard. */
     void (*send)(void *ctx, const struct replica_id *to, const struct peer_msg *msg);
@@ -101,19 +106,22 @@ struct replica_options {
      * @epoch, or 0. */
     uint64_t (*confirmed_ns)(void *ctx, const struct replica_id *voter, int32_t epoch);
     /** Called when replica_leads(), replica_follows(), replica_health(), the log start, the commit
-     * offset or the acknowledged offset changes, so that the owner need not poll any replica. */
+     * offset or the acknowledged offset changes, so that the code that opened the replica need not
+     * poll it. */
     void (*changed)(void *ctx);
     /** Optional. Return true if the code that hosts this replica will wake it as soon as a peer
      * node's heartbeats stop. An idle replica then need not check for failed peers often, and uses
      * much longer timers. */
     bool (*is_watched)(void *ctx);
-    /** Required with is_watched. Return true if the heartbeats of the node of @member have stopped.
-     * The host must wake this replica when they resume. */
+    /** Return true if the node that hosts @member has stopped sending heartbeats. The code that
+     * opened this replica must wake it when they resume. This callback is required if `is_watched`
+     * is set. */
     bool (*is_down)(void *ctx, const struct replica_id *member);
     /** Optional. Return whether the node of @member is up and has space for more records. */
     bool (*can_catch_up)(void *ctx, const struct replica_id *member);
-    /** Optional. Return another node that probably has a replica of this log, or node 0. Successive
-     * values of @turn go through all such nodes. Used to repair an unreadable configuration. */
+    /** Optional. Return another node that probably has a replica of this log, or node 0 if there is
+     * none. Calls with successive values of @turn cycle through all such nodes. A replica whose
+     * membership configuration is corrupt uses this to find peers to repair from. */
     struct node_id (*other_node)(void *ctx, uint64_t turn);
 };
 
@@ -126,8 +134,10 @@ struct replica_counts {
     uint64_t resets;   /* Resets of this log from a leader's snapshot. */
     uint64_t installs; /* Times that segments copied from peers replaced the local ones. */
     uint64_t installs_abandoned;
-    uint64_t repair_installs; /* The number of `installs` that replaced damaged segments. */
-    uint64_t appends;         /* Messages whose batches were appended. */
+    /* Times that corrupt segments were replaced with copies from peers. These also count in
+     * `installs`. */
+    uint64_t repair_installs;
+    uint64_t appends; /* Replication messages from a leader whose batches were appended. */
     uint64_t epoch_starts;
     uint64_t batch_msgs_sent; /* Messages sent with batches. */
     uint64_t throttles;       /* Times that a lagging follower was throttled. */
@@ -136,15 +146,22 @@ struct replica_counts {
     uint64_t segment_reads;
     uint64_t segment_read_errors;
     uint64_t repairs; /* Damaged ranges repaired. */
-    uint64_t losses;  /* How often damaged records were dropped. These count as repairs too. */
-    /* Epochs that this replica has started on an internal topic whose last records a write quorum
-     * may have lost. */
+    /* Times that unrepairable, corrupt records were removed from the log. Each time also counts in
+     * `repairs`. */
+    uint64_t losses;
+    /* Times that this replica became the leader of an internal topic whose newest records may have
+     * been lost. Such records may have been committed, but the voters that stored them no longer
+     * have them. */
     uint64_t lost_ends;
     struct segment_loss last_loss;
-    struct segment_aborts last_aborts; /* The transactions that were aborted with `last_loss`. */
-    uint64_t configs_recovered;        /* Configurations recovered from a peer's snapshot. */
-    uint64_t repairs_failed;           /* Repair attempts that failed. */
-    /* Times that the derived state was rebuilt, including at open. */
+    /* The transactions that were aborted when corrupt records (`last_loss`) were last removed from
+     * the log. */
+    struct segment_aborts last_aborts;
+    /* Times that an unreadable membership configuration was recovered from a peer's snapshot. */
+    uint64_t configs_recovered;
+    uint64_t repairs_failed; /* Repair attempts that failed. */
+    /* Times that the state derived from the log (such as producer state) was built, including when
+     * the replica was opened. */
     uint64_t state_builds;
     /* Times that state such as producer state was rebuilt from a snapshot, not the whole log. */
     uint64_t snapshots_loaded;
@@ -172,11 +189,12 @@ MUST_CHECK enum pyr_err replica_open_start(struct partition *partition,
  * always skip epochs. */
 void replica_set_epoch_floor(struct replica *replica, int32_t epoch);
 
-/** Continue to load the state of the opening @replica from its snapshot and its log. Call this
- * until it returns true. */
+/** Continue opening @replica, by loading its state from its snapshot and its log. Call this until
+ * it returns true. */
 bool replica_open_poll(struct replica *replica);
 
-/** Return an upper bound on the memory that the opening @replica needs to read its log. */
+/** Return an upper bound on the memory that @replica needs to read its log while it is being
+ * opened. */
 uint64_t replica_open_read_bytes(const struct replica *replica);
 
 /** Start running @replica, after replica_open_poll() has returned true. */
@@ -215,7 +233,7 @@ MUST_CHECK enum pyr_err replica_receive(struct replica *replica,
                                         struct pyr_error *reterr);
 
 /**
- * Step the replicas of @shard that have pending work.
+ * Run the replicas of @shard that have pending work.
  *
  * Call after each shard_step() and again after any later appends, then call shard_kick(). A
  * leader's new appends are sent here, in one message per follower. A replica has pending work after
@@ -323,8 +341,8 @@ struct replica_receipt {
  * and the new voters. */
 bool replica_has_copies(const struct replica *replica, int64_t offset_end, int32_t count);
 
-/** Call options.changed once replica_has_copies() is true for @offset_end and @count. This replaces
- * any earlier request. */
+/** Request a call of options.changed once at least @count voters have the log up to @offset_end;
+ * see replica_has_copies(). This replaces any earlier request. */
 void replica_await_copies(struct replica *replica, int64_t offset_end, int32_t count);
 
 /** Fill *@ret_receipt with how far @proposal has been replicated. Returns PYR_ERR_NOT_LEADER on a
@@ -357,10 +375,15 @@ struct replica_request {
     /* If is_strict is true, a batch from a producer that the log does not know is refused if it
      * could be a duplicate or out of order. For resume_position, see struct batch_sequence. */
     bool is_strict;
-    bool is_restored; /* The batch has passed batch_validate_restored(), and may have gaps. */
+    /* The batch comes from a backup and has passed batch_validate_restored(). Like a compacted
+     * batch, it may skip offsets. */
+    bool is_restored;
     int64_t resume_position;
-    int64_t txn_number;         /* See struct batch_sequence. */
-    int64_t txn_dropped_number; /* See struct batch_sequence. */
+    /* The number of the transaction that the coordinator has confirmed for this batch, or 0. */
+    int64_t txn_number;
+    /* The number of the producer's latest transaction that ended without writing all its markers,
+     * because one of its topics had been deleted; 0 if none. See struct batch_sequence. */
+    int64_t txn_dropped_number;
 };
 
 enum replica_append_result {
@@ -388,7 +411,8 @@ struct replica_response {
      * position of the control batch that logs this failure. The offset is -1 if nothing was
      * written. */
     struct replica_proposal proposal;
-    /* The record offset of `proposal`; -1 if nothing was written. */
+    /* The offset of the appended batch as clients see it, not counting the log's internal entries;
+     * -1 if nothing was written. */
     struct record_offset record_offset;
 
     /* The remaining fields determine when the response may be sent; see
@@ -398,16 +422,18 @@ struct replica_response {
     /* The response must wait until a quorum confirms, after validated_ns, that this replica still
      * leads. */
     bool needs_barrier;
-    /* COMMIT_STATUS_ACKNOWLEDGED is not enough, because losing the batch would break up a
-     * transaction that other logs commit. */
+    /* The response must wait until the batch is committed, even if the topic normally acknowledges
+     * writes earlier. The batch is part of a transaction, and losing it after other logs have
+     * committed their parts would break atomicity. */
     bool needs_commit;
     int32_t epoch;
     uint64_t validated_ns;
 };
 
-/** Choose the memory account (io/budget.h) that pays for the state of producer @id: if the producer
- * has none yet, its next batch assigns it to @account. Call this right before replica_reserve();
- * the errors are the same. @id may be PRODUCER_NO_ID. */
+/** Choose the user's memory budget account (io/budget.h) that is charged for the state of producer
+ * @id. If the producer has no account yet, its next batch assigns it to @account. @id may be
+ * PRODUCER_NO_ID. Call this right before replica_reserve(); the errors are the same as that
+ * function's. */
 MUST_CHECK enum pyr_err replica_set_producer_account(struct replica *replica,
                                                      int64_t id,
                                                      uint64_t account,
@@ -576,24 +602,28 @@ MUST_CHECK enum pyr_err replica_reconfigure(struct replica *replica,
  * voters where their logs end. The log is then read as usual, up to the commit offset.
  */
 
-/** Return whether @replica has committed a batch of the current epoch, and everything that the
- * leader has reported as committed. */
+/** Return whether the commit offset of @replica is up to date: it covers a batch of the current
+ * epoch, and has reached the commit offset that the leader last reported. */
 bool replica_is_caught_up(const struct replica *replica);
 
 /** Return whether a quorum has confirmed this leader through heartbeats sent at or after @since_ns
  * (as in Raft's ReadIndex). If so, it has everything that was committed before then. */
 bool replica_barrier_holds(struct replica *replica, uint64_t since_ns);
 
-/* A quorum read. The caller owns the struct and must not move it while the read runs. */
+/* A quorum read: a linearizable read that asks a quorum of voters where their logs end. The caller
+ * owns the struct and must not move it while the read runs. */
 struct replica_read {
     struct quorum_read inner;
     struct replica_read *next; /* In the replica's list of reads. */
-    uint64_t retry_ns;         /* If it still lacks responses, step the read again at this time. */
+    /* If responses are still missing, the caller must call replica_read_step() again at this
+     * time. */
+    uint64_t retry_ns;
 };
 
-/** Start the quorum read @read. The caller must finish with replica_read_end(). Errors:
- * PYR_ERR_UNSUPPORTED (the log's quorums do not overlap), PYR_ERR_NOT_LEADER (this replica is not
- * a member), PYR_ERR_FAILED. */
+/** Start @read, a linearizable read that asks a quorum of voters where their logs end. The caller
+ * must finish with replica_read_end(). Errors: PYR_ERR_UNSUPPORTED (quorum sizes are configurable,
+ * and this log's read and write quorums are too small to overlap), PYR_ERR_NOT_LEADER (this replica
+ * is not a member), PYR_ERR_FAILED. */
 MUST_CHECK enum pyr_err replica_read_start(struct replica *replica,
                                            struct replica_read *read,
                                            struct pyr_error *reterr);
@@ -618,8 +648,9 @@ const struct partition_state *replica_partition_state(const struct replica *repl
 const struct replica_counts *replica_counts(const struct replica *replica);
 
 /** Return the offset up to which the log of @replica may be compacted now, or 0 if @replica is
- * NULL. The result is at most @wanted, which must be committed. Call only when about to compact,
- * because a result below @wanted makes the shard check for compaction work again soon. */
+ * NULL. The result is at most @wanted, which must be committed. Call this only when about to
+ * compact, because it has a side effect: if the result is below @wanted, the shard soon checks for
+ * compaction work again. */
 int64_t replica_compaction_limit(struct replica *replica, int64_t wanted);
 
 /** Return the offset, at most @wanted, up to which all replicas have compacted the log; 0 if
@@ -647,7 +678,7 @@ struct segment_damage_summary replica_damage(const struct replica *replica);
 
 /** Describe the records of one damaged segment that no replica can repair. An operator can give
  * them up (replica_accept_loss()) or restore them from a backup (replica_fill_loss()). Returns NULL
- * if no such loss has been measured. */
+ * if there are no such records, or if they have not been counted yet. */
 const struct segment_loss *replica_loss(const struct replica *replica);
 
 /** Return whether @replica may rewrite a segment to drop or restore lost records. Only the leader
@@ -665,45 +696,54 @@ MUST_CHECK enum pyr_err replica_check_loss(const struct replica *replica, struct
  * replica_check_loss(). */
 MUST_CHECK enum pyr_err replica_accept_loss(struct replica *replica, struct pyr_error *reterr);
 
-/** Return whether giving up the lost records of @replica may abort transactions, because their
- * markers may be among those records. */
+/** Return whether transactions may be aborted if an operator gives up the unrepairable records of
+ * @replica. That is the case if their commit or abort markers may be among those records. */
 bool replica_loss_may_abort(const struct replica *replica);
 
-/** Return when the log last dropped damaged records, as a time of io/expiry_clock.h, or 0 if it
- * never has. */
+/** Return when unrepairable, corrupt records were last removed from the log, as a time of
+ * io/expiry_clock.h, or 0 if never. */
 int64_t replica_last_loss_ms(const struct replica *replica);
 
-/** Return the offset ranges of the lost records that replica_loss() describes. Returns NULL unless
- * that loss is waiting for an operator's decision. */
+/** Return the offset ranges of the corrupt records that no replica can repair (see replica_loss()).
+ * Returns NULL unless an operator has yet to decide whether to give them up or to restore them from
+ * a backup. */
 const struct segment_loss_ranges *replica_loss_ranges(const struct replica *replica);
 
-/** If the damaged segment that replica_loss() describes is compacted, return the end of the log's
- * compacted segments, and otherwise 0; see loss_compacted_end(). replica_loss() must not be
- * NULL. */
+/** Return the offset up to which the log is compacted, or 0 if the segment with unrepairable
+ * records (see replica_loss()) is not compacted. A restore from a backup must compact its batches
+ * up to that offset. replica_loss() must not be NULL. */
 struct record_offset replica_loss_compacted_end(const struct replica *replica);
 
-/* Some of the batches from a backup that fill the gaps of one segment. */
+/* One part of the data that restores a segment's lost records from a backup. A large restore
+ * arrives in several parts. */
 struct fill_part {
-    struct bytes batches; /* The untrusted batches. Their offsets are record offsets. */
-    int64_t position;     /* The total size of the earlier parts. */
+    /* The batches from the backup, not yet validated. Their offsets are those that clients see,
+     * which do not count the log's internal entries. */
+    struct bytes batches;
+    int64_t position; /* Total bytes in the earlier parts of this restore from a backup. */
     bool has_more;
-    int64_t lost_max; /* The rewrite fails if more records than this have no copy. */
-    /* The sender has left out the records that others below this offset have replaced (LOS-4). */
+    /* Maximum number of lost records that the backup may lack. If it lacks more, the restore
+     * fails. */
+    int64_t lost_max;
+    /* The sender has compacted the backup's batches up to this offset: it left out each record
+     * whose key has a newer record below this offset (LOS-4). */
     struct record_offset compacted_end;
 };
 
-/** Restore the lost records that replica_loss() describes from a backup, whose batches arrive in
- * parts. Stores @part and, if it is the last one, starts to rewrite the damaged segment. The errors
- * are those of replica_check_loss(), PYR_ERR_INVALID and PYR_ERR_NO_MEMORY. */
+/** Restore unrepairable records (see replica_loss()) from a backup. The backup's batches arrive in
+ * parts. This stores @part and, if it is the last one, starts to rewrite the corrupt segment.
+ * Errors: those of replica_check_loss(), PYR_ERR_INVALID and PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err replica_fill_loss(struct replica *replica,
                                           const struct fill_part *part,
                                           struct pyr_error *reterr);
 
-/** Forget the damage that the scrub has found in @partition, because it is repaired. */
+/** Forget the corruption that the background scan has found in @partition, because it has been
+ * repaired. */
 void partition_clear_scrub_damage(struct partition *partition);
 
 struct log_read;
 
-/** Report any damage that the finished @read has found, and set its error to PYR_ERR_CORRUPT if so.
- * Call this before releasing the view of @read. */
+/** If the finished segment @read hit corrupt data, report that data for repair and set the read's
+ * error to PYR_ERR_CORRUPT. Call this before releasing the read's reference to its segment
+ * (read->view). */
 void partition_check_read(struct partition *partition, struct log_read *read);

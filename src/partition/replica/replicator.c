@@ -270,7 +270,8 @@ static void send_or_read(struct replica *replica, int32_t number)
         return;
     }
     int64_t offset = message.as.batches.before.end;
-    if (message.as.batches.offset_end == offset) { /* A probe needs only the header of one batch. */
+    /* An empty APPEND only probes where the logs match, so read just one batch header. */
+    if (message.as.batches.offset_end == offset) {
         stream->read = peer_read_create(replica, &message, offset, INT64_MAX, BATCH_HEADER_BYTES);
     } else {
         stream->read = peer_read_create(replica, &message, offset, message.as.batches.offset_end,
@@ -438,8 +439,9 @@ static bool stream_poll(struct replica *replica, int32_t number)
     return stream->is_sent;
 }
 
-/* Add peer @number to the event @sent, which reports one range of batches as sent to several
- * followers. If the peer was sent another range, it is left for the next event. */
+/* The event @sent tells the consensus state machine that one range of batches was sent to a set of
+ * followers. Add peer @number to that set if it was sent the same range. Otherwise the peer is
+ * reported in a later event. */
 static void sent_join(struct replica *replica, int32_t number, struct consensus_event *sent)
 {
     struct follower_stream *stream = &replica->streams[number];

@@ -22,7 +22,9 @@
 enum {
     /* Maximum number of replicas in one list that run before the event loop continues. */
     STEPS_MAX = 512,
-    FAILED_RETRIES_MAX = 32, /* Space is assumed to be exhausted after this many failed retries. */
+    /* Stop retrying the replicas that wait for cache or WAL space once this many of them have found
+     * none. */
+    FAILED_RETRIES_MAX = 32,
 };
 
 /* -- Scheduling -- */
@@ -86,10 +88,10 @@ void shard_replicas_step(struct shard *shard)
 
 /* -- Status reported to the owner -- */
 
-/* Return whether the node may keep confirming heartbeats on behalf of @replica, although an append
- * of the replica is waiting for cache or WAL space. That is safe if the replica can look up the
- * heartbeat times afterward (MEM-5). Without confirmations, slow disks would make the leader step
- * down, although no other leader could do better. */
+/* The node normally confirms a leader's heartbeats on behalf of its replicas. Return whether it may
+ * still do so for @replica while an append of that replica is waiting for cache or WAL space. That
+ * is safe if the replica can look up the heartbeat times afterward (MEM-5). Without confirmations,
+ * slow disks would make the leader step down, although no other leader could do better. */
 static bool catches_up_on_heartbeats(const struct replica *replica)
 {
     return replica->options.last_heartbeat_ns && replica->failure.code == PYR_OK &&
@@ -112,7 +114,8 @@ bool replica_leads(const struct replica *replica, int32_t *ret_epoch)
     if (ret_epoch) {
         *ret_epoch = replica->consensus.promised_epoch;
     }
-    /* A new leader sends no heartbeats while the first batch of its epoch is deferred. */
+    /* A new leader sends no heartbeats while the first batch of its epoch is waiting for cache or
+     * WAL space. */
     return replica->consensus.role == CONSENSUS_LEADER && replica->failure.code == PYR_OK &&
            !replica_has_deferred(replica);
 }
@@ -227,7 +230,8 @@ bool replica_on_heartbeat(struct replica *replica,
     int32_t number = consensus_find(&replica->consensus, from);
 
     if (replica->failure.code == PYR_OK && epoch > replica->consensus.promised_epoch) {
-        /* Any deferred append comes from a deposed leader. */
+        /* The epoch is newer, so an append that is still waiting for space came from a deposed
+         * leader. */
         effects_abandon_append(replica);
     }
     if (replica_has_deferred(replica)) {

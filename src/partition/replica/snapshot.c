@@ -13,9 +13,10 @@
  * the committed data is locally durable. If the log still has every batch from offset 0, the
  * replica ignores such a snapshot and replays the whole log (FOL-2).
  *
- * A checkpoint waits for a snapshot too, so that a restart replays little more than the WAL. It
- * does so after a single transactional batch. Otherwise one bad sector could hide the first batch
- * or the marker of a transaction from the build, and so change the transaction's outcome.
+ * A checkpoint waits for a snapshot too, so that a restart replays little more than the WAL. Even
+ * one new transactional batch is enough to require a snapshot. Without one, one bad sector could
+ * hide the first batch or the marker of a transaction from the build, and so change the
+ * transaction's outcome.
  *
  * Once the log start has advanced (log_start.c) or the log is compacted (compaction_limit.c), the
  * snapshot is the only record of the removed batches and cannot be ignored. The replica then waits
@@ -38,8 +39,10 @@ struct snapshot_write {
     int64_t offset; /* The snapshot covers the log up to this offset. */
     enum pyr_err err;
     bool is_done;
-    bool has_repaired; /* The check has restored a damaged copy. */
-    bool is_lost;      /* The check has found no intact copy. */
+    /* The job has found one of the snapshot's two copies corrupt, and has restored it from the
+     * other. */
+    bool has_repaired;
+    bool is_lost; /* The job has found both copies of the saved snapshot corrupt. */
 };
 
 struct state_build {
@@ -47,12 +50,14 @@ struct state_build {
     struct replica *replica;
     struct bytes_mut snapshot;    /* The snapshot file; NULL if it could not be read. */
     struct partition_state state; /* The incomplete state, while a segment is being read. */
-    bool is_stale;                /* The snapshot file has been replaced. */
-    uint64_t log_bytes;           /* The size of the segments when the build started. */
+    /* The snapshot file was replaced after this rebuild started, so the rebuild must start over. */
+    bool is_stale;
+    uint64_t log_bytes; /* The size of the segments when the build started. */
     struct log_reader reader;
     struct segment_view view;
     struct segment_read want;
-    struct segment_gap gap; /* The gap that the last read found instead of batches, or zeros. */
+    /* The range of unreadable batches that the last read ran into, or all zeros. */
+    struct segment_gap gap;
 };
 
 /* -- The snapshot -- */
@@ -107,8 +112,8 @@ static enum pyr_err snapshot_await(struct replica *replica, struct bytes data)
     return PYR_ERR_BUSY;
 }
 
-/* Return whether the log has lost its snapshot together with its first records, and no other
- * replica could bring the snapshot back. */
+/* Return whether the state of the log's beginning is lost for good: the snapshot file and the first
+ * records are both gone, and no other replica can supply a snapshot. */
 static bool has_lost_beginning(const struct replica *replica)
 {
     const struct partition *partition = replica->partition;
@@ -121,9 +126,9 @@ static bool has_lost_beginning(const struct replica *replica)
     return has_no_other_source && is_start_lost;
 }
 
-/* Initialize the replica's state at the log start offset without a snapshot. Of the earlier
- * batches, the state reflects only what the checkpoint stores: the record offset and the tier
- * mark. */
+/* Initialize the replica's state at the log start offset without a snapshot. The effects of the
+ * deleted batches are lost, except for two things that the checkpoint stores: the log start offset
+ * as clients see it, and how much of the log is in the object store. */
 static void start_from_checkpoint(struct replica *replica)
 {
     const struct partition *partition = replica->partition;
@@ -165,8 +170,9 @@ static enum pyr_err snapshot_load(struct replica *replica, struct bytes data)
     } else if (replica_replay_start(replica) == 0) {
         partition_state_start(&replica->state, 0, partition->offset_committed);
         if (err == PYR_ERR_OUT_OF_RANGE) {
-            /* Replace the snapshot now. Once the epoch at its offset is forgotten, nothing would
-             * show that it does not match the log. */
+            /* The saved snapshot does not match the log, so replace it now. The mismatch is
+             * detected from the log's epoch at the snapshot's offset, and would go unnoticed once
+             * the leader epoch cache has dropped that epoch. */
             replica->state.bytes_since_snapshot = INT64_MAX;
         }
         err = PYR_OK;
@@ -212,7 +218,7 @@ static void on_snapshot_read(struct io_task *task)
     }
     replica->reads--;
     replica->state_retry_ns = 0;
-    if (replica->partition->replica) { /* Otherwise the replica is being opened. */
+    if (replica->partition->replica) { /* Do not schedule a replica that is still being opened. */
         replica_schedule(replica);
     }
 }
@@ -228,8 +234,9 @@ static void read_start(struct replica *replica,
     io_task_start(replica->partition->shard->loop, &build->task);
 }
 
-/* Apply the cached batches from @offset onward. At the first batch that is not cached, set the
- * state aside and start reading the segment. */
+/* Apply the cached batches from @offset onward to the state that is being rebuilt. At the first
+ * batch that is not cached, keep the incomplete state in replica->build and start a background read
+ * of the segment. */
 static enum pyr_err apply_log(struct replica *replica, int64_t offset)
 {
     struct partition *partition = replica->partition;
@@ -259,7 +266,8 @@ static enum pyr_err apply_log(struct replica *replica, int64_t offset)
 }
 
 /* Continue to rebuild the state after @gap, a range of damaged batches that no replica can repair.
- * Otherwise producers would have to wait until an operator accepts the loss (loss.c). */
+ * Otherwise producers would have to wait until an operator gives those batches up with `topic
+ * accept-loss` (loss.c). */
 static enum pyr_err skip_gap(struct replica *replica, const struct segment_gap *gap)
 {
     if (!segment_damage_has_gaps(replica->partition->segments, gap->offset)) {
@@ -348,7 +356,7 @@ uint64_t replica_open_read_bytes(const struct replica *replica)
     if (!replica->build || replica->build->log_bytes == 0) {
         return 0;
     }
-    /* The buffer grows to the log's largest batch. */
+    /* The read buffer must be able to hold the log's largest batch. */
     uint64_t batch_bytes = MIN(replica->build->log_bytes, BATCH_BYTES_MAX);
     return MAX(batch_bytes, STATE_READ_BYTES);
 }
@@ -492,9 +500,9 @@ static void save_submit(struct replica *replica, struct snapshot_write *save)
     io_job_start(partition->shard->loop, &save->job);
 }
 
-/* Start a job that verifies the two copies of the saved snapshot, as the scrub has requested. The
- * job occupies replica->saving, so that no save runs at the same time. Nothing else writes the
- * snapshot file while the state is loaded. */
+/* Start a job that verifies the two copies of the saved snapshot, as part of the background scan
+ * for corruption. The job occupies replica->saving, so that no save runs at the same time. Nothing
+ * else writes the snapshot file while the state is loaded. */
 static void start_snapshot_check(struct replica *replica)
 {
     struct partition *partition = replica->partition;
@@ -560,7 +568,8 @@ static uint64_t save_bytes(const struct replica *replica)
     return bytes > 0 ? bytes : MAX(STATE_SAVE_BYTES, producer_count * STATE_SAVE_PRODUCER_BYTES);
 }
 
-/* Return whether replay skipped damaged batches that have since been repaired or dropped. */
+/* Return whether the replica's state is out of date because its rebuild skipped corrupt batches,
+ * and those have since been repaired or removed. */
 static bool has_outlived_gap(const struct replica *replica)
 {
     return replica->state.producers.gap_end > 0 && replica->has_closed_gap;
@@ -647,9 +656,9 @@ void replica_state_save(struct replica *replica)
     bool has_new_transactions =
         MIN(state->transactional_end, state->conditions.committed) > replica->snapshot_offset;
     uint64_t bytes = MAX(save_bytes(replica) / STATE_SAVE_CHECKPOINT_SHARE, 1);
-    /* Save a snapshot after each roll. Otherwise, if every replica lost a different closed segment,
-     * none of them could rebuild the whole state. Compacted logs need not do this, because
-     * compaction saves snapshots anyway (CMP-4). */
+    /* Save a snapshot after each segment roll. Otherwise, if every replica lost a different closed
+     * segment, none of them could rebuild its producer state from its log. Compacted logs need not
+     * do this, because compaction saves snapshots anyway (CMP-4). */
     const struct segment_log *segments = replica->partition->segments;
     bool saves_each_segment = !segment_log_is_only_copy(segments) &&
                               !replica->partition->options.is_compacted &&
@@ -657,7 +666,7 @@ void replica_state_save(struct replica *replica)
     bool has_new_segment =
         saves_each_segment && segment_log_end(segments).segment > replica->snapshot_offset;
     if (has_new_transactions || has_new_segment) {
-        bytes = 0; /* Save however little was appended. */
+        bytes = 0; /* Save a snapshot even if very little was appended. */
     }
     if (save_is_due(replica, bytes)) {
         save_start(replica);

@@ -1,25 +1,27 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What a node may know about a replica. The node reads these values instead of struct partition and
- * struct consensus. Their pointers and peer indexes are valid until the replica next runs.
+ * Read-only views of a replica's state. Code in src/node uses these instead of reading struct
+ * partition and struct consensus. The pointers and peer indexes in a view are valid until the
+ * replica next runs.
  */
 #pragma once
 
 #include "partition/shard/partition.h"
 #include "replication/consensus.h"
 
-/* The role, members and offsets of a replica. It is cheap enough to take for every request. All
- * offsets are raw offsets. */
+/* The role, members and offsets of a replica. It is cheap enough to take for every request. Unlike
+ * the offsets that clients see, these offsets count the log's internal entries too. */
 struct replica_status {
     enum consensus_role role;
     const struct replica_id *leader; /* The leader that this replica follows, or NULL. */
-    int32_t epoch;                   /* The promised epoch. */
+    int32_t epoch;                   /* The current epoch (Raft's currentTerm). */
     int32_t epoch_durable;
     int64_t epoch_start; /* Offset of the leader's first batch in its epoch, or -1. */
     const struct epoch_table *epochs;
 
     const struct quorum_set *voters;
-    int32_t peer_count;      /* Voters, and then learners; see replica_peer(). */
+    /* Number of voters and learners. In the indexes of replica_peer(), the voters come first. */
+    int32_t peer_count;
     uint64_t config_version; /* Increases whenever the peers change. */
     bool is_voter;
     bool is_member; /* A voter or a learner. */
@@ -44,18 +46,26 @@ struct replica_peer {
     uint64_t ack_latency_ns;
 };
 
-/* Why a replica has its role, for operators. */
+/* Diagnostics that tell an operator why a replica has its current role. */
 struct replica_elections {
     uint32_t failures;    /* Failed elections since there was last a leader. */
-    bool was_transferred; /* The previous leader requested this replica's last election. */
+    bool was_transferred; /* This replica's last election was started by a leadership transfer. */
     enum consensus_step_down step_down; /* Why this replica last stopped leading. */
     /* When this replica became the leader; 0 if it does not lead or is the log's first leader. */
     uint64_t takeover_ns;
     struct node_id successor; /* Target of the last leadership transfer; 0 if it timed out. */
-    bool is_recovering;       /* See consensus_is_recovering(). */
-    bool may_lack_data;       /* In crash recovery or a rollback check, or the tail is lost. */
-    uint32_t awaited;         /* See consensus_awaited_voters(). */
-    uint32_t unresponsive;    /* See consensus_unresponsive_voters(). */
+    /* The log may lack records that were acknowledged before fsync and then lost in a crash. */
+    bool is_recovering;
+    /* The replica may lack writes that it acknowledged. It is recovering from a crash, is still
+     * asking its peers whether its disk has lost writes, or has lost the end of its log to
+     * corruption. */
+    bool may_lack_data;
+    /* Bit mask of the voters that must still report their log end before this replica can finish
+     * crash recovery. */
+    uint32_t awaited;
+    /* Bit mask of the voters that this replica is waiting for in crash recovery, and that have
+     * never responded. */
+    uint32_t unresponsive;
 };
 
 struct replica_storage {
@@ -64,7 +74,8 @@ struct replica_storage {
     uint64_t quarantined; /* Files in the log's quarantine directory. */
 };
 
-/* Private: the first member of struct replica. */
+/* The first member of the opaque struct replica. It is declared here only so that replica_status()
+ * can be inlined; callers must not use it. */
 struct replica_head {
     const struct consensus *consensus;
     const struct partition *partition;
@@ -113,7 +124,7 @@ bool replica_peer_is_damaged(const struct replica *replica, int32_t index);
 bool replica_is_damaged(const struct replica *replica);
 
 /** Return whether @replica holds an internal topic, such as the group offsets, and may have lost
- * its latest records because of WAL damage that no other replica could make up for. */
+ * its latest records. That happens if the WAL is corrupt and no other replica has those records. */
 bool replica_may_lack_changes(const struct replica *replica);
 
 /** Return whether @replica is recovering writes that it may have lost in a crash. This equals

@@ -69,8 +69,8 @@ struct record_offset replica_local_start(const struct replica *replica)
                              conditions_record_start(&replica->state.conditions));
 }
 
-/* Return the first offset that the replicas will keep on their disks once all batches of the log
- * are committed. */
+/* Return the local log start offset, including a deletion that is in the log but not committed
+ * yet. */
 static int64_t proposed_start(const struct replica *replica)
 {
     return MAX(replica->partition->record_start.value,
@@ -95,8 +95,9 @@ enum pyr_err replica_tier_start_phase(struct replica *replica, uint32_t phase)
                                    .end = proposed_start(replica),
                                    .timestamp_max = -1,
                                    .evicted_ms = -1};
-    /* Wait until the local log has dropped the records that the old mark has deleted. Otherwise
-     * they would become readable again. */
+    /* The old record of upload progress may have advanced the log start offset. Wait until the
+     * local log has deleted the records below that offset. Otherwise replacing the old record would
+     * make them readable again. */
     return replica->partition->record_start.value < old->start
                ? PYR_ERR_BUSY
                : replica_tier_propose(replica, &mark, &proposal, NULL);
@@ -133,8 +134,9 @@ int64_t replica_deletion_limit(const struct replica *replica)
     if (!mark || mark->phase != partition_state_newest_mark(&replica->state)->phase) {
         return 0;
     }
-    /* Delete nothing that is not uploaded if either the topic's setting or the tier mark says that
-     * the log is tiered. When tiering is turned on, either of them may reach this replica first. */
+    /* Delete only uploaded data if the log is tiered according to either the topic's setting or the
+     * log's own record of its uploads (@mark). When tiering is turned on, either change may reach
+     * this replica first. */
     if (tier_mode_of(mark->phase) != TIER_ON) {
         return partition->options.is_tiered ? 0 : partition->offset_committed;
     }

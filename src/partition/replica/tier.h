@@ -26,45 +26,53 @@ MUST_CHECK enum pyr_err replica_tier_propose(struct replica *replica,
                                              struct pyr_error *reterr);
 
 /** Call before proposing to delete the local records below @start. In a tiered log, those records
- * will then exist only in the object store. If necessary, this appends a tier mark whose
- * `evicted_ms` is at least their highest timestamp. Errors are those of replica_tier_propose(). */
+ * will then exist only in the object store. The log keeps an upper bound on the timestamps of such
+ * records (tier_mark.evicted_ms), and this appends a control batch that raises the bound if
+ * necessary. Errors are those of replica_tier_propose(). */
 MUST_CHECK enum pyr_err replica_tier_note_eviction(struct replica *replica,
                                                    struct record_offset start,
                                                    struct pyr_error *reterr);
 
-/** Return whether the log up to the committed raw @offset may be published in the object store. The
- * local log must never end before the published data, even if this node loses its WAL. So a log
- * without other replicas must be synced to its segments up to @offset; if it is not, this starts
- * the sync. Returns true on a full disk, because only uploads can free space. */
+/** Return whether the log up to @offset may be published in the object store. @offset must be
+ * committed, and counts internal entries too. The local log must never end before the published
+ * data, even if this node loses its WAL. So a log without other replicas must first be synced to
+ * its segments up to @offset; if it is not, this starts the sync. Returns true on a full disk,
+ * because only uploads can free space. */
 bool replica_tier_may_publish(struct replica *replica, int64_t offset);
 
-/** Return the first offset that the replicas keep on their disks, according to the committed
- * batches, even if this replica has not deleted the earlier records yet. */
+/** Return the committed local log start offset: the first offset that replicas keep on their own
+ * disks, rather than only in the object store. This replica may not have deleted the earlier
+ * records yet. */
 struct record_offset replica_local_start(const struct replica *replica);
 
 /** Return whether the log of @replica has a deletion of records that is not yet committed. */
 bool replica_has_pending_trim(const struct replica *replica);
 
-/** Record that tiering was turned on or off, by appending a tier mark with the new @phase and no
- * uploaded data. Errors are those of replica_tier_propose(). */
+/** Record that tiered storage was turned on or off, by appending a control batch
+ * (record/tier_mark.h) that lists no uploaded data. @phase counts how often the setting has
+ * changed. Errors are those of replica_tier_propose(). */
 MUST_CHECK enum pyr_err replica_tier_start_phase(struct replica *replica, uint32_t phase);
 
-/** Delete the records before @offset, including uploaded ones, like replica_delete_records(). */
+/** Delete the records before @offset, both locally and in the object store. Otherwise this works
+ * like replica_delete_records(). */
 MUST_CHECK enum pyr_err replica_trim(struct replica *replica,
                                      struct record_offset offset,
                                      struct replica_proposal *ret_proposal,
                                      struct pyr_error *reterr);
 
-/** Return the raw offset up to which retention may delete local data: the end of the uploaded data
- * in a tiered log (TIR-1), and otherwise the commit offset. */
+/** Return the offset up to which retention may delete local data. In a tiered log this is the end
+ * of the uploaded data (TIR-1), and otherwise the commit offset. Unlike the offsets that clients
+ * see, the result counts internal entries too. */
 int64_t replica_deletion_limit(const struct replica *replica);
 
-/** Make all replicas delete their local data below the first readable offset in the committed tier
- * mark. If @is_space_low, they also delete their uploaded segments, whatever the retention limits
- * are. Call this only while replica_tier_is_settled(). */
+/** Make all replicas of a tiered log delete their local data below the log start offset that is
+ * committed for the log as a whole, including the object store. If @is_space_low, they also delete
+ * the local segments that are already uploaded, regardless of the retention limits. Call this only
+ * while replica_tier_is_settled(). */
 MUST_CHECK enum pyr_err replica_tier_delete_local(struct replica *replica, bool is_space_low);
 
-/** Estimate the size and age of the local data from the record @offset on. */
+/** Estimate the size and age of the local data from @offset to the log end. @offset is an offset as
+ * clients see it, which does not count internal entries. */
 struct log_suffix replica_suffix(const struct replica *replica, int64_t offset);
 
 /** Return the offset below which all readable records of @replica are in the object store, or 0 if

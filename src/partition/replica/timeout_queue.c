@@ -41,8 +41,8 @@ void turn_release(struct replica *replica)
         queue->taken_count--;
         return;
     }
-    /* Run the next replica from a timer, so that messages which have already arrived are handled
-     * first. */
+    /* Run the next waiting replica from a timer instead of at once, so that messages which have
+     * already arrived are handled first. */
     struct replica *next = container_of(node, struct replica, turn.link);
     const struct shard *shard = next->partition->shard;
     next->turn.state = TURN_GRANTED;

@@ -22,13 +22,16 @@ MUST_CHECK bool replica_stable_offset(const struct replica *replica,
 /** Return whether the log of @replica has ever had a transaction, or this is not known yet. */
 bool replica_may_have_transactions(const struct replica *replica);
 
-/* The transactions that have no marker in a log. The fields after `count` describe the oldest. */
+/* A log's open transactions: those without a commit or abort marker yet. The fields after `count`
+ * describe the oldest of them. */
 struct open_transactions {
     int32_t count;
     int64_t producer_id;
     int16_t producer_epoch;
     struct offset_pair first;
-    int64_t age_ms; /* Age of the transaction by the log's clock, so up to a second too high. */
+    /* Age of the oldest open transaction. It can be up to a second too high, because the log
+     * records the time only once a second. */
+    int64_t age_ms;
 };
 
 /** Describe the open transactions of @replica. All fields are 0 if none is known. */
@@ -39,9 +42,10 @@ struct open_transactions replica_open_transactions(const struct replica *replica
  * `stable` are filled in here. If the log does not know the producer yet, the memory account
  * @account (io/budget.h) pays for its state; pass 0 if the account is unknown.
  *
- * The result is REPLICA_APPENDED, REPLICA_REPEATED or REPLICA_FULL. A marker without a transaction
- * number may also get REPLICA_FENCED or REPLICA_OLD, if its producer or coordinator epoch is out of
- * date. Errors are those of replica_raise_token().
+ * The result is REPLICA_APPENDED, REPLICA_REPEATED or REPLICA_FULL. The coordinator normally
+ * numbers each producer's transactions. A marker without such a number may also get REPLICA_FENCED
+ * or REPLICA_OLD, if its producer or coordinator epoch is out of date. Errors are those of
+ * replica_raise_token().
  */
 MUST_CHECK enum pyr_err replica_append_marker(struct replica *replica,
                                               const struct marker *marker,
