@@ -57,8 +57,10 @@ struct conditions {
     /* The highest log start offset set by any control batch, committed or not; see
      * conditions_start(). */
     int64_t start;
-    struct record_offset record_start; /* The same log start, as a record offset. */
-    int64_t internal_count;            /* Internal entries before the log end. */
+    /* The log start offset `start` as clients see it, not counting the log's internal entries. */
+    struct record_offset record_start;
+    /* Number of log entries that clients do not see, such as the start of an epoch. */
+    int64_t internal_count;
 };
 
 /* The conditions of an append. */
@@ -75,7 +77,8 @@ enum condition_action {
     CONDITION_RESPONSE, /* Respond without appending anything. */
 };
 
-/* These values are stored in the log (record/control.h) and in snapshots. */
+/* Why a conditional append was refused, if it was: a stale fencing token, or a wrong expected end
+ * offset. These values are stored in the log (record/control.h) and in snapshots. */
 enum condition_reason { CONDITION_HOLDS = 0, CONDITION_TOKEN = 1, CONDITION_END = 2 };
 
 struct condition_response {
@@ -96,8 +99,8 @@ void conditions_init(struct conditions *conditions,
                      uint32_t undo_count,
                      int64_t offset_start);
 
-/** Switch to the array @undos, which must hold all undo records in use. The caller may then free
- * the old array. */
+/** Move the records that undo uncommitted batches on a truncation to the array @undos, which must
+ * be large enough for them. The caller may then free the old array. */
 void conditions_move_undos(struct conditions *conditions,
                            struct condition_undo *undos,
                            uint32_t undo_count);
@@ -116,7 +119,9 @@ struct condition_batch {
     int64_t token; /* The fencing token that a control batch sets, or CONDITION_NONE. */
     int64_t start; /* Log start offset set by the batch, or CONDITION_NONE. */
     int64_t offset_end;
-    struct record_offset record_start; /* `start` as a record offset, or 0. */
+    /* The new log start offset as clients see it, not counting the log's internal entries; 0 if the
+     * batch sets none. */
+    struct record_offset record_start;
 };
 
 /** Apply @batch, the next batch of the log. */
@@ -126,7 +131,8 @@ void conditions_append(struct conditions *conditions, const struct condition_bat
  * determined. */
 int64_t conditions_start(const struct conditions *conditions);
 
-/** Like conditions_start(), but return the offset as users see it, without internal entries. */
+/** Return the committed log start offset as clients see it. Unlike the result of
+ * conditions_start(), it does not count the log's internal entries. */
 struct record_offset conditions_record_start(const struct conditions *conditions);
 
 /** Advance the commit offset to @offset_end. Changes below it can no longer be truncated, so drop

@@ -38,7 +38,8 @@
 /* One configuration of the log. */
 struct config_history_row {
     int64_t offset_end; /* End offset of the batch that holds this configuration. */
-    bool is_joint;      /* Joint consensus of `config` and `next`. */
+    /* True during joint consensus, when both `config` (old) and `next` (new) apply. */
+    bool is_joint;
     struct quorum_config config;
     struct quorum_config next; /* The target configuration; used only if is_joint is set. */
 };

@@ -14,13 +14,15 @@
 
 enum {
     PAGE_CELLS = 64,
-    /* What a cell and a detail are charged beyond their size: a share of the page's overhead, and
-     * the allocator's header. */
+    /* Bytes that the memory budget is charged beyond the size of the struct. For a table cell, this
+     * is its share of its page's overhead. For a struct producer_detail, it is the allocator's
+     * header. */
     CELL_OVERHEAD_BYTES = 1,
     DETAIL_OVERHEAD_BYTES = 32,
 };
 
-/* The highest offset of a batch that needs no detail. */
+/* The highest batch offset that fits in a struct producer_cell. A producer with a higher offset
+ * needs a separate struct producer_detail. */
 #define CELL_OFFSET_MAX ((INT64_C(1) << 48) - 1)
 
 enum cell_list { LIST_QUEUE, LIST_ACCOUNTS };
@@ -30,7 +32,7 @@ struct cell_links {
     uint32_t newer;
 };
 
-/* The rest of a producer that does not fit into its cell. */
+/* A separate allocation for a producer whose state does not fit into its fixed-size table cell. */
 struct producer_detail {
     int64_t offset_end;
     struct producer_txn txn;
@@ -41,10 +43,13 @@ struct producer_detail {
     struct producer_entry entries[];
 };
 
-/* The only batch of a producer without a detail. Its epoch and first sequence number are 0. */
+/* The compact form of a producer's first and only batch, stored in the producer's table cell to
+ * avoid a separate allocation. The producer epoch and first sequence number must be 0. */
 struct only_batch {
-    uint32_t offset_low;     /* The lower 32 bits of its offset. */
-    uint32_t internal_count; /* How far its record offset is below its offset. */
+    uint32_t offset_low; /* The lower 32 bits of the batch's first offset. */
+    /* Number of internal entries before the batch. Clients see the batch's offset minus this
+     * number. */
+    uint32_t internal_count;
 };
 
 struct producer_cell {
@@ -55,15 +60,20 @@ struct producer_cell {
         struct only_batch batch;
         /* The producer's full state; used if `record_count` is 0. */
         struct producer_detail *detail;
-        struct cell_links accounts; /* Links to the other accounts; used in the head of a queue. */
+        /* Used only in the head cell of a memory account's queue of producers: links to the head
+         * cells of the other accounts. */
+        struct cell_links accounts;
     } as;
 
-    uint16_t offset_high; /* The upper bits of the offset of the only batch. */
+    /* If the cell itself stores the producer's only batch: bits 32 to 47 of that batch's offset. */
+    uint16_t offset_high;
     uint16_t record_count;
     uint32_t stamp_s;
     struct cell_links queue;
-    uint32_t chain;  /* The next cell in the same hash bucket. */
-    uint32_t bucket; /* The first cell of the bucket with this index. It stays if the cell moves. */
+    uint32_t chain; /* The next cell in the same hash bucket. */
+    /* The cell array doubles as the hash table's bucket array. This is the first cell in the bucket
+     * that has this array index, and so it does not move with the rest of the cell. */
+    uint32_t bucket;
 };
 
 ASSERT_STATIC(sizeof(struct producer_cell) == 48, "a million producers fit into a node of 128 MiB");
@@ -113,8 +123,9 @@ static struct cell_charge charge_of(const struct producer_cell *cell)
                                 .bytes = (int64_t)bytes};
 }
 
-/* Update the memory budget for a cell whose charge changes from @before to @after. The charge of a
- * producer that keeps writing soon stops changing, and the budget then takes no lock. */
+/* Update the memory budget, because the bytes or the account charged for a table cell change from
+ * @before to @after. A producer that keeps writing soon reaches its full size. After that, nothing
+ * changes and the budget's lock is not taken. */
 static void change_charge(struct io *io, struct cell_charge before, struct cell_charge after)
 {
     if (before.account == after.account && before.use == after.use) {
@@ -375,7 +386,7 @@ static bool ensure_head(struct producer_table *table,
     return true;
 }
 
-/* Drop the head of the queue of @account if that queue is empty. */
+/* If the memory account @account has no producers left in its queue, free the queue's head cell. */
 static void drop_empty_head(struct producer_table *table, uint64_t account)
 {
     uint32_t head = find_head(table, account);

@@ -11,8 +11,8 @@
  * transactions, in the order of their first offsets. Any other producer is in the queue of its
  * account, in the order of the last writes.
  *
- * The table charges its memory to the accounts of the producers (io/budget.h), but never asks the
- * budget. Operations take constant time unless they say otherwise.
+ * The table charges its memory to the accounts of the producers (io/budget.h), but does not enforce
+ * their limits. Operations take constant time unless they say otherwise.
  *
  * A producer is addressed by its index. Index 0 means none, and any change of the table invalidates
  * all indexes. Not thread-safe.
@@ -26,7 +26,7 @@
 
 enum { PRODUCER_NO_ID = -1 };
 
-/* A remembered batch. */
+/* One of a producer's recent batches, remembered in order to detect duplicates. */
 struct producer_entry {
     int64_t offset_first;
     int64_t offset_end;
@@ -38,9 +38,12 @@ struct producer_entry {
 
 /* The transactions of one producer. All fields are 0 if it has had none. */
 struct producer_txn {
-    struct offset_pair first;  /* Where the latest transaction starts. */
-    int64_t start_ms;          /* The log's clock at that offset. */
-    int64_t number;            /* The highest transaction number in the producer's markers. */
+    struct offset_pair first; /* Where the latest transaction starts. */
+    /* When the producer's latest transaction started, by the time recorded in the log. */
+    int64_t start_ms;
+    /* The highest transaction number in the producer's markers. Unlike Kafka, the coordinator
+     * numbers each producer's transactions. */
+    int64_t number;
     int32_t coordinator_epoch; /* The coordinator epoch of the producer's last marker, or -1. */
     bool is_used;
     bool is_open;
@@ -54,10 +57,12 @@ struct producer_row {
     int64_t offset_end; /* End offset of its last batch or marker. */
     struct producer_txn txn;
     uint64_t account;
-    uint32_t stamp_s; /* The log's clock at that offset, in seconds since 1970. */
-    int16_t epoch;    /* Producer epoch of its last batch or marker. */
-    /* Number of remembered batches, all from the producer's latest epoch. It is 0 if a marker
-     * started that epoch. */
+    /* When the producer last wrote, by the time recorded in the log, in seconds since 1970. */
+    uint32_t stamp_s;
+    int16_t epoch; /* Producer epoch of its last batch or marker. */
+    /* Number of recent batches that are remembered to detect duplicates. All are from the
+     * producer's latest epoch. The count is 0 if the log has only a transaction marker for that
+     * epoch. */
     uint8_t count;
     /* The batches are in a ring of PRODUCER_BATCHES_REMEMBERED slots. This is the slot for the next
      * one. */
@@ -71,7 +76,8 @@ struct producer_table {
     uint64_t seed;
     struct producer_cell **pages;
     uint32_t page_count_max;
-    uint32_t cell_count; /* Number of cells, which is above the index of every producer. */
+    /* Number of cells (table entries) in use. Every producer's index is less than this. */
+    uint32_t cell_count;
     uint32_t producer_count;
 };
 
@@ -133,7 +139,7 @@ void producer_table_sort(struct producer_table *table);
 
 /* -- Changing -- */
 
-/* For producer_table_put(): the end of the queue. */
+/* Pass this to producer_table_put() as @older_id to place the producer at the end of its queue. */
 #define PRODUCER_AFTER_ALL INT64_C(-2)
 
 /**

@@ -153,12 +153,15 @@ static struct producer_response check_sequence(const struct producers *producers
     if (batch->epoch >= row->epoch && batch->sequence_first == 0) {
         return (struct producer_response){.result = PRODUCER_ACCEPTED};
     }
-    /* The log has only a marker for this epoch. If no coordinator sent that marker, the leader
-     * wrote it for a producer that it did not know, so treat the producer as unknown. */
+    /* For this producer epoch, the log has a transaction marker but no batches. A marker without a
+     * coordinator epoch was written by the leader itself, for a producer that it did not know. So
+     * treat the producer as unknown. */
     if (batch->is_transactional && batch->epoch == row->epoch && row->txn.coordinator_epoch < 0) {
         return check_unknown(producers, batch);
     }
-    if (batch->is_transactional && batch->epoch == row->epoch) { /* The log has only a marker. */
+    /* For this producer epoch, the log has only a transaction marker, and so knows no sequence
+     * number. */
+    if (batch->is_transactional && batch->epoch == row->epoch) {
         return (struct producer_response){.result = PRODUCER_UNKNOWN,
                                           .offset_end = row->offset_end};
     }
@@ -222,7 +225,8 @@ struct producer_response producers_check_marker(const struct producers *producer
     struct producer_response response = {.offset_end = row.offset_end};
     bool is_fenced = marker->producer_epoch < row.epoch;
     if (marker->number > 0) {
-        /* The coordinator epoch does not matter: every coordinator sends the same outcome. */
+        /* The marker identifies its transaction by number, so its coordinator epoch does not
+         * matter: old and new coordinators send the same outcome for that transaction. */
         bool is_repeat = marker->number <= row.txn.number && !MUTANT(txn_marker_repeated);
         response.result =
             is_repeat || is_fenced ? PRODUCER_DUPLICATE : PRODUCER_ACCEPTED; /* PRD-8 */
@@ -392,7 +396,8 @@ bool producers_append(struct producers *producers, const struct batch_sequence *
             row.count = 0;
         }
     }
-    /* An open transaction keeps its place in the queue. */
+    /* Open transactions are queued by their first offset, so a producer that has one keeps its
+     * place. Any other producer moves to the end of its queue. */
     int64_t older_id =
         row.txn.is_open ? producer_table_older_id(&producers->table, index) : PRODUCER_AFTER_ALL;
     if (batch->is_transactional && !row.txn.is_open) {
@@ -420,9 +425,9 @@ bool producers_append(struct producers *producers, const struct batch_sequence *
     return producer_table_put(&producers->table, &row, &entry, slot, older_id);
 }
 
-/* Close the transactions that seem open, but lie below @stable, the last stable offset that a later
- * marker has recorded. Their own markers were among damaged batches. Returns false if out of
- * memory. */
+/* Close the transactions that seem open, but began below @stable, the last stable offset that a
+ * later marker has recorded. They must have ended, so their own markers were among corrupt batches.
+ * Returns false if out of memory. */
 static bool close_ended_in_gap(struct producers *producers, int64_t stable)
 {
     struct producer_table *table = &producers->table;
@@ -464,8 +469,9 @@ bool producers_apply_marker(struct producers *producers,
     if (!producer_table_put(&producers->table, &row, NULL, 0, PRODUCER_AFTER_ALL)) {
         return false;
     }
-    /* Close other producers' transactions only for a committed marker, because a truncation could
-     * not reopen them. */
+    /* If corrupt batches were skipped, this marker's last stable offset can reveal that other
+     * producers' transactions have ended. Close those only if the marker is committed, because a
+     * truncation could not reopen them. */
     bool is_committed = offset_end <= producers->committed;
     if (producers->gap_end > 0 && is_committed &&
         !close_ended_in_gap(producers, marker->stable.raw)) {

@@ -12,8 +12,8 @@
  * is rebuilt from the log.
  *
  * There is no limit on the number of producers. A producer is forgotten only when the leader
- * appends an expiry record for its account (replica/producer_memory.c). That record cannot be
- * undone, so truncating it also rebuilds the state.
+ * appends a control batch that expires one user's idle producers (replica/producer_memory.c). That
+ * batch cannot be undone, so truncating it also rebuilds the state.
  *
  * As in Kafka, a producer that the log does not know may start at any sequence number. That rule
  * has two hazards. If the first of two pipelined batches is rejected and the second is accepted,
@@ -73,7 +73,9 @@ struct batch_sequence {
     /* The number of sequence numbers that the batch uses; at least 1. With PRODUCER_ANY_COUNT,
      * producers_check() recognizes a duplicate by its first sequence number alone. */
     int32_t sequence_count;
-    int64_t offset_first; /* The batch's first raw offset. producers_check() ignores it. */
+    /* The batch's first offset, counting the log's internal entries, which clients do not see.
+     * producers_check() ignores it. */
+    int64_t offset_first;
     int64_t offset_end;
     /* offset_first as users see it: not counting control batches. */
     struct record_offset record_offset;
@@ -87,16 +89,22 @@ struct batch_sequence {
      * offset here. By doing so the producer promises that the batch is not in the log below that
      * offset, and that none of its earlier batches is pending. */
     int64_t resume_position;
-    /* For producers_check(): the transaction that the coordinator has confirmed, or 0. */
+    /* The number of the transaction that the coordinator has confirmed for this batch, or 0. Unlike
+     * Kafka, the coordinator numbers each producer's transactions. Only producers_check() reads
+     * this. */
     int64_t txn_number;
-    /* With txn_number: the log must have a marker of the producer with at least this number. */
+    /* The number of the producer's latest transaction that ended without writing all its markers,
+     * because one of its topics had been deleted; 0 if none. A transactional batch is refused
+     * unless this log has a marker of the producer with at least this number. */
     int64_t txn_dropped_number;
 };
 
-/* The transactions of all producers. All fields are 0 if the log has had none. */
+/* A summary of the transactions of all producers of a log. All fields are 0 if the log has had no
+ * transaction. */
 struct producer_txns {
     struct offset_pair oldest; /* Where the oldest open transaction starts, if there is one. */
-    int64_t forgotten_id;      /* Highest transactional producer that was forgotten, or -1. */
+    /* Highest id of a transactional producer that the log has forgotten, or -1. */
+    int64_t forgotten_id;
     int32_t open_count;
     bool is_used;
 };
@@ -116,13 +124,14 @@ struct producer_clock {
     int64_t offset_end;
 };
 
-/* The part of the state that belongs to no single producer. */
+/* The part of a log's producer state that is not specific to one producer. */
 struct producers_header {
     int64_t offset_end; /* End offset of the last batch applied. */
     struct producer_txns txns;
     struct producer_evicted evicted;
     struct producer_clock clock;
-    uint64_t account; /* The account that pays for new producers. */
+    /* The memory budget account (io/budget.h) that is charged for new producers. */
+    uint64_t account;
 };
 
 /* The producer state before one batch, kept to undo that batch if the log is truncated. */
@@ -130,10 +139,14 @@ struct producer_undo {
     int64_t offset_end; /* End offset of the batch. */
     struct producers_header header;
     int64_t id; /* The producer that the batch changed, or PRODUCER_NO_ID. */
-    /* The producer's previous state. It has no id if the batch added the producer. */
+    /* The producer's previous state. Its id is PRODUCER_NO_ID if the batch added the producer. */
     struct producer_row row;
-    int64_t older_id; /* See producer_table_older_id(). */
-    bool has_entry;   /* The batch overwrote `entry`, which was in `row.next_slot`. */
+    /* The id of the producer that preceded this one in its queue, so that undoing the batch
+     * restores the order. */
+    int64_t older_id;
+    /* True if the batch replaced one of the producer's remembered batches. `entry` is the replaced
+     * one, and `row.next_slot` is its slot. */
+    bool has_entry;
     struct producer_entry entry;
 };
 
@@ -141,15 +154,19 @@ struct producer_undo {
 struct producers {
     struct producer_table table;
     struct producers_header header;
-    struct producer_undo *undos; /* The caller owns this array. */
+    /* A ring of records that undo uncommitted batches on a truncation. The caller owns this
+     * array. */
+    struct producer_undo *undos;
     uint32_t undo_count_max;
     uint32_t undo_first;
     uint32_t undo_count;
-    int64_t undo_start; /* The undo records do not reach below this offset. */
-    int64_t expiry_end; /* End offset of the last expiry record, which cannot be undone. */
+    int64_t undo_start; /* The producer state can be rolled back no further than this log offset. */
+    /* End offset of the last control batch that expired producers. Such a batch cannot be
+     * undone. */
+    int64_t expiry_end;
     int64_t committed;
-    /* The end of the last gap that was skipped while the log was applied, or 0. Snapshots do not
-     * store it. */
+    /* End offset of the last range of corrupt batches that had to be skipped when this state was
+     * built from the log, or 0. Snapshots do not store it. */
     int64_t gap_end;
 };
 
@@ -178,16 +195,17 @@ static inline int64_t producer_stamp_ms(const struct producer_row *row)
     return (int64_t)row->stamp_s * 1000;
 }
 
-/** Return whether the producer @row is new or is charged to the shared memory account. Its next
- * batch then assigns it to the account that the log names for new producers. */
+/** Return whether the memory of the producer @row is not charged to any user yet: the producer is
+ * new, or is charged to the shared account. Its next batch then assigns it to the account that the
+ * log currently specifies for new producers. */
 static inline bool producer_lacks_account(const struct producer_row *row)
 {
     return row->id == PRODUCER_NO_ID || row->account == ACCOUNT_PRODUCERS;
 }
 
-/** Move the undo records, which roll back producer state when the log is truncated, to the array
- * @undos. It needs one element for each uncommitted batch, and must not be empty when such a batch
- * is applied. */
+/** Move the undo records to the array @undos. They roll back the producer state when the log is
+ * truncated. The array needs one element for each uncommitted batch. It may have size 0 only until
+ * the first uncommitted batch is applied. */
 void producers_move_undos(struct producers *producers,
                           struct producer_undo *undos,
                           uint32_t undo_count);
@@ -200,13 +218,18 @@ enum producer_result {
     PRODUCER_DUPLICATE, /* Already appended; the response has its offsets. */
     PRODUCER_OLD,       /* An old sequence number that matches no remembered batch. */
     PRODUCER_GAP,       /* Earlier sequence numbers are missing. */
-    PRODUCER_FENCED,    /* The producer has a higher epoch. */
-    PRODUCER_UNKNOWN,   /* Cannot rule out a duplicate or reordered batch (PRD-5, PRD-6). */
-    PRODUCER_FULL, /* The leader has no memory for the batch. The checks here never return this. */
-    /* The batch would open a transaction, but has no txn_number, or the marker of the producer's
-     * previous transaction is still missing. */
+    PRODUCER_FENCED,    /* The log has seen a higher epoch of this producer. */
+    /* The log has no record of the producer, and cannot rule out that the batch is a duplicate or
+     * out of order (PRD-5, PRD-6). */
+    PRODUCER_UNKNOWN,
+    /* The leader's memory budget cannot cover the producer's state. Only the replica returns this
+     * result; producers_check() never does. */
+    PRODUCER_FULL,
+    /* The batch would open a transaction, but cannot yet. Either the coordinator has not confirmed
+     * that transaction, or the marker of the producer's previous transaction has not arrived. */
     PRODUCER_UNVERIFIED,
-    /* The batch's transaction has ended, or a plain batch was sent during a transaction. */
+    /* The batch's transaction has ended, or the producer sent a non-transactional batch while its
+     * transaction was open. */
     PRODUCER_WRONG_TXN,
 };
 
@@ -236,7 +259,8 @@ struct producer_response producers_check(const struct producers *producers,
  * The caller must then rebuild the state. */
 MUST_CHECK bool producers_append(struct producers *producers, const struct batch_sequence *batch);
 
-/** Return the state of producer @id, which has PRODUCER_NO_ID if the log does not know it. */
+/** Return the state of producer @id. If the log does not know that producer, the result has the id
+ * PRODUCER_NO_ID. */
 struct producer_row producers_find(const struct producers *producers, int64_t id);
 
 /** Return the state of the producer with the oldest open transaction. Its id is PRODUCER_NO_ID if
@@ -251,9 +275,9 @@ int32_t producers_last_sequence(const struct producers *producers, int64_t id);
 struct producer_response producers_check_marker(const struct producers *producers,
                                                 const struct marker *marker);
 
-/** Prepare the transaction @marker, which will be the log's next batch and will end at @end. Sets
- * marker->first to the start of its transaction, and marker->stable to the last stable offset after
- * it. */
+/** Fill in the transaction @marker, which will be the log's next batch and will end at @end. Sets
+ * marker->first to the offset at which the transaction began. Sets marker->stable to the last
+ * stable offset that the log will have once the marker is appended. */
 void producers_fill_marker(const struct producers *producers,
                            struct marker *marker,
                            struct offset_pair end);
@@ -278,8 +302,8 @@ void producers_apply_account(struct producers *producers, uint64_t account, int6
 
 /** Apply a control batch that ends at @offset_end and expires producers: forget those of the memory
  * account @account that last wrote before @limit_ms. This also expires the producers of the shared
- * account, ACCOUNT_PRODUCERS, because a replica that does not know a producer's account keeps it
- * there. */
+ * account, ACCOUNT_PRODUCERS, because a replica charges a producer to that account if it does not
+ * know the right one. */
 void producers_apply_expiry(struct producers *producers,
                             uint64_t account,
                             int64_t limit_ms,
@@ -300,14 +324,16 @@ MUST_CHECK bool producers_truncate(struct producers *producers, int64_t offset_e
 
 enum { PRODUCERS_HEADER_BYTES = 68 };
 
-/* What to encode. Producers that do not fit are evicted from the encoding, oldest first. */
+/* Selects the producer state to encode for a snapshot. If it does not all fit, the longest idle
+ * producers are left out. */
 struct producers_plan {
     int64_t offset; /* Encode the state as it was at this offset. */
     size_t bytes_max;
 
-    /* Set by producers_plan_encoding(). */
+    /* The size of the encoding; set by producers_plan_encoding(). */
     size_t bytes;
-    int64_t omitted_end; /* Leave out the producers that have not written above this offset. */
+    /* Leave out the producers whose last batch ends at or before this offset. */
+    int64_t omitted_end;
 };
 
 /** Compute the size of the encoded producer state, and which old producers to leave out so that it

@@ -23,8 +23,9 @@ struct producer_history {
     struct producer_entry entries[PRODUCER_BATCHES_REMEMBERED];
 };
 
-/* A producer is stored as groups of numbers. Each number is a varint that holds
- * the difference from the same field in the previous group of its kind. */
+/* In a snapshot, a producer is stored as several groups of numbers, such as one group for each
+ * recent batch. Each number is a varint that holds the difference from the same field in the
+ * previous group of the same kind. */
 struct field_group {
     uint64_t fields[GROUP_FIELDS];
 };
@@ -248,8 +249,9 @@ static const uint64_t *read_group(struct row_reader *reader, struct field_group 
     return previous->fields;
 }
 
-/* Mark @reader as corrupt unless @decoded equals @fields. @decoded was read back from the struct
- * that @fields were stored in, so they differ if a number did not fit its member. */
+/* Detect numbers that are out of range. The caller has stored the decoded numbers @fields in a
+ * struct, and read them back as @decoded. If the two differ, a number did not fit its struct
+ * member, so mark @reader as corrupt. */
 static void check_group(struct row_reader *reader,
                         const uint64_t *fields,
                         struct field_group decoded)

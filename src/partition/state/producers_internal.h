@@ -6,7 +6,7 @@
 
 #include "partition/state/producers.h"
 
-/* Sequences count modulo this: INT32_MAX is followed by 0. */
+/* Mask for sequence numbers, which wrap from INT32_MAX to 0. */
 #define SEQUENCE_MASK ((uint32_t)INT32_MAX)
 
 /** Return the sequence number that is @count after @sequence. */

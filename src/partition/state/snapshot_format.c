@@ -92,7 +92,8 @@ uint8_t *partition_state_encode(const struct partition_state *state,
         return NULL;
     }
     if (conditions.offset_end > 0 && epochs_is_forgotten(epochs, conditions.offset_end)) {
-        return NULL; /* The state is still far behind the log. */
+        /* The state is so far behind the log that the epoch at its offset is no longer known. */
+        return NULL;
     }
     struct producers_plan plan = {.offset = conditions.offset_end,
                                   .bytes_max = options.is_for_peer ? BATCH_BYTES_MAX
@@ -111,8 +112,9 @@ uint8_t *partition_state_encode(const struct partition_state *state,
     return data;
 }
 
-/* Return the size of the tier mark in the snapshot @data, or 0 if it has none. No flag says so: the
- * mark is present if the snapshot is longer than its other parts. */
+/* Return the size of the optional section of the snapshot @data that records uploads to the object
+ * store, or 0 if there is none. No flag marks this section: it is present if the snapshot is longer
+ * than its other sections add up to. */
 static size_t tier_bytes(struct bytes data)
 {
     size_t other_bytes =

@@ -144,8 +144,8 @@ static void tier_commit(struct tier_marks *tier, int64_t offset)
     }
 }
 
-/* Decode @batch, and return the changes that the caller must apply. The control batches that need
- * no memory, such as clock records, are applied to @state here. */
+/* Decode @batch, and return the changes that the caller must apply. Control batches that need no
+ * allocation, such as those that record the time, are applied to @state right here. */
 static struct step step_read(struct partition_state *state,
                              struct bytes batch,
                              const struct batch_header *header)

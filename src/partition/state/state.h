@@ -39,7 +39,8 @@
  *   FOL-2  a snapshot of a replica's derived state is loaded only if it matches the log: the epoch
  *          that the log has at the snapshot's offset must equal the epoch stored in the snapshot
  *   FOL-3  a snapshot of a replica's state reflects only batches that were already committed when
- *          the snapshot was taken. One for a peer may also reflect an expiry record that was not
+ *          the snapshot was taken. The exception is a snapshot that is sent to another replica,
+ *          which may also reflect an uncommitted control batch that expires producers
  *
  * Threads: only the thread that owns the shard. See docs/internals/replication.md and
  * docs/reference/formats/snapshot.md.
@@ -57,14 +58,18 @@
 
 #define SNAPSHOT_FILE_NAME SEGMENT_STATE_FILE_NAME
 
-/* The committed and the pending tier mark of a log. A leader appends a mark only when all earlier
- * ones are committed, so two are enough. */
+/* The committed and the uncommitted tier mark of a log. A tier mark is a control batch that records
+ * how much of the log is in the object store. A leader appends one only when all earlier ones are
+ * committed, so two are enough. */
 struct tier_marks {
     struct tier_mark committed;
     struct tier_mark pending;
-    /* End offset of the committed mark's batch; 0 if the mark came from a snapshot. */
+    /* End offset of the committed control batch that records upload progress; 0 if that record came
+     * from a snapshot. */
     int64_t committed_end;
-    int64_t pending_end; /* End offset of the pending mark's batch; 0 if no mark is pending. */
+    /* End offset of the uncommitted control batch that records upload progress; 0 if there is
+     * none. */
+    int64_t pending_end;
 };
 
 struct partition_state {
@@ -123,8 +128,8 @@ void partition_state_truncate(struct partition_state *state, int64_t offset);
 /** Advance the commit offset to @offset. */
 void partition_state_commit(struct partition_state *state, int64_t offset);
 
-/** Return the log's last tier mark (record/tier_mark.h), committed or not. It is zeroed if there is
- * none. */
+/** Return the log's newest record of how much of it is in the object store (record/tier_mark.h),
+ * committed or not. The result is zeroed if there is none. */
 const struct tier_mark *partition_state_newest_mark(const struct partition_state *state);
 
 /** Return whether both states are equal. */
@@ -135,8 +140,9 @@ bool partition_state_equal(const struct partition_state *left, const struct part
 #define SNAPSHOT_BYTES_MAX ((size_t)INT32_MAX)
 
 struct snapshot_options {
-    /* The snapshot must fit into a message. It also cannot wait for an expiry record to commit,
-     * because that commit may need the peer. */
+    /* True if the snapshot is sent to another replica, and so must fit into one message. Such a
+     * snapshot may also reflect an uncommitted expiry of producers. Waiting for that commit could
+     * deadlock, because the commit may need the receiving replica. */
     bool is_for_peer;
 };
 
@@ -154,7 +160,8 @@ uint8_t *partition_state_encode(const struct partition_state *state,
 struct snapshot_info {
     /* The snapshot's end offset, and the epoch of the last batch that it covers. */
     struct quorum_position position;
-    /* The log's newest clock record when the snapshot was taken, or 0. */
+    /* The newest time that the log had recorded, for retention, when the snapshot was taken, or
+     * 0. */
     int64_t clock_ms;
     bool has_members; /* `members` is set. */
     struct config_history_row members;
