@@ -19,7 +19,7 @@
 #include "partition/datadir/ballast.h"
 #include "partition/shard/internal.h"
 
-/* The checkpoint body of one new WAL. */
+/* The contents of the first checkpoint of one new shard's WAL: an entry for each of its logs. */
 struct checkpoint_body {
     uint8_t *data;
     size_t bytes;
@@ -33,7 +33,9 @@ struct reshard {
     struct shard_options options;   /* Reused for each shard. */
     struct checkpoint_body *tables; /* One per new WAL. */
     uint32_t shards;                /* The new shard count. */
-    uint32_t wal_generation;        /* The new WAL generation. */
+    /* The number in the names of the new WAL directories, which tells them apart from the old
+     * ones. */
+    uint32_t wal_generation;
 };
 
 /* -- Step 1: collect the checkpoint entries -- */

@@ -50,7 +50,8 @@ enum pyr_err dir_has_segments(struct io *io,
     return PYR_OK;
 }
 
-/* Check whether the log directory @path has a valid deleted.state file. */
+/* Check whether the log directory @path has a valid deleted.state file, in which a deleted log's
+ * state is saved so that the log can be restored. */
 static enum pyr_err dir_has_state(struct io *io,
                                   const char *path,
                                   const struct log_id *id,
@@ -119,7 +120,9 @@ static enum pyr_err orphan_on_loaded(struct log_load *load,
     return PYR_OK;
 }
 
-/* Open @orphan from its deleted.state file, or quarantine it if another log has its id. */
+/* Open @orphan, a log that was being restored after a deletion, from the state saved in its
+ * deleted.state file. If another log has the same id, move @orphan to the quarantine directory
+ * instead. */
 static enum pyr_err orphan_restore(struct shard *shard,
                                    struct shard_orphan *orphan,
                                    struct shard_report *report,

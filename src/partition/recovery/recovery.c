@@ -81,8 +81,9 @@ static void recover_batch(struct partition *partition, struct bytes batch, uint8
     }
 }
 
-/* If the cache is full, write cached data to segments. If the disk is full too, grow the cache (by
- * at most the WAL's size), because the store must start before it can free disk space. */
+/* If the cache is full, write cached data to segments to make space. If the disk is full too, grow
+ * the cache instead, by at most the WAL's size. Recovery must not fail here, because disk space can
+ * be freed only after startup. */
 enum pyr_err recovery_append(struct partition *partition,
                              struct bytes batch,
                              struct pyr_error *reterr)
@@ -147,7 +148,8 @@ enum pyr_err recovery_load_uncommitted(struct partition *partition,
                            partition->name);
         }
         recover_batch(partition, (struct bytes){batches.data, header.bytes}, space.data);
-        partition->holes.may_precede_run = true; /* The batch may have bypassed the WAL. */
+        /* The batch may have been written directly to its segment instead of to the WAL. */
+        partition->holes.may_precede_run = true;
         batches = bytes_after(batches, header.bytes);
     }
     return PYR_OK;
@@ -233,7 +235,8 @@ bool recovery_verify(void *ctx, const struct wal_replay_entry *entry)
     return batch_read_verified(batch, &header, NULL) == PYR_OK && header.bytes == batch.count;
 }
 
-/* Create the directory of @partition, which was opened as an inline log but must have had one. */
+/* Recreate the lost directory of @partition. The log was opened as a small log that never had a
+ * directory, but replay has shown that it must have had one. */
 static enum pyr_err recover_lost_dir(struct partition *partition, struct pyr_error *reterr)
 {
     partition->has_lost_dir = true;
@@ -266,8 +269,8 @@ static enum pyr_err recover_log(struct shard *shard,
         bool needs_dir = (*ret_partition)->is_metadata; /* FLU-1 */
         return needs_dir ? recover_lost_dir(*ret_partition, reterr) : PYR_OK;
     }
-    /* The damaged part of the WAL held the name of this log, which has no directory. Skip its
-     * entries. */
+    /* This log has no directory, and the WAL entry with its name was in a corrupt part of the WAL.
+     * The log cannot be opened, so skip its entries. */
     if (entry->follows_hole) {
         return PYR_OK;
     }
@@ -314,8 +317,9 @@ static enum pyr_err report_gap(const struct partition *partition,
                    partition->name, offset, partition->offset_end);
 }
 
-/* Read back the batches that bypassed the WAL with @entry. If recovery has rebuilt their segment,
- * the new file ends at the recovery point, so also look in the old file in quarantine/. */
+/* Read the batches that the WAL @entry refers to, which were written directly to a segment. If
+ * recovery has rebuilt that segment, the new file lacks the data written since the checkpoint, so
+ * also look in the old file in quarantine/. */
 static enum pyr_err read_bypassed(const struct partition *partition,
                                   const struct wal_entry *entry,
                                   struct bypass_read *ret_read,
@@ -343,10 +347,10 @@ static enum pyr_err read_bypassed(const struct partition *partition,
     return PYR_OK;
 }
 
-/* Replay the batches of an @entry that bypassed the WAL, by reading them from their segment. In a
- * replica with peers, they may be missing legitimately: a later entry may have truncated them, and
- * other batches overwritten them. Missing batches therefore count as damage only if the end of
- * replay shows no such truncation. */
+/* Replay an @entry whose batches were written directly to their segment instead of to the WAL, by
+ * reading them from that segment. If the log has other replicas, the batches can be missing without
+ * any corruption: they may have been truncated later and then overwritten. So missing batches count
+ * as corruption only if the rest of the WAL has no such truncation. */
 static enum pyr_err recover_indirect(struct partition *partition,
                                      const struct wal_entry *entry,
                                      struct shard_report *report,
@@ -360,7 +364,8 @@ static enum pyr_err recover_indirect(struct partition *partition,
         err = wal_discard_if_torn(partition->shard->wal, &is_torn, reterr);
     }
     if (is_torn) {
-        /* The entry is no longer in the WAL, so the next one takes its number (PAR-5). */
+        /* The entry was torn by a crash and has been discarded from the WAL. The log's next entry
+         * reuses its number (PAR-5). */
         partition->entry_seen = entry->number - 1;
         partition->entry_number = MAX(partition->entry_seen, partition->entry_checkpointed);
         io_free(partition->shard->io, read.memory);
@@ -377,9 +382,9 @@ static enum pyr_err recover_indirect(struct partition *partition,
         segment_bypass_add(partition->segments, ref->position,
                            (size_t)(read.position - ref->position) + read.batches.count);
     }
-    /* A log without other replicas takes the batches even if they now belong at another file
-     * position. That happens after a placeholder for lost records, which is shorter than the
-     * original batch. */
+    /* The batches may no longer belong at the file position where they were found. That happens if
+     * earlier records were lost, because their placeholder is shorter than they were. A log without
+     * other replicas appends the batches anyway, since it cannot fetch them again. */
     bool is_only_copy = holes_is_only_copy(partition);
     struct batch_iter iter = {.rest = read.batches};
     while (err == PYR_OK && (is_in_place || is_only_copy) && batch_iter_next(&iter)) {
@@ -404,8 +409,9 @@ static enum pyr_err recover_indirect(struct partition *partition,
     return holes_append_lost(partition, &end, reterr);
 }
 
-/* Apply the parts of the WAL @entry that do not change the log's batches: statistics, the clock,
- * the peers' acknowledgements, and the log end from before any damage. */
+/* Apply the parts of the WAL @entry that do not change the log's batches. These are statistics, the
+ * time for retention, the positions that other replicas have acknowledged, and where the log ended
+ * before any corruption shortened it. */
 static void note_entry(struct partition *partition,
                        const struct wal_entry *entry,
                        struct shard_report *report)
@@ -472,7 +478,8 @@ static enum pyr_err apply_entry(struct partition *partition,
         break;
     case REPLAY_RESET:
         if (partition->is_inline && !MUTANT(inline_reset_replayed)) {
-            /* INL-1: the snapshot that replaced the batches was in the directory. */
+            /* INL-1: a reset saves a snapshot in the log's directory. This log has no directory, so
+             * the directory must have been lost. */
             TRY(recover_lost_dir(partition, reterr));
         }
         return reset_replay(partition, entry, reterr);
@@ -563,7 +570,7 @@ static enum pyr_err recover_segment_ends(struct shard *shard, struct pyr_error *
     return PYR_OK;
 }
 
-/* Mark all that was replayed as durable, and tell the WAL where each log ends. */
+/* Mark all replayed data as durable, and tell the WAL where each log ends. */
 static void finish_replayed_logs(struct shard *shard)
 {
     for (struct partition *at = shard->partitions; at; at = at->next) {

@@ -40,8 +40,9 @@ MUST_CHECK enum pyr_err orphans_add(struct shard *shard,
                                     struct partition **ret_partition,
                                     struct pyr_error *reterr);
 
-/** Call orphans_add() for each log directory that neither the checkpoint nor the replayed WAL
- * mentions. This is for a damaged WAL, whose lost part may have held the entries of those logs. */
+/** Add to the shard, as an empty log, each log directory that neither the checkpoint nor the
+ * replayed WAL mentions. Call this if part of the WAL is corrupt, because that part may have held
+ * the entries of those logs. */
 MUST_CHECK enum pyr_err orphans_add_rest(struct shard *shard,
                                          struct shard_report *report,
                                          struct pyr_error *reterr);

@@ -27,7 +27,8 @@ static enum replay_action decide_truncate(struct replay_log *log, int64_t offset
     if (offset >= log->offset_end) {
         return REPLAY_KEEP;
     }
-    /* The truncation may predate the recovered commit offset. */
+    /* The truncation may be older than the commit offset that recovery already knows. Keep the
+     * committed batches in that case. */
     log->offset_end = MAX(offset, log->offset_committed);
     return REPLAY_TRUNCATE;
 }

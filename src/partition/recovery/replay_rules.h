@@ -15,22 +15,28 @@ struct replay_log {
     int64_t offset_end;
     int64_t offset_committed;
     int32_t epoch_last;
-    uint64_t entry_checkpointed; /* The checkpoint covers the log's entries up to this number. */
+    /* Each log numbers its WAL entries. The checkpoint covers those up to this number. */
+    uint64_t entry_checkpointed;
     bool is_replicated;
-    /* The batch at offset_end bypassed the WAL and is not in its segment. That is an error only if
-     * no later entry truncates the batch. */
+    /* The batch at offset_end should have been written directly to its segment, but is not there.
+     * That is an error only if no later WAL entry truncates the batch. */
     bool is_bypass_missing;
 };
 
 enum replay_action {
-    REPLAY_IGNORE, /* The checkpoint covers the entry, which could undo a later one. */
-    REPLAY_KEEP,   /* The log's batches stay as they are. */
+    /* Skip the entry. The checkpoint already includes its effect, and replaying it could undo a
+     * later change. */
+    REPLAY_IGNORE,
+    REPLAY_KEEP, /* The log's batches stay as they are. */
     REPLAY_APPEND,
-    REPLAY_READ_SEGMENT, /* Append the batches that bypassed the WAL, from the log end on. */
-    REPLAY_TRUNCATE,     /* Truncate the log to its new offset_end. */
-    REPLAY_RESET,        /* Empty the log, and continue it at the entry's offset. */
-    REPLAY_GAP,          /* The entry appends past the log end. */
-    REPLAY_CONFLICT,     /* The entry would remove records of an unreplicated log. */
+    /* The entry's batches were written directly to the segment, not to the WAL. Read them from
+     * there, and append those that the log does not have yet. */
+    REPLAY_READ_SEGMENT,
+    REPLAY_TRUNCATE, /* Truncate the log to its new offset_end. */
+    REPLAY_RESET,    /* Empty the log, and continue it at the entry's offset. */
+    REPLAY_GAP, /* Error: the entry's batch starts beyond the log end, so batches are missing. */
+    /* Error: the entry would truncate an unreplicated log, which is never truncated. */
+    REPLAY_CONFLICT,
 };
 
 /** Decide how replaying the WAL @entry changes @log, and return the action that the caller must
