@@ -18,7 +18,8 @@ from pathlib import Path
 
 import build
 
-FALLBACK = "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/debian bookworm main\n"
+KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
+FALLBACK = f"deb [signed-by={KEYRING}] http://deb.debian.org/debian bookworm main\n"
 
 
 def write_sources(directory, etc=Path("/etc/apt")):
@@ -38,6 +39,19 @@ def write_sources(directory, etc=Path("/etc/apt")):
         path.write_text(re.sub(r"^deb(\s.*)", r"deb\1\ndeb-src\1", re.sub(r"^deb-src.*\n", "", text, flags=re.M), flags=re.M))
 
 
+def write_release_sources(directory, release):
+    """Write the apt sources of Debian's @release, such as trixie, and of its security fixes into @directory."""
+    directory.mkdir(parents=True)
+    suites = [("debian", release), ("debian", f"{release}-updates"), ("debian-security", f"{release}-security")]
+    (directory / "debian.list").write_text(
+        "".join(
+            f"{kind} [signed-by={KEYRING}] http://deb.debian.org/{archive} {suite} main\n"
+            for archive, suite in suites
+            for kind in ("deb", "deb-src")
+        )
+    )
+
+
 def make_relative(root):
     """Rewrite the absolute symbolic links under @root to point inside @root."""
     for directory, _, names in os.walk(root):
@@ -49,12 +63,18 @@ def make_relative(root):
                 link.symlink_to(os.path.relpath(target, directory))
 
 
-def configure_apt(arch, directory):
-    """Download the lists of Debian's packages for @arch and of their sources into @directory. Return the apt-get command for them."""
+def configure_apt(arch, directory, release=None):
+    """Download the lists of Debian's packages for @arch and of their sources into @directory. Return the apt-get command for them.
+
+    The packages are those of Debian's @release, and by default those of this system's release.
+    """
     for name in ("lists/partial", "cache/archives/partial"):
         (directory / name).mkdir(parents=True)
     (directory / "status").touch()
-    write_sources(directory / "sources")
+    if release:
+        write_release_sources(directory / "sources", release)
+    else:
+        write_sources(directory / "sources")
     # Use a configuration file, because the paths may contain spaces.
     (directory / "apt.conf").write_text(
         "".join(
@@ -75,7 +95,8 @@ def configure_apt(arch, directory):
         )
     )
     apt = ["apt-get", "-c", directory / "apt.conf", "-q"]
-    build.prepare(*apt, "update")
+    # By default, apt only warns if a source is unreachable, and the packages would lack their security fixes.
+    build.prepare(*apt, "update", "--error-on=any")
     return apt
 
 

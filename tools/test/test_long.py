@@ -42,6 +42,14 @@ class Sysroot(TempDirCase):
         sysroot.write_sources(self.directory / "out", self.directory / "none")
         self.assertEqual([path.name for path in (self.directory / "out").iterdir()], ["debian.list"])
 
+    def test_release_sources(self):
+        """the sources of a named release include its security fixes, and all must be signed with Debian's keys"""
+        sysroot.write_release_sources(self.directory / "out", "x")
+        rows = [line.split() for line in (self.directory / "out/debian.list").read_text().splitlines()]
+        self.assertEqual({row[1] for row in rows}, {"[signed-by=/usr/share/keyrings/debian-archive-keyring.gpg]"})
+        for kind in "deb", "deb-src":
+            self.assertEqual([row[3] for row in rows if row[0] == kind], ["x", "x-updates", "x-security"])
+
     def test_links(self):
         """an absolute link points into the sysroot, not into the host system"""
         for name in ("lib", "usr/lib"):
