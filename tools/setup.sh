@@ -39,7 +39,8 @@ packages_run=(
 # Only the compiler for the other architecture is a separate package.
 [ "$HOSTTYPE" = aarch64 ] && cross_compiler=g++-x86-64-linux-gnu || cross_compiler=g++-aarch64-linux-gnu
 packages_package=(
-    debhelper dpkg-dev make patch cmake nasm buildah python3-venv python3-dev ca-certificates "$cross_compiler"
+    debhelper dpkg-dev make patch cmake nasm buildah python3-venv python3-dev ca-certificates debian-archive-keyring
+    "$cross_compiler"
 )
 packages_test=(
     binutils mold libcmocka-dev kcat sqlite3 mandoc e2fsprogs mount util-linux procps
@@ -56,7 +57,7 @@ packages_interop+=("${packages_package[@]}" lintian debootstrap systemd python3-
 command -v go >/dev/null || packages_interop+=(golang-go)
 command -v npm >/dev/null || packages_clients+=(npm)
 packages_platforms=(debootstrap git xfsprogs btrfs-progs qemu-user-static gcc-s390x-linux-gnu "$cross_compiler")
-packages_guest=(qemu-system-x86 qemu-utils mmdebstrap debian-archive-keyring)
+packages_guest=(qemu-system-x86 qemu-utils mmdebstrap)
 
 # The optional packages, and the effect of their absence.
 declare -A optional=(

@@ -90,6 +90,17 @@ class Archive(Case):
             self.assertIn("Copyright", (tree / "licenses" / f"{name}.txt").read_text())
         self.assertNotRegex(run("nm", tree / "pyralog"), r" (gnutls_|mbedtls_|json_loads\b)")
 
+    def test_versions(self):
+        """archive: the program contains Debian 13's versions of the libraries, and components.json lists them"""
+        tree = self.unpack()
+        listed = {row["name"]: row["version"] for row in json.loads((tree / "components.json").read_text())["components"]}
+        for name, series in {"curl": "8.14.", "librdkafka": "2.8.", "openssl": "3.5.", "sqlite3": "3.46."}.items():
+            self.assertTrue(listed[name].startswith(series), f"components.json lists {name} {listed[name]}")
+        program = (tree / "pyralog").read_bytes()
+        for name in "openssl", "sqlite3":  # The other libraries leave no version string in the program.
+            version = listed[name].partition("-")[0]
+            self.assertTrue(version.encode() in program, f"the program does not contain {name} {version}")
+
     def test_empty_chroot(self):
         """archive: an ordinary user runs the README's tour in a root directory that has only the program"""
         if os.geteuid() != 0:

@@ -10,7 +10,7 @@ import yaml
 from engine import EngineCase, unpack_image
 from shared import ROOT
 
-IMAGE_BYTES_MAX = 25_000_000
+IMAGE_BYTES_MAX = 28_000_000
 
 
 def kafka_environment(number):

@@ -17,8 +17,8 @@ COMMON_LICENSES = ["GPL-3", "LGPL-2.1", "MPL-2.0", "BSD"]
 NOTICE = """Pyralog is licensed under Apache-2.0; see ../LICENSE. Its programs contain the libraries below, and the container image also
 contains ca-certificates. This directory has the copyright notices of each, and ../components.json lists them for scanners.
 
-All are Debian's versions. `apt-get source NAME=VERSION` or https://snapshot.debian.org provides their source code. To link the
-programs with a modified library, as the LGPL allows, run tools/package.sh in Pyralog's source code.
+All are Debian 13's versions. `apt-get source NAME=VERSION` or https://snapshot.debian.org provides their source code. To link
+the programs with a modified library, as the LGPL allows, run tools/package.sh in Pyralog's source code.
 
 """
 
@@ -29,7 +29,7 @@ def cross_file(target):
     path = target.directory / "machine.ini"
     path.write_text(f"""[binaries]
 c = {target.compiler!r}
-cpp = {[f"{target.triplet}-g++", *target.compiler[1:]]!r}
+cpp = {target.cpp_compiler!r}
 pkgconfig = 'pkg-config'
 {tools}
 [host_machine]

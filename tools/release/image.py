@@ -6,6 +6,7 @@ import tempfile
 from pathlib import Path
 
 import sysroot
+from .libraries import RELEASE
 from .target import OUTPUT, ROOT, VERSION, run, source_time
 
 # The node may write to these. Compose files for Apache's image keep their data in the last two.
@@ -46,7 +47,7 @@ def provide_shell(target):
     if not directory.exists():
         with tempfile.TemporaryDirectory(dir=target.directory) as name:
             scratch = Path(name)
-            files = sysroot.unpack(sysroot.configure_apt(target.arch, scratch), SHELL_PACKAGES, scratch, scratch / "root")
+            files = sysroot.unpack(sysroot.configure_apt(target.arch, scratch, RELEASE), SHELL_PACKAGES, scratch, scratch / "root")
             (scratch / "root" / "versions").write_text(
                 "".join(
                     run("dpkg-deb", "--show", "--showformat=${source:Package} ${source:Version}\\n", file)
@@ -67,8 +68,8 @@ def write_kafka_context(target):
         (root / path).write_bytes(content)
         (root / path).chmod(0o755)
 
-    install("bin/bash", (shell / "bin/bash-static").read_bytes())
-    install("bin/busybox", (shell / "bin/busybox").read_bytes())
+    install("bin/bash", (shell / "usr/bin/bash-static").read_bytes())
+    install("bin/busybox", (shell / "usr/bin/busybox").read_bytes())
     (root / "bin/sh").symlink_to("bash")  # Health checks use its /dev/tcp.
     for name in BUSYBOX_COMMANDS.split():
         (root / "bin" / name).symlink_to("busybox")
@@ -84,7 +85,7 @@ def write_kafka_context(target):
     for name in ("GPL-2", "GPL-3"):
         shutil.copy(Path("/usr/share/common-licenses", name), licenses / f"{name}.txt")
     (licenses / "README.txt").write_text(
-        "These programs are Debian's. `apt-get source NAME=VERSION` or https://snapshot.debian.org provides their source code.\n\n"
+        "These programs are Debian 13's. `apt-get source NAME=VERSION` or https://snapshot.debian.org provides their source code.\n\n"
         + (shell / "versions").read_text()
     )
 

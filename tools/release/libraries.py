@@ -16,10 +16,12 @@ from pathlib import Path
 import sysroot
 from .target import run
 
+# The Debian release that provides the libraries, whichever release runs the build.
+RELEASE = "trixie"
 # The package with the static library, and the license under which Pyralog uses it.
 BINARIES = {
     "libc6-dev": "LGPL-2.1-or-later",
-    "libstdc++-12-dev": "GPL-3.0-or-later WITH GCC-exception-3.1",
+    "libstdc++-14-dev": "GPL-3.0-or-later WITH GCC-exception-3.1",
     "libssl-dev": "Apache-2.0",
     "liburing-dev": "MIT",
     "liblz4-dev": "BSD-2-Clause",
@@ -99,14 +101,17 @@ def build_curl(target, source):
             "CURL_CA_FALLBACK": "ON",
             "BUILD_CURL_EXE": "OFF",
             "BUILD_TESTING": "OFF",
+            "BUILD_EXAMPLES": "OFF",
+            "BUILD_LIBCURL_DOCS": "OFF",
+            "BUILD_MISC_DOCS": "OFF",
             "CURL_USE_LIBSSH2": "OFF",
             "CURL_USE_LIBPSL": "OFF",
             "USE_LIBIDN2": "OFF",
             "CURL_ZLIB": "OFF",
+            "CURL_ZSTD": "OFF",
             "CURL_DISABLE_COOKIES": "ON",
             "CURL_DISABLE_NTLM": "ON",
             "CURL_DISABLE_DOH": "ON",
-            "HAVE_POLL_FINE": "1",
         },
     )
     write_pkg_config(target, "libcurl", "curl", source, "libssl libcrypto")  # Its own names shared libraries.
@@ -200,6 +205,9 @@ def add_binaries(target, apt):
                     "copyright": str(target.sysroot / "usr" / "share" / "doc" / name / "copyright"),
                 }
             )
+    # The packages have all files in /usr, but the linker scripts of the C library still name /lib and /lib64.
+    for name in ("lib", "lib64"):
+        (target.sysroot / name).symlink_to(f"usr/{name}")
     # Without these links, the linker can only choose the static libraries. The Python extension needs the shared C library.
     for link in target.libdir.glob("*.so"):
         if link.name not in ("libc.so", "libm.so"):
@@ -216,11 +224,14 @@ def add_source(target, apt, name):
     run(*apt, "source", "--only-source", name, cwd=directory)
     (source,) = (path for path in directory.iterdir() if path.is_dir())
     build(target, source)
+    notices = source / "debian" / "copyright"
+    if name == "librdkafka":
+        notices = source / "LICENSES.txt"  # Debian's file omits nanopb and OpenTelemetry, which librdkafka contains.
     return {
         "name": name,
         "version": run("dpkg-parsechangelog", "-SVersion", cwd=source).strip(),
         "license": license_id,
-        "copyright": str(source / "debian" / "copyright"),
+        "copyright": str(notices),
     }
 
 
@@ -230,7 +241,7 @@ def provide(target, report):
     if not stamp.exists():
         shutil.rmtree(target.directory, ignore_errors=True)
         report("downloading libraries")
-        apt = sysroot.configure_apt(target.arch, target.directory / "apt")
+        apt = sysroot.configure_apt(target.arch, target.directory / "apt", RELEASE)
         components = add_binaries(target, apt)
         report(f"compiling {', '.join(SOURCES)}")
         # Much of the time goes to configure scripts, which use one core.
