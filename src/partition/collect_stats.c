@@ -35,7 +35,7 @@ void partition_collect_log(const struct partition *partition, struct reported_re
     replica->committed = bounds.committed.value;
     replica->end = bounds.end.value;
     replica->quarantined = partition->quarantined;
-    replica->bytes = segment_log_bytes(partition->segments);
+    replica->bytes = segment_log_bytes(partition->segments) + partition->cached.bytes_unwritten;
 }
 
 struct stats_partition *partition_collect_stats(const struct partition *partition,

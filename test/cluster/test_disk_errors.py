@@ -133,11 +133,7 @@ class DiskErrors(unittest.TestCase):
         for partition in range(4):
             cluster.type("produce", f"--partition={partition}", "bulk", lines=("x" * 999 + "\n") * 22000).check_returncode()
         cluster.type("cluster", "remove", "--cancel", "2").check_returncode()
-        # The size of a partition does not yet include the records that were just written.
-        harness.wait_for(
-            "the plan knows that node 2 is too small",
-            lambda: "node 2 has too little free disk space" in cluster.type("cluster", "rebalance", "--dry-run").stdout,
-        )
+        self.assertIn("node 2 has too little free disk space", cluster.type("cluster", "rebalance", "--dry-run").stdout)
         cluster.type("topic", "alter", "--replicas=2", "bulk").check_returncode()
         harness.wait_for("a full disk", lambda: "has been full" in cluster.type("why").stdout)
         cluster.stop(2)  # Flushes the write cache.

@@ -103,6 +103,17 @@ class Membership(unittest.TestCase):
         self.assertEqual([move["to"] for move in moves], [[2]])
         self.assertGreater(time.monotonic() - begun, 2.5)  # No pause follows the last message.
 
+    def test_size_of_unflushed_records(self):
+        """membership: rebalance counts the records that are still in the write cache"""
+        self.cluster = self.enterContext(harness.Cluster(2, SETTINGS | {"storage.cache_config.max_buffer_time_ms": 60000}))
+        self.cluster.start()
+        self.pyralog("cluster", "remove", "2")
+        self.pyralog("topic", "create", "--partitions=2", "orders")
+        self.pyralog("cluster", "remove", "--cancel", "2")
+        for partition in 0, 1:
+            self.pyralog("produce", f"--partition={partition}", "orders", lines=("x" * 1000 + "\n") * 10)
+        self.assertRegex(self.pyralog("cluster", "rebalance", "--dry-run"), r"nodes 1 -> 2 \(10(\.\d)? KiB\)")
+
     def test_stuck_move(self):
         """membership: moves to a dead node are diagnosed, and reverted by --cancel and by cluster remove"""
         cluster = self.start(4)
