@@ -750,6 +750,33 @@ static enum segment_status probe_digest(struct probe *digest, struct segment_inf
     return SEGMENT_STATUS_GOOD;
 }
 
+enum pyr_err segment_probe_digest(struct io *io,
+                                  const char *dir,
+                                  const struct segment_identity *identity,
+                                  enum segment_suffix suffix,
+                                  struct segment_info *ret_info,
+                                  struct pyr_error *reterr)
+{
+    struct segment_info info = {.identity = *identity, .time_last = -1};
+    struct probe probe = {.io = io};
+    char path[PATH_BYTES_MAX];
+
+    segment_path(path, dir, identity->offset_base, SEGMENT_KIND_DIGEST, suffix);
+    int errnum = io_open(io, path, IO_OPEN_READ, &probe.file);
+    if (errnum == ENOENT) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "'%s' is missing", path);
+    }
+    TRY(err_check_errno(reterr, errnum, "open '%s'", path));
+    enum segment_status status = probe_digest(&probe, &info);
+    io_close(io, probe.file);
+    TRY(err_check_errno(reterr, probe.error, "read '%s'", path));
+    if (status != SEGMENT_STATUS_GOOD) {
+        return err_set(reterr, PYR_ERR_CORRUPT, "'%s' is damaged", path);
+    }
+    *ret_info = info;
+    return PYR_OK;
+}
+
 /* Return whether the sizes of the .index and .timeindex files, and the last indexed timestamp,
  * match the last entry of the segment's checksummed index (.digest file). */
 static bool is_index_good(struct io *io, const char *dir, struct segment_info *info)

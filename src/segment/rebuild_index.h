@@ -85,6 +85,15 @@ MUST_CHECK enum pyr_err segment_probe(struct io *io,
                                       struct segment_info *ret_info,
                                       struct pyr_error *reterr);
 
+/** Describe a sealed segment in @ret_info from the first and last entries of its .digest file with
+ * @suffix. Returns PYR_ERR_NOT_FOUND if it is missing, and PYR_ERR_CORRUPT if it is damaged. */
+MUST_CHECK enum pyr_err segment_probe_digest(struct io *io,
+                                             const char *dir,
+                                             const struct segment_identity *identity,
+                                             enum segment_suffix suffix,
+                                             struct segment_info *ret_info,
+                                             struct pyr_error *reterr);
+
 /** Rebuild a sealed segment's .index and .timeindex from its checksum index (.digest file). With
  * @is_dry_run, only check them. *@ret_rebuilt is the number of files that were wrong. */
 MUST_CHECK enum pyr_err segment_rebuild_index(struct io *io,

@@ -4,9 +4,12 @@
  *
  *   1  write and sync the four *.cleaned files        recovery discards them
  *   2  rename .log.cleaned to .log.swap, sync dir     from here, recovery finishes the swap
- *   3  rename the three index files, and the copies of a mirrored log, into place
- *   4  delete the other input segments
+ *   3  delete the other input segments, sync dir
+ *   4  rename the three index files, and the copies of a mirrored log, into place, sync dir
  *   5  rename .log.swap to .log, sync dir
+ *
+ * Only the output's .digest says which segments were inputs. Step 3 is durable before that file
+ * gets its final name, so recovery can finish the swap even if the renamed file is then lost.
  */
 #include "segment/remove.h"
 
@@ -195,12 +198,13 @@ static enum pyr_err finish_swap(struct io *io,
     const enum segment_suffix last[2] = {SEGMENT_SUFFIX_SWAP, SEGMENT_SUFFIX_NONE};
 
     ASSERT(offset_end >= offset_base);
+    TRY(remove_inputs(io, dir, entries, offset_base, offset_end, reterr));
+    TRY(sync_dir(io, dir, reterr));
     for (enum segment_kind kind = 1; kind < SEGMENT_KIND_COUNT; kind++) {
         TRY(rename_kind(io, dir, offset_base, kind, sides, reterr));
     }
     TRY(rename_kind(io, dir, offset_base, SEGMENT_KIND_LOG, copies, reterr));
     TRY(rename_kind(io, dir, offset_base, SEGMENT_KIND_DIGEST, copies, reterr));
-    TRY(remove_inputs(io, dir, entries, offset_base, offset_end, reterr));
     TRY(sync_dir(io, dir, reterr));
     TRY(rename_kind(io, dir, offset_base, SEGMENT_KIND_LOG, last, reterr));
     return sync_dir(io, dir, reterr);
@@ -229,27 +233,68 @@ enum pyr_err segment_swap(struct io *io,
     return finish_swap(io, dir, entries, offset_base, offset_end, reterr);
 }
 
-/* Read the end offset of a compacted segment (.log.swap) from its sparse index (.digest). First
- * rename that index into place, if it still has the .cleaned suffix. */
+static bool is_lost_or_damaged(enum pyr_err err)
+{
+    return err == PYR_ERR_NOT_FOUND || err == PYR_ERR_CORRUPT;
+}
+
+/* If the output of an interrupted swap has lost its .digest, put the second copy in its place. */
+static enum pyr_err restore_output_digest(struct io *io,
+                                          const char *dir,
+                                          const struct segment_identity *identity,
+                                          struct pyr_error *reterr)
+{
+    const enum segment_suffix names[] = {SEGMENT_SUFFIX_CLEANED, SEGMENT_SUFFIX_NONE};
+
+    const enum segment_suffix promotion[2] = {SEGMENT_SUFFIX_COPY_NEW, SEGMENT_SUFFIX_CLEANED};
+    struct segment_info copy;
+
+    enum pyr_err err =
+        segment_probe_digest(io, dir, identity, SEGMENT_SUFFIX_COPY_NEW, &copy, reterr);
+    if (err != PYR_OK) {
+        return is_lost_or_damaged(err) ? PYR_OK : err;
+    }
+    for (size_t index = 0; index < COUNT_OF(names); index++) {
+        struct segment_info first;
+        err = segment_probe_digest(io, dir, identity, names[index], &first, reterr);
+        if (is_lost_or_damaged(err)) {
+            continue;
+        }
+        TRY(err);
+        bool is_output = first.end.offset == copy.end.offset && first.end.digest == copy.end.digest;
+        if (is_output) {
+            return PYR_OK;
+        }
+    }
+    return rename_kind(io, dir, identity->offset_base, SEGMENT_KIND_DIGEST, promotion, reterr);
+}
+
+/* Find the offset below which an interrupted swap may still have inputs to delete. */
 static enum pyr_err swap_end(struct io *io,
                              const char *dir,
                              const struct segment_identity *identity,
                              int64_t *ret_offset_end,
                              struct pyr_error *reterr)
 {
-    const enum segment_suffix sides[2] = {SEGMENT_SUFFIX_CLEANED, SEGMENT_SUFFIX_NONE};
-    enum segment_status status = SEGMENT_STATUS_BAD;
-    struct segment_info info;
-    TRY(rename_kind(io, dir, identity->offset_base, SEGMENT_KIND_DIGEST, sides, reterr));
-    TRY(segment_probe(io, dir, identity, &status, &info, reterr));
-    /* Ignore `status`: it compares the new .digest file (the segment's checksum index) with the
-     * .log, but the compacted .log is not in place yet. Check only `info`, which is read from the
-     * .digest file alone. */
+    struct segment_info info = {0};
+
+    enum pyr_err err =
+        segment_probe_digest(io, dir, identity, SEGMENT_SUFFIX_CLEANED, &info, reterr);
+    if (err == PYR_ERR_NOT_FOUND) {
+        err = segment_probe_digest(io, dir, identity, SEGMENT_SUFFIX_NONE, &info, reterr);
+        if (is_lost_or_damaged(err)) {
+            /* The file was renamed, so the inputs are gone. It is restored like any other. */
+            *ret_offset_end = identity->offset_base;
+            return PYR_OK;
+        }
+    }
+    TRY_WRAP(err, reterr, "cannot finish an interrupted compaction");
+
     bool is_rewritten = info.is_cleaned || (info.start.kind & DIGEST_ENTRY_LOST);
-    if (!is_rewritten || info.end.offset <= info.identity.offset_base) {
+    if (!is_rewritten || info.end.offset <= identity->offset_base) {
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "'%s/%020" PRId64
-                       ".digest' is damaged; cannot finish an interrupted compaction",
+                       "cannot finish an interrupted compaction: '%s/%020" PRId64
+                       ".digest.cleaned' is missing or does not describe the compacted segment",
                        dir, identity->offset_base);
     }
     *ret_offset_end = info.end.offset;
@@ -272,6 +317,7 @@ enum pyr_err segment_finish_swaps(struct io *io,
         if (identity.offset_base < 0) {
             continue;
         }
+        TRY(restore_output_digest(io, dir, &identity, reterr));
         TRY(swap_end(io, dir, &identity, &offset_end, reterr));
         TRY(finish_swap(io, dir, entries, identity.offset_base, offset_end, reterr));
     }

@@ -9,11 +9,14 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "io/by_path.h"
 #include "io/testing.h"
 #include "lib/case.h"
 #include "log_case.h"
 #include "segment/compact.h"
 #include "sim/io/io.h"
+
+#define FIRST_SEGMENT "/log/00000000000000000000"
 
 /* -- Workload -- */
 
@@ -283,6 +286,67 @@ TEST(segment_crash, preserves_synced_data_with_direct_io)
     record_workload(&workload);
 
     crash_everywhere(&workload);
+    teardown(&workload);
+}
+
+/* Finish the swap on a copy of @image, and return the number of .log files that remain. With
+ * @loses_digest, remove the first segment's .digest before. */
+static size_t count_logs_after_swap(const struct sim_disk *image, bool loses_digest)
+{
+    struct sim_disk *disk = sim_disk_copy(image);
+    if (loses_digest) {
+        CHECK_INT(disk_remove(disk, FIRST_SEGMENT ".digest"), 0);
+    }
+    struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 6});
+    struct io_entries entries;
+    struct log_case log;
+    size_t count = 0;
+
+    log_init(&log, sim, false);
+    CHECK_INT(io_dir_list(log.io, log.dir, &entries, NULL), PYR_OK);
+    CHECK_INT(segment_finish_swaps(log.io, log.dir, &log.options.log, &entries, NULL), PYR_OK);
+    io_entries_free(log.io, &entries);
+
+    CHECK_INT(io_dir_list(log.io, log.dir, &entries, NULL), PYR_OK);
+    for (size_t index = 0; index < entries.count; index++) {
+        const char *name = entries.rows[index].name;
+        count += segment_name_base(name, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE) >= 0;
+    }
+    io_entries_free(log.io, &entries);
+    sim_destroy(sim);
+    sim_disk_destroy(disk);
+    return count;
+}
+
+/* Only the .digest says which segments the compacted one replaces. */
+TEST(segment_crash, removes_the_inputs_of_a_swap_that_has_lost_its_digest)
+{
+    enum { CRASHES_PER_EVENT = 8 };
+    static struct workload workload;
+    size_t swap_count = 0;
+    setup(&workload);
+    workload.log.key = "one key";
+    CHECK(append_and_sync(&workload, 60));
+    uint64_t segment_count = segment_log_segments(workload.log.log);
+    workload.log.options.segment_bytes_max *= 8; /* The compaction then merges its inputs. */
+    log_case_close(&workload.log);
+    CHECK_INT(log_case_open(&workload.log), PYR_OK);
+    sim_record_start(workload.disk);
+    CHECK(compact(&workload));
+    sim_record_stop(workload.disk);
+    CHECK(segment_log_segments(workload.log.log) < segment_count);
+
+    for (size_t turn = 0; turn < CRASHES_PER_EVENT * sim_record_count(workload.disk); turn++) {
+        struct sim_disk *image =
+            sim_record_image(workload.disk, turn / CRASHES_PER_EVENT, SIM_CRASH_RANDOM,
+                             case_seed(turn), &(uint64_t){0});
+        if (disk_find(image, FIRST_SEGMENT ".log.swap", &(uint32_t){0}) == 0) {
+            CHECK_INT(count_logs_after_swap(image, true), count_logs_after_swap(image, false));
+            swap_count++;
+        }
+        sim_disk_destroy(image);
+    }
+    CHECK(swap_count > 0);
     teardown(&workload);
 }
 

@@ -23,6 +23,11 @@ static void write_rounds(int count)
     }
 }
 
+static bool has_file(const struct sim_disk *disk, const char *path)
+{
+    return disk_find(disk, path, &(uint32_t){0}) == 0;
+}
+
 /* Return the contents of @path, which stay valid until the next call but one. */
 static struct bytes read_file(const struct sim_disk *disk, const char *path)
 {
@@ -130,5 +135,52 @@ TEST(mirror, survives_a_crash_at_every_point_and_a_lost_file)
         sim_disk_destroy(images[index]);
     }
     free(images);
+    damage_fixture_stop(&fixture);
+}
+
+/* Start from @image without the file @path, if it has that file. */
+static void start_without(const struct sim_disk *image, const char *path)
+{
+    if (!has_file(image, path)) {
+        return;
+    }
+    cluster_sim_crash(fixture.cluster, 0);
+    cluster_sim_disk_restore(fixture.cluster, 0, image);
+    CHECK_INT(disk_remove(cluster_sim_disk(fixture.cluster, 0), path), 0);
+    cluster_sim_start(fixture.cluster, 0);
+    const char *failure = damage_fixture_check(&fixture, false);
+    CHECK_TEXT(failure ? failure : "", "");
+}
+
+TEST(mirror, finishes_a_swap_that_has_lost_its_digest)
+{
+    enum { IMAGES_MAX = 32 };
+    struct sim_disk *images[IMAGES_MAX];
+    size_t image_count = 0;
+
+    damage_fixture_start(&fixture, 1);
+    write_rounds(10);
+    struct sim_disk *disk = cluster_sim_disk(fixture.cluster, 0);
+    sim_record_start(disk);
+    cluster_sim_run(fixture.cluster, 5 * NS_PER_S);
+    sim_record_stop(disk);
+    for (size_t event = 0; event < sim_record_count(disk) && image_count < IMAGES_MAX; event++) {
+        if (!strstr(sim_record_text(disk, event), "__meta")) {
+            continue;
+        }
+        struct sim_disk *image = sim_record_image(disk, event, SIM_CRASH_ALL, 0, &(uint64_t){0});
+        if (has_file(image, META_SEGMENT ".log.swap")) {
+            images[image_count++] = image;
+        } else {
+            sim_disk_destroy(image);
+        }
+    }
+    CHECK(image_count > 0);
+
+    for (size_t index = 0; index < image_count; index++) {
+        start_without(images[index], META_SEGMENT ".digest");
+        start_without(images[index], META_SEGMENT ".digest.cleaned");
+        sim_disk_destroy(images[index]);
+    }
     damage_fixture_stop(&fixture);
 }
