@@ -55,6 +55,9 @@ struct membership_member {
     bool is_dirty;
     bool is_unconfirmed; /* The member has not reported its latest assignment as owned. */
     bool is_stored;      /* The log has a record of the member. */
+    /* Until this time, an unconfirmed assignment is repeated although the member has lost a part of
+     * it. 0 if that has not begun. */
+    uint64_t repeat_end_ns;
 };
 
 /* One group. */

@@ -316,6 +316,25 @@ static bool may_be_stale(const struct membership_member *member,
            (request->given.names.data || request->given.regex.data);
 }
 
+/* Return whether to send @member its assignment again, although it has lost a part of it and
+ * reports no partitions.
+ *
+ * Kafka would hand the lost partitions to another member at once, but a librdkafka member may be
+ * about to take them. Revoking them does not work either: a member that has missed the assignment
+ * sees no change, and never confirms. Both kinds of member confirm a repeated assignment, and can
+ * then give it back. A member that keeps reporting nothing for a heartbeat interval is believed. */
+static bool repeats_assignment(struct membership_member *member,
+                               const struct member_request *request)
+{
+    if (!may_be_stale(member, request)) {
+        return false;
+    }
+    if (member->repeat_end_ns == 0) {
+        member->repeat_end_ns = request->now_ns + (uint64_t)(request->interval_ms * NS_PER_MS);
+    }
+    return request->now_ns < member->repeat_end_ns;
+}
+
 /* Return the part of the target in @record whose topics the member still subscribes to. */
 static struct bytes subscribed_target(const struct member_record *record, struct region *scratch)
 {
@@ -350,10 +369,13 @@ static struct member_record reconcile(const struct membership *group,
     const struct bytes kept = filter(record.assigned, record.target, true, space); /* MBR-3 */
     const struct bytes lost =
         filter(record.assigned, record.target, false, space + member_set_count(kept));
-    if (may_still_own(request, lost) || (lost.count > 0 && may_be_stale(member, request))) {
+    if (may_still_own(request, lost)) {
         record.revoking = MUTANT(member_revokes_all) ? record.assigned : lost;
         record.assigned = !MUTANT(member_revokes_all) ? kept : (struct bytes){0};
         member_start_rebalance(member, request->now_ns);
+        return record;
+    }
+    if (lost.count > 0 && repeats_assignment(member, request)) {
         return record;
     }
     if (record.epoch < group->target_epoch) {
@@ -426,8 +448,12 @@ enum group_result membership_heartbeat(struct membership *group,
         count_owned(request->owned, record.assigned) == member_set_count(record.assigned);
     bool is_changed = !bytes_equal(member_assignment(group->kind, &record),
                                    member_assignment(group->kind, &member->record));
-    member->is_unconfirmed = !bytes_equal(record.assigned, member->record.assigned) ||
-                             (member->is_unconfirmed && !is_reported);
+    if (!bytes_equal(record.assigned, member->record.assigned)) {
+        member->is_unconfirmed = true;
+        member->repeat_end_ns = 0;
+    } else if (is_reported) {
+        member->is_unconfirmed = false;
+    }
     /* A client repeats its subscription after any failure, when it may have missed a response. */
     bool sends_assignment = given->names.data || given->regex.data ||
                             given->epoch != record.epoch || is_changed ||

@@ -20,6 +20,7 @@ enum {
     SESSION_MS = 45000,
     CLASSIC_SESSION_MS = 30000,
     REBALANCE_MS = 20000,
+    INTERVAL_MS = 5000,
     BITS = 32,
     CLIENTS = 7
 };
@@ -33,6 +34,8 @@ struct client {
     enum member_assignor assignor;
     int32_t epoch;
     uint32_t owned;
+    bool has_unsubscribed;
+    bool omits_owned; /* Its heartbeats do not list its partitions. */
     enum member_call call;
     struct bytes protocols; /* Of a classic member. */
 };
@@ -142,11 +145,11 @@ static enum group_result beat_as(struct client *client, bool is_full)
                   .rebalance_ms = REBALANCE_MS,
                   .instance = bytes_of_text(client->instance ? client->instance : ""),
                   .names = is_full ? bytes_of_text("") : (struct bytes){0},
-                  .topics = member_set_of(topics, world.topic_count),
+                  .topics = member_set_of(topics, client->has_unsubscribed ? 0 : world.topic_count),
                   .metadata_end = world.topic_count},
-        .owned = member_set_of(owned, count),
+        .owned = client->omits_owned ? (struct bytes){0} : member_set_of(owned, count),
         .session_ms = SESSION_MS,
-        .interval_ms = 5000,
+        .interval_ms = INTERVAL_MS,
         .bounds = {.members_max = GROUP_MEMBERS_MAX, .assignment_ms = world.assignment_ms},
         .now_ns = world.now_ns};
     struct membership_member *member = NULL;
@@ -247,6 +250,45 @@ TEST(membership, waits_for_a_member_that_has_not_applied_its_first_assignment)
     CHECK_INT(beat_as(&(struct client){.id = a->id, .epoch = a->epoch}, true), GROUP_OK);
     CHECK(beat(b) == GROUP_OK && b->owned == 0);
     CHECK_INT(settle(2), 3);
+    stop();
+}
+
+/* A client lists its partitions only after a failure, or if they have changed. */
+TEST(membership, moves_a_partition_whose_assignment_a_member_has_missed)
+{
+    struct client *a = start(GROUP_KIND_CONSUMER, 1, 1);
+    struct client *b = a + 1;
+
+    CHECK(beat(a) == GROUP_OK && a->owned == 1);
+    CHECK(beat(b) == GROUP_OK && b->owned == 0);
+    a->owned = 0; /* The response was lost. */
+    a->has_unsubscribed = true;
+    for (uint32_t turn = 0; turn < 3; turn++) {
+        uint32_t owned_before = a->owned;
+        CHECK_INT(beat_as(a, turn == 0), GROUP_OK);
+        a->omits_owned = a->owned == owned_before;
+        CHECK_INT(beat(b), GROUP_OK);
+        CHECK((a->owned & b->owned) == 0); /* MBR-1 */
+    }
+    CHECK_INT(b->owned, 1);
+    stop();
+}
+
+TEST(membership, stops_waiting_for_a_member_that_never_applies_its_assignment)
+{
+    struct client *a = start(GROUP_KIND_CONSUMER, 1, 2);
+    struct client *b = a + 1;
+
+    CHECK(beat(a) == GROUP_OK && a->owned == 3);
+    CHECK(beat(b) == GROUP_OK && b->owned == 0);
+    for (uint32_t turn = 0; turn < 3; turn++) {
+        CHECK_INT(b->owned, 0);
+        a->owned = 0;
+        CHECK_INT(beat_as(a, true), GROUP_OK);
+        CHECK_INT(beat(b), GROUP_OK);
+        pass(INTERVAL_MS / 2);
+    }
+    CHECK(b->owned != 0 && (a->owned & b->owned) == 0);
     stop();
 }
 
