@@ -289,6 +289,7 @@ static void join_rebalance(struct group_member *member,
     ASSERT(request->type.count <= sizeof group->type);
     memcpy(group->type, request->type.data, request->type.count);
     group->type_bytes = request->type.count;
+    group->keeps_offsets = request->keeps_offsets;
     member->has_joined = true;
     park_join(member, wait, now_ns);
     group_rebalance_try_complete(group, now_ns);
@@ -328,6 +329,7 @@ static void join_restarted_member(struct group_member *member,
     if (!group_member_update(member, request)) {
         wait->result = GROUP_NO_SPACE;
     } else if (view.state == GROUP_STATE_STABLE && bytes_equal(view.type, request->type) &&
+               view.keeps_offsets == request->keeps_offsets &&
                bytes_equal(view.protocol, group_elect_protocol(group)) &&
                topics_hash == group_member_topics_hash(member)) {
         park_join(member, wait, request->caller.now_ns);
@@ -659,7 +661,8 @@ struct group_view group_get_description(const struct group *group)
                                .leader = group->leader ? group->leader->id : (struct bytes){0},
                                .member_count = group->member_count,
                                .owner = group->owner,
-                               .is_saving = group->is_saving};
+                               .is_saving = group->is_saving,
+                               .keeps_offsets = group->keeps_offsets};
 }
 
 struct group_member_view group_member_describe(const struct group_member *member)

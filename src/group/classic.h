@@ -127,6 +127,7 @@ struct group_join_request {
     uint32_t session_ms;
     uint32_t rebalance_ms;
     struct bytes type;
+    bool keeps_offsets; /* The group must not expire when it has no members (GRP-2). */
     const struct wire_group_protocol *protocols; /* In order of preference. */
     uint32_t protocol_count;
     struct group_bounds bounds;
@@ -280,7 +281,8 @@ struct group_view {
     struct bytes leader;   /* The member id of the group leader. */
     uint32_t member_count;
     uint64_t owner;
-    bool is_saving; /* The group's record is being written. */
+    bool is_saving;     /* The group's record is being written. */
+    bool keeps_offsets; /* The group does not expire. */
 };
 
 /* A summary of a member. */

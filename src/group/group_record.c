@@ -18,6 +18,7 @@
 enum {
     VERSION = 2,       /* The record includes the members. */
     VERSION_SHORT = 3, /* The members have records of their own (member_record.h). */
+    VERSION_KEPT = 4,  /* Like VERSION, for a group that does not expire. */
     /* Size of the header: version, state, generation, member count and leader index. */
     HEAD_BYTES = GROUP_RECORD_HEAD_BYTES,
     AT_STATE = 1,
@@ -59,7 +60,7 @@ static uint8_t *put_classic_head(const struct group_view *view, uint32_t leader,
 {
     uint8_t *cursor = data + HEAD_BYTES;
 
-    data[0] = VERSION;
+    data[0] = view->keeps_offsets ? VERSION_KEPT : VERSION;
     data[AT_STATE] = (uint8_t)view->state;
     put_le32(data + AT_GENERATION, (uint32_t)view->generation);
     put_le32(data + AT_MEMBERS, view->member_count);
@@ -166,11 +167,11 @@ enum pyr_err group_record_head(struct bytes record,
                                struct group_record_head *ret_head,
                                struct pyr_error *reterr)
 {
-    if (record.count > 0 && record.data[0] > VERSION_SHORT) {
+    if (record.count > 0 && record.data[0] > VERSION_KEPT) {
         return err_set(
             reterr, PYR_ERR_VERSION,
             "group record has version %d, but this build supports only up to %d; upgrade this node",
-            record.data[0], VERSION_SHORT);
+            record.data[0], VERSION_KEPT);
     }
     if (record.count < HEAD_BYTES || record.data[0] < VERSION) {
         return err_set(reterr, PYR_ERR_CORRUPT, "malformed group record of %zu bytes",
@@ -179,7 +180,8 @@ enum pyr_err group_record_head(struct bytes record,
     struct group_record_head head = {.state = record.data[AT_STATE],
                                      .generation = (int32_t)get_le32(record.data + AT_GENERATION),
                                      .members = get_le32(record.data + AT_MEMBERS),
-                                     .leader = get_le32(record.data + AT_LEADER)};
+                                     .leader = get_le32(record.data + AT_LEADER),
+                                     .keeps_offsets = record.data[0] == VERSION_KEPT};
     bool is_empty = head.state == GROUP_STATE_EMPTY;
     struct bytes rest = {record.data + HEAD_BYTES, record.count - HEAD_BYTES};
     bool is_valid = get_string(&rest, GROUP_ID_BYTES_MAX, &head.type);
@@ -274,6 +276,7 @@ static enum pyr_err body_get(struct group *group,
     }
     memcpy(group->type, head->type.data, head->type.count);
     memcpy(group->protocol, protocol.data, protocol.count);
+    group->keeps_offsets = head->keeps_offsets;
     group->type_bytes = head->type.count;
     group->protocol_bytes = protocol.count;
     for (uint32_t index = 0; index < head->members; index++) {

@@ -25,6 +25,7 @@ struct group_record_head {
     uint32_t leader;   /* The group leader's index among the members. */
     struct bytes type; /* The protocol type. Points into the record. */
     enum group_kind kind;
+    bool keeps_offsets;   /* The group does not expire. Only a classic group can ask for that. */
     int32_t target_epoch; /* Only if the group is not classic. */
 };
 

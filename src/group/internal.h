@@ -69,6 +69,7 @@ struct group {
     uint8_t protocol[GROUP_ID_BYTES_MAX];
     size_t type_bytes;
     size_t protocol_bytes;
+    bool keeps_offsets; /* As the last member to join a rebalance has asked. */
     size_t name_bytes;
     uint8_t name[];
 };

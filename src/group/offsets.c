@@ -845,9 +845,11 @@ enum pyr_err offsets_delete_group(const struct offsets *offsets,
     return PYR_OK;
 }
 
-bool offsets_has_members(const struct offsets *offsets, struct bytes group)
+bool offsets_may_expire(const struct offsets *offsets, struct bytes group)
 {
-    return offsets_group_head(offsets, group).members > 0;
+    const struct group_record_head head = offsets_group_head(offsets, group);
+
+    return head.members == 0 && !head.keeps_offsets; /* GRP-2 */
 }
 
 bool offsets_find_idle(const struct offsets *offsets,
@@ -873,7 +875,7 @@ enum pyr_err offsets_expire(const struct offsets *offsets,
                             struct pyr_error *reterr)
 {
     struct bytes members = {0};
-    if (!offsets_has_members(offsets, group) || !offsets_members(offsets, group, &members)) {
+    if (offsets_may_expire(offsets, group) || !offsets_members(offsets, group, &members)) {
         return offsets_delete_group(offsets, group, now_ms, memory, ret_batch, reterr);
     }
     uint64_t owner = offsets_owner(offsets, group);

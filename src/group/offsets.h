@@ -24,7 +24,8 @@
  *   GRP-1  Applying the same log records always produces the same committed group offsets, whether
  *          they are applied in one call or in several.
  *   GRP-2  A group is deleted as a whole, and only on request or when it has no members and has
- *          committed nothing within the retention time.
+ *          committed nothing within the retention time. A group that has asked to keep its offsets
+ *          is deleted only on request.
  *   GRP-7  A commit is charged to the account that makes it, and is refused for memory only if it
  *          adds to the stored offsets, or if the open transactions of a full account exceed the
  *          margin of the budget.
@@ -160,7 +161,10 @@ bool offsets_find_idle(const struct offsets *offsets,
                        int64_t idle_ms,
                        struct bytes *ret_group);
 
-/** Build the batch that deletes the idle @group. If the group still has members, the batch instead
+/** Return whether @group has no members, and has not asked to keep its offsets. */
+bool offsets_may_expire(const struct offsets *offsets, struct bytes group);
+
+/** Build the batch that deletes the idle @group. If the group may not expire, the batch instead
  * rewrites its membership record, which restarts the idle time. */
 MUST_CHECK enum pyr_err offsets_expire(const struct offsets *offsets,
                                        struct bytes group,
@@ -185,9 +189,6 @@ MUST_CHECK enum pyr_err offsets_delete_group(const struct offsets *offsets,
 
 /** Return whether @group has offsets or a membership record. */
 bool offsets_has_group(const struct offsets *offsets, struct bytes group);
-
-/** Return whether the membership record of @group lists any members. */
-bool offsets_has_members(const struct offsets *offsets, struct bytes group);
 
 /** Return the time of the last write to @group, or 0 if there is no such group. */
 int64_t offsets_written_ms(const struct offsets *offsets, struct bytes group);

@@ -380,6 +380,24 @@ class Forward(ForwardCase):
         self.await_no_lag(self.enterContext(Migration(self.site.command("forward", f"--config={example}", f"--to={self.to}"))), 10)
 
 
+@harness.margin
+class Expiry(ForwardCase):
+    def test_positions_outlast_the_retention(self):
+        """forward: the positions do not expire while the forwarder is down, as the offsets of an ordinary group do"""
+        run(self.site, "config", "set", "offsets.retention.minutes=1")
+        self.create("idle", numbered(0, 100))
+        forwarder = self.forward("idle")
+        self.await_no_lag(forwarder, 100)
+        self.stop(forwarder)
+        run(self.site, "consume", "--group=ordinary", "idle")
+        harness.wait_for("the ordinary group expires", lambda: "ordinary" not in run(self.site, "group", "list"))
+        self.assertIn("forward.idle", run(self.site, "group", "list"))
+
+        write(self.site, "idle", numbered(100, 200))
+        self.await_no_lag(self.forward("idle"), 100)
+        self.assertEqual(self.values("idle"), numbered(0, 200))
+
+
 class Outages(ForwardCase):
     @classmethod
     def center_settings(cls):

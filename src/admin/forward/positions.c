@@ -75,6 +75,7 @@ static enum pyr_err open_forwarder_group(struct forwarder *forwarder, struct pyr
     const struct client_group_options options = {.name = forwarder->group_name,
                                                  .instance = "forwarder",
                                                  .only_commits = true,
+                                                 .keeps_offsets = true,
                                                  .rebalance_ms = STEP_MS_MAX,
                                                  .on_assigned = on_group_joined,
                                                  .on_revoked = on_group_lost,

@@ -57,6 +57,7 @@ struct client_group_options {
     /* The member subscribes to no topics, and only commits offsets. It leaves the group when it is
      * closed, even if it is a static member, because it has no partitions to keep. */
     bool only_commits;
+    bool keeps_offsets;         /* The group does not expire when it has no members. */
     enum pyr_assignor assignor; /* Preferred strategy. */
     uint32_t session_ms;        /* Session timeout. */
     uint32_t rebalance_ms;      /* Maximum time between two calls of client_group_step. */

@@ -138,19 +138,21 @@ static enum pyr_err join_send(struct client_group *group,
                                          .metadata = {data, bytes}};
     }
     const struct wire_group_request identity = group_identity(group);
-    struct wire_message message = {.kind = WIRE_GROUP_JOIN,
-                                   .as.group_join = {.log = identity.log,
-                                                     .group = identity.group,
-                                                     .member = identity.member,
-                                                     .is_new = group->is_new,
-                                                     .instance = identity.instance,
-                                                     .client = bytes_of_text(group->client->name),
-                                                     .session_ms = group->options.session_ms,
-                                                     .rebalance_ms = group->options.rebalance_ms,
-                                                     .wait_ms = wait_ms,
-                                                     .type = bytes_of_text("consumer"),
-                                                     .protocols = protocols,
-                                                     .protocol_count = PROTOCOLS + 1}};
+    struct wire_message message = {
+        .kind = WIRE_GROUP_JOIN,
+        .as.group_join = {.log = identity.log,
+                          .group = identity.group,
+                          .member = identity.member,
+                          .is_new = group->is_new,
+                          .instance = identity.instance,
+                          .client = bytes_of_text(group->client->name),
+                          .session_ms = group->options.session_ms,
+                          .rebalance_ms = group->options.rebalance_ms,
+                          .wait_ms = wait_ms,
+                          .type = bytes_of_text("consumer"),
+                          .protocols = protocols,
+                          .protocol_count = PROTOCOLS + 1,
+                          .keeps_offsets = group->options.keeps_offsets}};
     ASSERT(group->phase == GROUP_PHASE_JOINING);
     client_call_release(group->client, &group->join);
     enum pyr_err err = group_call_coordinator(group, &group->join, &message,

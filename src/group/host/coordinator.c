@@ -241,7 +241,7 @@ static void log_expiry(const struct groups *groups, struct bytes name)
 }
 
 /* Check the group that has gone longest without a commit. If that is longer than
- * the retention time, delete the group, or restart its idle timer if it still has members. */
+ * the retention time, delete the group, or restart its idle timer if it may not expire. */
 static void expire_idle_group(struct groups *groups)
 {
     const struct hosted_partition *hosted = groups->hosted;
@@ -269,7 +269,7 @@ static void expire_idle_group(struct groups *groups)
         enum pyr_err err =
             hosted_append(groups->hosted, batch.batch, batch.expected_end, &response, NULL);
         groups->barrier_end = err == PYR_OK ? response.proposal.offset_end : groups->barrier_end;
-        if (err == PYR_OK && !offsets_has_members(groups->offsets, name)) {
+        if (err == PYR_OK && offsets_may_expire(groups->offsets, name)) {
             log_expiry(groups, name);
         }
         on_expiry_result(groups, err);

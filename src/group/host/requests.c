@@ -693,6 +693,7 @@ static struct group_join_request join_request_of(struct groups *groups, struct g
         .session_ms = args->session_ms,
         .rebalance_ms = args->rebalance_ms,
         .type = args->type,
+        .keeps_offsets = args->keeps_offsets,
         .protocols = args->protocols,
         .protocol_count = args->protocol_count,
         .bounds = config.classic,

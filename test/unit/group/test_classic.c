@@ -69,6 +69,7 @@ struct fixture {
     struct coordinator *coordinator;
     uint64_t now_ns;
     struct consumer consumers[LABELS];
+    bool keeps_offsets;           /* Members ask for that when they join. */
     uint8_t record[RECORD_BYTES]; /* The latest committed group record. */
     size_t record_bytes;
     char trace[TRACE_BYTES];
@@ -258,6 +259,7 @@ static void join(struct fixture *fixture, struct consumer *consumer, bool only_r
         .session_ms = SESSION_MS,
         .rebalance_ms = SESSION_MS / 2,
         .type = bytes_of_text("consumer"),
+        .keeps_offsets = fixture->keeps_offsets,
         .protocols = islower((unsigned char)consumer->label) ? &protocols[1] : protocols,
         .protocol_count = islower((unsigned char)consumer->label) ? 1 : 2};
     cancel_pending(fixture, consumer);
@@ -552,6 +554,21 @@ TEST(coordinator, knows_hosts_and_topics_after_a_failover)
                                    {bytes_of_text("bilks"), &is_subscribed[3]}};
     group_find_subscribed(group, topics, 4);
     CHECK(is_subscribed[0] && !is_subscribed[1] && is_subscribed[2] && !is_subscribed[3]);
+    fixture_destroy(&fixture);
+}
+
+/* The record of the empty group decides whether it expires (GRP-2). */
+TEST(coordinator, remembers_across_a_failover_that_a_group_keeps_its_offsets)
+{
+    static struct fixture fixture;
+    struct group_record_head head;
+    fixture_init(&fixture);
+    fixture.keeps_offsets = true;
+    run_steps(&fixture, (const char *[]){"+A", "250", "=A", ">", "-A", NULL});
+
+    CHECK_INT(group_record_head((struct bytes){fixture.record, fixture.record_bytes}, &head, NULL),
+              PYR_OK);
+    CHECK(head.members == 0 && head.keeps_offsets);
     fixture_destroy(&fixture);
 }
 

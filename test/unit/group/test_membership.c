@@ -396,9 +396,9 @@ TEST(membership, removes_a_member_that_is_silent_or_keeps_a_partition)
     CHECK_INT(beat(a), GROUP_UNKNOWN_MEMBER);
     CHECK(beat(a + 1) == GROUP_OK && a[1].owned == 3);
     pass(SESSION_MS - 100);
-    CHECK(offsets_has_members(world.offsets, GROUP));
+    CHECK(!offsets_may_expire(world.offsets, GROUP));
     pass(200);
-    CHECK(!offsets_has_members(world.offsets, GROUP));
+    CHECK(offsets_may_expire(world.offsets, GROUP));
     stop();
 }
 
