@@ -97,7 +97,10 @@ void links_set_address(struct client *client, int32_t id, struct bytes address)
 
 bool link_is_down(const struct client_link *link, uint64_t now_ns)
 {
-    return link->is_unresponsive || (link->connection == 0 && link->retry_ns > now_ns);
+    bool is_handshake_overdue = link->handshake_ns != 0 && link->handshake_ns <= now_ns;
+    bool is_backing_off = link->connection == 0 && link->retry_ns > now_ns;
+
+    return link->is_unresponsive || is_handshake_overdue || is_backing_off;
 }
 
 struct client_link *links_find(struct client *client, int32_t id, uint32_t lane)
@@ -455,6 +458,7 @@ static void on_handshake(struct client *client,
     struct client_link *link = link_of(client, connection.value, &node);
 
     if (link) {
+        link->handshake_ns = 0;
         link->refusal =
             response->error == PYR_ERR_BUSY ? CLIENT_REFUSED_AT_LIMIT : CLIENT_NOT_REFUSED;
     }

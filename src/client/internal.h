@@ -42,6 +42,8 @@ struct client_link {
     uint64_t resume_ns;
     struct scram *login; /* The state of the login in progress; NULL if there is none. */
     uint64_t login_ns;   /* When that login times out. */
+    /* When the response to the handshake before that login is overdue; 0: none is awaited. */
+    uint64_t handshake_ns;
 };
 
 /* A node, or a bootstrap address whose node ID is not known yet. */
@@ -221,8 +223,8 @@ struct client_link *links_any(struct client *client, uint32_t lane, uint64_t now
  * down. */
 struct client_link *links_next(struct client *client, uint32_t lane, uint64_t now_ns);
 
-/** Return whether the connection @link should be avoided: its node has not answered a ping, or it
- * is disconnected and waiting to reconnect. */
+/** Return whether the connection @link should be avoided: its node has not answered a ping or the
+ * handshake before a login, or it is disconnected and waiting to reconnect. */
 bool link_is_down(const struct client_link *link, uint64_t now_ns);
 
 /** Open one connection that the client needs and whose reconnect backoff has expired, and return

@@ -124,6 +124,7 @@ enum pyr_err login_begin(struct client *client,
     }
     link->login = io_alloc(client->io, sizeof *link->login, _Alignof(struct scram));
     link->login_ns = io_now_mono_ns(client->io) + LOGIN_NS_MAX;
+    link->handshake_ns = io_now_mono_ns(client->io) + CLIENT_HANDSHAKE_NS;
     if (link->login && client->relay != 0) {
         /* This client is sandboxed. A relay in its parent process logs in on its behalf, and then
          * sends it the result. */
@@ -138,6 +139,7 @@ enum pyr_err login_begin(struct client *client,
 
 void login_end(struct client *client, struct client_link *link)
 {
+    link->handshake_ns = 0;
     if (link->login) {
         secret_erase(link->login, sizeof *link->login);
         io_free(client->io, link->login);

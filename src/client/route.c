@@ -54,7 +54,8 @@ static struct client_link *leader_link(struct client *client,
         return first->link;
     }
     struct client_link *link = links_find(client, call->partition->leader, call->lane);
-    if (link && (link->connection != 0 || !link_is_down(link, now_ns))) {
+    bool is_open = link && link->connection != 0 && !link->login;
+    if (is_open || (link && !link_is_down(link, now_ns))) {
         return link;
     }
     if (call->partition->leader != 0) {

@@ -64,6 +64,18 @@ class Connect(unittest.TestCase):
         for number in 2, 3:
             self.assertIn(f"node {number}: connect to '{cluster.nodes[number].client}'", errors)
 
+    def test_frozen_first_server(self):
+        """connect: a command logs in at the next server without waiting for its login at a frozen one to time out"""
+        cluster = self.enterContext(harness.Cluster(3, with_proxy=False, is_secure=True))
+        cluster.start()
+        cluster.pause(1)
+        self.addCleanup(cluster.resume, 1)
+        harness.wait_for("a controller among the other nodes", lambda: cluster.type("user", "list").returncode == 0)
+
+        # A login times out after 3 s, so the command cannot succeed if it waits for that.
+        harness.wait_for("a quick command", lambda: cluster.type("user", "list", "--timeout=2s").returncode == 0)
+        self.assertRegex(cluster.type("why").stdout, r"Node 1 \S+ is not responding")
+
     def test_unformed_cluster(self):
         """connect: commands name the nodes that an unformed cluster is waiting for"""
         cluster = self.cluster(3)
