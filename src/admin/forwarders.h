@@ -57,8 +57,9 @@ struct forwarder_status {
     int64_t lag;    /* The number of records that have not been forwarded yet. */
     int64_t lag_ms; /* The age of the oldest record that has not been forwarded yet. */
     uint32_t stopped_count;
-    struct forward_note
-        notes; /* Merged over all partitions: the first error, and the latest lost records. */
+    /* One summary for all partitions: the error of the first partition that has one, and the most
+     * recent report of records that were deleted before they could be forwarded. */
+    struct forward_note notes;
 };
 
 /* A zeroed list is empty. */

@@ -91,7 +91,7 @@ void client_close(struct client *client);
 /** Return the TLS context of @client, valid as long as @client, or NULL if it uses plaintext. */
 struct tls_context *client_tls(const struct client *client);
 
-/** Count the memory of the responses that @client holds against @account, a user's share of the
+/** Charge @account for the memory of @client's responses. An account is a user's share of the
  * node's memory budget (io/budget.h). This is for a client that runs inside a node. */
 void client_set_account(struct client *client, uint64_t account);
 
@@ -340,7 +340,7 @@ MUST_CHECK enum pyr_err client_run(struct client *client,
                                    struct pyr_error *reterr);
 
 /** Use @call to fetch the metadata of the cluster's nodes and of the topic @name, or of all topics
- * if @name is NULL. The caller sets the call's target, and must release it even after an error.
+ * if @name is NULL. The caller sets @call's target, and must release @call even after an error.
  * PYR_ERR_NOT_FOUND: there is no such topic. */
 MUST_CHECK enum pyr_err client_get_metadata(struct client *client,
                                             const char *name,

@@ -547,7 +547,8 @@ enum pyr_err client_topic_await_leaders(struct client *client,
     }
     client_topic_close(client, topic);
     if (err == PYR_ERR_DENIED) {
-        return PYR_OK; /* A user may be allowed to create a topic, but not to describe it. */
+        /* The topic was created. This user only lacks the permission to describe it. */
+        return PYR_OK;
     }
     if (err == PYR_OK || err == PYR_ERR_TIMEOUT || err == PYR_ERR_NOT_FOUND) {
         return err;

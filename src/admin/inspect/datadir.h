@@ -96,7 +96,7 @@ struct offline_log {
 
 /* The result of reading one shard's WAL. */
 struct offline_wal {
-    /* The WAL's reader. If the checkpoint is lost, it is NULL, and only `end` and `dir` are set. */
+    /* The WAL's reader, or NULL if the checkpoint is lost. Then only `end` and `dir` are set. */
     struct wal_inspect *inspect;
     struct wal_inspect_info info;
     struct wal_inspect_end end;

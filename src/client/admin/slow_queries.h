@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Reports slow SQL statements to a node, and reads those of all nodes (trace/query_log.h).
+ * Pyralog's SQL runs in the client. This file reports a slow statement to a node's log of slow
+ * queries, and reads that log from every node (trace/query_log.h).
  */
 #pragma once
 

@@ -57,7 +57,8 @@ struct heartbeat_pair {
     /* The peer shard's heartbeat is overdue, so the local replicas that follow it have reached
      * their election timeout, or soon will. */
     bool is_late;
-    /* Logs whose follower does not accept the leader are handled a limited number per heartbeat, in
+    /* A heartbeat lists the logs whose follower disagrees with the leader's claim to lead. The
+     * receiver tells only a limited number of those replicas per heartbeat, and takes them in
      * rotation. These are the positions in that rotation: `in_cursor` for the logs that the peer
      * leads, and `out_cursor` for those that this shard leads. */
     uint32_t in_cursor;

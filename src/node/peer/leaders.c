@@ -195,9 +195,9 @@ static bool entry_update(struct broker_shard *broker,
     if (!is_newer && is_abandoned) {
         return report->is_leading;
     }
-    /* Two different nodes have claimed to lead this log. After an unclean election, the one with
-     * the lower epoch may never hear of the other, and may keep leading after the other has gone.
-     * So ask it later whether it still leads. */
+    /* Two different nodes have claimed to lead this log. After an unclean election, the older
+     * leader may never hear of the newer one, and may still lead after the newer one has stopped.
+     * So ask the older leader later whether it still leads. */
     if (older->is_leading && report->epoch != known.report.epoch) {
         request_later(broker, older->epoch);
     }

@@ -230,8 +230,8 @@ struct listed_owner {
     struct bytes label;
 };
 
-/* State for looking up the names of the users or hosts that own the resources which one operation
- * lists. */
+/* Looks up owners' names for an operation that lists things such as topics or groups. An owner is
+ * the user, or without a login the client's address, that is charged for the thing's memory. */
 struct owner_names {
     struct op *op;
     struct io *io;

@@ -73,8 +73,8 @@ struct health {
     uint64_t check_ns;           /* When to look for stalled operations next. */
     uint64_t file_shortages;     /* The last observed io_file_shortages(). */
     uint64_t failed_allocations; /* The last observed io_failed_allocations(). */
-    /* Size of the node's long-lived state if that was found to be far too large for the memory
-     * budget; otherwise 0. */
+    /* The memory that partitions, groups, tables and other lasting state took when it exceeded
+     * their share of the memory budget by so much that the node must give up; otherwise 0. */
     uint64_t excess_state_bytes;
     struct failure_series series[HEALTH_SERIES_MAX];
 };

@@ -43,7 +43,7 @@ static bool has_recovery_point(struct partition *partition, size_t bytes)
 }
 
 /* Return the last @count bytes of the cached batches that already have a WAL entry. Those bytes
- * must be unflushed and in one cache chunk. */
+ * must be in one cache chunk, and not yet flushed to the segment. */
 static struct bytes cached_tail(const struct partition *partition, size_t count)
 {
     const struct cache_chunk *chunk = partition->cached.last;

@@ -711,7 +711,7 @@ static void copy_begin(struct replica_install *install)
 }
 
 /* Take the next step in copying the segments. The log has not switched to them yet, so the copy can
- * still be abandoned. @is_due says that install->due_ns has passed. */
+ * still be abandoned. @is_due says that it is time to repeat a request or to poll again. */
 static void staging_step(struct replica_install *install, bool is_due)
 {
     struct replica *replica = install->replica;

@@ -233,8 +233,8 @@ struct row_reader {
     struct previous_groups previous;
 };
 
-/* Decode the next group of numbers, which are stored as differences from *@previous. Update
- * *@previous, and return its fields. */
+/* Decode the next group of fields, each stored as its difference from the same field in *@previous.
+ * Store the new values in *@previous, and return them. */
 static const uint64_t *read_group(struct row_reader *reader, struct field_group *previous)
 {
     for (size_t index = 0; index < GROUP_FIELDS; index++) {
