@@ -32,7 +32,7 @@ enum replay_action {
     /* The entry's batches were written directly to the segment, not to the WAL. Read them from
      * there, and append those that the log does not have yet. */
     REPLAY_READ_SEGMENT,
-    REPLAY_TRUNCATE, /* Truncate the log to the entry's offset. */
+    REPLAY_TRUNCATE, /* Truncate the log to replay_log.offset_end. */
     REPLAY_RESET,    /* Empty the log, and continue it at the entry's offset. */
     REPLAY_GAP, /* Error: the entry's batch starts beyond the log end, so batches are missing. */
     /* Error: the entry would truncate an unreplicated log, which is never truncated. */
