@@ -111,6 +111,7 @@ class Scenario:
         assert node.process.wait(harness.STOP_SECONDS_MAX) != 0 and "written by a newer version" in node.log_tail()
 
     def change_versions(self):
+        """Upgrade, roll back and upgrade again, and then raise the feature level. Return whether the new program has a higher one."""
         before = json.loads(self.run_old("cluster", "upgrade", "--json").stdout)
         for program in self.new, self.old, self.new:
             for number in self.cluster.nodes:
@@ -118,12 +119,13 @@ class Scenario:
                 if number < len(self.cluster.nodes):
                     self.check_level_stays(before)
         after = json.loads(self.run_old("cluster", "upgrade", "--json").stdout)
-        assert after["level"] == after["level_max"] > before["level"], after
+        assert after["level"] == after["level_max"] >= before["level"], after
+        return after["level"] > before["level"]
 
     def read_numbers(self, topic, partition):
         return [int(word) for word in self.cluster.type("consume", f"-p{partition}", topic).stdout.split()]
 
-    def run(self):
+    def run(self, must_raise_level):
         for node in self.cluster.nodes.values():
             node.launch(self.old)
         self.cluster.wait_ready()
@@ -133,7 +135,7 @@ class Scenario:
         with concurrent.futures.ThreadPoolExecutor() as pool:
             records, keys, payments = pool.submit(self.produce), pool.submit(self.put), pool.submit(self.transact)
             try:
-                self.change_versions()
+                has_raised_level = self.change_versions()
             finally:
                 self.is_over.set()
         for number in range(PARTITIONS):
@@ -145,13 +147,15 @@ class Scenario:
             )
         rows = self.cluster.type("kv", "scan", "users", "--json").stdout.splitlines()
         assert [int(json.loads(row)["value"]) for row in rows] == list(range(keys.result()))
-        self.check_no_rollback()
+        assert has_raised_level or not must_raise_level, "the feature level has not risen"
+        if has_raised_level:
+            self.check_no_rollback()
         print(f"1..1\nok 1 - rolling upgrade with {records.result()} records, {keys.result()} keys and {len(payments.result())} commits")
 
 
 def main(arguments):
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("old", nargs="?", metavar="OLD", help="a commit with a lower feature level that this version still supports")
+    parser.add_argument("old", nargs="?", metavar="OLD", help="a commit whose feature level this version still supports")
     options = parser.parse_args(arguments)
     if options.old:
         old, new = programs.build_commit(options.old), harness.program()
@@ -159,7 +163,7 @@ def main(arguments):
     else:
         old, new = harness.program(), programs.build_next(wire.TABLES.version + 1)
     with harness.Cluster(3, SETTINGS, with_proxy=False) as cluster:
-        Scenario(cluster, old, new).run()
+        Scenario(cluster, old, new).run(must_raise_level=not options.old)
 
 
 if __name__ == "__main__":
