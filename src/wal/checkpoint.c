@@ -345,6 +345,7 @@ static void files_free(struct wal *wal)
 
     for (uint32_t index = 0; index < wal->files.count; index++) {
         struct wal_file *file = &wal->files.rows[index];
+        file->bytes_wanted = 0; /* An entry that still waits asks again. */
         if (file->state == WAL_FILE_USED && file->generation < generation) {
             /* The WAL becomes durable in order, and the entry that records the checkpoint is
              * already durable in a later file. So this file has been synced (WAL-5). */

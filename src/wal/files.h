@@ -57,6 +57,9 @@ struct wal_file {
     uint64_t bytes; /* Usable length; less than identity.file_bytes until fully grown. */
     /* Position up to which an unfinished extension has filled the file with zeros, or 0. */
     uint64_t bytes_zeroed;
+    /* The length that a waiting entry needs the file to have, or 0. It may exceed the length to
+     * which files normally grow on this disk, and holds until the next checkpoint. */
+    uint64_t bytes_wanted;
     uint64_t bytes_cut; /* How much of that length a truncated file lacks. */
     bool is_damaged;    /* The file has a hole, a bad sector or the wrong length. */
     bool is_kept; /* It has batches that recovery could not use, so it is retired as if damaged. */
@@ -77,7 +80,7 @@ struct wal_files {
     const char *dir; /* Borrowed from the WAL. */
     bool is_direct;
     bool is_read_only;
-    bool is_low_space; /* Recycle files, but do not create or grow any. */
+    bool is_low_space; /* Create no files, and grow one only for a waiting entry. */
     struct wal_file *rows;
     uint32_t count;
     uint32_t short_count; /* Number of WAL files not yet extended to their full length. */

@@ -151,27 +151,35 @@ static void file_roll(struct wal *wal, struct wal_file *next)
 
     next->state = WAL_FILE_USED;
     wal->active = next;
-    if (wal->growth.limit_bytes > 0) {
-        wal->growth.entry_bytes_max = 0; /* One large entry must not enlarge all later files. */
-    }
     wal->is_reserve_taken = wal->is_reserve_taken || ready <= WAL_FILES_RESERVED;
     wal->is_prepare_due = true;
     wal->link.position =
         next->generation * wal->identity.file_bytes + (uint64_t)WAL_FILE_DATA_POSITION;
 }
 
-/* Start extending the WAL files to fit a write of @bytes, and return an error so that the caller
- * retries later. */
-static enum pyr_err wait_for_growth(struct wal *wal, uint64_t bytes, struct pyr_error *reterr)
+static enum pyr_err report_growing(const struct wal *wal, struct pyr_error *reterr)
+{
+    return err_set(reterr, PYR_ERR_BUSY, "the WAL in '%s' is growing; retry", wal->dir);
+}
+
+/* Start extending @file to hold a write that ends at its byte @end, and return an error so that the
+ * caller retries later. */
+static enum pyr_err wait_for_growth(struct wal *wal,
+                                    struct wal_file *file,
+                                    uint64_t end,
+                                    struct pyr_error *reterr)
 {
     struct wal_growth *growth = &wal->growth;
-    growth->entry_bytes_max = MAX(bytes, growth->entry_bytes_max);
+    uint64_t wanted = align_up(end + 2 * WAL_GROWTH_HEADROOM_BYTES, WAL_GROWTH_UNIT_BYTES);
+
+    wanted = MIN(wanted, wal->identity.file_bytes);
+    file->bytes_wanted = MAX(wanted, file->bytes_wanted);
     wal_growth_start(wal);
     if (growth->is_disk_full) {
         return err_set(reterr, PYR_ERR_DISK_FULL, "cannot grow the WAL in '%s': the disk is full",
                        wal->dir);
     }
-    return err_set(reterr, PYR_ERR_BUSY, "the WAL in '%s' is growing; retry", wal->dir);
+    return report_growing(wal, reterr);
 }
 
 /* -- Opening and closing a WAL flush (one group-commit write) -- */
@@ -314,6 +322,22 @@ static enum pyr_err mark_early_roll(struct wal *wal, struct pyr_error *reterr)
     return PYR_OK;
 }
 
+/* Return whether the WAL should move on to the next file although a write of @bytes fits in the
+ * active one. That is so if the active file holds far more than the free disk space allows, because
+ * it cannot shrink until the WAL has left it. */
+static bool should_roll_early(const struct wal *wal, uint64_t bytes)
+{
+    uint64_t used = (uint64_t)wal_file_position_of(&wal->identity, wal->link.position);
+    bool is_oversized = wal->growth.limit_bytes > 0 && used > wal->growth.oversize_bytes;
+
+    if (!is_oversized || wal->state != WAL_STATE_OPEN ||
+        !class_is_allowed(wal, WAL_CLASS_DATA, true)) {
+        return false;
+    }
+    const struct wal_file *next = wal_files_after(&wal->files, wal->active->generation);
+    return bytes <= space_left(wal, next, WAL_FILE_DATA_POSITION, WAL_CLASS_DATA);
+}
+
 /* Find space for a WAL write of @bytes, in the active file or the next. */
 static enum pyr_err find_space(struct wal *wal,
                                uint64_t bytes,
@@ -323,8 +347,14 @@ static enum pyr_err find_space(struct wal *wal,
     ASSERT(!wal->gathering);
     ASSERT(bytes <= wal_file_capacity(&wal->identity));
 
+    /* Records do not overtake an entry that waits for a file to grow. They would use up the new
+     * space, and a large entry might never fit. */
+    if (class == WAL_CLASS_DATA && !wal->growth.is_disk_full && wal_growth_awaited_file(wal)) {
+        return report_growing(wal, reterr);
+    }
     /* A stopping WAL creates no files, and its checkpoint makes the lost one unnecessary. */
-    bool must_leave = wal->active->is_lost && wal->state == WAL_STATE_OPEN;
+    bool is_lost = wal->active->is_lost && wal->state == WAL_STATE_OPEN;
+    bool must_leave = is_lost || should_roll_early(wal, bytes);
     bool is_roll = must_leave || bytes > space_left(wal, wal->active, wal->link.position, class);
     /* If client data would fit once the current WAL file is extended, wait for the extension. A
      * full disk prevents extending, so then use the next WAL file, which is preallocated. That also
@@ -335,7 +365,8 @@ static enum pyr_err find_space(struct wal *wal,
     bool can_grow = !wal->growth.is_disk_full && !wal->files.is_low_space;
     bool is_allowed = class_is_allowed(wal, class, is_roll);
     if (fits_once_grown && (!is_allowed || (class == WAL_CLASS_DATA && can_grow))) {
-        return wait_for_growth(wal, bytes, reterr);
+        uint64_t used = (uint64_t)wal_file_position_of(&wal->identity, wal->link.position);
+        return wait_for_growth(wal, wal->active, used + bytes, reterr);
     }
     if (!is_allowed) {
         wal->counters.waits_spare++;
@@ -348,7 +379,7 @@ static enum pyr_err find_space(struct wal *wal,
     if (is_roll) {
         struct wal_file *next = wal_files_after(&wal->files, wal->active->generation);
         if (bytes > space_left(wal, next, WAL_FILE_DATA_POSITION, class)) {
-            return wait_for_growth(wal, bytes, reterr);
+            return wait_for_growth(wal, next, WAL_FILE_DATA_POSITION + bytes, reterr);
         }
         TRY(mark_early_roll(wal, reterr));
         file_roll(wal, next);

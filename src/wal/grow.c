@@ -16,7 +16,8 @@
  * any write may use the new space. WAL positions do not depend on how far a file has grown.
  *
  * Each write of zeros is a job of its own and waits for the disk scheduler, until appends have used
- * up half of the zeroed space or an entry might not fit in the rest.
+ * up half of the zeroed space. If an entry does not fit, its file grows at once, and only by as
+ * much as the entry needs.
  *
  * On a disk with little free space, files stay short, and the WAL moves to the next one earlier. As
  * the disk fills, the same job shrinks the files: it first records the new length in the header.
@@ -55,24 +56,25 @@ uint64_t wal_new_file_bytes(const struct wal *wal)
     return MIN(wal->options.file_bytes_initial, wal->identity.file_bytes);
 }
 
-/* Preallocate twice the size of the largest waiting WAL entry. If the entry does not fit in the
- * current file, the rest of that file is wasted and the entry needs space in the next. */
-static uint64_t needed_bytes(const struct wal *wal)
-{
-    return 2 * (wal->growth.entry_bytes_max + WAL_GROWTH_HEADROOM_BYTES);
-}
-
 uint64_t wal_growth_bytes_max(const struct wal *wal)
 {
-    uint64_t limit = wal->growth.limit_bytes;
-    if (limit == 0) {
-        return wal->identity.file_bytes;
-    }
-    uint64_t needed = align_up(needed_bytes(wal), WAL_GROWTH_UNIT_BYTES);
-    return MIN(MAX(limit, needed), wal->identity.file_bytes);
+    return wal->growth.limit_bytes > 0 ? wal->growth.limit_bytes : wal->identity.file_bytes;
 }
 
-/* Return the file to extend and set the length that it needs and the backlog, or return NULL. */
+struct wal_file *wal_growth_awaited_file(const struct wal *wal)
+{
+    for (uint32_t index = 0; index < wal->files.count; index++) {
+        struct wal_file *file = &wal->files.rows[index];
+        bool can_take_entries = file == wal->active || file->state == WAL_FILE_READY;
+        if (can_take_entries && !file->is_lost && file->bytes < file->bytes_wanted) {
+            return file;
+        }
+    }
+    return NULL;
+}
+
+/* Return the file to extend ahead of the write position, or NULL. Also set the length that the file
+ * needs, and the backlog for the disk scheduler. */
 static struct wal_file *choose_file(const struct wal *wal,
                                     uint64_t *ret_bytes,
                                     uint32_t *ret_backlog)
@@ -80,7 +82,7 @@ static struct wal_file *choose_file(const struct wal *wal,
     uint64_t most = wal_growth_bytes_max(wal);
     /* WAL positions start at one file's size, so the difference is the total written so far. */
     uint64_t ahead = MIN(wal->link.position - wal->identity.file_bytes, most + most / 2);
-    uint64_t needed = needed_bytes(wal);
+    uint64_t needed = 2 * WAL_GROWTH_HEADROOM_BYTES;
     uint64_t end =
         (uint64_t)wal_file_position_of(&wal->identity, wal->link.position) + MAX(ahead, needed);
 
@@ -211,6 +213,7 @@ static uint64_t shrunk_bytes(const struct wal *wal, const struct wal_file *file)
         uint64_t used = (uint64_t)wal_file_position_of(&wal->identity, wal->link.position);
         bytes = align_up(used + bytes, WAL_GROWTH_UNIT_BYTES);
     }
+    bytes = MAX(bytes, file->bytes_wanted);
     return (is_unused || has_unused_end) && !file->is_lost ? bytes : file->bytes;
 }
 
@@ -230,6 +233,20 @@ static bool start_shrinking(struct wal *wal)
     return false;
 }
 
+/* Extend @file toward the length @bytes without waiting for the disk scheduler. The length is
+ * rounded up to save steps, but not beyond @bytes_max. */
+static void start_unpaced_step(struct wal *wal,
+                               struct wal_file *file,
+                               uint64_t bytes,
+                               uint64_t bytes_max)
+{
+    uint64_t unit = wal->options.file_bytes_initial;
+    uint64_t step_max = disk_scheduler_bytes_per_s(wal->options.scheduler) * STEP_MS / MS_PER_S;
+    uint64_t step = (MIN(bytes - file->bytes, step_max) + unit - 1) / unit * unit;
+
+    start_step(wal, file, MIN(file->bytes + step, bytes_max), step);
+}
+
 void wal_growth_start(struct wal *wal)
 {
     struct wal_growth *growth = &wal->growth;
@@ -240,25 +257,31 @@ void wal_growth_start(struct wal *wal)
         return;
     }
     growth->is_shrink_due = false;
-    if (wal->files.short_count == 0 || wal->files.is_low_space) {
+    if (wal->files.short_count == 0) {
+        return;
+    }
+    uint64_t most = wal_growth_bytes_max(wal);
+    struct wal_file *file = wal_growth_awaited_file(wal);
+    if (file) {
+        start_unpaced_step(wal, file, file->bytes_wanted, MAX(most, file->bytes_wanted));
+        return;
+    }
+    if (wal->files.is_low_space) {
         return;
     }
     uint64_t bytes = 0;
     uint32_t backlog = 0;
-    struct wal_file *file = choose_file(wal, &bytes, &backlog);
+    file = choose_file(wal, &bytes, &backlog);
     if (!file) {
         growth->is_disk_full = false;
         return;
     }
     uint64_t now_ns = io_now_mono_ns(wal->io);
     uint64_t unit = wal->options.file_bytes_initial;
-    uint64_t most = wal_growth_bytes_max(wal);
 
     if (growth->is_disk_full ||
         !disk_scheduler_is_pacing(wal->options.scheduler, backlog, now_ns)) {
-        uint64_t step_max = disk_scheduler_bytes_per_s(wal->options.scheduler) * STEP_MS / MS_PER_S;
-        uint64_t step = (MIN(bytes - file->bytes, step_max) + unit - 1) / unit * unit;
-        start_step(wal, file, MIN(file->bytes + step, most), step);
+        start_unpaced_step(wal, file, bytes, most);
     } else if (has_slot(wal, backlog, now_ns)) {
         start_step(wal, file, MIN(file->bytes + unit, most), wal_zero_bytes(&wal->identity));
     }

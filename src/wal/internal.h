@@ -101,9 +101,7 @@ struct wal_sync {
  * job as file creation (prealloc.c). */
 struct wal_growth {
     struct wal_prepare step;
-    struct wal_file *file; /* The WAL file that is being resized. */
-    /* Size of the largest WAL write that had to wait for a file to be extended. */
-    uint64_t entry_bytes_max;
+    struct wal_file *file;   /* The WAL file that is being resized. */
     uint64_t limit_bytes;    /* Files grow to this length; 0 if they may reach their full size. */
     uint64_t oversize_bytes; /* Longer files shrink to `limit_bytes`. */
     bool is_shrink_due;      /* There may be such a file. */
@@ -409,6 +407,9 @@ void wal_prealloc_on_timer(struct io_timer *timer);
 
 /** Return the length for a file that is created now. */
 uint64_t wal_new_file_bytes(const struct wal *wal);
+
+/** Return a file that is too short for a waiting entry, or NULL. */
+struct wal_file *wal_growth_awaited_file(const struct wal *wal);
 
 /** Start extending the WAL file if too little space lies ahead of the write position and no other
  * file job is running. */

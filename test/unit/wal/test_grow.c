@@ -79,6 +79,19 @@ TEST(growth, ends_with_full_size_recycled_files_under_load)
     wal_case_deinit(&c);
 }
 
+static int64_t wal_disk_bytes(struct wal_case *c)
+{
+    int64_t total_bytes = 0;
+
+    backend_drain(c->loop);
+    for (uint32_t index = 0; index < c->wal->files.count; index++) {
+        int64_t bytes = 0;
+        CHECK_INT(io_bytes(c->io, c->wal->files.rows[index].file, &bytes), 0);
+        total_bytes += bytes;
+    }
+    return total_bytes;
+}
+
 TEST(growth, is_undone_as_the_disk_fills)
 {
     struct wal_case c;
@@ -92,17 +105,42 @@ TEST(growth, is_undone_as_the_disk_fills)
         wal_case_poll(&c, 1000000);
     }
 
-    int64_t total_bytes = 0;
-    for (uint32_t index = 0; index < c.wal->files.count; index++) {
-        int64_t bytes = 0;
-        CHECK_INT(io_bytes(c.io, c.wal->files.rows[index].file, &bytes), 0);
-        total_bytes += bytes;
-    }
-    CHECK(total_bytes < 2 * FILE_BYTES); /* Most of it is the used part of the active file. */
+    CHECK(wal_disk_bytes(&c) < 2 * FILE_BYTES);
     wal_case_durable(&c, "after");
     wal_case_kill(&c);
     wal_case_start(&c);
     CHECK_TEXT(wal_case_texts(&c), "before during after");
+    wal_case_deinit(&c);
+}
+
+TEST(growth, on_a_small_disk_takes_only_what_a_large_entry_needs_and_returns_it)
+{
+    struct wal_case c;
+    start_small(&c);
+    wal_set_free_space(c.wal, MIB);
+
+    wal_case_wait(&c, wal_case_append(&c, "large", MIB));
+    CHECK(wal_disk_bytes(&c) <= MIB + 6 * INITIAL_BYTES);
+
+    wal_case_checkpoint(&c, "all", wal_case_append(&c, "small", KIB));
+    while (c.wal->growth.is_shrink_due) {
+        wal_case_poll(&c, 1000000);
+    }
+    CHECK(wal_disk_bytes(&c) <= 6 * INITIAL_BYTES);
+    wal_case_deinit(&c);
+}
+
+TEST(growth, is_not_used_up_by_entries_that_overtake_a_large_one)
+{
+    struct wal_case c;
+    uint64_t position = 0;
+    start_small(&c);
+
+    CHECK_INT(wal_case_try_append(&c, "large", MIB, &position), PYR_ERR_BUSY);
+    CHECK_INT(wal_case_try_append(&c, "small", KIB, &position), PYR_ERR_BUSY);
+
+    wal_case_durable(&c, "small"); /* It does not depend on the large entry's return. */
+    CHECK_INT(wal_case_try_append(&c, "large", MIB, &position), PYR_OK);
     wal_case_deinit(&c);
 }
 
