@@ -140,6 +140,25 @@ class DiskErrors(unittest.TestCase):
         usage = shutil.disk_usage(cluster.nodes[2].data)
         self.assertGreater(usage.free, 128 << 10)
 
+    def test_largest_records_on_a_small_disk(self):
+        """disk errors: the largest records stay within limits.disk, and the WAL shrinks again"""
+        cluster = harness.Cluster(1, {"limits.disk": "64MiB"}, with_proxy=False)
+        self.start(cluster)
+        cluster.type("topic", "create", "large").check_returncode()
+
+        def used_mib(name="."):
+            return int(subprocess.run(["du", "-sm", cluster.nodes[1].data / name], capture_output=True, check=False).stdout.split()[0])
+
+        line = "x" * (16000 << 10) + "\n"
+        errors = [cluster.type("produce", "--compression=none", "--timeout=5s", "large", lines=line).stderr for _ in range(2)]
+        self.assertEqual(errors[0], "")
+        self.assertIn("too full for a batch", errors[1])
+        self.assertLess(used_mib(), 48)
+        self.assertEqual(cluster.type("produce", "orders", lines="second\n").stderr, "")
+
+        cluster.type("topic", "delete", "large").check_returncode()
+        harness.wait_for("the WAL has shrunk", lambda: used_mib("wal") < 10)
+
     def test_full_of_keys(self):
         """disk errors: deleting keys frees a disk that a table has filled"""
         try:

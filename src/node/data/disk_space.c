@@ -348,6 +348,28 @@ static enum pyr_err check_reserve(const struct hosted_partition *hosted, struct 
     return PYR_OK;
 }
 
+/* A batch may need its size twice, in the WAL and in a segment. Refuse a large one that would then
+ * leave less than half of the reserve. If the node deletes its oldest records instead, it makes
+ * space only after the batch has arrived, so refusing would block the producer forever. */
+static enum pyr_err check_batch_fits(const struct hosted_partition *hosted,
+                                     const struct produce_op *produce,
+                                     struct pyr_error *reterr)
+{
+    const struct disk_space *space = hosted->broker->node->disk;
+    int64_t batch_bytes = produce->op.kind == OP_PRODUCE ? (int64_t)produce->batch.count : 0;
+    int64_t needed_bytes = space->reserve_bytes / 2 + 2 * batch_bytes;
+
+    if (replica_status(hosted->replica).role != CONSENSUS_LEADER ||
+        !is_below(space, needed_bytes)) {
+        return PYR_OK;
+    }
+    return err_set(reterr, PYR_ERR_DISK_FULL,
+                   "log '%s': the disk of node %" PRId32 " is too full for a batch of %" PRId64
+                   " KiB (%" PRId64 " MiB free, %" PRId64 " MiB needed); " DISK_ADVICE,
+                   hosted->name, hosted->broker->node->self.node.value, batch_bytes / KIB,
+                   disk_space_free_bytes(space) / MIB, (needed_bytes + MIB - 1) / MIB);
+}
+
 /* Return whether @produce only deletes keys. Compressed batches are not inspected. */
 static bool only_deletes(const struct produce_op *produce)
 {
@@ -375,6 +397,9 @@ enum pyr_err disk_space_check_produce(const struct hosted_partition *hosted,
 {
     const struct disk_space *space = hosted->broker->node->disk;
     enum pyr_err err = check_reserve(hosted, reterr);
+    if (err == PYR_OK && !disk_policy_deletes(hosted->broker)) {
+        err = check_batch_fits(hosted, produce, reterr);
+    }
     if (!replica_status(hosted->replica).options->is_compacted) {
         return err;
     }
