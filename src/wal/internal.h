@@ -95,6 +95,7 @@ struct wal_sync {
     struct io_op op;
     uint64_t upto;         /* WAL position that will be durable once the files are synced. */
     struct wal_file *file; /* The file being synced. */
+    uint64_t start_ns;     /* When the sync of the first file was submitted. */
 };
 
 /* State for extending WAL files that are not yet full size (grow.c). It uses the same background

@@ -118,5 +118,6 @@ void wal_flush_sync(struct wal *wal)
     ASSERT(first);
     wal->sync.is_running = true;
     wal->sync.upto = wal->unsynced_end;
+    wal->sync.start_ns = io_now_mono_ns(wal->io);
     sync_start(wal, first);
 }

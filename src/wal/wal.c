@@ -374,6 +374,22 @@ uint64_t wal_take_sync_start_ns(struct wal *wal)
     return start_ns;
 }
 
+uint64_t wal_busy_ns(const struct wal *wal)
+{
+    uint64_t now_ns = io_now_mono_ns(wal->io);
+    uint64_t since_ns = now_ns;
+    const struct wal_flush *oldest = wal->order_first;
+
+    bool is_writing = oldest && oldest->first_write_ns > 0;
+    if (is_writing) {
+        since_ns = oldest->first_write_ns;
+    }
+    if (wal->sync.is_running) {
+        since_ns = MIN(wal->sync.start_ns, since_ns);
+    }
+    return now_ns - since_ns;
+}
+
 void wal_usage(const struct wal *wal, struct wal_usage *ret_usage)
 {
     *ret_usage = (struct wal_usage){

@@ -411,6 +411,10 @@ uint64_t wal_durable_position(const struct wal *wal);
  * Return 0 if there is none, or if latency is not measured. */
 uint64_t wal_take_sync_start_ns(struct wal *wal);
 
+/** Return how long the disk has had the oldest write or sync that is not complete, or 0 if there is
+ * none. The time that entries wait for their sync interval does not count. */
+uint64_t wal_busy_ns(const struct wal *wal);
+
 /** Return the state. If the WAL has failed and @ret_reason is not NULL, store the cause there. */
 enum wal_state wal_state(const struct wal *wal, struct pyr_error *ret_reason);
 

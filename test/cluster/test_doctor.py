@@ -272,6 +272,31 @@ class Doctor(unittest.TestCase):
             delay.write_text("270 1")
             self.expect(cluster, "slow_writes")
 
+    def test_long_sync_interval(self):
+        """doctor: a write that waits for its sync interval is no sign of a hung disk, but one that the disk holds up is"""
+        cluster = self.start({"storage.backend": "posix", "node.cluster_nodes": []})  # A list of nodes would shorten the interval.
+        node = cluster.nodes[1]
+        preload.give(node, preload.DELAYED)
+        cluster.start()
+        self.create(cluster, "--sync=batch", "--sync-interval-ms=1h", "hourly")
+        self.create(cluster, "--sync=batch", "--sync-interval-ms=2s", "load")
+
+        def hangs():
+            return [one for one in json.loads(cluster.type("why", "--json").stdout)["findings"] if one["kind"] == "disk_hangs"]
+
+        def metric(name):
+            return float(re.search(rf"^{name}\S* (\S+)", page(node, "/metrics"), re.M)[1])
+
+        with load(cluster, "--topic=hourly", "--rate=2"):
+            # The records of the first two seconds are synced early, to prove that the producer's id is durable.
+            harness.wait_for("four seconds of records", lambda: metric("pyralog_written_records_total") >= 8)
+            self.assertEqual(hangs(), [])
+            self.assertLess(metric("pyralog_wal_waiting_seconds"), 1)
+        (node.directory / "delay").write_text("60000 1")
+        with load(cluster, "--rate=1"):
+            harness.wait_for("a hung disk", hangs)
+        cluster.kill(1)
+
     def test_saved_metrics(self):
         """doctor: examines two files of metrics, and refuses files that do not fit"""
 

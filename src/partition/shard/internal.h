@@ -392,8 +392,8 @@ void pending_pop_durable(struct shard *shard);
 /** Schedule the replica of @partition, if it has one. */
 void shard_wake_replica(const struct partition *partition);
 
-/** Return how long the WAL has gone without completing a sync while appends were waiting for one.
- * Returns 0 if no append is waiting. */
+/** Return how long appends have been waiting for the disk to complete a write or sync of the WAL.
+ * Returns 0 if no append is waiting, or if the appends only wait for their sync interval. */
 uint64_t shard_waiting_ns(const struct shard *shard);
 
 /** Add @partition to the shard's list of logs with unflushed data. */

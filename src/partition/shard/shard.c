@@ -190,8 +190,12 @@ bool shard_can_flush(const struct shard *shard)
 
 uint64_t shard_waiting_ns(const struct shard *shard)
 {
-    uint64_t now_ns = io_now_mono_ns(shard->io);
-    return shard->pending_count > 0 ? now_ns - shard->pending_since_ns : 0;
+    if (shard->pending_count == 0) {
+        return 0;
+    }
+    uint64_t queued_ns = io_now_mono_ns(shard->io) - shard->pending_since_ns;
+    uint64_t busy_ns = wal_busy_ns(shard->wal);
+    return MIN(queued_ns, busy_ns);
 }
 
 /* -- Memory -- */
