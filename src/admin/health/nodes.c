@@ -210,7 +210,8 @@ static void report_disk(const struct diagnosis *diagnosis, const struct view_nod
     }
     report_disk_space(diagnosis, node);
     if (node->counters.storage.waiting_ns >= VIEW_HANG_NS) {
-        REPORT(diagnosis, RULE_DISK_HANGS, node->row->node,
+        bool is_alone = diagnosis->now->response->node_count == 1;
+        REPORT(diagnosis, is_alone ? RULE_ONLY_DISK_HANGS : RULE_DISK_HANGS, node->row->node,
                format_span(node->counters.storage.waiting_ns / NS_PER_MS).text);
     } else if (flushes >= FLUSHES_MIN && p50_ns >= FLUSH_NS) {
         REPORT(diagnosis, RULE_DISK_SLOW, node->row->node, format_duration(p50_ns).text,

@@ -173,6 +173,67 @@ TEST(diagnose, warns_of_a_single_replica_in_a_larger_cluster)
     free(internal);
 }
 
+/* The state of a node's disk. */
+struct disk {
+    uint64_t fsync_ms;
+    bool is_hung;
+};
+
+/* Return the first finding about a cluster of @node_count nodes, which have the @disks. The result
+ * is valid until the next call. */
+static const struct finding *diagnose_disks(const struct disk *disks, uint32_t node_count)
+{
+    static const struct wire_node rows[NODES] = {{.node = {1}}, {.node = {2}}, {.node = {3}}};
+    static struct view_node earlier[NODES];
+    static struct view_node later[NODES];
+    static struct finding first;
+    struct view_replica replica = {.node = {1}};
+    struct snapshot_partition partition = {.topic = &(struct wire_topic){.replication_factor = 1},
+                                           .row = &(struct wire_partition){.replica_count = 1},
+                                           .replicas = &replica,
+                                           .all_replica_count = 1};
+    const struct wire_metadata_response response = {.nodes = rows, .node_count = node_count};
+    struct view before = {.response = &response,
+                          .nodes = earlier,
+                          .partitions = &partition,
+                          .by_name = (uint32_t[1]){0}};
+    struct view now = before;
+
+    now.nodes = later;
+    memset(later, 0, sizeof later);
+    for (uint32_t index = 0; index < node_count; index++) {
+        earlier[index].row = &rows[index];
+        later[index].row = &rows[index];
+        later[index].is_up = true;
+        histogram_record(&later[index].counters.flush_ns, disks[index].fsync_ms * NS_PER_MS, 100);
+        if (disks[index].is_hung) {
+            later[index].counters.storage.waiting_ns = VIEW_HANG_NS;
+        }
+    }
+    struct diagnosis diagnosis = {.before = &before,
+                                  .now = &now,
+                                  .count = 1,
+                                  .findings = findings_create(0)};
+    CHECK(diagnosis.findings != NULL);
+    replica.partition = &partition;
+    diagnose_nodes(&diagnosis);
+    CHECK(diagnosis.findings->count > 0);
+    first = diagnosis.findings->rows[0];
+    free(diagnosis.findings);
+    return &first;
+}
+
+TEST(diagnose, expects_no_other_node_to_replace_a_single_one)
+{
+    const struct disk disks[NODES] = {{.is_hung = true}};
+
+    CHECK(strstr(diagnose_disks(disks, NODES)->next, "the others will continue") != NULL);
+    const struct finding *alone = diagnose_disks(disks, 1);
+    CHECK_TEXT(alone->rule->kind, "disk_hangs");
+    CHECK(strstr(alone->why, "Leadership") == NULL);
+    CHECK(strstr(alone->next, "the others") == NULL);
+}
+
 TEST(node_status, merges_the_shards_of_a_node)
 {
     static const char *const pages[] = {
