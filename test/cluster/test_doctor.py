@@ -198,6 +198,15 @@ class Doctor(unittest.TestCase):
         done = cluster.type("topic", "create", *words)
         self.assertEqual(done.returncode, 0, done.stderr)
 
+    def replay(self, readings):
+        """Serve @readings over HTTP until the test ends, and return the address."""
+        replay = http.server.HTTPServer((harness.HOST, 0), Replay)
+        replay.readings = readings
+        threading.Thread(target=replay.serve_forever, args=(0.02,), daemon=True).start()
+        self.addCleanup(replay.server_close)
+        self.addCleanup(replay.shutdown)
+        return f"{harness.HOST}:{replay.server_port}"
+
     def check_texts(self, finding):
         for name in ("title", "evidence", "change", "effect"):
             self.assertNotRegex(finding[name], r"^$|[{}]|unknown", finding)
@@ -240,12 +249,7 @@ class Doctor(unittest.TestCase):
         cases["node_unreachable"] = [{**pages, "/debug/host": "[1"}] * 2
         expected = {}
         for kind, readings in cases.items():
-            replay = http.server.HTTPServer((harness.HOST, 0), Replay)
-            replay.readings = readings
-            threading.Thread(target=replay.serve_forever, args=(0.02,), daemon=True).start()
-            self.addCleanup(replay.server_close)
-            self.addCleanup(replay.shutdown)
-            expected[f"{harness.HOST}:{replay.server_port}"] = kind
+            expected[self.replay(readings)] = kind
         findings = doctor(*[f"--http={address}" for address in expected])
         self.assertCountEqual([(expected[one["address"]], one["kind"]) for one in findings], [(kind, kind) for kind in cases if kind])
         evidence = {one["kind"]: one["evidence"] for one in findings}
@@ -271,6 +275,40 @@ class Doctor(unittest.TestCase):
         with load(cluster, "--threads=8"):
             delay.write_text("270 1")
             self.expect(cluster, "slow_writes")
+
+    def advice(self, cluster, kind):
+        """Return the change that a deep diagnosis of @cluster recommends, once it has a finding of @kind."""
+        return harness.wait_for(kind, lambda: [one["change"] for one in doctor(server(cluster)) if one["kind"] == kind], 60)[0]
+
+    def test_advice_fits_the_load(self):
+        """doctor: does not advise a sync policy that the load has already, or name followers on a single node"""
+        cluster = self.start({"storage.backend": "posix"})
+        preload.give(cluster.nodes[1], preload.DELAYED)
+        cluster.start()
+        self.create(cluster, "load")
+        self.create(cluster, "--sync=batch", "relaxed")
+        delay = cluster.nodes[1].directory / "delay"
+        delay.write_text("40 1")
+        with load(cluster, "--topic=relaxed", "--rate=200"):
+            self.assertNotIn("--sync=batch", self.advice(cluster, "fsync_slow"))
+        with load(cluster, "--threads=8"):
+            self.assertIn("--sync=batch", self.advice(cluster, "fsync_slow"))
+            delay.write_text("270 1")
+            self.assertNotRegex(self.advice(cluster, "slow_writes"), "follower|transfer")
+
+    def test_transfer_needs_a_better_node(self):
+        """doctor: advises moving leadership only if another node does not have the same finding"""
+        cluster = self.start({})
+        cluster.start()
+        pages = {path: page(cluster.nodes[1], path) for path in ("/debug/config", "/debug/host", "/metrics")}
+
+        def advice(*nodes):
+            addresses = [self.replay([edit(pages, IDLE_HOST | edits, turn) for turn in (0, 1)]) for edits in nodes]
+            return doctor(*[f"--http={address}" for address in addresses])[0]["change"]
+
+        for kind in "cpu_stolen", "cpu_overheated":
+            self.assertIn("cluster transfer --from=1", advice(EDITS[kind], {}))
+            self.assertNotIn("transfer", advice(EDITS[kind], EDITS[kind]))
 
     def test_long_sync_interval(self):
         """doctor: a write that waits for its sync interval is no sign of a hung disk, but one that the disk holds up is"""

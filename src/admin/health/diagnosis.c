@@ -137,6 +137,7 @@ enum pyr_err diagnose(struct client *client,
     }
     if (diagnosis->readings) {
         readings_advise(diagnosis->readings, diagnosis->findings);
+        diagnose_remedies(diagnosis);
     }
     return PYR_OK;
 }

@@ -182,6 +182,9 @@ bool partition_majority_has_diverged(const struct snapshot_partition *partition)
  * This also covers causes for which rules.def has no specific rule. */
 void diagnose_requests(const struct diagnosis *diagnosis);
 
+/** Add to the tuning advice of @diagnosis the remedies that fit the cluster and its load. */
+void diagnose_remedies(const struct diagnosis *diagnosis);
+
 /** Report the oldest long-running transactions, which block read-committed consumers of the
  * selected partitions. */
 void diagnose_transactions(struct client *client, const struct diagnosis *diagnosis);

@@ -30,6 +30,7 @@
     {#name, SEVERITY_WARNING, "Node {node} " what ".", "{0}", next, .is_node_warning = true},
 #define MEASURED(name, source, what, why, next, effect, ...) \
     {#name, SEVERITY_ADVICE, what, why, next, effect, #source, .measures = {__VA_ARGS__}},
+#define REMEDY(...)
 /* clang-format on */
 
 const struct rule diagnosis_rules[] = {
@@ -109,6 +110,16 @@ struct finding *finding_add(struct findings *findings,
     expand_pattern(rule->next, node, values, finding->next);
     expand_pattern(rule->effect, node, values, finding->effect);
     return finding;
+}
+
+void finding_add_remedy(struct finding *finding, const char *sentence)
+{
+    char expanded[FINDING_BYTES];
+    size_t bytes = strlen(finding->next);
+    struct strbuf rest = strbuf_of(finding->next + bytes, sizeof finding->next - bytes);
+
+    expand_pattern(sentence, finding->node, (const char *const[]){NULL}, expanded);
+    strbuf_format(&rest, " %s", expanded);
 }
 
 bool findings_contain(const struct findings *findings, enum rule_id id)

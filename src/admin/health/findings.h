@@ -17,6 +17,7 @@ enum rule_id {
 #define RULE(id, ...) RULE_##id,
 #define NODE_WARNING(...)
 #define MEASURED(...)
+#define REMEDY(...)
 #include "admin/health/rules.def"
 };
 
@@ -124,6 +125,9 @@ struct finding *finding_add(struct findings *findings,
                             const struct rule *rule,
                             struct node_id node,
                             const char *const *values);
+
+/** Append the @sentence, in which {node} is the node's id, to the suggested action of @finding. */
+void finding_add_remedy(struct finding *finding, const char *sentence);
 
 /** Return whether @findings has a finding of the rule @id. */
 bool findings_contain(const struct findings *findings, enum rule_id id);

@@ -196,6 +196,27 @@ static void report_disk_space(const struct diagnosis *diagnosis, const struct vi
     }
 }
 
+/* Return whether some node has a working disk that is not slow, and whose median fsync takes at
+ * most half of @slow_ns. Moving leadership away from a slow disk helps only then. */
+static bool has_faster_disk(const struct diagnosis *diagnosis, uint64_t slow_ns)
+{
+    for (uint32_t index = 0; index < diagnosis->now->response->node_count; index++) {
+        const struct view_node *node = &diagnosis->now->nodes[index];
+        const struct view_node *before = view_same_node(diagnosis->before, node);
+        bool can_write = node->is_up && node->counters.storage.full_ns == 0 &&
+                         node->counters.storage.waiting_ns < VIEW_HANG_NS;
+        if (!before || !can_write) {
+            continue;
+        }
+        uint64_t p50_ns = 0;
+        (void)histogram_delta(&before->counters.flush_ns, &node->counters.flush_ns, 50, &p50_ns);
+        if (p50_ns < FLUSH_NS && p50_ns <= slow_ns / 2) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Report a full, hung or slow disk. */
 static void report_disk(const struct diagnosis *diagnosis, const struct view_node *node)
 {
@@ -214,8 +235,9 @@ static void report_disk(const struct diagnosis *diagnosis, const struct view_nod
         REPORT(diagnosis, is_alone ? RULE_ONLY_DISK_HANGS : RULE_DISK_HANGS, node->row->node,
                format_span(node->counters.storage.waiting_ns / NS_PER_MS).text);
     } else if (flushes >= FLUSHES_MIN && p50_ns >= FLUSH_NS) {
-        REPORT(diagnosis, RULE_DISK_SLOW, node->row->node, format_duration(p50_ns).text,
-               format_duration(p99_ns).text);
+        bool can_transfer = has_faster_disk(diagnosis, p50_ns);
+        REPORT(diagnosis, can_transfer ? RULE_DISK_SLOWER_THAN_PEER : RULE_DISK_SLOW,
+               node->row->node, format_duration(p50_ns).text, format_duration(p99_ns).text);
     }
 }
 

@@ -234,6 +234,28 @@ TEST(diagnose, expects_no_other_node_to_replace_a_single_one)
     CHECK(strstr(alone->next, "the others") == NULL);
 }
 
+static bool advises_transfer(const struct disk *disks, uint32_t node_count)
+{
+    const struct finding *finding = diagnose_disks(disks, node_count);
+
+    CHECK_TEXT(finding->rule->kind, "disk_slow");
+    return strstr(finding->next, "cluster transfer --from=1") != NULL;
+}
+
+TEST(diagnose, advises_a_transfer_only_if_another_disk_is_much_faster)
+{
+    const struct disk one_fast[NODES] = {{.fsync_ms = 120}, {.fsync_ms = 150}, {.fsync_ms = 2}};
+    const struct disk all_slow[NODES] = {{.fsync_ms = 120}, {.fsync_ms = 150}, {.fsync_ms = 55}};
+    const struct disk similar[NODES] = {{.fsync_ms = 55}, {.fsync_ms = 45}, {.fsync_ms = 45}};
+    const struct disk hung[NODES] = {{.fsync_ms = 120}, {.is_hung = true}, {.is_hung = true}};
+
+    CHECK(advises_transfer(one_fast, NODES));
+    CHECK(!advises_transfer(one_fast, 1));
+    CHECK(!advises_transfer(all_slow, NODES));
+    CHECK(!advises_transfer(similar, NODES));
+    CHECK(!advises_transfer(hung, NODES));
+}
+
 TEST(node_status, merges_the_shards_of_a_node)
 {
     static const char *const pages[] = {
