@@ -235,8 +235,7 @@ static const char *address_problem(const struct config_listener *all, size_t ind
                                        : NULL;
 }
 
-/* Return whether the addresses @one and @other cannot both be bound. */
-static bool overlaps(const char *one, const char *other)
+bool config_overlaps(const char *one, const char *other)
 {
     const char *port = strrchr(one, ':');
     const char *other_port = strrchr(other, ':');
@@ -251,10 +250,11 @@ static bool is_address_taken(const struct config_node *node, size_t index)
 {
     const struct config_listener *all = node->kafka_listeners.listeners;
     const char *own = all[index].address;
-    bool is_taken = overlaps(own, node->kafka_address) || overlaps(own, node->client_address) ||
-                    overlaps(own, node->peer_address) || overlaps(own, node->http_address);
+    bool is_taken =
+        config_overlaps(own, node->kafka_address) || config_overlaps(own, node->client_address) ||
+        config_overlaps(own, node->peer_address) || config_overlaps(own, node->http_address);
     for (size_t other = 0; other < index; other++) {
-        is_taken |= overlaps(own, all[other].address);
+        is_taken |= config_overlaps(own, all[other].address);
     }
     return is_taken;
 }

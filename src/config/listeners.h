@@ -44,5 +44,8 @@ void config_put_listeners(const struct config_listeners *listeners,
 struct listener_security config_listener_security(const struct config_node *node,
                                                   const struct config_listener *listener);
 
+/** Return whether the addresses @one and @other cannot both be bound. */
+bool config_overlaps(const char *one, const char *other);
+
 /** Return what is wrong with listener @index of @node, or NULL. */
 const char *config_listener_problem(const struct config_node *node, size_t index);

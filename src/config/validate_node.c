@@ -81,19 +81,37 @@ bool config_is_local(const char *address)
     return false;
 }
 
-/* Reject a non-loopback @address unless clients must identify themselves over TLS, or
- * network.allow_insecure is set. */
+/* Return the allowed form of a listen address if @address is malformed, and otherwise NULL. */
+static const char *address_form_problem(const char *address)
+{
+    bool is_tcp = strncmp(address, "ipc://", 6) != 0 && strncmp(address, "inproc://", 9) != 0;
+    if (!is_tcp || config_is_host_port(address, 0)) {
+        return NULL;
+    }
+    const char *colon = strrchr(address, ':');
+    bool has_port = colon && colon[1] != '\0' && !strchr(colon, ']');
+    return has_port ? "host:port, with a port from 0 to 65535" : "host:port; the port is missing";
+}
+
+/* Reject a malformed @address. Also reject a non-loopback one, unless clients must identify
+ * themselves over TLS, or network.allow_insecure is set. */
 static void check_listener(const struct config_target *target,
                            const char *path,
                            const char *address,
                            struct config_problems *problems)
 {
     const struct config *config = target->values;
-    /* The address can be empty: it gets no default if node.node_id is invalid. */
-    bool is_set = address[0] != '\0';
+    if (address[0] == '\0') {
+        return; /* The address gets no default if node.node_id is invalid. */
+    }
+    const char *form = address_form_problem(address);
+    if (form) {
+        config_report_invalid(target, path, form, problems);
+        return;
+    }
     bool is_protected = config->node.tls_require_client_cert ||
                         (config->node.auth_enabled && config->node.tls_cert_file[0]);
-    if (is_set && !config->node.allow_insecure && !is_protected && !config_is_local(address)) {
+    if (!config->node.allow_insecure && !is_protected && !config_is_local(address)) {
         config_report_invalid(
             target, path,
             "a loopback address such as 127.0.0.1:9193; or set network.allow_insecure to "
@@ -161,10 +179,54 @@ static void check_kafka_host_port(const struct config_target *target,
     const struct config_node *node = &((const struct config *)target->values)->node;
     bool is_own = node->kafka_advertised_address[0] != '\0';
     const char *address = is_own ? node->kafka_advertised_address : node->kafka_address;
-    if (address[0] != '\0' && !config_is_host_port(address, is_own ? 1 : 0)) {
+    bool is_reported = !is_own && address_form_problem(address); /* By check_listener. */
+    if (address[0] != '\0' && !is_reported && !config_is_host_port(address, is_own ? 1 : 0)) {
         config_report_invalid(target,
                               is_own ? "network.kafka_advertised_address" : "network.kafka_address",
                               "a host and a port, such as a.example:9092", problems);
+    }
+}
+
+struct listen_key {
+    const char *path;
+    const char *address;
+};
+
+/* Report that two keys have the same port. The error is about @second, unless that has its default
+ * value. */
+static void report_shared_port(const struct config_target *target,
+                               const struct listen_key *first,
+                               const struct listen_key *second,
+                               struct config_problems *problems)
+{
+    char buffer[CONFIG_PROBLEM_BYTES_MAX];
+    struct strbuf allowed = strbuf_of(buffer, sizeof buffer);
+    const struct listen_key *wrong = second;
+    const struct listen_key *other = first;
+
+    if (target->origins[config_index(second->path)].source == CONFIG_SOURCE_DEFAULT) {
+        wrong = first;
+        other = second;
+    }
+    strbuf_format(&allowed, "another port, because %s is ", other->path);
+    config_put_sanitized(&allowed, bytes_of_text(other->address));
+    config_report_invalid(target, wrong->path, buffer, problems);
+}
+
+static void check_ports_differ(const struct config_target *target, struct config_problems *problems)
+{
+    const struct config_node *node = &((const struct config *)target->values)->node;
+    const struct listen_key keys[] = {{"network.peer_address", node->peer_address},
+                                      {"network.client_address", node->client_address},
+                                      {"network.kafka_address", node->kafka_address},
+                                      {"network.http_address", node->http_address}};
+
+    for (size_t second = 1; second < COUNT_OF(keys); second++) {
+        for (size_t first = 0; first < second; first++) {
+            if (config_overlaps(keys[first].address, keys[second].address)) {
+                report_shared_port(target, &keys[first], &keys[second], problems);
+            }
+        }
     }
 }
 
@@ -264,6 +326,7 @@ void config_validate_node(struct config_target *target, struct config_problems *
                          problems);
     }
     check_listener(target, "network.http_address", config->node.http_address, problems);
+    check_ports_differ(target, problems);
     if (config->node.profile_url[0] && strncmp(config->node.profile_url, "http://", 7) != 0) {
         config_report_invalid(target, "profiling.url", "a URL that starts with http://", problems);
     }

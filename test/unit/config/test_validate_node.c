@@ -107,6 +107,52 @@ TEST(config_validate_node, requires_allow_insecure_for_remote_access)
     config_case_check(&one, NULL);
 }
 
+TEST(config_validate_node, requires_a_valid_port)
+{
+    static const char *const keys[] = {"peer", "client", "kafka", "http"};
+    static const char *const addresses[] = {"127.0.0.1:99999", "10.0.0.1:x", "127.0.0.1", "[::1]"};
+    char text[128];
+
+    (void)parse_and_validate("{\"network\": {\"client_address\": \"127.0.0.1:99999\"}}");
+    config_case_check(&one, "c.json:1:32: network.client_address: found \"127.0.0.1:99999\"; "
+                            "allowed: host:port, with a port from 0 to 65535");
+    (void)parse_and_validate("{\"network\": {\"client_address\": \"127.0.0.1\"}}");
+    config_case_check(&one, "c.json:1:32: network.client_address: found \"127.0.0.1\"; "
+                            "allowed: host:port; the port is missing");
+    for (size_t key = 0; key < COUNT_OF(keys); key++) {
+        for (size_t index = 0; index < COUNT_OF(addresses); index++) {
+            (void)snprintf(text, sizeof text, "{\"network\": {\"%s_address\": \"%s\"}}", keys[key],
+                           addresses[index]);
+            (void)parse_and_validate(text);
+            CHECK_INT(one.problems.count, 1);
+            CHECK(strstr(one.problems.list[0].message, "allowed: host:port") != NULL);
+        }
+    }
+    (void)parse_and_validate(
+        "{\"network\": {\"client_address\": \"ipc:///run/a\", \"peer_address\": \"inproc://b\"}}");
+    config_case_check(&one, NULL);
+}
+
+TEST(config_validate_node, rejects_two_listeners_on_one_port)
+{
+    (void)parse_and_validate("{\"network\": {\"client_address\": \"127.0.0.1:7\", "
+                             "\"kafka_address\": \"127.0.0.1:7\"}}");
+    config_case_check(&one, "c.json:1:64: network.kafka_address: found \"127.0.0.1:7\"; allowed: "
+                            "another port, because network.client_address is 127.0.0.1:7");
+    /* The error is about the key that was set, not the one that has its default. */
+    (void)parse_and_validate("{\"network\": {\"client_address\": \"127.0.0.1:9092\"}}");
+    config_case_check(&one,
+                      "c.json:1:32: network.client_address: found \"127.0.0.1:9092\"; "
+                      "allowed: another port, because network.kafka_address is 127.0.0.1:9092");
+    (void)parse_and_validate(
+        "{\"network\": {\"http_address\": \"0.0.0.0:9193\", \"allow_insecure\": true}}");
+    CHECK_INT(one.problems.count, 1);
+    (void)parse_and_validate(
+        "{\"network\": {\"client_address\": \"127.0.0.1:0\", \"kafka_address\": \"127.0.0.1:0\", "
+        "\"http_address\": \"127.0.0.2:9193\"}}");
+    config_case_check(&one, NULL);
+}
+
 TEST(config_validate_node, checks_the_kafka_listener)
 {
     CHECK(!config_has_kafka(parse_and_validate("{\"network\": {\"kafka_address\": \"off\"}}")));
