@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/json_node.h"
+#include "config/items.h"
 #include "config/validate.h"
 #include "config/value.h"
 
@@ -102,19 +103,34 @@ static uint8_t *alloc_listener_string(void *ctx, size_t bytes)
     return memory;
 }
 
-bool config_parse_listeners(const struct config_key *key, void *values, const char *text)
+/* Parse @text into the zeroed @tree, and return its root, or NULL if @text is invalid. */
+static const struct json_node *parse_listener_tree(const char *text, struct listener_tree *tree)
 {
-    struct listener_tree tree = {0};
     const struct json_builder builder = {.alloc_node = alloc_listener_node,
                                          .alloc_text = alloc_listener_string,
-                                         .ctx = &tree,
+                                         .ctx = tree,
                                          .depth_max = 2,
                                          .rejects_nul = true};
     struct json_problem problem;
-    const struct json_node *list =
-        json_parse(bytes_of_text(text[0] ? text : "[]"), &builder, &problem);
+
+    return json_parse(bytes_of_text(text[0] ? text : "[]"), &builder, &problem);
+}
+
+bool config_parse_listeners(const struct config_key *key, void *values, const char *text)
+{
+    struct listener_tree tree = {0};
+    const struct json_node *list = parse_listener_tree(text, &tree);
 
     return list && config_set_listeners(key, values, list);
+}
+
+/* Not inlined, because its frame and those of its callers together may exceed the limit. */
+__attribute__((noinline)) bool config_put_wrong_listener_key(const char *text, struct strbuf *what)
+{
+    struct listener_tree tree = {0};
+    const struct json_node *list = parse_listener_tree(text, &tree);
+
+    return list && config_find_wrong_key(config_listener_table(), list, what);
 }
 
 static void put_listener(const struct config_listener *listener, struct json *json)

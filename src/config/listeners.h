@@ -35,6 +35,10 @@ bool config_set_listeners(const struct config_key *key, void *values, const stru
 /** Like config_set_listeners, for JSON @text. An empty text is an empty list. */
 bool config_parse_listeners(const struct config_key *key, void *values, const char *text);
 
+/** If a listener in the JSON @text has an unknown or duplicate key, append that error to @what and
+ * return true. */
+bool config_put_wrong_listener_key(const char *text, struct strbuf *what);
+
 /** Write @listeners as @name, without the fields that are not set. */
 void config_put_listeners(const struct config_listeners *listeners,
                           struct json *json,

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 config_lib = static_library('config', files(
+  'items.c',
   'keys.c',
   'listeners.c',
   'nodes.c',

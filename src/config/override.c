@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/parse.h"
+#include "config/listeners.h"
 #include "config/value.h"
 
 #define PREFIX "PYRALOG_"
@@ -43,10 +44,15 @@ void config_assign(struct config_target *target,
         return;
     }
     target->origins[index].is_rejected = true;
-    strbuf_put(where, ": found '");
-    config_put_sanitized(where, bytes_of_text(assignment.value));
-    strbuf_put(where, "'; allowed: ");
-    config_put_allowed_cli(key, where);
+    strbuf_put(where, ": ");
+    bool has_wrong_key = key->type == CONFIG_TYPE_LISTENERS &&
+                         config_put_wrong_listener_key(assignment.value, where);
+    if (!has_wrong_key) {
+        strbuf_put(where, "found '");
+        config_put_sanitized(where, bytes_of_text(assignment.value));
+        strbuf_put(where, "'; allowed: ");
+        config_put_allowed_cli(key, where);
+    }
     config_problem_add(problems, where);
 }
 

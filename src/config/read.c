@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/parse.h"
+#include "config/items.h"
 #include "config/listeners.h"
 #include "config/nodes.h"
 #include "config/value.h"
@@ -84,6 +85,31 @@ static void report_invalid_value(struct reader *reader,
         strbuf_put(&what, "an object, {...}");
     }
     report_at(reader, token->value, buffer);
+}
+
+/* If @key takes a list of objects, and one of those in @list has a wrong key, report that and
+ * return true. */
+static bool report_wrong_item_key(struct reader *reader,
+                                  const struct config_key *key,
+                                  const struct json_node *list)
+{
+    static const struct config_key node_fields[] = {{.path = "id"}, {.path = "address"}};
+    static const struct config_table node_table = {node_fields, COUNT_OF(node_fields)};
+    char buffer[CONFIG_PROBLEM_BYTES_MAX];
+    struct strbuf what = strbuf_of(buffer, sizeof buffer);
+    const struct json_node *wrong = NULL;
+
+    if (key->type == CONFIG_TYPE_NODES) {
+        wrong = config_find_wrong_key(&node_table, list, &what);
+    } else if (key->type == CONFIG_TYPE_LISTENERS) {
+        wrong = config_find_wrong_key(config_listener_table(), list, &what);
+    }
+    if (!wrong) {
+        return false;
+    }
+    config_mark_rejected(reader->target, bytes_of_text(reader->path.data));
+    report_at(reader, config_token_of(wrong)->key, buffer);
+    return true;
 }
 
 /* -- Values -- */
@@ -195,7 +221,7 @@ static void parse_member(struct reader *reader, const struct json_node *item)
             target->origins[index] = (struct config_origin){.source = CONFIG_SOURCE_FILE,
                                                             .line = token->value.line,
                                                             .column = token->value.column};
-        } else {
+        } else if (!report_wrong_item_key(reader, key, item)) {
             report_invalid_value(reader, token, key); /* CFG-5 */
         }
     } else if (is_name && config_is_section(target->table, path)) {

@@ -34,6 +34,34 @@ TEST(config_nodes, are_read_from_a_file)
     CHECK_INT(config_nodes_find(nodes(), 8), 2);
 }
 
+TEST(config_lists, name_the_wrong_key_of_an_item)
+{
+    static const char *const files[][2] = {
+        {"{\"node\": {\"cluster_nodes\": [{\"id\": 1, \"adress\": \"a:1\"}]}}",
+         "c.json:1:39: node.cluster_nodes: unknown key 'adress'; did you mean 'address'?"},
+        {"{\"node\": {\"cluster_nodes\": [{\"id\": 1, \"id\": 2, \"address\": \"a:1\"}]}}",
+         "c.json:1:39: node.cluster_nodes: duplicate key 'id'"},
+        {"{\"node\": {\"cluster_nodes\": [2, {\"hostname\": \"a\"}]}}",
+         "c.json:1:33: node.cluster_nodes: unknown key 'hostname'; allowed: id, address"},
+        {"{\"network\": {\"kafka_listeners\": [{\"name\": \"a\"}, {\"nmae\": \"b\"}]}}",
+         "c.json:1:50: network.kafka_listeners: unknown key 'nmae'; did you mean 'name'?"},
+        {"{\"network\": {\"kafka_listeners\": [{\"name\": \"a\", \"name\": \"b\"}]}}",
+         "c.json:1:48: network.kafka_listeners: duplicate key 'name'"},
+    };
+    static const char *const environment[] = {
+        "PYRALOG_NETWORK_KAFKA_LISTENERS=[{\"adress\": \"a:1\"}]", NULL};
+
+    for (size_t index = 0; index < COUNT_OF(files); index++) {
+        config_case_init(&one);
+        config_case_read(&one, files[index][0]);
+        config_case_check(&one, files[index][1]);
+    }
+    config_case_init(&one);
+    config_apply_environment(&one.target, environment, &one.problems);
+    config_case_check(&one, "PYRALOG_NETWORK_KAFKA_LISTENERS: unknown key 'adress'; did you mean "
+                            "'address'?");
+}
+
 /* Duplicates, wrong types, a mix of nodes with and without addresses, and too many nodes. */
 TEST(config_nodes, reject_invalid_lists)
 {
