@@ -37,6 +37,17 @@ struct formatted format_count(uint64_t count)
     return show;
 }
 
+struct formatted format_rate(double rate)
+{
+    struct formatted show = {{0}};
+
+    if (rate >= 10) {
+        return format_count((uint64_t)rate);
+    }
+    (void)snprintf(show.text, sizeof show.text, "%.2g", rate);
+    return show;
+}
+
 struct formatted format_bytes(uint64_t bytes)
 {
     static const char *const units[] = {"B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"};

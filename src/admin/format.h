@@ -36,6 +36,10 @@ struct formatted format_number(int64_t number);
 /** Return @count with thousands separators: "1,234,567". */
 struct formatted format_count(uint64_t count);
 
+/** Return @rate, which must not be negative, as format_count does. A rate below 10 has two
+ * significant digits instead: "2.5", "0.033". */
+struct formatted format_rate(double rate);
+
 /** Return @bytes in a suitable unit: "512 B", "11.8 MiB". */
 struct formatted format_bytes(uint64_t bytes);
 

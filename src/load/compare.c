@@ -144,7 +144,7 @@ static struct formatted format_figure(enum figure_kind kind, double value)
 {
     uint64_t whole = (uint64_t)value;
     ASSERT(value >= 0);
-    return kind == FIGURE_RATE    ? format_count(whole)
+    return kind == FIGURE_RATE    ? format_rate(value)
            : kind == FIGURE_BYTES ? format_bytes(whole)
                                   : format_duration(whole);
 }

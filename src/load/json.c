@@ -65,7 +65,7 @@ static void put_tally(struct json *json, const char *name, const struct load_tot
     json_put_uint(json, "records", tally->records);
     json_put_uint(json, "bytes", tally->bytes);
     json_put_double(json, "records_per_second", seconds > 0 ? (double)tally->records / seconds : 0,
-                    1);
+                    3);
     json_put_double(json, "bytes_per_second", seconds > 0 ? (double)tally->bytes / seconds : 0, 1);
     put_latency(json, &tally->latency);
     json_begin_array(json, "over_time");

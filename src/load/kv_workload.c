@@ -250,7 +250,7 @@ static void print_op(struct json *json,
         json_put_uint(json, "max", latency->max);
         json_end(json);
     } else {
-        printf("%-7s %13s %10s %10s %10s %10s\n", name, format_count((uint64_t)rate).text,
+        printf("%-7s %13s %10s %10s %10s %10s\n", name, format_rate(rate).text,
                format_duration(p50).text, format_duration(p99).text, format_duration(p999).text,
                format_duration(latency->max).text);
     }
@@ -294,7 +294,7 @@ static void print(const struct kv_workload *workload, struct worker *workers, st
         printf("mix %s over %s keys, %s, %" PRId64 " thread%s: %s operations/s\n\n",
                load_mixes[options->table - 1].name, format_count(atomic_load(&workload->keys)).text,
                skews[options->skew], options->threads, options->threads == 1 ? "" : "s",
-               format_count((uint64_t)rate).text);
+               format_rate(rate).text);
         printf("%-7s %13s %10s %10s %10s %10s\n", "", "ops/s", "p50", "p99", "p99.9", "max");
     }
     for (int op = 0; op < LOAD_OP_COUNT; op++) {

@@ -62,7 +62,7 @@ void report_tally(const struct load_totals *tally)
     const struct histogram *latency = &tally->latency;
 
     (void)printf("  throughput %s records/s, %s/s  (%s records in %.1f s)\n",
-                 format_count((uint64_t)rate).text, format_bytes((uint64_t)bytes).text,
+                 format_rate(rate).text, format_bytes((uint64_t)bytes).text,
                  format_count(tally->records).text, seconds);
     if (latency->count == 0) {
         return;
@@ -118,8 +118,8 @@ void report_over_time(const struct load_totals *tally)
             continue;
         }
         (void)printf("    %5.0f s  %12s records/s  max %8s  %s\n", (double)row.end_ns / NS_PER_S,
-                     format_count((uint64_t)(rate * NS_PER_S)).text,
-                     format_duration(row.max_ns).text, format_bar(rate, best, BAR_COLUMNS).text);
+                     format_rate(rate * NS_PER_S).text, format_duration(row.max_ns).text,
+                     format_bar(rate, best, BAR_COLUMNS).text);
     }
 }
 

@@ -14,6 +14,15 @@ TEST(format_count, puts_a_comma_at_each_thousand)
     CHECK_TEXT(format_count(UINT64_MAX).text, "18,446,744,073,709,551,615");
 }
 
+TEST(format_rate, keeps_the_fraction_of_a_low_rate)
+{
+    CHECK_TEXT(format_rate(0).text, "0");
+    CHECK_TEXT(format_rate(1.0 / 30).text, "0.033");
+    CHECK_TEXT(format_rate(2.5).text, "2.5");
+    CHECK_TEXT(format_rate(9.99).text, "10");
+    CHECK_TEXT(format_rate(1234.5).text, "1,234");
+}
+
 TEST(format_bytes, picks_a_suitable_unit)
 {
     CHECK_TEXT(format_bytes(0).text, "0 B");

@@ -8,15 +8,15 @@
 #include "lib/case.h"
 #include "load/compare.h"
 
-static struct saved_result result_of(const char *name, int rate, int p50, int p99, int max)
+static struct saved_result result_of(const char *name, double rate, int p50, int p99, int max)
 {
     char *text = NULL;
     struct saved_result kept;
     CHECK(asprintf(&text,
                    "{\"program\":\"pyralog-load\",\"format\":1,\"options\":{\"threads\":%d},"
-                   "\"append\":{\"records_per_second\":%d,\"latency_ns\":{\"p50\":%d,\"p99\":%d,"
+                   "\"append\":{\"records_per_second\":%g,\"latency_ns\":{\"p50\":%d,\"p99\":%d,"
                    "\"max\":%d}}}",
-                   rate, rate, p50, p99, max) > 0);
+                   (int)rate, rate, p50, p99, max) > 0);
     CHECK_INT(saved_result_parse(name, text, &kept, NULL), PYR_OK);
     return kept;
 }
@@ -33,6 +33,18 @@ TEST(saved_result, lists_regressions)
     CHECK_INT(saved_result_count_regressions(&before, &now, 20, text, sizeof text), 1);
     CHECK_INT(saved_result_count_regressions(&before, &now, 30, text, sizeof text), 0); /* KPT-1 */
     CHECK_INT(saved_result_count_regressions(&now, &before, 0, text, sizeof text), 0);
+    saved_result_free(&before);
+    saved_result_free(&now);
+}
+
+TEST(saved_result, shows_rates_below_one_per_second)
+{
+    struct saved_result before = result_of("before", 2.5, 100, 200, 1000);
+    struct saved_result now = result_of("now", 0.25, 100, 200, 1000);
+    char text[256] = "";
+
+    CHECK_INT(saved_result_count_regressions(&before, &now, 10, text, sizeof text), 1);
+    CHECK(strstr(text, "append records/s 0.25, was 2.5 ") != NULL);
     saved_result_free(&before);
     saved_result_free(&now);
 }
