@@ -41,7 +41,7 @@ void wal_set_free_space(struct wal *wal, uint64_t bytes)
     uint64_t initial = wal->options.file_bytes_initial;
     uint64_t share = align_down(bytes / WAL_SMALL_FILE_SHARE, WAL_GROWTH_UNIT_BYTES);
     uint64_t limit = MAX(bytes / WAL_FILE_SHARE, MIN(share, WAL_FILE_BYTES_SMALL));
-    uint64_t oversize = 2 * MAX(share, initial);
+    uint64_t oversize = MAX(2 * share, initial);
 
     limit = limit > initial ? align_down(limit, WAL_GROWTH_UNIT_BYTES) : initial;
     growth->limit_bytes = limit < wal->identity.file_bytes ? limit : 0;
