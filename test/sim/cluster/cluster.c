@@ -318,6 +318,9 @@ static enum pyr_err broker_begin(struct cluster_sim_broker *broker, struct pyr_e
                                                .scrub_interval_ns = scrub_ns,
                                                .delete_grace_ns = node->cluster->options.grace_ns},
                                      .seed = prng_next(&node->cluster->prng)};
+    if (node->cluster->options.wal_file_bytes > 0) {
+        options.shard.wal_file_bytes = node->cluster->options.wal_file_bytes;
+    }
     if (node->cluster->options.config) {
         configure_shard(&options.shard, node->cluster->options.config);
         broker->counters = calloc(1, sizeof *broker->counters);

@@ -46,6 +46,7 @@ struct cluster_sim_options {
     uint64_t memory_bytes[CLUSTER_SIM_NODES_MAX]; /* limits.memory per node; 0: unlimited. */
     uint32_t mailbox_max;                         /* Mailbox capacity per shard; 0: ample. */
     uint64_t cache_bytes;                         /* Per shard; 0: 4 MiB. */
+    uint64_t wal_file_bytes;                      /* 0: a sixteenth of the cache. */
     uint64_t disk_bytes; /* The size that disks report; 0: unknown, with a reserve of 256 KiB. */
     int64_t disk_limit_bytes;        /* The setting limits.disk. */
     uint64_t metadata_segment_bytes; /* This and the next: see struct broker_node. */
