@@ -203,6 +203,10 @@ ASSERT_STATIC(FLUSH_BACKLOG_SHARE < FLUSH_DEFERRED_SHARE, "deferred data alone i
 #define UNCOMMITTED_FOLLOWER_SLACK 2
 #define UNCOMMITTED_BYTES_MAX      ((uint64_t)(32 * MIB))
 
+/* A log with at most this many unflushed bytes may add one batch of any size. It is not 0 because a
+ * clock record precedes the batch, and would otherwise have to be committed and flushed first. */
+#define UNCOMMITTED_IGNORED_BYTES ((size_t)KIB)
+
 /* Replaces UNCOMMITTED_BYTES_MAX while a follower catches up on batches of earlier epochs. It is
  * higher because a new leader can commit nothing until its followers have all those batches. If
  * they did not fit, nothing would commit, so no space would ever be freed. */
@@ -213,6 +217,10 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* When the write cache is short of space, only one follower log at a time may add uncommitted
  * batches of earlier epochs. If that log adds none for this long, any other log may take over. */
 #define UNCOMMITTED_TURN_NS UINT64_C(1000000000)
+
+/* A log that waits for space in the write cache loses its turn if it does not retry for this
+ * long. */
+#define SPACE_TURN_NS UINT64_C(1000000000)
 
 /* How far the cache may exceed its configured size. A new leader cannot commit until its followers
  * have its batches from earlier epochs, so even a full cache must accept those. */

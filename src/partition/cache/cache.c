@@ -61,8 +61,8 @@ static size_t cache_make_space(struct cache *cache, size_t needed, size_t wanted
     }
     /* If only readers' references keep the cache full, admit one batch over the limit: those
      * readers may be waiting for this append. */
-    bool has_no_log_chunks = cache->bytes_of_logs == 0 && cache->bytes <= cache->bytes_max;
-    return has_no_log_chunks ? needed : 0;
+    bool may_exceed = cache->bytes_of_logs == 0 || cache->allows_excess;
+    return may_exceed && cache->bytes <= cache->bytes_max ? needed : 0;
 }
 
 /* Return whether the cache can take @growth more bytes without its memory, used or unused,
@@ -620,6 +620,17 @@ enum pyr_err cache_reserve(struct cache *cache,
     *ret_space =
         (struct bytes_mut){chunk->data + chunk->bytes_used, chunk->bytes_max - chunk->bytes_used};
     return PYR_OK;
+}
+
+enum pyr_err cache_reserve_excess(struct cache *cache,
+                                  struct cache_log *log,
+                                  size_t bytes,
+                                  struct bytes_mut *ret_space)
+{
+    cache->allows_excess = true;
+    enum pyr_err err = cache_reserve(cache, log, bytes, ret_space);
+    cache->allows_excess = false;
+    return err;
 }
 
 /* Add an index entry for the current end of @chunk, if the previous entry is far enough back. */

@@ -26,7 +26,8 @@
  *
  * Invariants:
  *   CCH-1  the write cache stays within its size limit, with two exceptions. First, it may exceed
- *          the limit by one batch if everything has been evicted but readers still hold the memory.
+ *          the limit by one batch if everything has been evicted but readers still hold the memory,
+ *          or if a follower needs that batch and no flush can free space (cache_reserve_excess).
  *          Second, the limit is raised temporarily to fit uncommitted batches: those loaded at
  *          startup or when a deleted log is restored, and those that a replica must accept after
  *          a leader change before anything can commit (partition/shard/backpressure.c).
@@ -145,6 +146,7 @@ struct cache {
     uint64_t age; /* Number of calls of cache_age(). */
     /* The cache keeps to half of its size limit, by evicting flushed chunks early. */
     bool is_halved;
+    bool allows_excess;              /* True during cache_reserve_excess(). */
     struct list evictable;           /* Flushed chunks, oldest first. */
     struct cache_chunk *spare_first; /* Spare descriptors for large chunks. */
     struct arenas arenas;
@@ -166,6 +168,12 @@ MUST_CHECK enum pyr_err cache_reserve(struct cache *cache,
                                       struct cache_log *log,
                                       size_t bytes,
                                       struct bytes_mut *ret_space);
+
+/** Like cache_reserve(), but the batch may exceed the size limit if the cache is within it now. */
+MUST_CHECK enum pyr_err cache_reserve_excess(struct cache *cache,
+                                             struct cache_log *log,
+                                             size_t bytes,
+                                             struct bytes_mut *ret_space);
 
 /** Return the size of the smallest chunk that holds a batch of @bytes. */
 size_t cache_chunk_needed(size_t bytes);

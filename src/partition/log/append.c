@@ -18,7 +18,27 @@
 #include "partition/log/bypass.h"
 #include "partition/log/internal.h"
 #include "record/batch.h"
+#include "record/control.h"
 #include "segment/aborted.h"
+
+static enum pyr_err reserve_cache(struct partition *partition,
+                                  size_t bytes,
+                                  struct bytes_mut *ret_space,
+                                  struct pyr_error *reterr)
+{
+    struct shard *shard = partition->shard;
+
+    enum pyr_err err = backpressure_reserve(partition, bytes, false, ret_space);
+    if (err != PYR_OK) {
+        partition->appends_waited++;
+        partition_cut_interval_short(partition);
+        shard_flush_request(shard);
+        return err_set(reterr, err, "log '%s': %s", partition->name,
+                       err == PYR_ERR_BUSY ? "the write cache is full of unflushed appends"
+                                           : err_text(err));
+    }
+    return PYR_OK;
+}
 
 enum pyr_err partition_reserve(struct partition *partition,
                                size_t bytes,
@@ -40,26 +60,26 @@ enum pyr_err partition_reserve(struct partition *partition,
                        shard->disk_full_reason);
     }
 
+    TRY(uncommitted_check(partition, bytes, 1, reterr));
+
     /* Do not record the time while the log has batches that wait to be written together (runs.h),
      * because the clock record would split that group. A later append records it. */
-    if (clock_is_due(partition) && partition->run.bytes == 0) {
+    bool needs_clock = clock_is_due(partition) && partition->run.bytes == 0;
+    if (needs_clock && partition->is_replicated) {
+        struct bytes_mut space;
+        /* Write the clock record only once the batch fits behind it. Otherwise each retry of a
+         * waiting batch could add a clock record, which keeps its chunk in the cache. */
+        TRY(reserve_cache(partition, CONTROL_BATCH_BYTES_MAX + bytes, &space, reterr));
+        partition_unreserve(partition);
+    }
+    if (needs_clock) {
         enum pyr_err err = clock_append_record(partition, reterr);
         if (err != PYR_OK) {
             shard_flush_request(shard);
             return err;
         }
     }
-    TRY(uncommitted_check(partition, bytes, 1, reterr));
-    enum pyr_err err = cache_reserve(&shard->cache, &partition->cached, bytes, ret_space);
-    if (err != PYR_OK) {
-        partition->appends_waited++;
-        partition_cut_interval_short(partition);
-        shard_flush_request(shard);
-        return err_set(reterr, err, "log '%s': %s", partition->name,
-                       err == PYR_ERR_BUSY ? "the write cache is full of unflushed appends"
-                                           : err_text(err));
-    }
-    return PYR_OK;
+    return reserve_cache(partition, bytes, ret_space, reterr);
 }
 
 void partition_unreserve(struct partition *partition)

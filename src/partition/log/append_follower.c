@@ -144,7 +144,7 @@ static enum pyr_err append_batches(struct partition *partition,
     struct shard *shard = partition->shard;
     struct bytes_mut space;
     TRY(uncommitted_check(partition, batches.count, UNCOMMITTED_FOLLOWER_SLACK, reterr));
-    enum pyr_err err = cache_reserve(&shard->cache, &partition->cached, batches.count, &space);
+    enum pyr_err err = backpressure_reserve(partition, batches.count, true, &space);
     if (err != PYR_OK) {
         partition->appends_waited++;
         shard_flush_request(shard);

@@ -17,6 +17,14 @@
  * batches, and then no log could commit. So once half of the limit is used, the logs take turns:
  * only one log may add old-epoch batches, until it has them all or stops requesting space. Every
  * node gives the turn to the waiting log with the lowest id, so that all nodes favor the same log.
+ *
+ * A large batch needs much of the cache at once, and other logs would take each part as it becomes
+ * free. So the log that has waited longest gets the turn, and the others must leave space for its
+ * batch. They are held back only while that helps: if uncommitted batches are in the way, the other
+ * logs continue, because those batches may need a long time, or other appends, to commit.
+ *
+ * The leaders on each node can fill its cache with batches that commit only if another node accepts
+ * them. So if no flush can free space, a follower may exceed the cache's limit by one batch.
  */
 #include <string.h>
 
@@ -69,6 +77,11 @@ static uint64_t uncommitted_share(const struct shard *shard, bool is_leader)
     return bytes / UNCOMMITTED_SHARE;
 }
 
+static bool is_drained(const struct partition *partition)
+{
+    return partition->cached.bytes_unwritten <= UNCOMMITTED_IGNORED_BYTES;
+}
+
 enum pyr_err uncommitted_check(struct partition *partition,
                                size_t bytes,
                                uint64_t slack,
@@ -89,9 +102,8 @@ enum pyr_err uncommitted_check(struct partition *partition,
     uint64_t all_max = most + most / 4 * (slack - 1);
     uint64_t all = shard->cache.bytes_unwritten - flush_deferred_bytes(shard) + bytes;
     bool is_within = partition->cached.bytes_unwritten + bytes <= log_max && all <= all_max;
-    /* A log with no unflushed data may always add one batch, whatever its size. */
-    bool is_first = partition->cached.bytes_unwritten == 0;
-    if (!partition->is_replicated || is_first) {
+    /* A log with almost no unflushed data may always add one batch, whatever its size. */
+    if (!partition->is_replicated || is_drained(partition)) {
         return PYR_OK;
     }
     bool is_shared = !is_old || all <= all_max / 2;
@@ -110,6 +122,102 @@ enum pyr_err uncommitted_check(struct partition *partition,
     return err_set(reterr, PYR_ERR_BUSY,
                    "log '%s': %zu bytes are waiting to be committed or flushed", partition->name,
                    partition->cached.bytes_unwritten);
+}
+
+/* Return whether the turn for cache space belongs to a log that has waited longer than
+ * @partition. */
+static bool is_behind_other_log(const struct partition *partition)
+{
+    const struct shard *shard = partition->shard;
+    const struct space_turn *turn = &shard->space_turn;
+
+    if (turn->expires_ns == 0 || log_id_equal(&turn->log, &partition->id)) {
+        return false;
+    }
+    bool has_waited_longer =
+        partition->space_wait_ns != 0 && partition->space_wait_ns < turn->since_ns;
+    return !has_waited_longer && io_now_mono_ns(shard->io) < turn->expires_ns;
+}
+
+/* Return whether a batch of @bytes must wait so that the log with the turn gets its space. */
+static bool must_leave_space(const struct partition *partition, size_t bytes)
+{
+    const struct shard *shard = partition->shard;
+    const struct space_turn *turn = &shard->space_turn;
+    const struct cache *cache = &shard->cache;
+
+    /* Do not delay the metadata, or a follower that catches up after an election. */
+    bool is_urgent = partition->is_metadata || partition->epoch_last != partition->epoch;
+    if (is_urgent || !is_behind_other_log(partition)) {
+        return false;
+    }
+    uint64_t held = cache->bytes - cache->bytes_evictable;
+    bool both_fit = held + turn->bytes + bytes <= cache->bytes_max;
+    if (both_fit) {
+        return false;
+    }
+    if (shard->flush.bytes > 0) {
+        /* A flush will free more space, if it can run. */
+        return !flush_is_paused(shard, io_now_mono_ns(shard->io)) && !shard->is_disk_full;
+    }
+    /* No flush can free space, so wait only if the other log can append now. */
+    return held + (turn->may_exceed ? 0 : turn->bytes) <= cache->bytes_max;
+}
+
+/* Record that @partition waits for @bytes, and give it the turn if it has waited longest. */
+static void wait_for_space(struct partition *partition, size_t bytes, bool may_exceed)
+{
+    struct shard *shard = partition->shard;
+    uint64_t now_ns = io_now_mono_ns(shard->io);
+
+    if (partition->space_wait_ns == 0) {
+        partition->space_wait_ns = now_ns;
+    }
+    if (!is_behind_other_log(partition)) {
+        shard->space_turn =
+            (struct space_turn){.log = partition->id,
+                                .bytes = MIN(cache_chunk_needed(bytes), shard->cache.bytes_max),
+                                .may_exceed = may_exceed,
+                                .since_ns = partition->space_wait_ns,
+                                .expires_ns = now_ns + SPACE_TURN_NS};
+    }
+}
+
+static void stop_waiting_for_space(struct partition *partition)
+{
+    struct space_turn *turn = &partition->shard->space_turn;
+
+    partition->space_wait_ns = 0;
+    if (log_id_equal(&turn->log, &partition->id)) {
+        turn->expires_ns = 0;
+    }
+}
+
+enum pyr_err backpressure_reserve(struct partition *partition,
+                                  size_t bytes,
+                                  bool is_follower,
+                                  struct bytes_mut *ret_space)
+{
+    struct shard *shard = partition->shard;
+
+    if (!partition->is_replicated) {
+        return cache_reserve(&shard->cache, &partition->cached, bytes, ret_space);
+    }
+    bool may_exceed = is_follower && is_drained(partition);
+    enum pyr_err err;
+    if (must_leave_space(partition, bytes)) {
+        err = PYR_ERR_BUSY;
+    } else if (may_exceed && shard->flush.bytes == 0) {
+        err = cache_reserve_excess(&shard->cache, &partition->cached, bytes, ret_space);
+    } else {
+        err = cache_reserve(&shard->cache, &partition->cached, bytes, ret_space);
+    }
+    if (err == PYR_ERR_BUSY) {
+        wait_for_space(partition, bytes, may_exceed);
+    } else if (partition->space_wait_ns != 0) {
+        stop_waiting_for_space(partition);
+    }
+    return err;
 }
 
 bool uncommitted_grow_cache(struct partition *partition, size_t bytes)

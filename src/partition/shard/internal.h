@@ -73,6 +73,15 @@ struct shard_wal_check {
     uint64_t next_ns;  /* The earliest time at which the WAL's files are checked again. */
 };
 
+/* The log that has waited longest for space in the write cache (shard/backpressure.c). */
+struct space_turn {
+    struct log_id log;
+    uint64_t bytes;      /* The cache space that its batch needs. */
+    bool may_exceed;     /* Its batch may exceed the cache's limit once nothing is left to flush. */
+    uint64_t since_ns;   /* When it began to wait. */
+    uint64_t expires_ns; /* The turn ends at this time, unless the log asks for space again. */
+};
+
 /* State of the progress file, which saves across restarts when each log was deleted and how far the
  * background scan for corruption has come. See cleanup/progress_file.h. */
 struct shard_progress_file {
@@ -276,6 +285,7 @@ struct shard {
      * `catch_up_ns` is when it last asked for cache space, or 0 if no log is chosen. */
     struct log_id catch_up_log;
     uint64_t catch_up_ns;
+    struct space_turn space_turn; /* Which log gets the next free cache space. */
 
     /* Owner: replica/scheduler.c. Only that file assigns the next fields, which decide when each
      * replica runs. */
@@ -444,6 +454,13 @@ MUST_CHECK enum pyr_err uncommitted_check(struct partition *partition,
                                           size_t bytes,
                                           uint64_t slack,
                                           struct pyr_error *reterr);
+
+/** Reserve @bytes at the end of @partition, as cache_reserve() does. Also returns PYR_ERR_BUSY if
+ * the space must be left to a log that has waited longer. */
+MUST_CHECK enum pyr_err backpressure_reserve(struct partition *partition,
+                                             size_t bytes,
+                                             bool is_follower,
+                                             struct bytes_mut *ret_space);
 
 /** Call when the follower @partition has received a batch of the current epoch. When the cache is
  * short of space, only one log at a time may add batches of earlier epochs (backpressure.c). If

@@ -398,6 +398,9 @@ struct partition {
      * flushed to segments, newest first. */
     struct flushed_config *flushed_configs;
 
+    /* Owner: shard/backpressure.c. When the log began to wait for cache space, or 0. */
+    uint64_t space_wait_ns;
+
     /* Owner: shard/segment_memory.c. The memory that is charged for the log's segments. */
     struct segment_memory segment_memory;
 

@@ -1,0 +1,139 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Overloads slow disks with batches of which the write cache holds only two, and checks that no
+ * partition starves. Covers partition/shard/backpressure.c.
+ */
+#include <stdio.h>
+
+#include "base/time_units.h"
+#include "lib/case.h"
+#include "node/internal.h"
+#include "sim/cluster/client.h"
+
+enum { NODES = 3, PRODUCERS_MAX = 9, CACHE_BYTES = MIB, LARGE_BYTES = 480 * KIB };
+
+#define CLIENT_TIMEOUT_NS (30 * NS_PER_S)
+
+/* Keeps one append in flight to a topic of its own, and retries it until it succeeds. */
+struct producer {
+    char topic[8];
+    struct log_id log;
+    int32_t leader;
+    size_t value_bytes;
+    bool is_waiting;   /* A request has no response yet. */
+    uint64_t since_ns; /* When the current append was first sent. */
+};
+
+struct overload {
+    struct cluster_sim *cluster;
+    struct producer producers[PRODUCERS_MAX];
+};
+
+static void on_response(void *ctx, const struct wire_message *response)
+{
+    struct overload *overload = ctx;
+    struct producer *producer =
+        &overload->producers[response->correlation - CLUSTER_SIM_POSTED - 1];
+    const struct wire_produce_response *result = &response->as.produce_response;
+
+    producer->is_waiting = false;
+    if (result->error == PYR_OK) {
+        producer->since_ns = cluster_sim_now_ns(overload->cluster);
+    } else if (result->leader.value > 0) {
+        producer->leader = result->leader.value - 1;
+    }
+}
+
+static void send_batch(struct overload *overload, uint32_t index)
+{
+    static uint8_t memory[LARGE_BYTES + KIB];
+    static const uint8_t value[LARGE_BYTES];
+    struct producer *producer = &overload->producers[index];
+    const struct record record = {.timestamp = 1, .value = {value, producer->value_bytes}};
+    struct builder builder;
+    char log_name[16];
+
+    builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
+    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
+    (void)snprintf(log_name, sizeof log_name, "%s-0", producer->topic);
+    struct wire_message message = {.kind = WIRE_PRODUCE,
+                                   .correlation = CLUSTER_SIM_POSTED + 1 + index,
+                                   .shard = dir_shard_key(log_name),
+                                   .payload = {batch.data, batch.count},
+                                   .as.produce = {.log = producer->log,
+                                                  .acks = 2,
+                                                  .timeout_ms = 8000,
+                                                  .token = -1,
+                                                  .expected_end = -1}};
+    producer->is_waiting = true;
+    cluster_sim_post(overload->cluster, producer->leader, &message);
+}
+
+static void start_producer(struct overload *overload, uint32_t index, size_t value_bytes)
+{
+    struct producer *producer = &overload->producers[index];
+
+    (void)snprintf(producer->topic, sizeof producer->topic, "t%c", (char)('a' + index));
+    CHECK_INT(ask_create(overload->cluster, NODES, producer->topic, (uint8_t)(index + 1)), PYR_OK);
+    cluster_sim_run(overload->cluster, 2 * NS_PER_S);
+    CHECK(ask_partition(overload->cluster, 0, producer->topic, &producer->log, &producer->leader));
+    producer->value_bytes = value_bytes;
+}
+
+/* Run @large_count producers of large batches and @small_count of small ones for a minute, on disks
+ * that take up to @disk_ns for each operation. Return the longest time that an append has taken. */
+static uint64_t run_overload(uint32_t large_count, uint32_t small_count, uint64_t disk_ns)
+{
+    struct overload overload = {0};
+    const struct cluster_sim_options options = {.nodes = NODES,
+                                                .seed = case_seed(1),
+                                                .link_ns = NS_PER_MS,
+                                                .cache_bytes = CACHE_BYTES,
+                                                .wal_file_bytes = 2 * CACHE_BYTES,
+                                                .on_response = on_response,
+                                                .ctx = &overload};
+    struct cluster_sim *cluster = overload.cluster = cluster_sim_create(&options);
+    uint32_t count = large_count + small_count;
+    uint64_t latency_ns_max = 0;
+
+    cluster_sim_start_nodes(cluster, NODES);
+    cluster_sim_run(cluster, 10 * NS_PER_S);
+    for (uint32_t index = 0; index < count; index++) {
+        start_producer(&overload, index, index < large_count ? LARGE_BYTES : 100 * KIB);
+    }
+    for (int32_t number = 0; number < NODES; number++) {
+        cluster_sim_slow_disk(cluster, number, disk_ns);
+    }
+    uint64_t start_ns = cluster_sim_now_ns(cluster);
+    while (cluster_sim_now_ns(cluster) < start_ns + (60 * NS_PER_S)) {
+        for (uint32_t index = 0; index < count; index++) {
+            struct producer *producer = &overload.producers[index];
+            uint64_t waited_ns = cluster_sim_now_ns(cluster) - MAX(producer->since_ns, start_ns);
+            latency_ns_max = MAX(waited_ns, latency_ns_max);
+            if (!producer->is_waiting) {
+                send_batch(&overload, index);
+            }
+        }
+        cluster_sim_run(cluster, 10 * NS_PER_MS);
+    }
+    cluster_sim_destroy(cluster);
+    return latency_ns_max;
+}
+
+TEST(large_batches, get_cache_space_between_the_small_batches_of_other_logs)
+{
+    CHECK(run_overload(1, 8, 400 * NS_PER_MS) < CLIENT_TIMEOUT_NS);
+}
+
+/* Each node leads two partitions, whose batches fill its cache. */
+TEST(large_batches, commit_when_the_leaders_have_filled_every_cache)
+{
+    CHECK(run_overload(6, 0, 400 * NS_PER_MS) < CLIENT_TIMEOUT_NS);
+}
+
+/* Committing and flushing a clock record takes so long that the next one is due by then. */
+TEST(large_batches, do_not_wait_for_their_own_clock_records)
+{
+    CHECK(run_overload(1, 0, 1200 * NS_PER_MS) < CLIENT_TIMEOUT_NS);
+}
