@@ -236,6 +236,8 @@ struct client_call {
 
     /* The result, valid until client_call_release. */
     struct pyr_error error;
+    /* `error` includes why a node rejected the call, for a reason other than NOT_LEADER. */
+    bool has_node_error;
     /* The response, which points into the next two fields. Its kind is WIRE_NO_KIND if none
      * arrived. */
     struct wire_message response;

@@ -220,7 +220,11 @@ static void call_expire(struct client *client, struct client_call *call)
     if (call->state == CALL_SENT) {
         call->is_outcome_unknown = true;
     }
-    if (call->state == CALL_SENT && !keeps_reason) {
+    bool is_unanswered = call->state == CALL_SENT && !keeps_reason;
+    if (is_unanswered && call->has_node_error) {
+        err_wrap(&call->error, "timed out waiting for a response; the previous attempt failed");
+        (void)err_recode(&call->error, PYR_ERR_TIMEOUT);
+    } else if (is_unanswered) {
         (void)err_set(&call->error, PYR_ERR_TIMEOUT, "timed out waiting for a response");
     } else if (call->error.code == PYR_ERR_NOT_LEADER && call->target == CLIENT_LEADER) {
         (void)err_set(&call->error, PYR_ERR_NOT_LEADER,
@@ -462,6 +466,7 @@ enum pyr_err client_call_start(struct client *client,
     ASSERT(call->target != CLIENT_LEADER || call->partition);
 
     call->error.code = PYR_OK;
+    call->has_node_error = false;
     call->response.kind = WIRE_NO_KIND;
     call->frame = frame;
     call->tries = 0;

@@ -216,6 +216,7 @@ static bool call_apply_status(struct client *client,
     }
     (void)err_set(&call->error, status->err, "%.*s", (int)status->message.count,
                   (const char *)status->message.data);
+    call->has_node_error = status->err != PYR_ERR_NOT_LEADER;
     if (status->err == PYR_ERR_DISK_FULL && client->fails_on_full_disk) {
         /* Make the request expire instead of failing it here. It then reports a timeout if an
          * earlier attempt may have taken effect. */
@@ -251,6 +252,7 @@ void call_lost(struct client *client, struct client_call *call, const char *reas
         apply_leader_hint(client, call, (struct node_id){0});
     }
     (void)err_set(&call->error, PYR_ERR_TIMEOUT, "no response: %s", reason);
+    call->has_node_error = false;
     call->is_outcome_unknown = true;
     if (call->is_idempotent) {
         call_retry(client, call);

@@ -173,7 +173,16 @@ static enum pyr_err cluster_wait(struct load_target *target,
     lane->completed++;
     append->offset = done->receipt.offset;
     append->offset_end = done->receipt.offset_end;
-    return done->error.code == PYR_OK ? PYR_OK : convert_error(cluster, &done->error, reterr);
+    if (done->error.code == PYR_OK) {
+        return PYR_OK;
+    }
+    if (done->error.code == PYR_ERR_TIMEOUT && done->call.has_node_error) {
+        /* As in convert_error(), the code must not be PYR_ERR_TIMEOUT. */
+        return err_set(reterr, PYR_ERR_BUSY, "not acknowledged within %s: %s",
+                       format_duration((uint64_t)cluster->options->timeout_ns).text,
+                       done->error.message);
+    }
+    return convert_error(cluster, &done->error, reterr);
 }
 
 static enum pyr_err cluster_append(struct load_target *target,

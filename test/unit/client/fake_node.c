@@ -139,6 +139,7 @@ static void produce_response(struct fake *fake,
     cluster->shard = request->shard;
     if (outcome == FAKE_BUSY || outcome == FAKE_REFUSED) {
         receipt->error = outcome == FAKE_BUSY ? PYR_ERR_BUSY : PYR_ERR_TOO_LARGE;
+        receipt->message = bytes_of_text("planned rejection");
     } else if (outcome == FAKE_CONDITION_FAILED) {
         receipt->error = PYR_ERR_CONDITION;
         receipt->offset_end = cluster->offset_end;

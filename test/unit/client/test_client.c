@@ -414,6 +414,27 @@ TEST(client, gives_up_in_time)
     io_destroy(io);
 }
 
+TEST(client, a_timeout_gives_the_last_error_of_the_leader)
+{
+    static const enum fake_outcome outcomes[] = {FAKE_BUSY, FAKE_SLOW};
+    struct fixture fixture = fixture_open();
+    /* The slow response takes FAKE_CHECKS pings, which is longer than this timeout. */
+    const struct client_producer_options options = {.partition = fixture.partition,
+                                                    .timeout_ms = 600};
+    struct client_producer *producer = NULL;
+    struct client_batch batch = batch_of(&fixture, 0);
+    struct pyr_receipt receipt;
+    struct pyr_error error;
+    CHECK_INT(client_producer_open(fixture.client, &options, &producer, NULL), PYR_OK);
+    fake_set_outcomes(fixture.cluster, outcomes, sizeof outcomes / sizeof *outcomes);
+
+    CHECK_INT(client_produce(producer, &batch, &receipt, &error), PYR_ERR_TIMEOUT);
+
+    CHECK(strstr(error.message, "planned rejection") != NULL);
+    client_producer_close(producer);
+    fixture_close(&fixture);
+}
+
 TEST(client, refuses_bad_addresses)
 {
     struct io *io = NULL;
