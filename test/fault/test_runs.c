@@ -160,8 +160,8 @@ static uint64_t bypassed_percent(struct runs_rig *rig)
            (shard->cache.bytes_appended - appended);
 }
 
-/* Produce until the first log has an open run. A producer that waits for acknowledgements may always
- * send just when the runs close, so each attempt ends with one more request. */
+/* Produce until the first log has an open run. A producer that waits for acknowledgements may
+ * always send just when the runs close, so each attempt ends with one more request. */
 static void open_a_run(struct runs_rig *rig)
 {
     for (int turn = 0; rig->fixture.logs[0]->run.bytes == 0; turn++) {
