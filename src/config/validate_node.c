@@ -222,10 +222,12 @@ static void check_ports_differ(const struct config_target *target, struct config
                                       {"network.http_address", node->http_address}};
 
     for (size_t second = 1; second < COUNT_OF(keys); second++) {
-        for (size_t first = 0; first < second; first++) {
-            if (config_overlaps(keys[first].address, keys[second].address)) {
-                report_shared_port(target, &keys[first], &keys[second], problems);
-            }
+        size_t first = 0;
+        while (first < second && !config_overlaps(keys[first].address, keys[second].address)) {
+            first++;
+        }
+        if (first < second) {
+            report_shared_port(target, &keys[first], &keys[second], problems);
         }
     }
 }

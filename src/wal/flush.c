@@ -431,6 +431,7 @@ enum pyr_err wal_flush_begin(struct wal *wal,
     uint64_t wanted = repeats_bytes(wal) + entry_bytes;
     struct wal_flush *flush = NULL;
     TRY(wal_buffer_take(wal, wanted, &flush, reterr));
+    ASSERT(flush);
     wanted = align_up(wanted, BLOCK_BYTES);
     enum pyr_err err = find_space(wal, wanted, class, reterr);
     if (err != PYR_OK) {

@@ -79,14 +79,18 @@ static const struct remedy remedies[] = {
 #include "admin/health/rules.def"
 };
 
+static void add_remedies(const struct diagnosis *diagnosis, struct finding *finding)
+{
+    for (const struct remedy *row = remedies; row < remedies + COUNT_OF(remedies); row++) {
+        if (strcmp(row->kind, finding->rule->kind) == 0 && row->helps(diagnosis, finding)) {
+            finding_add_remedy(finding, row->sentence);
+        }
+    }
+}
+
 void diagnose_remedies(const struct diagnosis *diagnosis)
 {
     for (uint32_t index = 0; index < diagnosis->findings->count; index++) {
-        struct finding *finding = &diagnosis->findings->rows[index];
-        for (const struct remedy *row = remedies; row < remedies + COUNT_OF(remedies); row++) {
-            if (strcmp(row->kind, finding->rule->kind) == 0 && row->helps(diagnosis, finding)) {
-                finding_add_remedy(finding, row->sentence);
-            }
-        }
+        add_remedies(diagnosis, &diagnosis->findings->rows[index]);
     }
 }

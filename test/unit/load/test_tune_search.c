@@ -87,7 +87,7 @@ TEST(tune_search, changes_nothing_on_noise_or_drift)
     for (uint64_t seed = 0; seed < 50; seed++) {
         fooled_count += tune(&noisy, "{}", seed) != TUNE_NO_GAIN;
     }
-    CHECK(fooled_count <= 1); /* No statistical test can rule out a lucky series. */
+    CHECK(fooled_count <= 1);               /* No statistical test can rule out a lucky series. */
     CHECK(noisy.verdicts[TUNE_BETTER] > 0); /* The confirmation had lucky changes to reject. */
     CHECK_INT(tune(&(struct machine){.drift = 0.1}, "{}", 1), TUNE_NO_GAIN);
     CHECK_INT(tune(&(struct machine){.cache_gain = 0.04}, CACHE("false"), 1), TUNE_NO_GAIN);

@@ -90,7 +90,7 @@ static uint64_t run_overload(uint32_t large_count, uint32_t small_count, uint64_
                                                 .seed = case_seed(1),
                                                 .link_ns = NS_PER_MS,
                                                 .cache_bytes = CACHE_BYTES,
-                                                .wal_file_bytes = 2 * CACHE_BYTES,
+                                                .wal_file_bytes = 2 * (uint64_t)CACHE_BYTES,
                                                 .on_response = on_response,
                                                 .ctx = &overload};
     struct cluster_sim *cluster = overload.cluster = cluster_sim_create(&options);
