@@ -81,6 +81,24 @@ static void start_producer(struct overload *overload, uint32_t index, size_t val
     producer->value_bytes = value_bytes;
 }
 
+/* Let each of @count producers send a batch unless it is waiting for a response. Return the longest
+ * time that one of them has waited, counted from @start_ns at the earliest. */
+static uint64_t step_producers(struct overload *overload, uint32_t count, uint64_t start_ns)
+{
+    uint64_t now_ns = cluster_sim_now_ns(overload->cluster);
+    uint64_t waited_ns_max = 0;
+
+    for (uint32_t index = 0; index < count; index++) {
+        const struct producer *producer = &overload->producers[index];
+        uint64_t waited_ns = now_ns - MAX(producer->since_ns, start_ns);
+        waited_ns_max = MAX(waited_ns, waited_ns_max);
+        if (!producer->is_waiting) {
+            send_batch(overload, index);
+        }
+    }
+    return waited_ns_max;
+}
+
 /* Run @large_count producers of large batches and @small_count of small ones for a minute, on disks
  * that take up to @disk_ns for each operation. Return the longest time that an append has taken. */
 static uint64_t run_overload(uint32_t large_count, uint32_t small_count, uint64_t disk_ns)
@@ -107,14 +125,8 @@ static uint64_t run_overload(uint32_t large_count, uint32_t small_count, uint64_
     }
     uint64_t start_ns = cluster_sim_now_ns(cluster);
     while (cluster_sim_now_ns(cluster) < start_ns + (60 * NS_PER_S)) {
-        for (uint32_t index = 0; index < count; index++) {
-            struct producer *producer = &overload.producers[index];
-            uint64_t waited_ns = cluster_sim_now_ns(cluster) - MAX(producer->since_ns, start_ns);
-            latency_ns_max = MAX(waited_ns, latency_ns_max);
-            if (!producer->is_waiting) {
-                send_batch(&overload, index);
-            }
-        }
+        uint64_t waited_ns = step_producers(&overload, count, start_ns);
+        latency_ns_max = MAX(waited_ns, latency_ns_max);
         cluster_sim_run(cluster, 10 * NS_PER_MS);
     }
     cluster_sim_destroy(cluster);
