@@ -402,7 +402,9 @@ struct json_node *json_find(const struct json_node *object, struct bytes name)
     struct json_node *found = NULL;
 
     JSON_FOREACH (member, json_is(object, JSON_OBJECT) ? object : NULL) {
-        found = bytes_equal(member->name, name) ? member : found;
+        if (bytes_equal(member->name, name)) {
+            found = member;
+        }
     }
     return found;
 }

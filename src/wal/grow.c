@@ -10,7 +10,7 @@
  *      next file     |00000000000000000000000.......|    . not allocated yet
  *
  * The zeros then mostly go to a later file. That matters, because each sync of a file that is
- * growing also has to commit the file system's journal.
+ * growing also has to write the file system's metadata.
  *
  * The job makes the new length durable and records it in both copies of the file's header before
  * any write may use the new space. WAL positions do not depend on how far a file has grown.
