@@ -225,8 +225,8 @@ void health_on_no_memory(struct broker_shard *broker)
     const struct budget_totals totals = budget_read(broker->io);
     uint64_t excess_max = budget_fraction(broker->io, FRACTION_STATE_EXCESS) + (8 * MIB);
 
-    /* Give up only if the node's state is well above its limit. The margin is larger than the
-     * amount by which a table may exceed the limit. */
+    /* Make the node exit only if its long-lived state is well above the limit for such state. The
+     * margin is larger than the amount by which a key-value table may exceed that limit. */
     if (totals.state_bytes > budget_state_ceiling(totals.bytes_max) + excess_max) {
         broker->health.excess_state_bytes = totals.state_bytes;
     }

@@ -73,8 +73,9 @@ struct health {
     uint64_t check_ns;           /* When to look for stalled operations next. */
     uint64_t file_shortages;     /* The last observed io_file_shortages(). */
     uint64_t failed_allocations; /* The last observed io_failed_allocations(). */
-    /* The memory that partitions, groups, tables and other lasting state took when it exceeded
-     * their share of the memory budget by so much that the node must give up; otherwise 0. */
+    /* The size of the node's long-lived state (partitions, groups, tables and so on), recorded when
+     * that state exceeds its share of the memory budget by so much that the node must exit. 0 if
+     * that has not happened. */
     uint64_t excess_state_bytes;
     struct failure_series series[HEALTH_SERIES_MAX];
 };
@@ -157,8 +158,8 @@ void health_on_no_memory(struct broker_shard *broker);
 MUST_CHECK enum pyr_err health_check_state(const struct broker_shard *broker,
                                            struct pyr_error *reterr);
 
-/** Return whether the periodic health check is due, which it is once a second. If so, the caller
- * must report the tasks that are failing, and then call health_end_check. */
+/** Return whether it is time for the periodic health check, which runs once a second. If so, the
+ * caller must report the tasks that are failing, and then call health_end_check. */
 bool health_begin_check(struct broker_shard *broker);
 
 /** Finish the periodic health check. Forget the failures that have stopped, and check whether the

@@ -53,7 +53,7 @@ struct send_buffer {
 /* Send priority; lower values are sent first. */
 enum broker_priority {
     BROKER_PRIORITY_LIVE, /* Heartbeats and votes. */
-    BROKER_PRIORITY_ACK,  /* Acknowledgements. */
+    BROKER_PRIORITY_ACK,  /* Acknowledgements, pre-votes, log end queries and LEADERS messages. */
     BROKER_PRIORITY_DATA, /* Everything else. */
 };
 
@@ -179,8 +179,9 @@ struct broker_node {
     bool use_mmap; /* Read the segments of all topics through memory mappings. */
     struct remote_options remote;
 
-    /* Size limits of the metadata log. 0 selects the default in node_limits.h. Tests use small
-     * values, so that the log's old segments are deleted sooner. */
+    /* The segment size of the metadata log and of the coordinators' internal topics, and (in the
+     * next field) the number of request results that the metadata keeps for retries. 0 selects the
+     * default. Tests use small values, so that old segments are deleted sooner. */
     uint64_t metadata_segment_bytes;
     uint32_t requests_max;
 };

@@ -17,11 +17,11 @@ struct peer {
     uint8_t version;        /* Highest protocol version that both nodes support. */
     uint64_t heard_ns;      /* When the peer was last known to be up. */
     uint64_t round_trip_ns; /* Round-trip time of the last timed heartbeat; 0 if there was none. */
-    /* This node sends its list of the cluster's nodes to each peer. This is the latest version of
-     * that list that the peer has acknowledged. */
+    /* The latest version of this node's list of the cluster's nodes that the peer has acknowledged;
+     * see controller/node_list.h. */
     uint64_t node_list_version;
-    /* Add this to the local monotonic clock to get the wall-clock time according to the peer; 0 if
-     * unknown. */
+    /* The peer's unconfirmed estimate of the expiry clock (peer/cluster_clock.h), minus this node's
+     * monotonic clock; 0 if the peer has reported no such estimate. */
     int64_t clock_offset_ms;
     /* The memory figures that the peer has reported; zeros if unknown. Only shard 0 has them; see
      * peer/peer_memory.h. */
@@ -33,8 +33,8 @@ struct peer {
      * not tracked. */
     struct heartbeat_pair *pairs;
     uint32_t pair_count;
-    /* Of the peer's shards, only every `shard_stride`-th one can have partitions in common with
-     * this shard. */
+    /* The greatest common divisor of the two nodes' shard counts. Of the peer's shards, only every
+     * `shard_stride`-th one can have partitions in common with this shard. */
     uint32_t shard_stride;
     bool is_silent; /* The peer's heartbeat timeout has expired. */
     bool has_sent_listeners;

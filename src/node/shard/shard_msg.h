@@ -50,7 +50,9 @@ struct shard_msg {
     /* A new replica starts its election rounds (Raft terms) above this value, so that its leader
      * epochs exceed those of a deleted topic with the same name. */
     int32_t round_floor;
-    bool has_target; /* The target replica set `wanted` differs from the initial one in `config`. */
+    /* The replica must adopt `wanted` as its target replica set. Set if the partition's replicas or
+     * quorum settings have ever changed, and the sender's metadata is up to date. */
+    bool has_target;
     /* The sender's cluster metadata is up to date, so the log may be created if it is missing. */
     bool is_current;
     struct log_load *creation;        /* Log creation in progress, or NULL. */
