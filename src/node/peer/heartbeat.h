@@ -15,7 +15,7 @@
  *
  * A heartbeat covers all logs that the sender leads and the receiver replicates
  * (node/peer/heartbeat_list.h). A replica is not notified of every heartbeat. Instead it polls this
- * module for the time of the last heartbeat or response (replica_options.heard_ns and
+ * module for the time of the last heartbeat or response (replica_options.last_heartbeat_ns and
  * confirmed_ns).
  *
  * A silent peer may only be busy, so followers wait for the silence timeout, which is longer than a
@@ -57,10 +57,10 @@ struct heartbeat_pair {
     /* The peer shard's heartbeat is overdue, so the local replicas that follow it have reached
      * their election timeout, or soon will. */
     bool is_late;
-    /* A heartbeat lists the logs whose follower disagrees with the leader's claim to lead. The
-     * receiver tells only a limited number of those replicas per heartbeat, and takes them in
-     * rotation. These are the positions in that rotation: `in_cursor` for the logs that the peer
-     * leads, and `out_cursor` for those that this shard leads. */
+    /* Positions in the lists of logs whose follower does not accept the heartbeat's sender as
+     * leader. Each heartbeat or response is passed to only a limited number of those logs'
+     * replicas, in rotation. `in_cursor` is for the logs that the peer leads, and `out_cursor` for
+     * those that this shard leads. */
     uint32_t in_cursor;
     uint32_t out_cursor;
 };
@@ -88,8 +88,8 @@ struct shard_heartbeats {
     bool may_share_less;
     /* The earliest time to check again which peer shards no longer need heartbeats. */
     uint64_t recount_ns;
-    /* The controller sends an extra heartbeat as soon as the metadata log's commit offset advances.
-     * This is the last commit offset for which it did so. */
+    /* The last commit offset of the metadata log for which this node, as controller, has scheduled
+     * an extra heartbeat. The controller sends one as soon as that offset advances. */
     int64_t metadata_committed;
 };
 
@@ -106,7 +106,8 @@ void heartbeats_update(struct hosted_partition *hosted);
 /** Stop reporting the partition @hosted, which has been closed, in heartbeats to peers. */
 void heartbeat_remove_partition(struct hosted_partition *hosted);
 
-/** Send heartbeats if they are due. */
+/** Once per heartbeat interval, or at once if an extra heartbeat was requested, check which peers
+ * have gone silent and send heartbeats. */
 void heartbeats_step(struct broker_shard *broker);
 
 /** Handle a heartbeat and respond to it. */
@@ -122,8 +123,10 @@ void heartbeat_on_renewal(struct broker_shard *broker, const struct wire_message
 /** Return whether this shard has recently responded to a heartbeat from shard 0 of @peer. */
 bool heartbeats_are_arriving(const struct broker_shard *broker, const struct peer *peer);
 
-/** Return when a heartbeat last said that @leader leads the hosted partition @ctx in @epoch.
- * Implements replica_options.heard_ns. */
+/** Return when a heartbeat last said that @leader leads the hosted partition @ctx in @epoch, or 0
+ * if that is unknown. The result is moved forward by the extra time that a silent leader gets (see
+ * the top of this file), but is never in the future. Implements
+ * replica_options.last_heartbeat_ns. */
 uint64_t heartbeats_heard_ns(void *ctx, const struct replica_id *leader, int32_t epoch);
 
 /** Find the latest heartbeat that @voter answered by accepting this node as the leader of the

@@ -58,8 +58,8 @@ struct heartbeats_out_row {
      * in the order of this field. */
     uint64_t version;
     uint64_t since; /* The list's version number when this log's leader epoch last changed. */
-    /* The sequence number of the last heartbeat response in which the peer said that it does not
-     * accept this node as the log's leader. */
+    /* The value of heartbeats_out.responses, a count of heartbeat responses, at the last response
+     * in which the peer said that it does not accept this node as the log's leader. */
     uint64_t excepted;
     uint32_t previous;
     uint32_t next;
@@ -79,12 +79,12 @@ struct heartbeats_out {
     uint64_t version;
     uint64_t version_sent;  /* Highest version sent. */
     uint64_t acked_version; /* Version that the peer acknowledged; 0 if none. */
-    /* The peer knows of every change of a log's leader epoch that was made in this version of the
-     * list or earlier. */
+    /* A version of the list. The peer knows of every change of a log's leader epoch that was made
+     * in that version or earlier. */
     uint64_t covered;
-    /* Changes to the list of led logs may need several heartbeats. This is the list version in the
-     * first heartbeat that left no change unsent, so the peer has caught up once it acknowledges
-     * this version. UINT64_MAX until such a heartbeat has been sent. */
+    /* The list version in the first heartbeat that left no change unsent, when the changes needed
+     * several heartbeats or the list was new. The peer has caught up once it acknowledges this
+     * version. UINT64_MAX until such a heartbeat has been sent. */
     uint64_t whole_first;
     uint64_t responses;
     uint64_t acked_sequence;
@@ -93,7 +93,7 @@ struct heartbeats_out {
     bool has_exceptions;
     /* The sequence number of the last renewal (a short heartbeat that reports no changes). */
     uint64_t renewal_sequence;
-    uint64_t renewal_ns;             /* and its send time. */
+    uint64_t renewal_ns;             /* When the last renewal was sent. */
     struct log_map row_index;        /* Maps a log id to its row index. */
     struct heartbeats_out_row *rows; /* Row 0 is the list's sentinel. */
     uint32_t row_count;              /* Length of `rows`, including free rows and the sentinel. */
@@ -245,9 +245,9 @@ void heartbeats_in_follow(struct heartbeats_in *in,
                           int32_t promise);
 
 /** Return exception number @index. An exception is a log that the peer claims to lead, while this
- * node's replica does not follow the peer. On every heartbeat, the caller tells each such replica
- * again that the peer leads. Iterate from last to first, because heartbeats_in_follow may remove
- * the current exception. */
+ * node's replica does not follow the peer. On every heartbeat, the caller tells a limited number of
+ * those replicas again that the peer leads. Iterate from last to first, because
+ * heartbeats_in_follow may remove the current exception. */
 struct wire_leadership heartbeats_in_exception(const struct heartbeats_in *in, uint32_t index);
 
 /** Build the response to @heartbeat. The response renews the sender's leader leases, except for the

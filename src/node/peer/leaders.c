@@ -41,9 +41,9 @@ enum { PAGE_ENTRIES_MAX = 8 * WIRE_LEADERS_MAX };
 
 struct entry {
     struct leader_report report;
-    /* A peer sometimes sends the full list of the partitions that it leads, and these lists are
-     * numbered (link.lists). This is the number of the latest list when `report` arrived. If a
-     * later list ends without updating this entry, the entry is stale. */
+    /* The value of link.lists when `report` arrived, which numbers the full lists of led partitions
+     * that the peer has sent. If a later list ends without updating this entry, the entry is
+     * stale. */
     uint32_t list;
     uint64_t since_ns; /* When `report` arrived, or when its leader was found to be gone. */
 };
@@ -178,7 +178,8 @@ static void entry_store(struct broker_shard *broker,
 }
 
 /* Store @report, in which a node says whether it leads a partition, unless a report with a higher
- * epoch is already stored (LTB-2). Return whether @report was stored. */
+ * epoch is already stored (LTB-2). As an exception, a claim to lead replaces a higher epoch whose
+ * leader has been gone for deposed_ns(). Return whether @report was stored. */
 static bool entry_update(struct broker_shard *broker,
                          const struct leader_report *report,
                          uint32_t list)
@@ -204,9 +205,10 @@ static bool entry_update(struct broker_shard *broker,
     return is_newer;
 }
 
-/* Call once @node has sent a complete list of the partitions that it leads; @list is that list's
- * sequence number. Clear its leadership of every partition that it has not reported since the list
- * began. Also remove the entries of deleted topics. */
+/* Clear the leadership of @node for every partition that it has not reported since the start of its
+ * full list with the number @list. Call this when that list is complete, or with a new number when
+ * @node has died or restarted. Also remove the leaderless entries of deleted topics, which is all
+ * that happens if @node is 0. */
 static void entries_sweep(struct broker_shard *broker, struct node_id node, uint32_t list)
 {
     struct kv_map *entries = &broker->leaders->entries;

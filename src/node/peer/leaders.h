@@ -48,12 +48,12 @@ struct peer;
 /* A leader's record of its in-sync replicas; see peer/in_sync.c. */
 struct in_sync {
     struct leader_report report;
-    /* The leader checks its followers' progress once a second. For each node in report.in_sync,
-     * this is the number of further failed checks after which the node is out of sync. */
+    /* For each node in report.in_sync: the number of further failed checks after which the node is
+     * out of sync. The leader checks its followers' progress once a second. */
     uint8_t checks_left[VIEW_REPLICAS_MAX];
     bool is_unreported;
-    /* The leader checks its followers once a second. For each follower, this is the number of
-     * consecutive checks that found committed records missing on it. */
+    /* For each follower: the number of consecutive checks, one per second, that found committed
+     * records missing on that follower. */
     uint32_t lagging_checks[CONSENSUS_PEERS_MAX];
     int64_t committed; /* The commit offset at the previous check. */
 };
@@ -76,8 +76,9 @@ bool leaders_add_peer(struct broker_shard *broker);
 /** Free the leader table of @broker, if it has one. */
 void leaders_close(struct broker_shard *broker);
 
-/** Track which peers are alive, and send the LEADERS messages that are due. Return true if more
- * messages are waiting to be sent, so that the caller must call again soon. */
+/** Track which peers are alive, and send them LEADERS messages: leadership changes, pages of a full
+ * list, or the periodic empty message. Return true if more messages are waiting to be sent, so that
+ * the caller must call again soon. */
 bool leaders_step(struct broker_shard *broker);
 
 /** Store @report, in which a shard of this node describes its leadership of a partition, in the
@@ -117,14 +118,16 @@ bool in_sync_report(struct hosted_partition *hosted);
  * harmless: the topic is gone, another node takes over, or this node is stopping. */
 void in_sync_close(struct hosted_partition *hosted);
 
-/** Update the in-sync replicas of the partitions that @broker leads, if that is due. */
+/** Update the in-sync replicas of the partitions that @broker leads, unless that was done less than
+ * a second ago. */
 void in_sync_step(struct broker_shard *broker);
 
 /** Return a bit mask, by voter index, of the other voters of @hosted whose node is alive and has
- * not had its disk replaced. */
+ * not had its disk replaced. A voter is left out if a reassignment is removing it and it does not
+ * respond, because it has probably deleted its replica. */
 uint32_t hosted_live_voters(const struct hosted_partition *hosted);
 
-/** Return how many voters of @hosted are up, including this node. */
+/** Return how many voters of @hosted are up, including this node if it is a voter. */
 int32_t hosted_live_voter_count(const struct hosted_partition *hosted);
 
 /** Return whether this node is announcing its shutdown to its peers, so that they remove it from

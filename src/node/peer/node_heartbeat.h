@@ -37,7 +37,8 @@ void node_heartbeat_add(struct broker_shard *broker,
                         const struct peer *peer,
                         struct wire_message *message);
 
-/** If the heartbeats that the shards have queued are due, send them in one message per peer. */
+/** If the outbox's timer has expired, send the heartbeats that the shards have queued, in one
+ * message per peer. */
 void node_heartbeat_step(struct broker_shard *broker);
 
 /** Discard the heartbeats that are queued in the node's outbox. Every shard calls this when it
