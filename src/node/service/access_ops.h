@@ -125,9 +125,10 @@ struct login_op {
  * empty if its listener has no SASL. */
 const char *const *session_mechanisms(const struct session *session);
 
-/** Log the new @session in as the user @subject, the name in the client's TLS certificate. A SASL
- * login may replace that user later. @subject is NULL if there is no certificate; on a listener
- * without SASL, the user is then ACCESS_ANONYMOUS. */
+/** Log the new @session in as the user @subject, the name in the client's TLS certificate. A
+ * listener that requires SASL ignores @subject. A SASL login may replace the user later. @subject
+ * is NULL if there is no certificate; on a listener without SASL, the user is then
+ * ACCESS_ANONYMOUS. */
 void session_set_certificate(struct session *session, const char *subject);
 
 /** Return whether authentication is off, or @session has logged in with a credential that still

@@ -2,7 +2,7 @@
 /*
  * Builds the buffers that a fetch returns, and limits their memory until they are sent.
  *
- * Stored offsets also count control entries, such as leader changes, which consumers never see
+ * Stored offsets also count internal log entries, such as leader changes, which consumers never see
  * (partition/log/offsets.h). The base offset in the first 8 bytes of every batch must therefore be
  * rewritten. There are three ways to return a batch:
  *

@@ -79,6 +79,6 @@ void leader_calls_open(struct broker_shard *broker);
  * response to such a message. */
 void leader_calls_on_message(struct broker_shard *broker, const struct wire_message *message);
 
-/** Resend the calls to leaders that are due for a retry, and run the `done` callback of those that
- * have ended. Once @broker has halted, all calls end. */
+/** Send the new calls to leaders, resend those that need a retry, and run the `done` callback of
+ * those that have ended. Once @broker has halted, all calls end. */
 void leader_calls_step(struct broker_shard *broker);

@@ -19,8 +19,8 @@ struct hosted_partition;
 enum acks {
     ACKS_NONE,   /* The client gets no response, but the operation completes as with ACKS_LEADER. */
     ACKS_LEADER, /* The leader has appended the batch in memory. */
-    /* A quorum of replicas (not all in-sync replicas, as in Kafka) has the batch, on disk or in
-     * memory as the topic's sync policy requires. */
+    /* A write quorum of replicas has the batch, on disk or in memory as the topic's sync policy
+     * requires. Unlike in Kafka, the write does not wait for all in-sync replicas. */
     ACKS_ALL,
 };
 
@@ -97,7 +97,8 @@ struct produce_op {
     struct record_bounds bounds; /* The log's offsets at completion. */
     /* The records that break a rule of the topic; NULL if there are none. */
     struct invalid_records *invalid;
-    /* If the write has failed: the time of the partition's last leader change. Otherwise 0. */
+    /* When this replica took over from an earlier leader; 0 if it does not lead or is the log's
+     * first leader. Set only if the log has rejected the write, for example as out of order. */
     uint64_t takeover_ns;
 
     /* Private to the service. */
@@ -114,7 +115,8 @@ struct produce_op {
     bool is_compressed;
     struct replica_response response;
     uint64_t appended_ns;
-    struct trace_replica replicas[REPLICATION_FACTOR_MAX]; /* The voters, with the leader. */
+    /* For the request's trace: how long each voter, including the leader, took to acknowledge. */
+    struct trace_replica replicas[REPLICATION_FACTOR_MAX];
     uint32_t replica_count;
 };
 
@@ -251,8 +253,8 @@ struct find_offset_op {
     enum offset_query query;
     /* Unless ISOLATION_UNCOMMITTED, the last stable offset replaces the high watermark. */
     enum isolation isolation;
-    /* True if only the leader may answer. If false, any replica answers OFFSET_START and
-     * OFFSET_END. */
+    /* True if only the leader may answer. If false, any replica answers the queries that search for
+     * neither a timestamp nor an epoch. */
     bool needs_leader;
 
     /* The next fields are both inputs (for some kinds of query) and results. */
@@ -267,13 +269,13 @@ struct find_offset_op {
     struct record_offset offset;
 
     /* Private to the service. */
-    /* The lookup may have to wait until the log is committed up to this offset, so that it sees all
-     * acknowledged writes. The offset also counts internal log entries. */
+    /* The end of the writes that were acknowledged when the lookup arrived, as an offset that also
+     * counts internal log entries. The lookup may have to wait until they are committed. */
     int64_t awaited_end;
     int64_t guess_ms; /* The timestamp that the current step of the search looks for. */
     int64_t upper_ms; /* For OFFSET_MAX_TIMESTAMP: no record has a later timestamp. */
-    /* OFFSET_MAX_TIMESTAMP finds the largest timestamp by searching for successive guesses. The
-     * next guess is at most this far past the largest timestamp found so far. */
+    /* For OFFSET_MAX_TIMESTAMP, which searches for successive guesses: the maximum distance from
+     * the largest timestamp found so far to the next guess. */
     int64_t stride_ms;
     /* How far the search has come: all records below this offset have timestamps before
      * `guess_ms`. */

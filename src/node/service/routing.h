@@ -23,13 +23,14 @@ struct mail_queue {
 /* A shard's state for routing operations between shards. */
 struct service {
     struct op_handler handlers[OP_KIND_COUNT];
-    uint64_t session_count;      /* Sessions started so far. */
-    uint64_t submitted_count;    /* Operations submitted on this shard so far. */
-    uint32_t pending_count;      /* Operations submitted on this shard and not completed. */
-    uint32_t long_poll_count;    /* How many of the pending operations are long polls. */
-    uint32_t running_count;      /* Operations running on this shard, wherever submitted. */
-    struct list running;         /* The running operations, oldest first. */
-    struct mail_queue completed; /* Operations whose `done` is due. */
+    uint64_t session_count;   /* Sessions started so far. */
+    uint64_t submitted_count; /* Operations submitted on this shard so far. */
+    uint32_t pending_count;   /* Operations submitted on this shard and not completed. */
+    uint32_t long_poll_count; /* How many of the pending operations are long polls. */
+    uint32_t running_count;   /* Operations running on this shard, wherever submitted. */
+    /* The running operations, oldest first, except for watches (op_is_watch). */
+    struct list running;
+    struct mail_queue completed; /* Completed operations whose `done` callback has not run yet. */
     struct mail_queue *outboxes; /* One for each shard of the node. */
     bool has_mail;               /* Some outbox is not empty. */
     bool is_mail_blocked; /* The last attempt to send queued operations to another shard failed. */

@@ -39,7 +39,8 @@ struct tracing {
 void tracing_enter(struct broker_shard *broker, struct op *op, enum trace_stage stage);
 
 /** If @record has a W3C `traceparent` header, make the operation @ctx part of the distributed trace
- * that the header names. This is the `visit` callback of struct batch_validation. */
+ * that the header names. This is the `visit` callback of struct batch_validation. Return false once
+ * a sampled trace has been found, so that no more records are visited. */
 bool tracing_find_parent(void *ctx, const struct record_view *record);
 
 /** Start measuring how long each replica takes to acknowledge @produce, which has just been
