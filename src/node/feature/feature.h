@@ -38,7 +38,8 @@ struct feature {
 
     /* -- Shards -- */
 
-    size_t shard_bytes; /* The size of its state for a shard, which starts zeroed. */
+    /* The size of the feature's state for one shard. The state starts zeroed. */
+    size_t shard_bytes;
     void (*open_shard)(struct broker_shard *broker, void *state);
     /** Free what @state points to. All replicas are closed, and all tasks are freed. */
     void (*close_shard)(struct broker_shard *broker, void *state);
@@ -189,8 +190,8 @@ MUST_CHECK enum pyr_err features_configure(struct hosted_partition *hosted,
                                            int32_t number,
                                            struct pyr_error *reterr);
 
-/** Call the `poll` hook of each feature that has state for @hosted. Return whether any of them must
- * be polled again soon. */
+/** Call the `poll` hook of each feature that has state for @hosted. Return whether any of them is
+ * waiting for a resource of the whole shard. */
 bool features_poll(struct hosted_partition *hosted);
 
 /** Make the features fail the operations that wait on the closing replica @hosted, and end its

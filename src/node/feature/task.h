@@ -85,8 +85,8 @@ struct task_kind {
     void (*clear)(struct task *task);
 
     uint64_t retry_ns_max; /* The longest delay between two attempts; 0 for one second. */
-    /* The task may send a request to a leader (task_call) only while its shard has fewer than this
-     * many such requests in flight. 0 means LEADER_CALLS_MAX. */
+    /* The limit on the shard's requests to leaders that applies to this task: task_call fails if
+     * the shard already has this many in flight. 0 means LEADER_CALLS_MAX. */
     uint32_t calls_max;
     /* Set if a user, not the node, is the cause when the task fails. Failures then only raise a
      * warning, and do not make the node unhealthy. `activity` is used as the warning's name; see
