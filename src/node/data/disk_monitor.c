@@ -66,7 +66,8 @@ static void save_history_done(struct io_job *job)
 
 /* -- Forecasts -- */
 
-/* Return the current use of the disk, and add it to the history for @horizon if that is due. */
+/* Return the current use of the disk, and add it to the history for @horizon if a sampling interval
+ * has passed since the last sample. */
 static struct disk_sample take_sample(struct broker_shard *broker,
                                       const struct disk_survey *survey,
                                       enum disk_horizon horizon)

@@ -45,8 +45,9 @@ struct disk_monitor {
 /** Load the history of the disk usage from its file. Call only on shard 0. Blocks. */
 void disk_monitor_open(struct broker_shard *broker);
 
-/** Start a survey of the logs' sizes if one is due. Once it has finished, update the forecasts,
- * warn, and delete old records if necessary. Call only on shard 0. */
+/** Start a survey of the logs' sizes every ten seconds, or more often while old records must be
+ * deleted. Once the survey has finished, update the forecasts, warn, and delete old records if
+ * necessary. Call only on shard 0. */
 void disk_monitor_step(struct broker_shard *broker);
 
 /** Return how long it will take until the node refuses produces for lack of disk space, and whether

@@ -10,8 +10,9 @@
  *     1/2 of it         keys cannot be deleted, and followers stop copying user records
  *     1/4 of it         the node shrinks the file `ballast`, which it has allocated for this case
  *
- * If limits.disk_policy deletes records, the first two thresholds are raised as far as is needed to
- * fit the snapshot of the largest table.
+ * The disk is also tight if less than an eighth of it is free. If limits.disk_policy deletes
+ * records, the first two thresholds are raised as far as is needed to fit the snapshot of the
+ * largest table.
  *
  * The free space is that of the file system, or the setting limits.disk minus the size of the data
  * directory, if that is less.
@@ -53,11 +54,10 @@ struct disk_space {
      * and (in the next field) the bytes flushed from them to disk. */
     _Atomic int64_t appended_bytes;
     _Atomic int64_t flushed_bytes;
-    /* The disk will have no free space left when the counter `appended_bytes` reaches this
-     * value. */
+    /* The value of the counter `appended_bytes` at which the disk will have no free space left. */
     _Atomic int64_t limit_bytes;
-    /* The data directory will reach the size limit limits.disk when the counter `appended_bytes`
-     * reaches this value. Unlike `limit_bytes`, this ignores the free space of the file system. */
+    /* The value of the counter `appended_bytes` at which the data directory will reach the size
+     * limit limits.disk. Unlike `limit_bytes`, this ignores the free space of the file system. */
     _Atomic int64_t budget_limit_bytes;
     _Atomic int64_t
         snapshot_bytes; /* The space that limits.disk_policy keeps free for snapshots. */

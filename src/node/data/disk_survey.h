@@ -24,9 +24,9 @@ struct trimmable_log {
     uint32_t topic; /* A hash of the topic's name. */
     bool is_chosen; /* The deletion of the oldest segments has been requested. */
     int64_t bytes;
-    /* This field and the next two describe the oldest segments that may be deleted: their total
-     * size, the time of their newest record, and their end offset. The size is 0 if no segment may
-     * be deleted. */
+    /* This field and the next three describe the oldest segments that may be deleted: their total
+     * size, the time of their newest record, and their end, both as a raw offset (which also counts
+     * internal log entries) and as clients see it. The size is 0 if no segment may be deleted. */
     int64_t oldest_bytes;
     int64_t oldest_ms;
     int64_t end;

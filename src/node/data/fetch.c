@@ -542,7 +542,8 @@ static void view_isolate(struct hosted_partition *hosted,
     if (stable.raw < 0) {
         /* The last stable offset is not known yet, so the fetch must not return any transactional
          * batch. Cached batches are cut off here. Batches in a segment are not read yet, so
-         * outcomes_start() cuts them off after the read. */
+         * outcomes_start() rejects the read if it contains such a batch, and the fetch is retried
+         * for a short time. */
         end = is_cached ? plain_end(view) : view->offset_end;
     }
     if (end >= view->offset_end || MUTANT(fetch_past_stable)) {

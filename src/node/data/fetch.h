@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Runs OP_FETCH: returns whole batches up to the high watermark. All offsets in the operation are
- * those that users see, which do not count control batches (partition/log/offsets.h).
+ * those that users see, which do not count the log's internal entries (partition/log/offsets.h).
  *
  * A fetch first runs the check for its consistency level. `local` has none, `leader` confirms
  * leadership with a lease or a new round of heartbeats, and `quorum` queries a read quorum. Cached
@@ -49,8 +49,9 @@ void fetch_start(struct hosted_partition *hosted, struct op *op);
 /** Make the fetch @op stop waiting for records, and return what is available. */
 void fetch_cancel(struct hosted_partition *hosted, struct op *op);
 
-/** Respond to the waiting fetches that are ready. Return true if this function must be called again
- * soon, or false if the remaining fetches only wait for a commit or a timer. */
+/** Respond to the waiting fetches that are ready. Return true if a fetch waits for a resource of
+ * the whole shard, for the shard's next time slice for reads, or for its consistency check. Return
+ * false if the remaining fetches only wait for a commit or a timer. */
 bool fetch_poll(struct hosted_partition *hosted);
 
 /** Fail all fetches that are waiting on @hosted with @error. */

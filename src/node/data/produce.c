@@ -502,7 +502,7 @@ static void append_queued(struct hosted_partition *hosted)
     }
 }
 
-/* Record number @index of a batch has failed validation with @fault. Add it to the list of invalid
+/* The record at @index in a batch has failed validation with @fault. Add it to the list of invalid
  * records in the produce request @ctx, and return whether that list has space for more. The list's
  * capacity depends on the size of the batch, so that a small request cannot take much memory. This
  * may run on a worker thread. */
