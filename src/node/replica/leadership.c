@@ -255,7 +255,7 @@ static bool is_waiting_long(const struct broker_shard *broker, const struct op_q
     return queue->first && broker->now_ns > queue->first->since_ns + broker->node->timeout_ns;
 }
 
-/* Return whether a write has been waiting on this shard for longer than an election may take. */
+/* Return whether a write has been waiting on this shard for longer than the election timeout. */
 static bool is_overloaded(const struct broker_shard *broker)
 {
     for (const struct hosted_partition *one = broker->all; one; one = one->all_next) {

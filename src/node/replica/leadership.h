@@ -31,8 +31,9 @@ struct shard_leadership {
 /** Allocate the leader balancer. Return false if out of memory. */
 bool leadership_init(struct broker_shard *broker);
 
-/** Transfer leaderships back to the partitions' preferred leaders. This runs periodically, and each
- * run may start twice as many transfers as the previous one, as long as the transfers succeed. */
+/** Periodically transfer leaderships away from a full disk or a damaged log, and back to the
+ * partitions' preferred leaders. Each run may start twice as many transfers to preferred leaders as
+ * the previous one, as long as the transfers succeed. */
 void leadership_step(struct broker_shard *broker);
 
 /** Return whether the other voters of @hosted can commit without this node. */

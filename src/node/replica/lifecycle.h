@@ -19,7 +19,7 @@ struct logged_events {
     /* When corrupt records were last dropped from the log, as of the latest warning about that. */
     int64_t loss_ms;
     uint64_t lost_ends;
-    bool was_leader; /* The replica was the leader when corruption in its log was last reported. */
+    bool was_leader; /* The replica was the leader at the last call of damage_report(). */
     /* How many times the replica has replaced its segment files with copies from other replicas. */
     uint64_t installs;
 };
@@ -44,5 +44,6 @@ void hosted_cancel_open(struct hosted_partition *hosted);
  * call again later. */
 MUST_CHECK enum pyr_err hosted_close(struct hosted_partition *hosted);
 
-/** Advance the requests that are waiting on @hosted. Return whether it must be polled again. */
+/** Advance the requests that are waiting on @hosted. Return whether @hosted is blocked: it must be
+ * polled again when a resource of the whole shard becomes available (shard/hosted_partition.h). */
 bool hosted_poll(struct hosted_partition *hosted);

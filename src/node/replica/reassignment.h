@@ -37,7 +37,7 @@ struct hosted_reassignment {
 
 struct shard_reassignments {
     uint32_t count;  /* Number of this shard's replicas that have a pending reassignment. */
-    uint64_t due_ns; /* When to advance them next. */
+    uint64_t due_ns; /* When to advance those reassignments next. */
 };
 
 /** Set the replica set to which @hosted must move to @wanted. @move is the sequence number of the

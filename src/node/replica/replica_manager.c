@@ -55,7 +55,8 @@ static enum pyr_err delete_log(struct broker_shard *broker,
 }
 
 /* Prepare to open the log that @msg identifies by name and id. Delete any log with the same name
- * but a different id. If the wanted log was deleted and is still in the trash, restore it. */
+ * but a different id. If the log that @msg identifies was deleted and is still in the trash,
+ * restore it. */
 static enum pyr_err clear_name_conflict(struct broker_shard *broker,
                                         const struct shard_msg *msg,
                                         struct pyr_error *reterr)

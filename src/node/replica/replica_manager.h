@@ -36,7 +36,7 @@ struct replica_manager {
 
     /* The next fields belong to the periodic scan for stray logs: local logs whose partition was
      * deleted or moved to other nodes. */
-    uint64_t stray_ns; /* When it runs next. */
+    uint64_t stray_ns; /* When the scan runs next. */
     /* Index of the log at which an interrupted scan for deleted or reassigned logs resumes. */
     uint32_t stray_at;
     uint32_t stray_round; /* Number of completed scans for deleted or reassigned logs. */
