@@ -118,8 +118,9 @@ static void send_form_response(struct broker_shard *broker,
 
 /* -- Proposer -- */
 
-/* Propose to the other nodes that they form a new cluster, with a random cluster id. Does nothing
- * until every founder's storage id (which identifies its disk) is known. */
+/* Persist a proposal to form a new cluster, with a random cluster id. advance_proposal() sends it
+ * to the other nodes. Does nothing until every founder's storage id (which identifies its disk) is
+ * known. */
 static void cluster_propose(struct bootstrap *bootstrap)
 {
     struct broker_shard *broker = bootstrap->broker;
@@ -168,7 +169,7 @@ static bool proposal_is_old(const struct bootstrap *bootstrap)
     return false;
 }
 
-/* Resend the proposed cluster id and voters to the nodes that have not accepted them. Form the
+/* Send the proposed cluster id and voters to the nodes that have not accepted them yet. Form the
  * cluster once all nodes have accepted (FRM-2). */
 static void advance_proposal(struct bootstrap *bootstrap)
 {

@@ -7,8 +7,8 @@
  *      picks a cluster id, persists PROPOSED
  *           ---------- BOOTSTRAP: id, voters ------------>  persists PROPOSED
  *           <--------- BOOTSTRAP_RESPONSE ------------------
- *      when all have responded, persists BOOTSTRAP_DONE
- *           ---------- BOOTSTRAP_DONE ---------------------->  persists BOOTSTRAP_DONE
+ *      when all have responded, persists FORMED
+ *           ---------- BOOTSTRAP_DONE ---------------------->  persists FORMED
  *
  * Only the first CLUSTER_FOUNDERS_MAX nodes take part. Any further node joins the cluster once it
  * is formed, like a node whose disk was replaced.

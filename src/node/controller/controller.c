@@ -555,7 +555,8 @@ static void expire_requests(struct metadata_manager *manager)
     }
 }
 
-/* Run a periodic task if one is due. Return whether it appended records. */
+/* Run the periodic tasks if manager->periodic_ns has been reached. Return whether one of them
+ * appended records. */
 static bool run_periodic_task(struct metadata_manager *manager)
 {
     struct broker_shard *broker = manager->broker;

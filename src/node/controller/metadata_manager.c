@@ -33,8 +33,9 @@ enum {
 
 /* -- Reading -- */
 
-/* Apply @batches to the in-memory metadata. After a failure, that metadata is rebuilt at the next
- * startup. */
+/* Apply @batches to the in-memory metadata. After a failure, the applier tries again later. If
+ * memory ran out, the metadata may hold a partial change, so the node exits and rebuilds the
+ * metadata at the next startup. */
 static void apply_metadata_batches(void *ctx, struct bytes batches)
 {
     struct metadata_manager *manager = ctx;

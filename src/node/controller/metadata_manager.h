@@ -3,9 +3,9 @@
  * The metadata manager, which runs on shard 0 of every node.
  *
  * It applies committed records of `__meta` to the metadata image (metadata/image.h), tells the
- * shards which replicas to start and stop, and serves METADATA requests. The metadata log is an
- * ordinary replicated log held by the configured nodes. Its leader is the controller; see
- * controller.c.
+ * shards which replicas to start and stop, and publishes a read-only copy of the metadata to all
+ * shards. The metadata log is an ordinary replicated log held by the configured nodes. Its leader
+ * is the controller; see controller.c.
  *
  * Invariants:
  *   OFC-1  only committed metadata records are acted on
@@ -75,8 +75,9 @@ struct metadata_manager {
     struct move_counts moves;
     struct shard_msg *undelivered; /* Message to resend because the shard's mailbox was full. */
     bool is_current; /* All metadata records committed before startup have been applied. */
-    /* While the in-memory metadata is being rebuilt from the metadata log, this node serves no
-     * requests for topics until it has applied that log up to this offset. */
+    /* The offset up to which this node must apply the metadata log, while it rebuilds the in-memory
+     * metadata, before it serves requests for topics. INT64_MAX means that the node must first
+     * catch up with the controller. */
     int64_t known_end;
 
     struct producer_ids producer_ids;
