@@ -84,8 +84,9 @@ struct hosted_partition {
     /* Links the partition into hosted_table.blocked while it waits for a resource of the whole
      * shard, such as cache space. */
     struct list_node blocked_link;
-    /* The value of hosted_table.unblock_count when the partition began to wait for a shared
-     * resource. It is polled again once that counter has increased. */
+    /* The sum of hosted_table.unblock_count and shard_progress() at the last poll that left the
+     * partition waiting for a shared resource. The partition is polled again once that sum has
+     * increased. */
     uint64_t blocked_since;
     struct timer timer; /* Makes the shard poll this partition at a set time; see hosted_wake_at. */
     uint32_t pin_count; /* See hosted_pin. */
@@ -187,7 +188,8 @@ struct broker_shard {
 
     struct open_bundles bundles;        /* Owner: replica/rpc.c. Unsent replication messages. */
     struct shard_heartbeats heartbeats; /* Owner: peer/heartbeat.c. When to send heartbeats. */
-    /* When this shard must send the queued heartbeats of all the node's shards, or UINT64_MAX. */
+    /* When this shard must wake up to send the queued heartbeats of all the node's shards;
+     * UINT64_MAX if this shard has not scheduled that. */
     uint64_t outbox_ns;            /* Owner: peer/node_heartbeat.c. */
     struct leader_table *leaders;  /* Owner: peer/leaders.c. NULL except on shard 0. */
     struct in_sync_checks in_sync; /* Owner: peer/in_sync.c. Checks of in-sync replicas. */

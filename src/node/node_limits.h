@@ -68,7 +68,8 @@
 /* Retry interval after a failed read of an internal log. */
 #define APPLIER_RETRY_NS UINT64_C(1000000000)
 
-/* Scratch space for the arrays of one decoded message. */
+/* Sizes of a shard's two scratch buffers: one for the arrays of a decoded message, and one for
+ * those of an outgoing message. */
 #define BROKER_SCRATCH_BYTES ((size_t)(4 * MIB))
 #define BROKER_ROWS_BYTES    ((size_t)(2 * MIB))
 
