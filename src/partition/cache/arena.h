@@ -98,7 +98,8 @@ void arena_free(struct arenas *arenas, struct arena_block *block, size_t bytes_t
  * is never split into smaller blocks. Returns false if out of memory. */
 bool arena_grow(struct arenas *arenas, size_t bytes);
 
-/** Release entirely free arenas, oldest first, while more than @bytes_kept are free. */
+/** Release entirely free arenas while more than @bytes_kept are free. Arenas of nonstandard size go
+ * first, then those that have been free the longest. */
 void arena_trim(struct arenas *arenas, uint64_t bytes_kept);
 
 /** Take a free block whose pages are not all faulted in yet, so that any thread can touch them

@@ -427,8 +427,9 @@ void cache_age(struct cache *cache)
 {
     struct arenas *arenas = &cache->arenas;
     cache->age++;
-    /* Drop the chunks that have been unused for too long. Do not count them in the eviction
-     * statistics, which are meant to show when the cache is too small. */
+    /* Drop the chunks that were flushed too long ago, even if they have been read since. Do not
+     * count them in the eviction statistics, which are meant to show when the cache is too
+     * small. */
     while (cache->bytes >= CACHE_CHUNK_BYTES_MAX && !list_is_empty(&cache->evictable) &&
            cache->age - oldest_evictable(cache)->evictable_since > CACHE_AGE_MAX) {
         drop_oldest(cache);

@@ -20,9 +20,10 @@
  * leaves too much of it, chunks are evicted until free blocks merge.
  *
  * A node also calls cache_age() once a second, so that the cache shrinks when the load falls. A
- * flushed chunk is then dropped after CACHE_AGE_MAX calls. Such a cache also starts to evict
- * flushed chunks when it is only half full. If a reader then asks for data that was evicted, the
- * cache uses its full size until the load falls again.
+ * flushed chunk is then dropped after CACHE_AGE_MAX calls. Once cache_age() has found the cache
+ * less than a quarter full, the cache also starts to evict flushed chunks when it is only half
+ * full. If a reader then asks for data that was evicted, the cache uses its full size until the
+ * load falls again.
  *
  * Invariants:
  *   CCH-1  the write cache stays within its size limit, with two exceptions. First, it may exceed
@@ -65,8 +66,10 @@ struct cache;
 /* Sparse index entry: the start of a batch in a chunk. */
 struct cache_mark {
     uint32_t position;
-    uint32_t records;        /* The batch's log offset minus the first log offset in the chunk. */
-    uint32_t internal_count; /* Number of control records in the chunk before the batch. */
+    uint32_t records; /* The batch's log offset minus the first log offset in the chunk. */
+    /* Number of internal entries (entries that consumers never see) in the chunk before the
+     * batch. */
+    uint32_t internal_count;
 };
 
 /* A buffer of consecutive batches from the cached tail of one log. */
@@ -92,7 +95,7 @@ struct cache_chunk {
     int64_t offset_end; /* Exclusive. */
     /* Number of log entries below offset_first that consumers never see (internal entries). */
     int64_t internal_first;
-    int64_t internal_end; /* Entries that consumers never see all lie below this offset. */
+    int64_t internal_end; /* The chunk's internal entries all lie below this offset. */
     /* A lower bound on the first offsets of the transactions whose abort markers are in this
      * chunk. */
     int64_t abort_first;
