@@ -8,7 +8,9 @@
 enum {
     STATE_VERSION = 5,
     STATE_HEADER_BYTES = 16,
-    ROW_FIXED_BYTES = 96, /* Size of the fixed fields that start a log's checkpoint entry. */
+    /* Size of the fixed fields that start a log's checkpoint entry, plus the two size fields of its
+     * name and its tail. */
+    ROW_FIXED_BYTES = 96,
     /* Size of the fixed fields near the end of a log's checkpoint entry, from the flags on. */
     ROW_END_BYTES = 48,
     ROW_FLAG_REPLICATED = 1,

@@ -39,7 +39,7 @@
  *           (partition/log/lost_tail.c)
  *    .   8  log start offset, not counting internal entries (partition/log/offsets.h)
  *    .   8  number of internal entries before the recovery point
- *    .  16  only with flag 4: an offset, and the time when the tombstones below it were compacted
+ *    .  16  only with flag 4: an offset, and when the retention time of tombstones below it began
  *    .  16  only with flag 32: purged_marker_span and retaining_marker_span (struct log_state)
  *    .  12  only with flag 8, for an inline log: its assignment epoch and its commit offset
  *    .      the positions that peers have acknowledged

@@ -14,8 +14,8 @@
  * generation of WALs.
  *
  * A log's shard is (CRC32C(topic name) + partition number) modulo the shard count, so a topic's
- * partitions are spread round-robin from an arbitrary first shard. This rule is part of the on-disk
- * format.
+ * partitions are spread round-robin from an arbitrary first shard. For the topic __meta, 0 replaces
+ * the CRC32C. This rule is part of the on-disk format.
  *
  * Invariants:
  *   FLD-1  opening a store creates no files in a directory unless that directory is empty or
