@@ -3,8 +3,9 @@
  * Conditional appends: the expected end offset and the fencing token.
  *
  * An append may carry a fencing token, and is refused if a control batch has set a higher one for
- * the log. It may also state where it expects the log to end. That check passes if only control
- * batches, which readers never see, lie between the expected offset and the actual log end:
+ * the log. It may also state where it expects the log to end. That check passes if only internal
+ * entries (control batches other than transaction markers) lie between the expected offset and the
+ * actual log end:
  *
  *      | data 0..9 | control 10 | control 11 |       expecting 10, 11 or 12 passes; 9 or 13 fails
  *
@@ -52,7 +53,7 @@ struct conditions {
     int64_t undo_start; /* This struct can be rolled back no further than this log offset. */
     int64_t offset_end; /* The log end. */
     int64_t committed;
-    int64_t last_data_offset; /* End offset of the last data batch. */
+    int64_t last_data_offset; /* End offset of the last data batch or transaction marker. */
     int64_t token;            /* The log's fencing token; CONDITION_NONE if it was never raised. */
     /* The highest log start offset set by any control batch, committed or not; see
      * conditions_start(). */

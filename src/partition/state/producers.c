@@ -425,9 +425,9 @@ bool producers_append(struct producers *producers, const struct batch_sequence *
     return producer_table_put(&producers->table, &row, &entry, slot, older_id);
 }
 
-/* Close the transactions that seem open, but began below @stable, the last stable offset that a
- * later marker has recorded. They must have ended, so their own markers were among corrupt batches.
- * Returns false if out of memory. */
+/* Close the transactions that seem open, but whose batches all lie below @stable, the last stable
+ * offset that a later marker has recorded. They must have ended, so their own markers were among
+ * corrupt batches. Returns false if out of memory. */
 static bool close_ended_in_gap(struct producers *producers, int64_t stable)
 {
     struct producer_table *table = &producers->table;

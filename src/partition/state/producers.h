@@ -77,7 +77,7 @@ struct batch_sequence {
      * producers_check() ignores it. */
     int64_t offset_first;
     int64_t offset_end;
-    /* offset_first as users see it: not counting control batches. */
+    /* offset_first as users see it: not counting the log's internal entries. */
     struct record_offset record_offset;
 
     /* True to refuse the batch if the log has no record of its producer and so cannot rule out that

@@ -64,11 +64,9 @@
 struct tier_marks {
     struct tier_mark committed;
     struct tier_mark pending;
-    /* End offset of the committed control batch that records upload progress; 0 if that record came
-     * from a snapshot. */
+    /* End offset of the batch that holds `committed`; 0 if that mark came from a snapshot. */
     int64_t committed_end;
-    /* End offset of the uncommitted control batch that records upload progress; 0 if there is
-     * none. */
+    /* End offset of the batch that holds `pending`; 0 if there is no uncommitted mark. */
     int64_t pending_end;
 };
 
