@@ -10,10 +10,10 @@
  * beyond buffer_time_ns. The number of writes then depends on the bytes appended, and not on the
  * number of logs.
  *
- * On a full disk the data stays in the cache and the WAL, appends are rejected, and a timer retries
- * the flush. The same timer retries it if memory or file descriptors have run out. An
- * unreadable block at the end of a file is rewritten (SEG-19), and a node recreates deleted files
- * (SEG-22). Any other I/O error fails the shard (SEG-6).
+ * On a full disk the data stays in the cache and the WAL, appends to unreplicated logs are
+ * rejected, and a timer retries the flush. The same timer retries it if memory or file descriptors
+ * have run out. An unreadable block at the end of a file is rewritten (SEG-19), and a node
+ * recreates deleted files (SEG-22). Any other I/O error fails the shard (SEG-6).
  *
  * Losing records of a node's metadata could bring back a removed permission, so an operator may not
  * accept such a loss. A metadata log without other replicas is therefore flushed and synced at
@@ -339,8 +339,8 @@ int64_t flush_end(const struct partition *partition)
     return partition->is_replicated ? partition->offset_committed : partition->offset_end;
 }
 
-/* Handle an error from preparing a background job on a log's segments. If memory ran out, schedule
- * a retry. */
+/* Call when a background job on a log's segments could not be prepared. If memory or file
+ * descriptors ran out, schedule a retry. Any other error except PYR_ERR_BUSY fails the shard. */
 static void on_plan_error(struct shard *shard, enum pyr_err err, const struct pyr_error *error)
 {
     if (err_is_shortage(err)) {
@@ -498,8 +498,9 @@ static bool has_unsynced_roll(const struct partition *partition)
                segment_log_end(partition->segments).segment;
 }
 
-/* Does nothing unless @partition is unreplicated and has no unflushed data. If @is_due, roll its
- * active segment. If not, fsync the files of an earlier roll that is not synced yet. */
+/* If @is_due, roll the active segment of @partition. Otherwise, fsync the files of an earlier roll
+ * that is not synced yet. Does nothing unless the log is unreplicated and has no unflushed data,
+ * and a job slot is free. */
 static void roll_if_idle(struct partition *partition, bool is_due)
 {
     struct work *work = shard_work_free(partition->shard);

@@ -76,10 +76,12 @@ struct shard_wal_check {
 /* The log that has waited longest for space in the write cache (shard/backpressure.c). */
 struct space_turn {
     struct log_id log;
-    uint64_t bytes;      /* The cache space that its batch needs. */
-    bool may_exceed;     /* Its batch may exceed the cache's limit once nothing is left to flush. */
-    uint64_t since_ns;   /* When it began to wait. */
-    uint64_t expires_ns; /* The turn ends at this time, unless the log asks for space again. */
+    uint64_t bytes;    /* The cache space that its batch needs. */
+    bool may_exceed;   /* Its batch may exceed the cache's limit once nothing is left to flush. */
+    uint64_t since_ns; /* When it began to wait. */
+    /* When the log loses its claim to the next free space, unless it asks for space again before
+     * then. */
+    uint64_t expires_ns;
 };
 
 /* State of the progress file, which saves across restarts when each log was deleted and how far the
@@ -155,7 +157,9 @@ struct shard_checkpoint {
     uint64_t deadline_ns;
     bool is_wanted; /* A checkpoint that is not urgent has been requested. */
     bool is_requested;
-    bool is_urgent; /* A caller waits for the running or the requested checkpoint. */
+    /* The running or the requested checkpoint must run at full speed, instead of spreading its I/O
+     * over `spread_ns`. */
+    bool is_urgent;
     uint64_t count; /* Checkpoints completed since the shard was opened. */
     /* Signal: bytes written directly to segments, instead of to the WAL, since the last checkpoint
      * began. */
@@ -258,7 +262,9 @@ struct shard {
     /* Owner: shard/flush.c. Only that file assigns the next fields, which track writes to segments
      * and whether the disk is full. */
     struct shard_flush flush;
-    bool is_disk_full; /* Appends fail until a segment write or checkpoint succeeds. */
+    /* The disk is full. Appends to unreplicated logs fail until a segment write or a checkpoint
+     * succeeds. */
+    bool is_disk_full;
     char disk_full_reason[256];
     uint64_t disk_full_ns; /* When the disk became full. */
     uint64_t disk_retry_ns;
@@ -482,7 +488,9 @@ void uncommitted_shrink_cache(struct shard *shard);
 void commit_write_entry(struct partition *partition);
 
 /** Write the commit offset of each replicated log to the WAL, if it advanced at least
- * options.buffer_time_ns ago and no flush has recorded it since. */
+ * options.buffer_time_ns ago and no flush has recorded it since. This is needed only while flushes
+ * are delayed, or if the log has no directory. Otherwise the log is about to be flushed, and the
+ * flush records the commit offset. */
 void shard_commit_step(struct shard *shard);
 
 /** Return how many committed bytes are deliberately left in the cache so that later flushes to
@@ -490,11 +498,12 @@ void shard_commit_step(struct shard *shard);
  * flush backlog. */
 uint64_t flush_deferred_bytes(const struct shard *shard);
 
-/** Make all logs that have unflushed data now due for a flush to their segments. */
+/** Request that all data that is unflushed now be written to segments as soon as possible, without
+ * waiting for options.buffer_time_ns. */
 void flush_request(struct shard *shard);
 
-/** Call when the write cache is full. Makes all logs with unflushed data due for a flush. Logs that
- * are still too small to have a directory get one, so that they can be flushed too. */
+/** Call when the write cache is full. Calls flush_request(). Also, a few of the logs that are still
+ * too small to have a directory get one, so that they can be flushed too. */
 void shard_flush_request(struct shard *shard);
 
 /** Request a checkpoint if @err indicates that the WAL is full. */
@@ -523,8 +532,8 @@ void shard_check_done(struct shard *shard, uint64_t due_ns);
 /** Schedule a retention and compaction check if the shard has been active since the last one. */
 void shard_idle_step(struct shard *shard);
 
-/** Return the offset below which compaction may remove tombstones and transaction markers, once the
- * next checkpoint has durably recorded that offset. */
+/** Return the offset below which compaction may remove transaction markers, once the next
+ * checkpoint has durably recorded that offset. The limit for tombstones is the same or lower. */
 int64_t checkpoint_purge_offset(const struct partition *partition);
 
 /** Fill @state with the checkpoint entry of @partition, which must have been flushed as far as the
@@ -538,8 +547,9 @@ size_t checkpoint_entry_write(const struct partition *partition,
                               const struct log_state *state,
                               uint8_t *data);
 
-/** Make the checkpoint that is starting cover all of @partition: record the current log end offset
- * and last WAL entry as its target. */
+/** Make the checkpoint cover all WAL entries that @partition has now: record its log end offset and
+ * its last WAL entry as the target. Batches that are still held back from the WAL (log/runs.h) are
+ * not covered. */
 void checkpoint_cover(struct partition *partition);
 
 /** Call after @partition has switched to segments that were copied from other replicas. The offsets
@@ -555,14 +565,15 @@ void checkpoint_set_relaxed_ack(struct partition *partition, bool is_wanted);
 /** Fail the shard permanently because of @error. */
 void shard_fail(struct shard *shard, const struct pyr_error *error);
 
-/** Enter the disk-full state because of @error: reject appends, keep buffered data, and retry
- * later. */
+/** Enter the disk-full state because of @error: reject appends to unreplicated logs, keep the
+ * cached data, and retry the writes later. */
 void shard_disk_full(struct shard *shard, const struct pyr_error *error);
 
 /** Leave the disk-full state after a successful write. */
 void shard_disk_has_space(struct shard *shard);
 
-/** Start the writes to segments that are due. */
+/** Apply the results of the shard's finished background jobs, of every kind. Then start to flush
+ * the logs whose cached data is old or large enough, or must make way for new appends. */
 void shard_flush_step(struct shard *shard);
 
 /** Return how far behind the flushes to segments are, from 0 to BACKLOG_FULL. The disk scheduler

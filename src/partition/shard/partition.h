@@ -170,8 +170,11 @@ struct partition_flush {
     /* Cached bytes that may be written to segments now. In a replicated log, this excludes
      * uncommitted batches. */
     size_t bytes;
-    bool is_large; /* At least FLUSH_BYTES_TARGET bytes are unflushed. */
-    /* The last flush wrote only part of the ready data, so the rest is due at once. */
+    /* The log must be flushed without delay, because at least FLUSH_BYTES_TARGET bytes are
+     * unflushed or because flush_is_immediate() is true. */
+    bool is_large;
+    /* The last flush wrote only part of the ready data, so the next flush must start without
+     * delay. */
     bool continues;
     /* The newest time that the log has recorded (log/clock.c) in the data written to its
      * segments. */
@@ -221,7 +224,7 @@ struct segment_memory {
 struct partition_clock {
     int64_t newest_ms; /* The newest time that the log has recorded for retention. */
     /* [idle_start, idle_end) is the newest offset range in which the log has no data, only internal
-     * entries that record the time. */
+     * entries such as those that record the time or a new log start; see clock_note_idle(). */
     int64_t idle_start;
     int64_t idle_end;
     /* Record the time of appends even if retention does not need it; see
@@ -235,8 +238,8 @@ struct partition_cleaned {
     int64_t thinned_to; /* Compactions since startup may have removed records below this offset. */
     /* Compaction may have removed tombstones and transaction markers below this offset. */
     int64_t purged_to;
-    /* Compaction may remove tombstones and transaction markers below this offset, once a checkpoint
-     * has saved the offset. */
+    /* Compaction may remove transaction markers below this offset, once a checkpoint has saved the
+     * offset. The limit for tombstones is `tombstone_purge_wanted`. */
     int64_t purge_wanted;
     int64_t keyless_end;  /* Compaction may remove records without a key below this offset. */
     int64_t keyless_done; /* The last compaction dropped keyless records below this offset. */
@@ -505,7 +508,8 @@ struct partition {
     bool is_damage_saved;
     /* Signal: a background job has rewritten an unreadable disk block of a segment (SEG-19). */
     bool has_rewritten_block;
-    /* Signal: a corrupt file of this log was restored from its second local copy. */
+    /* Signal: a corrupt or deleted file of this log was restored without the help of another
+     * replica, for example from its second local copy. */
     bool has_restored_file;
     /* Signal: a segment sync job could not read back the last disk block of the data that it
      * synced. */

@@ -43,10 +43,11 @@ struct shard_options {
     /* Once the shard has this many logs, counting the new one, a new replica may start without a
      * directory of its own (inline_log.h). 0 means never. */
     uint32_t inline_from;
-    /* A segment write whose first batch is at least this large uses direct I/O. Here and in the
-     * next field, 0 selects the default. */
+    /* A segment write whose first batch is at least this large uses direct I/O. 0 selects the
+     * defaults for this field and the next. */
     uint32_t direct_batch_bytes;
-    /* Size of the buffer for direct I/O; a multiple of BLOCK_BYTES. */
+    /* Size of the buffer for direct I/O; a multiple of BLOCK_BYTES. It is used only if
+     * direct_batch_bytes is set, and must not be 0 then. */
     uint32_t direct_buffer_bytes;
     /* Read rate of the scrub, a background scan of all logs for corruption; 0 disables it. */
     uint64_t scrub_bytes_per_s;
