@@ -9,8 +9,8 @@
  *
  * At startup the promised epoch is the highest in the checkpoint and the WAL. A new log's first WAL
  * entry is an initial promise, which tells recovery that the log exists and is replicated. Its
- * payload is the assignment epoch and the name, if they fit. With those, recovery can rebuild a log
- * that has no directory or has lost it; see inline_entry_decode().
+ * payload is the log's assignment epoch (see struct partition) and its name. With those, recovery
+ * can rebuild a log that has no directory or has lost it; see inline_entry_decode().
  */
 #include <inttypes.h>
 

@@ -20,10 +20,10 @@ uint32_t append_commit_lag(const struct partition *partition, int64_t offset);
  * initial value is the log end in the checkpoint entry @state. Returns false if out of memory. */
 bool lost_tail_start(struct partition *partition, const struct log_state *state);
 
-/** Call for each batch that WAL replay finds for @partition. If recovery has dropped the log's last
- * segments as corrupt or missing, it tracks where the complete log ended (lost_tail.c). This
- * advances that position past the batch, which has leader epoch @epoch and covers @offset to
- * @offset_end. */
+/** If recovery has dropped the last segments of @partition as corrupt or missing, it tracks where
+ * the complete log ended (lost_tail.c). Advance that position past a batch that recovery has found,
+ * which has leader epoch @epoch and covers @offset to @offset_end. Call this only while
+ * partition->lost_tail is set. */
 void lost_tail_on_append(struct partition *partition,
                          int32_t epoch,
                          int64_t offset,
@@ -158,7 +158,8 @@ void cleaned_on_repair(struct partition *partition);
  * drop, and has dropped, records without a key. */
 void cleaned_on_reset(struct partition *partition);
 
-/** Set the compaction progress after segments were replaced or dropped. */
+/** Set how far @partition is compacted, after its segments were loaded, replaced or dropped. struct
+ * partition_cleaned explains the offsets; @cleaned_to is its field `end`. */
 void cleaned_on_install(struct partition *partition,
                         int64_t cleaned_to,
                         int64_t purged_to,

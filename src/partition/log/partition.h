@@ -11,9 +11,9 @@
  *                       |-- the WAL covers all since the checkpoint ---|
  *
  * Invariants:
- *   PAR-1  a log's start offset (offset_start) is at most the offset written to segments
- *          (offset_written), which is at most its end offset (offset_end). No offset is used twice
- *          in an epoch.
+ *   PAR-1  neither a log's start offset (offset_start) nor the offset written to segments
+ *          (offset_written) exceeds its end offset (offset_end). No offset is used twice in an
+ *          epoch.
  *   PAR-2  a reader sees nothing at or past the commit offset
  *   PAR-3  the commit offset never decreases
  *   PAR-4  under sync policy `always`, an unreplicated log commits only records that are durable in
@@ -145,7 +145,7 @@ struct partition_reset_point {
     int64_t offset;
     int32_t epoch;    /* Epoch of the batch just before `offset`. */
     uint64_t digest;  /* Digest of all preceding batches. */
-    int64_t clock_ms; /* The log's clock. */
+    int64_t clock_ms; /* The newest time that the log has recorded for retention. */
     /* Number of log entries before `offset` that consumers never see, such as the start of a leader
      * epoch. */
     int64_t internal_count;
@@ -287,7 +287,7 @@ MUST_CHECK enum pyr_err partition_view_consume(struct partition *partition,
 void partition_purge_markers_below(struct partition *partition, int64_t offset);
 
 /** Allow compaction to drop tombstones below @offset, once the older records of their keys are
- * gone. */
+ * gone. This also allows it to drop the transaction markers below @offset. */
 void partition_purge_below(struct partition *partition, int64_t offset);
 
 /** Allow compaction to drop records without a key below @offset. The setting lasts until the

@@ -16,7 +16,8 @@ struct wal_cursor {
     const char *dir;
     struct log_id log;
 
-    struct wal_inspect *inspect; /* NULL until the first batch is needed. */
+    /* The reader of the WAL's files; NULL until the first batch is needed. */
+    struct wal_inspect *inspect;
     /* The highest run number (a count of the WAL's starts) among the WAL writes read so far. */
     uint64_t run;
     bool is_in_flush;
