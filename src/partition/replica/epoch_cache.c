@@ -79,7 +79,7 @@ static void table_add_chunk(struct epoch_table *table, const struct cache_chunk 
     }
 }
 
-/* Return how often the epoch changes in @chunk. */
+/* Return the number of different epochs in @chunk. */
 static uint32_t chunk_epochs(const struct cache_chunk *chunk)
 {
     ASSERT(chunk->bytes_used <= chunk->bytes_max);

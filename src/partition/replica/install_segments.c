@@ -84,7 +84,7 @@ struct replica_install {
     struct segment_install files;
     /* The received batches or the snapshot that the background job writes to disk. */
     struct bytes_mut input;
-    /* Number of control batches (record/control.h) in the log before the batches in `input`. */
+    /* Number of internal entries (record/control.h) in the log before the batches in `input`. */
     int64_t internal_count;
     int64_t offset; /* The next offset to request. */
     struct replica_id leader;

@@ -52,8 +52,10 @@ struct follower_stream {
     struct consensus_message next;
     uint64_t throttled_until_ns; /* The follower is throttled until this time; 0 if it is not. */
     struct throttle_debt debt;
-    uint64_t heard_ns; /* When the last message from the follower arrived, or 0. */
-    uint64_t copy_ns;  /* When the follower last asked for compacted batches, or 0. */
+    /* When the last message from the follower arrived, or 0. Only the leader of a compacted log
+     * tracks this and the next field. */
+    uint64_t heard_ns;
+    uint64_t copy_ns; /* When the follower last asked for compacted batches, or 0. */
     /* When this peer last reported that its log is corrupt, or 0. Followers track this too, not
      * only the leader. */
     uint64_t damaged_ns;
@@ -164,7 +166,9 @@ struct replica {
     uint8_t *deferred_data;
     struct bytes deferred_batches;
 
-    uint32_t reads;        /* Segment reads in flight. */
+    /* Number of running background jobs that read, repair or replace the files of the log. The
+     * writes in `saving` and `write` are not counted. */
+    uint32_t reads;
     uint32_t streams_busy; /* One bit per follower, set while sending to it has pending work. */
     int64_t timed_end;     /* Leader: the offset whose commit latency is being measured, or 0. */
     uint64_t timed_ns;     /* When the commit latency measurement started. */
@@ -195,7 +199,8 @@ struct replica {
     uint64_t refused_until_ns;
     struct replica_install *install; /* Copying of segments from peers, or NULL if not running. */
     /* Corruption has made the configuration unreadable. The replica takes no part in consensus
-     * until the corrupt data is repaired. */
+     * until the corrupt data is repaired. This is also set while a replica that has lost the end of
+     * its log waits for a checkpoint to record the former end (log/lost_tail.c). */
     bool is_config_unknown;
     /* The corruption that made the configuration unreadable is in the snapshot, not in the log. */
     bool lacks_snapshot;
@@ -383,9 +388,9 @@ bool replica_epochs_reserve(struct replica *replica, uint32_t count);
  * it in @ret_row and return true. */
 bool config_find_skipped(const struct replica *replica, struct config_history_row *ret_row);
 
-/** Start using the configuration that was read from the log at startup. If corruption made it
- * unreadable and another voter could repair that, set is_config_unknown instead. Errors are those
- * of replica_open(). */
+/** Start using the configuration that was read from the log at startup. Set is_config_unknown
+ * instead if corruption made it unreadable and another voter could repair that, or if the log has
+ * lost its end and no checkpoint records that yet. Errors are those of replica_open(). */
 MUST_CHECK enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr);
 
 /** Allocate memory for the configurations (voters and learners) in the received @batches. Returns
@@ -510,11 +515,12 @@ void observer_on_response(struct replica *replica, const struct peer_msg *msg);
 /** Pass @msg to the quorum reads in progress if it reports a log end. */
 void replica_read_on_response(struct replica *replica, const struct peer_msg *msg);
 
-/* -- propose.c -- */
+/* -- propose.c, relaxed_ack.c and quarantine_tail.c -- */
 
 /** Call before truncating the log at @offset. If the topic allows unclean elections, copy the
- * records past @offset to the quarantine directory and count them; see quarantine_tail.c.
- * Blocks. */
+ * records past @offset to the quarantine directory and count them; see quarantine_tail.c. On a
+ * shard that is serving requests, the files are written in the background: this returns
+ * PYR_ERR_BUSY meanwhile, and the caller must repeat the call. */
 MUST_CHECK enum pyr_err quarantine_tail(struct replica *replica,
                                         int64_t offset,
                                         uint64_t *ret_records,
@@ -593,11 +599,13 @@ int64_t replica_start_limit(struct replica *replica, int64_t wanted);
  * it. The offset does not advance until a saved snapshot covers the records to be deleted. */
 void replica_start_step(struct replica *replica);
 
-/* -- install_snapshot.c -- */
+/* -- compaction_limit.c -- */
 
 /** Handle @msg, in which a peer either asks how far this replica has compacted its log, or answers
  * that question. */
 void compaction_on_progress(struct replica *replica, const struct peer_msg *msg);
+
+/* -- install_snapshot.c -- */
 
 /** Send the INSTALL_SNAPSHOT @message to @to, with a snapshot of the replica's state as of the
  * commit offset. @copy_ns is when @to last asked for compacted batches, or 0; nothing is sent while
@@ -613,8 +621,9 @@ MUST_CHECK enum pyr_err install_snapshot_check(const struct replica *replica,
                                                struct pyr_error *reterr);
 
 /** Save the snapshot @payload, which passed install_snapshot_check(), and reset the log to the
- * offset and epoch in @head, the leader's INSTALL_SNAPSHOT message. Blocks while it writes to disk.
- * Errors are those of partition_reset(). */
+ * offset and epoch in @head, the leader's INSTALL_SNAPSHOT message. Returns PYR_ERR_BUSY while
+ * files are being written in the background; the caller must then repeat the call. Other errors are
+ * those of partition_reset(), and PYR_ERR_IO. */
 MUST_CHECK enum pyr_err install_snapshot_apply(struct replica *replica,
                                                const struct consensus_install_snapshot *head,
                                                struct bytes payload,
@@ -623,8 +632,9 @@ MUST_CHECK enum pyr_err install_snapshot_apply(struct replica *replica,
 /* -- install_segments.c -- */
 
 /** Start or continue copying the segments that the INSTALL_SNAPSHOT message @msg lists. Returns
- * true once the copy is complete and @msg may be passed to the consensus state machine. In that
- * case, the position in @msg is set to the end of the copied segments. */
+ * true if @msg may be passed to the consensus state machine now, because no copy is needed or
+ * because the copy is complete. In the second case, the position in @msg is set to the end of the
+ * copied segments. */
 bool install_on_offer(struct replica *replica, struct peer_msg *msg);
 
 /** Start repairing a damaged segment by copying from other replicas. The copy replaces the log from
@@ -828,7 +838,8 @@ MUST_CHECK enum pyr_err replica_snapshot_write(struct replica *replica,
                                                struct bytes snapshot,
                                                struct pyr_error *reterr);
 
-/** Rebuild the state derived from the log, or save a snapshot of it, if either is due. */
+/** Rebuild the state derived from the log if it is not loaded, and save a snapshot of it if enough
+ * has been appended since the last one. */
 void replica_state_step(struct replica *replica);
 
 /** Return when replica_state_step() is next due. The time may be in the past. */

@@ -9,8 +9,8 @@
  *   CLOSING    the damaged segment is closed to appends
  *   MEASURING  jobs restore what the WAL still has, and count the rest (log/loss_scan.h)
  *   EVICTING   the local log is trimmed past the damaged records that the object store has
- *   FOUND      the node reports the loss, until it is accepted or filled from a backup
- *   STORING    a job adds a part of a large fill to a file; the state is then FOUND again
+ *   FOUND      the node reports the loss, until it is accepted or restored from a backup
+ *   STORING    a job adds a part of a large restore to a file; the state is then FOUND again
  *   ACCEPTED   a snapshot and a checkpoint are made to cover the segment
  *   DROPPING   compaction rewrites the segment without its gaps (cleanup/compaction.c)
  *
@@ -503,7 +503,7 @@ static bool end_transactions(struct replica *replica, int64_t end)
 
 /* -- Dropping -- */
 
-/* Stop handling the current segment's unrepairable records for now, and start to repair the
+/* Stop tracking the unrepairable records in replica->loss for now, and start to repair the
  * corruption at @offset instead. */
 static void turn_to_damage(struct replica *replica, int64_t offset)
 {
@@ -513,10 +513,10 @@ static void turn_to_damage(struct replica *replica, int64_t offset)
     replica_schedule(replica);
 }
 
-/* Call when the segment being handled has lost no records, but its rewrite is blocked by corrupt
+/* Call when the segment of replica->loss has lost no records, but its rewrite is blocked by corrupt
  * batches at @offset that may hold a transaction marker. The rewrite needs a snapshot, and none can
- * be saved while a transaction's outcome is unknown (LOS-3). So handle the corruption at @offset
- * first. */
+ * be saved while a transaction's outcome is unknown (LOS-3). So repair or drop the corruption at
+ * @offset first. */
 static void turn_to_gap(struct replica *replica, int64_t offset)
 {
     const struct segment_log *segments = replica->partition->segments;
@@ -526,7 +526,7 @@ static void turn_to_gap(struct replica *replica, int64_t offset)
         turn_to_damage(replica, offset);
         return;
     }
-    /* @offset is in the segment being handled, whose records have all turned out to be readable.
+    /* @offset is in the segment of replica->loss, whose records have all turned out to be readable.
      * Rebuild the producer state, so that it includes the batches that were skipped. */
     loss_free(replica);
     partition_state_clear(&replica->state);

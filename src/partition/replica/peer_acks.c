@@ -5,8 +5,8 @@
  * Each replica remembers the log position that each peer has acknowledged to it. A peer that
  * restarts asks for that position (replication/rollback_check.c). If the peer's log now ends before
  * that position, its disk has lost writes. To survive a cluster-wide power failure, the positions
- * are saved in every checkpoint and, at most once a second per log, in the WAL entry that records
- * the commit offset (commit_write_entry).
+ * are saved in every checkpoint, and in each WAL entry that records the commit offset
+ * (commit_write_entry).
  *
  * A saved position can be a second or two old, which is recent enough to detect a disk restored
  * from a backup. To cover the loss of newer writes, the restarted peer also compares its log end

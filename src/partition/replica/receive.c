@@ -49,7 +49,7 @@ static void note_catch_up_target(struct partition *partition,
     }
 }
 
-/* On the leader, record that the follower that sent @msg is up. */
+/* On the leader of a compacted log, record that the follower that sent @msg is up. */
 static void note_follower_is_up(struct replica *replica, const struct peer_msg *msg)
 {
     const struct consensus *consensus = &replica->consensus;

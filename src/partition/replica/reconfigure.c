@@ -100,7 +100,7 @@ enum pyr_err config_admit(struct replica *replica, struct bytes batches, struct 
     return PYR_OK;
 }
 
-/* -- Reporting to the core -- */
+/* -- Reporting to the consensus state machine -- */
 
 /* Return the joint (old plus new) Raft configuration that precedes @row, the newest configuration,
  * if a voter that @row removed may still be the leader. Otherwise return NULL. A removed voter can

@@ -120,7 +120,7 @@ struct replica_repair {
  *   BLD-1  if corruption makes a replica's newest membership configuration unreadable, the replica
  *          never falls back to an older one
  *
- * Threads: the shard's thread. Accepting a snapshot blocks for a write.
+ * Threads: the shard's thread. A peer's snapshot is written to disk by a task (io/turn.h).
  */
 
 /* Save @payload, an untrusted state snapshot from a peer, if it is valid and ends past the corrupt

@@ -63,7 +63,8 @@ struct peer_msg {
 
 /* REPLICA_ELECTION_TURNS limits how many of a shard's replicas may at the same time run an
  * election, or ask their peers at startup whether they have lost writes. REPLICA_LEADER_TURNS
- * limits how many leaders may run their periodic quorum check per interval. See timeout_queue.c. */
+ * limits how many leaders may run their periodic quorum check at the same time. See
+ * timeout_queue.c. */
 enum { REPLICA_ELECTION_TURNS = 128, REPLICA_LEADER_TURNS = 512 };
 
 struct replica_options {
@@ -115,7 +116,7 @@ struct replica_options {
     bool (*is_watched)(void *ctx);
     /** Return true if the node that hosts @member has stopped sending heartbeats. The code that
      * opened this replica must wake it when they resume. This callback is required if `is_watched`
-     * is set. */
+     * or `leader_grace_ns` is set. */
     bool (*is_down)(void *ctx, const struct replica_id *member);
     /** Optional. Return whether the node of @member is up and has space for more records. */
     bool (*can_catch_up)(void *ctx, const struct replica_id *member);
@@ -238,8 +239,8 @@ MUST_CHECK enum pyr_err replica_receive(struct replica *replica,
  * Call after each shard_step() and again after any later appends, then call shard_kick(). A
  * leader's new appends are sent here, in one message per follower. A replica has pending work after
  * a message, an append, a completed I/O or a timer, and while its writes wait for cache or WAL
- * space. Timers run on the shard's event loop and are coalesced, so they may fire up to a sixteenth
- * of the election timeout late.
+ * space. Timers run on the shard's event loop and are coalesced, so they may fire up to 1/32 of the
+ * election timeout late.
  */
 void shard_replicas_step(struct shard *shard);
 
@@ -366,8 +367,8 @@ struct replica_request {
     /* Fencing token; the append is refused if the log's token is higher. CONDITION_NONE skips the
      * check. */
     int64_t token;
-    /* Append only if the log has no data batch at or after this offset. CONDITION_NONE skips
-     * the check. */
+    /* The expected log end: append only if the log reaches this offset, and has no data batch or
+     * transaction marker at or after it. CONDITION_NONE skips the check. */
     int64_t expected_end;
     /* Monotonic time at which the first record arrived, or 0 for now. The topic's fsync interval
      * counts from this time. */
@@ -392,8 +393,8 @@ enum replica_append_result {
     /* A conditional append failed: its fencing token or expected end offset did not match the
      * log's. The batch still uses up its producer sequence numbers. */
     REPLICA_REFUSED,
-    /* The producer's sequence number is too old. This value and those below match enum
-     * producer_result. */
+    /* The producer's sequence number is too old. This value and those below mean the same as their
+     * namesakes in enum producer_result. */
     REPLICA_OLD,
     REPLICA_GAP,
     REPLICA_FENCED,
@@ -408,11 +409,11 @@ struct replica_response {
     /* Why a conditional append was refused: its fencing token or its expected end offset. */
     enum condition_reason reason;
     /* Log position of the appended batch. If a conditional append failed its condition, the
-     * position of the control batch that logs this failure. The offset is -1 if nothing was
-     * written. */
+     * position of the control batch that logs this failure. For a duplicate, the position of the
+     * original. Otherwise the offset is -1 if nothing was written. */
     struct replica_proposal proposal;
-    /* The offset of the appended batch as clients see it, not counting the log's internal entries;
-     * -1 if nothing was written. */
+    /* The offset of the appended batch as clients see it, not counting the log's internal entries.
+     * It is -1 if nothing was written, except that a duplicate gets the offset of the original. */
     struct record_offset record_offset;
 
     /* The remaining fields determine when the response may be sent; see
@@ -477,7 +478,8 @@ MUST_CHECK enum pyr_err replica_raise_token(struct replica *replica,
                                             struct pyr_error *reterr);
 
 /** Return whether @response may be sent to the client (COMMITTED or ACKNOWLEDGED), must wait
- * (PENDING), or is no longer valid, so that the request must be retried (LOST). */
+ * (PENDING), or is no longer valid, so that the request must be retried (LOST). The result is
+ * UNKNOWN if the log no longer tells whether the batch that @response depends on was committed. */
 enum replica_commit_status replica_response_status(struct replica *replica,
                                                    const struct replica_response *response);
 

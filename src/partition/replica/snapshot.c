@@ -142,8 +142,9 @@ static void start_from_checkpoint(struct replica *replica)
 }
 
 /* Initialize the replica's state from the snapshot @data, if the log contains the snapshot's
- * position. Otherwise start with an empty state at offset 0, if the log can be replayed from there.
- * Failing both, wait until the log has caught up to the snapshot. */
+ * position. Otherwise start with an empty state: at the log start offset if the snapshot and the
+ * first records are lost for good, or at offset 0 if the log can be replayed from there. Failing
+ * all that, wait until the log has caught up to the snapshot. */
 static enum pyr_err snapshot_load(struct replica *replica, struct bytes data)
 {
     struct partition *partition = replica->partition;

@@ -115,9 +115,8 @@ enum pyr_err replica_trim(struct replica *replica,
     }
     if (tier_mode_of(mark.phase) != TIER_ON ||
         offset.value > partition_record_bounds(partition).committed.value) {
-        return replica_delete_records(replica, offset, ret_proposal,
-                                      /* This call also rejects an offset that is out of range. */
-                                      reterr);
+        /* This call also rejects an offset that is out of range. */
+        return replica_delete_records(replica, offset, ret_proposal, reterr);
     }
     if (offset.value <= mark.start) {
         *ret_proposal = (struct replica_proposal){0};
