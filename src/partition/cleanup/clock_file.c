@@ -10,7 +10,8 @@
 #include "partition/cleanup/internal.h"
 
 /* How often the clock that retention uses is saved to its file. If the machine loses power while
- * idle and restarts without a valid wall clock, that clock falls back by at most this much. */
+ * idle and restarts without a valid wall clock, the clock that retention uses falls back by at most
+ * this much. */
 #define CLOCK_SAVE_INTERVAL_MS INT64_C(3600000)
 
 void shard_clock_start(struct shard *shard)

@@ -451,7 +451,7 @@ static void limit_active_segment(struct partition *partition, uint64_t clean_byt
         bytes = MIN(bytes, hurried_bytes);
     } else if (is_hurried(partition->shard)) {
         /* Disk space is short, so roll the active segment about once a second to make it
-         * compactable. Rolling goes by the time entries that the leader writes into the log, so all
+         * compactable. Rolling goes by the times that the leader records in the log, so all
          * replicas roll at the same batches. If min.compaction.lag.ms is set, roll less often,
          * because small segments would pile up while they wait. */
         uint64_t roll_ms = CLOCK_RECORD_INTERVAL_MS + options->compaction.min_compaction_lag_ms / 4;

@@ -29,9 +29,9 @@ void shard_retention_step(struct shard *shard);
 int64_t retention_limit(uint64_t limit);
 
 /** Return the age limit @limit_ms plus a safety margin, or 0 if there is no limit. A record's age
- * is measured from the last time entry before it in the log, and such entries are written only
- * every CLOCK_RECORD_INTERVAL_MS. The margin is one such interval, so that no record expires
- * early. */
+ * is measured from the last time that the log recorded before it (log/clock.c), and the log records
+ * the time only every CLOCK_RECORD_INTERVAL_MS. The margin is one such interval, so that no record
+ * expires early. */
 int64_t retention_age_ms(uint64_t limit_ms);
 
 /** Start and advance compactions. If @is_check_due is true, also check which logs need

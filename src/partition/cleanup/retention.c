@@ -113,8 +113,8 @@ static int64_t next_expiry_ms(const struct partition *partition)
         options->is_tiered && segment_log_segment_of(partition->segments, retention.offset_limit) <=
                                   partition->offset_start;
     if (retention.age_max_ms > 0 && (!awaits_upload || partition->clock.newest_ms == 0)) {
-        /* Segments age only by the time entries in the log. If the log has none yet, one is due at
-         * once; otherwise its data would never expire. */
+        /* Segments age only by the times that the log records. If it has recorded none yet, it must
+         * do so at once; otherwise its data would never expire. */
         wanted_ms =
             partition->clock.newest_ms == 0
                 ? 0

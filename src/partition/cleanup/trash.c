@@ -29,7 +29,9 @@ enum {
     /* Length of what follows the log name in a deleted log's directory name. */
     TAIL_BYTES = 1 + ID_DIGITS + SUFFIX_BYTES,
     TRASH_CRC_BYTES = 4,
-    SHORT_NAME_BYTES = 200, /* Max bytes of a log's name kept in its trash directory name. */
+    /* The length to which a log's name is cut if the directory name of the deleted log would be too
+     * long otherwise. */
+    SHORT_NAME_BYTES = 200,
     KEY_DIGITS = 8,
 };
 
