@@ -37,7 +37,8 @@
 #include "partition/recovery/recovery.h"
 #include "segment/state_file.h"
 
-/* A move of a log's directory into the trash, or out of it. */
+/* A deletion or a restore in progress. It renames a log's directory to the name of a deleted log
+ * (`trash_path`), or back. */
 struct log_move {
     struct io_task task;
     struct log_move *next;
@@ -47,7 +48,7 @@ struct log_move {
     char path[PATH_BYTES_MAX];
     char trash_path[PATH_BYTES_MAX];
     struct bytes_mut state;     /* The contents of deleted.state. */
-    bool removes_progress_file; /* NTE-1 */
+    bool removes_progress_file; /* Remove the shard's progress file before the rename (NTE-1). */
     bool has_removed_progress_file;
     bool has_failed_sync;
     const struct partition *inline_log; /* The log to delete, if it has no directory yet. */

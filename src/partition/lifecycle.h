@@ -117,11 +117,12 @@ void shard_deleted_expire(struct shard *shard, const struct log_id *id, uint32_t
 /** Process completed I/O and start any work that is due. Call after every io_loop_dispatch(). */
 void shard_step(struct shard *shard);
 
-/** Apply the segment, retention and compaction settings of @options to the open @partition, and the
- * sync policy if it is replicated. Other options are unchanged. */
+/** Apply the segment, retention, tiering and compaction settings and the memory account of @options
+ * to the open @partition. If the log is replicated, also apply the sync policy and the compression
+ * codec. Other options are unchanged. */
 void partition_update_options(struct partition *partition, const struct partition_options *options);
 
-/** Open the WAL of shard options->index, creating it if it is missing and @may_create is set.
+/** Open the WAL of shard given->index, creating it if it is missing and @may_create is set.
  * @wal_generation selects the set of WALs; each change of the shard count starts a new set. The
  * caller must free the WAL with wal_destroy(). Blocks. Errors are those of wal_open(). */
 MUST_CHECK enum pyr_err shard_wal_open(struct io_loop *loop,

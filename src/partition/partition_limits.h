@@ -81,7 +81,8 @@
 
 /* Minimum and maximum size of the buffers (chunks) of the write cache. A log's first chunk is one
  * disk block, which is all that a log without a directory may fill. Later chunks double in size up
- * to half a huge page, which is an efficient write size. */
+ * to half a huge page, which is an efficient write size. Only batches above that size get larger
+ * chunks. */
 #define CACHE_CHUNK_BYTES_MIN ((size_t)(4 * KIB))
 #define CACHE_CHUNK_BYTES_MAX ((size_t)(1 * MIB))
 
@@ -273,7 +274,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define RETENTION_CHECK_NS     UINT64_C(1000000000)
 #define RETENTION_CHECK_MAX_NS UINT64_C(60000000000)
 
-/* Minimum size of an active segment that is rolled only so that it can be deleted. */
+/* Minimum size at which the active segment is rolled for the sake of disk space: so that it can be
+ * deleted, or because the disk is too small for the configured segment size. */
 #define ROLL_BYTES_MIN (256 * KIB)
 
 /* A retention check costs 1 us per log, which would be the main cost of idle logs. So the interval
