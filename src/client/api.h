@@ -35,8 +35,7 @@ struct pyr_client {
     pthread_mutex_t lock; /* Innermost lock. Guards the fields below. */
     struct list callback_threads;
     size_t session_count;
-    /* Producer ids for writing to key-value tables that are idle and can be reused, least recently
-     * used first. */
+    /* Idle producer IDs, which writes to key-value tables reuse. Least recently used first. */
     struct table_session sessions[TABLE_SESSIONS_MAX];
 };
 

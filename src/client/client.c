@@ -24,7 +24,7 @@ void client_wake(struct client *client)
     (void)pthread_cond_signal(&client->wakeup);
 }
 
-/* Run one due timer, releasing the lock meanwhile. Return false if none is due. */
+/* Run one expired timer, releasing the lock meanwhile. Return false if none has expired. */
 static bool timers_run(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns)
 {
     LIST_FOREACH (node, &client->timers) {

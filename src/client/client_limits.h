@@ -39,7 +39,8 @@
 #define CLIENT_PATIENCE_NS     UINT64_C(2000000000)
 
 /* Requests wait for a login, so no ping reveals a frozen node meanwhile. Instead, a client prefers
- * other nodes once this one has not responded to the handshake for as long. The login continues. */
+ * other nodes once this one has not responded to the handshake for CLIENT_HANDSHAKE_NS. The login
+ * continues. */
 #define CLIENT_HANDSHAKE_NS (CLIENT_PING_NS + CLIENT_UNRESPONSIVE_NS)
 
 /* A client retries a request after CLIENT_BUSY_NS if the connection's send queue is full, and after

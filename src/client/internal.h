@@ -227,9 +227,9 @@ struct client_link *links_next(struct client *client, uint32_t lane, uint64_t no
  * handshake before a login, or it is disconnected and waiting to reconnect. */
 bool link_is_down(const struct client_link *link, uint64_t now_ns);
 
-/** Open one connection that the client needs and whose reconnect backoff has expired, and return
- * true. The client's lock is released meanwhile. If no connection is due, lower *@ret_next_ns to
- * the time of the next attempt and return false. */
+/** Open one connection that the client needs and whose reconnect backoff has expired, or close one
+ * whose login has timed out, and return true. The client's lock is released meanwhile. If there is
+ * nothing to do yet, lower *@ret_next_ns to the time of the next attempt and return false. */
 bool links_connect(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns);
 
 /** Send a ping on the connected @link. @shard is a hash that selects the server thread that
@@ -343,8 +343,8 @@ void call_lost(struct client *client, struct client_call *call, const char *reas
 
 /* -- Calls -- */
 
-/** Expire overdue calls, send those that are due, and return the next due time. The caller must
- * hold the lock. */
+/** Expire the calls whose deadline has passed, and send those whose retry time has come. Return
+ * when to call this function again. The caller must hold the lock. */
 uint64_t calls_poll(struct client *client, uint64_t now_ns);
 
 /** Run the callback of one completed call, releasing the lock meanwhile. Return false if there is
@@ -371,9 +371,9 @@ void calls_on_closed(struct client *client, const struct transport_from *from, c
 
 /* -- Topics -- */
 
-/** Start a metadata refresh if one is due. Otherwise lower *@ret_next_ns to the time of the next
- * refresh. The caller must hold the client's lock. Return whether this function released the lock
- * temporarily. */
+/** Start a metadata refresh if the metadata is stale and the rate limit allows it. Otherwise lower
+ * *@ret_next_ns to the time of the next refresh. The caller must hold the client's lock. Return
+ * whether this function released the lock temporarily. */
 bool topics_refresh(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns);
 
 /** Return whether the METADATA request @call must be repeated, because @response came from a node

@@ -245,7 +245,8 @@ static void call_expire(struct client *client, struct client_call *call)
     call_end_later(client, call);
 }
 
-/* Expire, retry or send @call as needed, and lower *@ret_next_ns to its next due time. */
+/* Expire, retry or send @call as needed, and lower *@ret_next_ns to the time when the call must be
+ * checked again. */
 static void call_poll(struct client *client,
                       struct client_call *call,
                       uint64_t now_ns,
