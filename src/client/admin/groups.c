@@ -688,8 +688,8 @@ static void add_share_stats(struct client *client,
     }
 }
 
-/* Set the end offset and lag of the @count @rows. Both stay -1 if a topic cannot be opened or has
- * fewer partitions now, for example because it was deleted. */
+/* Set the end offset and lag of the @count @rows. Both stay -1 in all rows if any topic cannot be
+ * opened or has fewer partitions now, for example because it was deleted. */
 static enum pyr_err ends_find(struct client *client,
                               struct pyr_group_partition *rows,
                               uint32_t count,
