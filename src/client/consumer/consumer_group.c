@@ -140,8 +140,8 @@ static enum pyr_err offsets_commit(struct pyr_consumer *consumer,
 }
 
 /* Return and clear a permanent error of the last background commit. Transient errors are ignored,
- * because the next commit includes the same offsets. A lost assignment is handled by the next
- * client_group_step. */
+ * because the next commit includes the same offsets. A lost assignment is ignored too, because the
+ * next client_group_step revokes it. */
 static enum pyr_err commit_error_take(struct membership *membership, struct pyr_error *reterr)
 {
     if (atomic_load(&membership->is_committing)) {

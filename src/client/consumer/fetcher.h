@@ -60,8 +60,8 @@ enum client_position {
     CLIENT_POSITION_START, /* The log start offset. */
     CLIENT_POSITION_END,   /* The leader's last stable offset. */
     CLIENT_POSITION_TIME,  /* The first record at or after a timestamp. */
-    /* An offset from which on every record has a timestamp later than the given one. If the lookup
-     * returns INT64_MAX, the caller must repeat it. */
+    /* An offset such that every record at or after it has a timestamp later than the given one. If
+     * the lookup returns INT64_MAX, the caller must repeat it. */
     CLIENT_POSITION_TIME_END,
     CLIENT_POSITION_END_LOCAL, /* One replica's last stable offset; works without a leader. */
     /* The first offset on disk. Older records are only in the object store. */
@@ -77,8 +77,8 @@ static inline enum client_position client_position_for(enum client_position posi
     return reads_uncommitted ? position | CLIENT_POSITION_UNCOMMITTED : position;
 }
 
-/** Look up the offset of @position in @partition. @timestamp_ms is for CLIENT_POSITION_TIME.
- * Blocks, and returns the request's error if it fails. */
+/** Look up the offset of @position in @partition. @timestamp_ms is for CLIENT_POSITION_TIME and
+ * CLIENT_POSITION_TIME_END. Blocks, and returns the request's error if it fails. */
 MUST_CHECK enum pyr_err client_find_offset(struct client *client,
                                            struct client_partition *partition,
                                            enum client_position position,
@@ -127,8 +127,9 @@ MUST_CHECK enum pyr_err client_reader_next(struct client_reader *reader,
  * stay valid. */
 bool client_reader_more(struct client_reader *reader, struct record_view *ret_record);
 
-/** Return the next batches, undecoded. Otherwise like client_reader_next.
- * Unread records of the current batch are skipped. */
+/** Return the next batches, undecoded. Otherwise like client_reader_next, except that *@ret_batches
+ * is empty once the reader has reached its `offset_end`. Unread records of the current batch are
+ * skipped. */
 MUST_CHECK enum pyr_err client_reader_batches(struct client_reader *reader,
                                               uint32_t timeout_ms,
                                               struct bytes *ret_batches,
@@ -182,7 +183,8 @@ int32_t client_reader_epoch_before(const struct client_reader *reader, int64_t o
 /** Return the log start offset from the last response, or -1. */
 int64_t client_reader_start(const struct client_reader *reader);
 
-/** Return the high watermark from the last response, or -1. */
+/** Return the last stable offset from the last response, or -1. If @reader reads uncommitted
+ * records, return the high watermark instead. */
 int64_t client_reader_committed(const struct client_reader *reader);
 
 /** If @reader is retrying a fetch that a node refused as busy, set @reterr to a timeout error with

@@ -70,7 +70,8 @@ struct client_group {
     struct client_timer timer;
 };
 
-/** Return the fields that identify this member in a request. Call under the lock. */
+/** Return the fields that identify this member in a request. Any thread other than the one that
+ * calls client_group_step must hold the lock. */
 struct wire_group_request group_identity(const struct client_group *group);
 
 /** Handle the coordinator's result code @verdict for a request sent at @sent_ns in group generation

@@ -150,8 +150,8 @@ static void heartbeat_run(struct client_timer *timer)
     (void)pthread_mutex_unlock(&group->lock);
     if (is_due &&
         client_call_start(group->client, &group->heartbeat, &message, NULL, NULL) != PYR_OK) {
-        /* The heartbeat could not be sent. Run its completion callback, so that the next one can
-         * be. */
+        /* The heartbeat could not be sent. Run its completion callback, so that the next heartbeat
+         * can start. */
         heartbeat_done(&group->heartbeat);
     }
     if (!is_closing) {

@@ -102,7 +102,7 @@ void sources_remove(struct pyr_consumer *consumer, const char *name, int32_t par
 /* -- Groups -- */
 
 /**
- * Apply any change of the group assignment, and auto-commit if due.
+ * Apply any change of the group assignment, and auto-commit if its interval has passed.
  *
  * PYR_ERR_TIMEOUT: a rebalance is in progress. Also returns a permanent error of an earlier
  * background commit.

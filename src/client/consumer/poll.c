@@ -30,7 +30,7 @@ void consumer_notify(void *ctx)
     (void)pthread_mutex_unlock(&consumer->lock);
 }
 
-/* Return the number of consumer_notify calls so far. Read and clear the pyr_consumer_wake flag. */
+/* Return the number of responses and wakeups so far. Read and clear the pyr_consumer_wake flag. */
 static uint64_t events_read(struct pyr_consumer *consumer, bool *ret_is_woken)
 {
     (void)pthread_mutex_lock(&consumer->lock);
@@ -145,7 +145,7 @@ static enum pyr_err gap_handle(struct source *source, struct pyr_batch *batch)
     return PYR_OK;
 }
 
-/* Return whether @source has reached the last known high watermark. */
+/* Return whether @source has reached the last known end of the records that it may read. */
 static bool source_is_at_end(const struct source *source)
 {
     int64_t committed = client_reader_committed(source->reader);
