@@ -249,8 +249,9 @@ void accumulator_on_timer(struct client_timer *timer)
             continue;
         }
         queue_send_ready(queue);
-        /* Restart the linger timer for a batch that is not due yet, since nothing else may trigger
-         * its send. Due batches were sent above, or will be when an in-flight batch completes. */
+        /* Restart the linger timer for a batch that is still lingering, since nothing else may
+         * trigger its send. The other batches were sent above, or will be when an in-flight batch
+         * completes. */
         const struct producer_batch *last = queue->last;
         bool is_lingering = last && !last->is_closed && last->due_ns > now_ns;
         if (is_lingering && last->due_ns < next_ns) {
@@ -463,8 +464,8 @@ enum pyr_err accumulator_append(struct pyr_producer *producer,
     }
     struct partition_queue *queue = producer->queues[number];
     enum pyr_err err = queue_add_records(queue, append_args, reterr);
-    /* If the batch is still open and may linger, let the linger timer send it. Checking its due
-     * time here would read the clock for every record. */
+    /* If the batch is still open and may linger, let the linger timer send it. Checking here
+     * whether its linger time has expired would read the clock for every record. */
     bool has_closed_batch = queue->first && queue->first->is_closed;
     if (append_args->is_blocking || producer->options.linger_ms == 0 || has_closed_batch) {
         queue_send_ready(queue);
