@@ -66,10 +66,10 @@ static struct client_reader *reader_of(const struct served_watch *watch, uint32_
     return watch->consumer->sources[partition].reader;
 }
 
-/* Return the leader epoch of @partition. Return -1 instead if the leader may have compacted records
- * of the transactions that were open when the watch's snapshot was taken. The watch cannot reread
- * those transactions then, because a compacted record no longer shows which transaction wrote
- * it. */
+/* Return the leader epoch of @partition. Return -1 instead if the request fails, or if the leader
+ * may have compacted records of the transactions that were open when the watch's snapshot was
+ * taken. The watch cannot reread those transactions then, because a compacted record no longer
+ * shows which transaction wrote it. */
 static int32_t uncompacted_epoch(const struct served_watch *watch, uint32_t partition)
 {
     struct wire_table_stat_response stat = {0};
