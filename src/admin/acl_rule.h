@@ -23,7 +23,7 @@ struct acl_rule {
     bool is_consumer;
 };
 
-/* The caller provides memory for WIRE_ACCESS_ENTRIES_MAX ACLs. */
+/* The ACLs that rules expand to. The caller provides memory for WIRE_ACCESS_ENTRIES_MAX of them. */
 struct acl_list {
     struct wire_access *acls;
     uint32_t count;

@@ -63,8 +63,6 @@ void topic_put_json(struct json *json, const struct wire_topic *topic)
     }
 }
 
-/* -- Tables -- */
-
 /* -- Partitions -- */
 
 static void put_replica(struct json *json, const struct view_replica *replica)

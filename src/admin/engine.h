@@ -29,8 +29,8 @@ struct reporter {
     /* Receives progress reports. It is called often, so it must limit how often it prints. */
     void (*on_progress)(void *ctx, const void *progress);
     void (*on_result)(void *ctx, const void *result);
-    /* Returns whether the operation should stop, for example after Ctrl-C. Only operations that
-     * would otherwise run forever call it. It must not block. */
+    /* Returns whether the operation should stop, for example after Ctrl-C. Not every operation
+     * calls it. It must not block. */
     bool (*is_interrupted)(void *ctx);
 };
 

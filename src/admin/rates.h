@@ -2,8 +2,8 @@
 /*
  * Differences between the counters of two cluster snapshots.
  *
- * Counters start at zero when a node starts. If a node restarted between the snapshots, its current
- * value is used as the difference.
+ * Counters start at zero when a node starts. A counter that has decreased therefore shows a
+ * restart, and its current value is used as the difference.
  */
 #pragma once
 

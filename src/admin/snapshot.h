@@ -186,8 +186,9 @@ int64_t view_lag(const struct snapshot_partition *partition, const struct view_r
 /**
  * Merge the status page @json from one shard of @node into @view.
  *
- * @ret_next, of WIRE_NAME_BYTES_MAX bytes, receives the cursor for the next page, or "" after the
- * last. Returns the node's shard count, or 0 if the response is invalid and was ignored.
+ * @ret_next, of WIRE_NAME_BYTES_MAX bytes, must hold the cursor with which this page was requested.
+ * It receives the cursor for the next page, or "" after the last. Returns the node's shard count,
+ * or 0 if the response is invalid and was ignored.
  */
 uint32_t view_merge_status(struct view *view,
                            struct view_node *node,

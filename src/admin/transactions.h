@@ -19,7 +19,8 @@ struct transaction_query {
 };
 
 struct transaction_list {
-    /* The transactions, oldest first and then by id, without their partitions. */
+    /* The transactions, without their partitions. Open ones come first, oldest first, and the
+     * others follow in the order of their ids. */
     struct wire_txn_row **rows;
     size_t count;
     size_t capacity;

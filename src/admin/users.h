@@ -47,7 +47,7 @@ MUST_CHECK enum pyr_err users_delete(struct client *client,
                                      struct pyr_error *reterr);
 
 /** Write the JSON array "users". Each element has a user's credential names, quotas and number of
- * ACLs. */
+ * ACLs. Then write the array "client_quotas", with the quotas of client ids and addresses. */
 void users_put_json(struct json *json, struct access_table table);
 
 /** List the ACLs in @table as the array "acls" of @json or, if that is NULL, as text in @out. */
