@@ -45,7 +45,8 @@ struct saved_partition {
     /* The time from which the store has all commit markers of this partition, so that a missing
      * marker proves a transaction incomplete. */
     int64_t checkable_ms;
-    /* For each producer, the number of its latest committed transaction in this partition. */
+    /* For each producer, the number of its latest transaction that has a marker in this
+     * partition. */
     cJSON *latest;
     struct saved_txn *txns;
     size_t txn_count;
