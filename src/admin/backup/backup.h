@@ -16,12 +16,12 @@
 
 enum { BACKUP_THREADS_MAX = 64 };
 
-/* The strings must outlive the backup. */
+/* The options of backup_open(). The strings must outlive the backup. */
 struct backup_options {
     struct object_store_options store;
     struct name_list topics; /* The topics to process; empty for all topics. */
     bool skips_schemas;      /* Leave out the schema registry. */
-    /* The number of the backup version to verify or restore; 0 for the latest. */
+    /* The number of the backup version to use; 0: the latest, or all of them when verifying. */
     int64_t run;
 
     /* For backup_create. */

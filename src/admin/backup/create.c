@@ -136,7 +136,7 @@ static enum pyr_err copy_flush(struct creation *creation,
     return PYR_OK;
 }
 
-/* Handle an out-of-range fetch. Fails if the log has diverged from the records in the backup. */
+/* After an out-of-range fetch, skip to the log start. Fail if the log and the backup diverge. */
 static enum pyr_err copy_out_of_range(struct backup *backup,
                                       struct copy *copy,
                                       const struct wire_fetch_response *response,
@@ -213,7 +213,7 @@ static enum pyr_err copy_accept(struct copy *copy,
         copy->fetch.cleaned_to = response->cleaned_to;
     }
     /* Compaction may have removed a record in favor of one that was appended during this backup. So
-     * keep reading a compacted log until one response reaches its current high watermark. */
+     * keep reading a compacted log until one response reaches its current last stable offset. */
     if (!copy->has_target || copy->is_compacted) {
         copy->has_target = true;
         copy->target = response->offset_committed;
@@ -924,7 +924,7 @@ static enum pyr_err copy_cluster(struct creation *creation, struct pyr_error *re
 
     TRY(view_get_metadata(backup->client, CLIENT_CONTROLLER, 0, NULL, &creation->metadata, reterr));
     TRY(list_topics(backup, cluster, creation->live, reterr));
-    /* ACLs may hide the registry from the list, so a missing one is looked up too. */
+    /* Check access to the registry even if the topic list lacks it, because ACLs may hide it. */
     if (!manifest_get(creation->live, REGISTRY_TOPIC) || !backup_is_named(backup, REGISTRY_TOPIC)) {
         backup->options.skips_schemas = !may_read_registry(creation);
     }

@@ -143,8 +143,9 @@ static enum pyr_err manifest_download(const struct backup *backup,
                        ", but this version of pyralog reads only format %d",
                        backup->store->url, request.key, format, BACKUP_FORMAT);
     }
-    /* A manifest without the field "run" was written by version 0.2.0. Apply this test only to
-     * BACKUP_MANIFEST, because the manifest of an unfinished first backup lacks that field too. */
+    /* A manifest without the field "run" was written by a version before 0.2.0. Apply this test
+     * only to BACKUP_MANIFEST, because the manifest of an unfinished first backup lacks that field
+     * too. */
     if (strcmp(name, BACKUP_MANIFEST) == 0 && !manifest_get(manifest, "run")) {
         cJSON_Delete(manifest);
         return err_set(reterr, PYR_ERR_VERSION,
