@@ -20,8 +20,7 @@ struct applier {
     struct client *client;
     struct remote registry;
 
-    /* The cluster's state before any change. The client calls among the next fields own its
-     * memory. */
+    /* The cluster's state before any change. `cluster_call` and `access_call` own its memory. */
     const struct wire_metadata_response *cluster;
     struct access_table access;
     struct client_call cluster_call;

@@ -9,7 +9,7 @@
 #include "config/read.h"
 #include "security/credential.h"
 
-/* -- Memory. The size of the input bounds it, so it runs out only if the process's does. -- */
+/* -- Memory. The input's size limits its use, so allocations are expected to succeed. -- */
 
 void *reader_alloc(struct deployment_reader *reader, size_t bytes)
 {
