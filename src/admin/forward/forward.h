@@ -15,7 +15,7 @@
 
 enum { FORWARD_SITE_BYTES_MAX = 64 };
 
-/* The strings must outlive the call of forward_run. */
+/* The options of forward_run(). The strings must outlive that call. */
 struct forward_options {
     const char *to;               /* The addresses of the target cluster's brokers. */
     const char *to_config;        /* The path of a file of librdkafka properties, or NULL. */

@@ -365,7 +365,7 @@ static void settle_producer(struct forwarder *forwarder, struct pyr_error *failu
 
 /* Close the producer to the target cluster, and rewind each partition to the end of the records
  * that the target has confirmed. @failure is the error that made this necessary, or PYR_OK. Return
- * whether the cause was that the target refused some records. */
+ * whether particular records caused it; see trial_blame. */
 static bool end_session(struct forwarder *forwarder, struct pyr_error *failure)
 {
     turn_end(forwarder);
@@ -400,8 +400,8 @@ static void pause_forwarder(struct forwarder *forwarder)
     }
 }
 
-/* Return whether the producer's error @err can only be fixed by an operator, so that the forwarder
- * must exit instead of retrying. */
+/* Return whether @err, which has stopped forwarding, can only be fixed by an operator, so that the
+ * forwarder must exit instead of retrying. */
 static bool is_final(const struct forwarder *forwarder, enum pyr_err err)
 {
     bool has_unusable_file = err == PYR_ERR_FAILED && !forwarder->has_site_failed;

@@ -222,7 +222,7 @@ struct forwarder {
     struct forward_delivery *deliveries;
     struct forward_delivery *free_deliveries;
 
-    /* When each periodic task is due. */
+    /* The time at which each periodic task runs next. */
     uint64_t topics_due_ns;
     uint64_t ends_due_ns;
     uint64_t save_due_ns;
@@ -341,7 +341,7 @@ void trial_stop_partition(struct forwarder *forwarder,
                           int64_t offset,
                           const struct pyr_error *cause);
 
-/** Return a partition that is due to retry records which the target cluster has refused, or
+/** Return a partition that should now retry records which the target cluster has refused, or
  * NULL. */
 struct forward_partition *trial_find_due(const struct forwarder *forwarder);
 
@@ -349,7 +349,7 @@ struct forward_partition *trial_find_due(const struct forwarder *forwarder);
  * resumed. */
 void trial_resume_partition(struct forwarder *forwarder, struct forward_partition *partition);
 
-/** If a partition is due to retry a range of records that the target cluster has refused, start
+/** If a partition should now retry a range of records that the target cluster has refused, start
  * that retry. It sends only the first half of the range, to narrow down which record is refused. */
 void trial_start(struct forwarder *forwarder);
 
@@ -359,7 +359,8 @@ void trial_judge(struct forwarder *forwarder);
 
 /** After the producer has failed with @failure, find the records that may have caused it. Store
  * their offsets in the field `suspects` of their partitions, so that they are retried separately.
- * Return whether the target cluster has refused any record. */
+ * Return true if records caused @failure: the target cluster has refused them, or a large one has
+ * timed out although it was sent alone. */
 bool trial_blame(struct forwarder *forwarder, const struct pyr_error *failure);
 
 /** Return the offset at which the forwarder must stop reading @partition for now. Records that the

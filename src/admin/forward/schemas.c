@@ -57,8 +57,8 @@ struct forward_schemas {
     struct remote site;
     struct remote center;
     struct decoder *decoder;
-    /* For the key and for the value: a buffer for its latest copy, or its schema header's, with the
-     * target cluster's schema id. */
+    /* Buffers for the latest translated key and value, which hold the target cluster's schema id.
+     * If the id is in a record header, the buffer holds that header's value instead. */
     struct outbuf rewritten[FIELD_KIND_COUNT];
     /* A direct-mapped cache of schema ids, indexed by a hash. */
     struct known_id known[KNOWN_IDS_MAX];

@@ -4,8 +4,8 @@
 #include "base/assert.h"
 #include "base/time_units.h"
 
-/* Unused bandwidth can be made up for during this long, so that a thread that wakes up late does
- * not lower the average rate. */
+/* How long unused bandwidth stays available, so that a thread that wakes up late does not lower the
+ * average rate. */
 #define SAVED_NS (NS_PER_S / 2)
 
 void window_reset(struct window *window)
