@@ -21,8 +21,7 @@ enum {
     /* The age at which an open transaction gets a warning. It is no problem yet, because some
      * stream processors commit only every few minutes. */
     LONG_MS = 5000,
-    /* How long to keep reporting that records were deleted before a forwarder could copy them to
-     * another cluster. */
+    /* A transaction that is still open this long after its timeout is reported as stuck. */
     OVERDUE_MS = 30000,
     /* A group gets a warning once an unread record has used up this much of its retention. */
     RETENTION_WARNING_PERCENT = 75,

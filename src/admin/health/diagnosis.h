@@ -128,8 +128,8 @@ uint32_t partition_election_quorum(const struct snapshot_partition *partition);
 /** Return whether @replica appears able to vote and accept records. */
 bool replica_serves(const struct view *view, const struct view_replica *replica);
 
-/** Return whether @replica has reached the log end offset that its leader had in the first of the
- * two cluster snapshots that @diagnosis compares, and its disk accepts writes. */
+/** Return whether the disk of @replica accepts writes, and the replica has reached the log end
+ * offset of its leader in either of the two cluster snapshots that @diagnosis compares. */
 bool replica_is_in_sync(const struct diagnosis *diagnosis, const struct view_replica *replica);
 
 /** Return whether any other node receives heartbeats from @node. */

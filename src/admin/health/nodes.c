@@ -384,7 +384,8 @@ static bool has_lost_records(const struct diagnosis *diagnosis, const struct vie
     bool has_stopped = replica->status.cause == CAUSE_LEADER_LACKS_DATA;
 
     /* Most voters have stopped, because a leader was elected that lacks their committed records.
-     * Report the replica that is still running, since it is the one that lost data. */
+     * Report the replica that is still running, since its log is the one that differs from the
+     * majority's. */
     if (partition_majority_has_diverged(replica->partition)) {
         return !has_stopped && replica->status.is_written && !replica->status.is_learner;
     }

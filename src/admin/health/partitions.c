@@ -205,7 +205,7 @@ static uint32_t unavailable_nodes(const struct view *view,
 enum trouble {
     TROUBLE_NONE,
     TROUBLE_LEADER, /* No leader. */
-    /* Appends cannot commit: fewer replicas are available than the write quorum. */
+    /* Appends fail: fewer replicas are available than the write quorum or min.insync.replicas. */
     TROUBLE_APPENDS,
 };
 
