@@ -270,8 +270,8 @@ static enum pyr_err check_conflicts(const struct merge_attempt *attempt, struct 
     if (attempt->is_following) {
         return PYR_OK;
     }
-    /* On the first merge, the target's versions are its own. Refuse those that a later merge would
-     * mistake for versions that the source has deleted, and remove. */
+    /* On the first merge, the target's versions are its own. Refuse any that looks like a version
+     * which the source has deleted, because the merge would remove it. */
     REGISTRY_MAP_FOREACH (entry, &attempt->target) {
         if (key_is_of(entry.key, "version") && is_gone_in_source(attempt, &entry)) {
             return refuse_schema(attempt, key_schema_id(entry.key, entry.value),
