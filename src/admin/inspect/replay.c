@@ -25,7 +25,7 @@ int64_t offline_record_offset(const struct offline_log *log, int64_t offset)
 }
 
 /* Add a batch of @epoch at @offset to the log's list of leader epochs. @internal_count is how many
- * log entries it adds that clients do not see, such as control batches. */
+ * log entries it adds that consumers' offsets do not count, such as the start of a leader epoch. */
 static enum pyr_err epoch_add(struct offline_log *log,
                               int32_t epoch,
                               int64_t offset,
