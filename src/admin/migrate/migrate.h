@@ -18,7 +18,7 @@
 #include "client/api.h"
 #include "record/batch.h"
 
-/* The strings must outlive the migration. */
+/* The options of migrate_create(). The strings must outlive the migration. */
 struct migrate_options {
     const char *from;             /* The addresses of the source's brokers. */
     const char *from_config;      /* The path of a file of librdkafka properties, or NULL. */

@@ -73,7 +73,8 @@ struct copy_topic {
     struct copy_topic *next;
     bool is_tiering_refused;
     bool is_compacted;
-    bool has_schema_ids; /* A record's value has been seen to start with a schema id. */
+    /* The user has been warned that values seem to have schema ids, but no registry is copied. */
+    bool has_schema_ids;
     /* A copied record had a schema id that belongs to a different schema in this cluster. */
     bool has_foreign_ids;
     /* A hash of the last settings change that was sent, so that it is not sent again and again.
@@ -178,7 +179,7 @@ MUST_CHECK enum pyr_err migrate_tolerate(struct migration *migration,
                                          enum pyr_err err,
                                          const struct pyr_error *error);
 
-/** Report the progress if that is due. */
+/** Report the progress, at most once per options.progress_ms. */
 void migrate_progress(struct migration *migration);
 
 /* -- topics.c -- */

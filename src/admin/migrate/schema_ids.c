@@ -3,7 +3,7 @@
  * Keeps a record from being copied before its schema (MIG-4).
  *
  * A producer registers a schema before it writes a record with it. So a copy of the registry has
- * the schemas of (it "covers") all records that the source had when that copy began. If such a
+ * the schemas of all records that the source had when that copy began: it "covers" them. If such a
  * record names an id that was not copied, its bytes only look like an id, or belong to another
  * registry. A backlog therefore needs one copy of the registry, whatever its records contain.
  *
