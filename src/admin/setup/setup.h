@@ -18,7 +18,7 @@
 
 enum { SETUP_TEXT_BYTES_MAX = 200, SETUP_DAYS = 825 };
 
-/* No string may need escaping in JSON. */
+/* The cluster whose files are written. No string may need escaping in JSON. */
 struct setup {
     const char *dir; /* The output directory, which must exist. */
     const char *name;
