@@ -714,8 +714,10 @@ def suspects_a_frozen_peer(cluster):
     return lambda: not node.status()["peers"][0]["is_live"]
 
 
-@key("replication.heartbeat_ms", 2, nodes=2)
+@key("replication.heartbeat_ms", 2, nodes=2, beside={"replication.silence_timeout_ms": 60000})
 def sends_frequent_heartbeats(cluster):
+    """An idle node skips heartbeats, but not while its last one is unanswered. So the probe freezes the other node."""
+
     def is_often():
         before = node.status()
         time.sleep(0.5)
@@ -723,6 +725,7 @@ def sends_frequent_heartbeats(cluster):
         return after["bytes_sent"] - before["bytes_sent"] > 30 * len(after["shards"]) * (after["uptime_ms"] - before["uptime_ms"])
 
     node = begin(cluster)
+    cluster.pause(2)
     return is_often
 
 
