@@ -19,14 +19,28 @@
 #include "partition/shard/internal.h"
 #include "partition/state/state.h"
 
+/* Return whether a checkpoint would store more than one WAL write's worth of uncommitted batches.
+ * The disk would then write them a third time, while appends are already waiting for it. */
+static bool checkpoint_is_costly(const struct shard *shard)
+{
+    uint64_t uncommitted_bytes = shard->cache.bytes_unwritten - shard->flush.bytes;
+
+    return uncommitted_bytes > WAL_FLUSH_BYTES_TARGET_DEFAULT;
+}
+
 void shard_checkpoint_on_wal_full(struct shard *shard, enum pyr_err err)
 {
-    if (err == PYR_ERR_BUSY || err == PYR_ERR_DISK_FULL) {
-        struct wal_usage usage;
-        wal_usage(shard->wal, &usage);
-        if (usage.files_used > 1) {
-            shard_checkpoint_request(shard);
-        }
+    if (err != PYR_ERR_BUSY && err != PYR_ERR_DISK_FULL) {
+        return;
+    }
+    struct wal_usage usage;
+    wal_usage(shard->wal, &usage);
+
+    /* While the disk has space, the WAL can take more files, and checkpoint_is_due() starts a
+     * checkpoint long before it runs out of them. */
+    bool can_wait = err == PYR_ERR_BUSY && !shard->is_space_low;
+    if (usage.files_used > 1 && !(can_wait && checkpoint_is_costly(shard))) {
+        shard_checkpoint_request(shard);
     }
 }
 
