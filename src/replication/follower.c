@@ -128,6 +128,13 @@ static bool truncate_log(struct consensus *consensus, int64_t offset)
     return true;
 }
 
+/* Return whether this follower has batches of its leader that it will acknowledge once a pending
+ * fsync completes. */
+static bool awaits_fsync(const struct consensus *consensus)
+{
+    return consensus->follower.matched > MAX(consensus->durable, consensus->buffered);
+}
+
 static void accept_batches(struct consensus *consensus, const struct consensus_batches *batches)
 {
     ASSERT(batches->before.end <= consensus->epochs.offset_end);
@@ -144,7 +151,12 @@ static void accept_batches(struct consensus *consensus, const struct consensus_b
         epochs_append(&consensus->epochs, batches->epoch, batches->offset_end);
     }
     consensus->follower.matched = MAX(consensus->follower.matched, batches->offset_end);
-    consensus->follower.is_ack_pending |= consensus->durable >= batches->offset_end;
+
+    /* A probe or a duplicate needs a response, but not before a pending fsync. The leader would
+     * take the unsynced batches for lost, and send them again for as long as the disk is slow. */
+    if (consensus->durable >= batches->offset_end && !awaits_fsync(consensus)) {
+        consensus->follower.is_ack_pending = true;
+    }
     follower_update_commit(consensus, batches->committed);
 }
 
