@@ -469,6 +469,9 @@ static int zeros_write(const struct wal_prepare *prepare)
     if (error != 0 && error != EOPNOTSUPP) {
         return error;
     }
+    if (error == 0 && prepare->may_skip_zeros) {
+        return 0;
+    }
     int64_t piece = (int64_t)wal_zero_bytes(&prepare->header.identity);
     for (int64_t at = prepare->zeros_start; at < prepare->zeros_end; at += piece) {
         const struct bytes zeros = {prepare->zeros, (size_t)MIN(prepare->zeros_end - at, piece)};

@@ -190,6 +190,8 @@ struct wal_prepare {
     int64_t old_bytes;   /* The length of a file before it is resized. */
     int64_t zeros_start; /* The job writes zeros from this position, up to `zeros_end`. */
     int64_t zeros_end;
+    /* Write the zeros only if the file system cannot allocate the space without them. */
+    bool may_skip_zeros;
     enum pyr_err err;        /* Result. */
     struct pyr_error reason; /* Result. */
 };

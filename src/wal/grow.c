@@ -17,7 +17,8 @@
  *
  * Each write of zeros is a job of its own and waits for the disk scheduler, until appends have used
  * up half of the zeroed space. If an entry does not fit, its file grows at once, and only by as
- * much as the entry needs.
+ * much as the entry needs. The space for a large entry is allocated but not zeroed, because zeros
+ * would cost as much as the entry itself, and save only one update of the metadata.
  *
  * On a disk with little free space, files stay short, and the WAL moves to the next one earlier. As
  * the disk fills, the same job shrinks the files: it first records the new length in the header.
@@ -34,6 +35,9 @@
 /* A job that is not paced extends a WAL file by at most what the device writes in this time. That
  * limits how long it competes with appends. */
 #define STEP_MS 64
+
+/* As the limit on the zeros that a job writes: the new space needs none. */
+#define ZEROS_NONE UINT64_MAX
 
 void wal_set_free_space(struct wal *wal, uint64_t bytes)
 {
@@ -170,7 +174,8 @@ static void step_done(struct io_job *job)
 }
 
 /* Start a job that changes the length of @file to @bytes. If that takes more than @zero_bytes_max
- * of zeros, the job only writes that many, and a later one continues. */
+ * of zeros, the job only writes that many, and a later one continues. With ZEROS_NONE, the job only
+ * allocates the space, if the file system can do that. */
 static void start_step(struct wal *wal,
                        struct wal_file *file,
                        uint64_t bytes,
@@ -191,7 +196,8 @@ static void start_step(struct wal *wal,
         .block = wal->zeros + wal_zero_bytes(&wal->identity),
         .old_bytes = (int64_t)file->bytes,
         .zeros_start = (int64_t)zeros_start,
-        .zeros_end = (int64_t)MIN(zeros_start + zero_bytes_max, bytes),
+        .zeros_end = (int64_t)(zeros_start + MIN(zero_bytes_max, bytes - zeros_start)),
+        .may_skip_zeros = zero_bytes_max == ZEROS_NONE,
     };
     /* Growing a WAL file and recycling one use the same job, prepare_job, so they never run at
      * once. No file can therefore be recycled while its headers are being updated with its new
@@ -262,6 +268,10 @@ void wal_growth_start(struct wal *wal)
     }
     uint64_t most = wal_growth_bytes_max(wal);
     struct wal_file *file = wal_growth_awaited_file(wal);
+    if (file && file->bytes_wanted - file->bytes > WAL_UNZEROED_BYTES_MIN) {
+        start_step(wal, file, file->bytes_wanted, ZEROS_NONE);
+        return;
+    }
     if (file) {
         start_unpaced_step(wal, file, file->bytes_wanted, MAX(most, file->bytes_wanted));
         return;

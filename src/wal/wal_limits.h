@@ -16,6 +16,10 @@
 #define WAL_FILE_BYTES_SMALL (16 * MIB)
 #define WAL_SMALL_FILE_SHARE 96
 
+/* If a waiting entry needs more new space than this in a WAL file, the space is not zeroed first.
+ * Ordinary WAL writes are smaller. */
+#define WAL_UNZEROED_BYTES_MIN (2 * MIB)
+
 /* Spare WAL files that appends may not use, so that a full WAL can still be checkpointed. The first
  * spare takes non-append entries, such as truncations. The second is only for the entry that
  * completes a checkpoint, after which older files can be reused. */

@@ -144,6 +144,30 @@ TEST(growth, is_not_used_up_by_entries_that_overtake_a_large_one)
     wal_case_deinit(&c);
 }
 
+/* Zeros would take several steps, because each writes only what the disk can take in a moment. */
+TEST(growth, allocates_the_space_for_a_large_entry_in_one_step)
+{
+    struct wal_case c;
+    uint64_t position = 0;
+    wal_case_init(&c);
+    c.options.file_bytes = 8 * MIB;
+    c.options.file_bytes_initial = INITIAL_BYTES;
+    wal_case_start(&c);
+    wal_case_wait_for_spares(&c);
+
+    CHECK_INT(wal_case_try_append(&c, "large", 3 * MIB, &position), PYR_ERR_BUSY);
+    while (c.wal->counters.growth_steps == 0) {
+        wal_case_poll(&c, 1000000);
+    }
+    CHECK_INT(wal_case_try_append(&c, "large", 3 * MIB, &position), PYR_OK);
+
+    wal_case_durable(&c, "small");
+    wal_case_kill(&c);
+    wal_case_start(&c);
+    CHECK_TEXT(wal_case_texts(&c), "large small");
+    wal_case_deinit(&c);
+}
+
 /* The first entry fits in the active file once that has grown; the second needs the next file. */
 TEST(growth, makes_space_for_the_largest_entry)
 {
