@@ -219,8 +219,12 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
  * batches of earlier epochs. If that log adds none for this long, any other log may take over. */
 #define UNCOMMITTED_TURN_NS UINT64_C(1000000000)
 
-/* A log that waits for space in the write cache loses its turn if it does not retry for this
- * long. */
+/* Batches above this size wait for the WAL in order of arrival. They do not fit its ordinary write
+ * buffers, so it takes only one at a time. */
+#define LARGE_BATCH_BYTES ((size_t)WAL_FLUSH_BYTES_TARGET_DEFAULT)
+
+/* A log that waits for space in the write cache or the WAL loses its turn if it does not retry for
+ * this long. */
 #define SPACE_TURN_NS UINT64_C(1000000000)
 
 /* How far the cache may exceed its configured size. A new leader cannot commit until its followers

@@ -139,17 +139,15 @@ struct wal_entry append_entry(const struct partition *partition,
     return entry;
 }
 
-enum pyr_err append_to_wal(struct partition *partition,
-                           struct bytes batches,
-                           const struct batch_header *first,
-                           int64_t offset_end,
-                           uint64_t since_ns,
-                           struct pyr_error *reterr)
+/* Give @batches a WAL entry, which holds either them or a reference to their place in the segment.
+ * The parameters are those of append_to_wal(). */
+static enum pyr_err add_wal_entry(struct partition *partition,
+                                  struct bytes batches,
+                                  const struct batch_header *first,
+                                  int64_t offset_end,
+                                  uint64_t since_ns,
+                                  struct pyr_error *reterr)
 {
-    if (partition->run.bytes > 0) { /* PAR-14 */
-        TRY(open_run_close(partition, reterr));
-        TRY(pending_check(partition->shard, reterr));
-    }
     struct wal_entry entry = append_entry(partition, batches, first, offset_end);
     enum pyr_err err = PYR_ERR_UNSUPPORTED;
     if (bypass_is_eligible(partition, batches.count)) {
@@ -162,6 +160,28 @@ enum pyr_err append_to_wal(struct partition *partition,
             need = (struct wal_need){.kind = WAL_NEED_DURABLE_NOW};
         }
         err = partition_wal_append(partition, &entry, need, reterr);
+    }
+    return err;
+}
+
+enum pyr_err append_to_wal(struct partition *partition,
+                           struct bytes batches,
+                           const struct batch_header *first,
+                           int64_t offset_end,
+                           uint64_t since_ns,
+                           struct pyr_error *reterr)
+{
+    if (partition->run.bytes > 0) { /* PAR-14 */
+        TRY(open_run_close(partition, reterr));
+        TRY(pending_check(partition->shard, reterr));
+    }
+    bool takes_turns = batches.count > LARGE_BATCH_BYTES && partition->is_replicated;
+    enum pyr_err err = takes_turns ? backpressure_check_wal(partition, reterr) : PYR_OK;
+    if (err == PYR_OK) {
+        err = add_wal_entry(partition, batches, first, offset_end, since_ns, reterr);
+    }
+    if (takes_turns) {
+        backpressure_on_wal_result(partition, err);
     }
     if (err == PYR_OK) {
         pending_push(partition, offset_end);

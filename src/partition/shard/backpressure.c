@@ -25,6 +25,9 @@
  *
  * The leaders on each node can fill its cache with batches that commit only if another node accepts
  * them. So if no flush can free space, a follower may exceed the cache's limit by one batch.
+ *
+ * The WAL takes one large batch at a time, and may first have to grow for it. Logs take turns there
+ * too, or the log that happens to retry first would always win.
  */
 #include <string.h>
 
@@ -124,31 +127,60 @@ enum pyr_err uncommitted_check(struct partition *partition,
                    partition->cached.bytes_unwritten);
 }
 
-/* Return whether the turn for cache space belongs to a log that has waited longer than
- * @partition. */
-static bool is_behind_other_log(const struct partition *partition)
-{
-    const struct shard *shard = partition->shard;
-    const struct space_turn *turn = &shard->space_turn;
+/* -- Taking turns for space in the cache or the WAL -- */
 
+/* Return whether @turn belongs to a log that has waited longer than @partition, whose own wait is
+ * @wait. */
+static bool is_behind_other_log(const struct partition *partition,
+                                const struct space_wait *wait,
+                                const struct space_turn *turn)
+{
     if (turn->expires_ns == 0 || log_id_equal(&turn->log, &partition->id)) {
         return false;
     }
-    bool has_waited_longer =
-        partition->space_wait_ns != 0 && partition->space_wait_ns < turn->since_ns;
-    return !has_waited_longer && io_now_mono_ns(shard->io) < turn->expires_ns;
+    bool has_waited_longer = wait->since_ns != 0 && wait->since_ns < turn->since_ns;
+    return !has_waited_longer && io_now_mono_ns(partition->shard->io) < turn->expires_ns;
+}
+
+/* Record in @wait that @partition was refused space, and give it @turn if it has waited longest.
+ * Return whether it has the turn. */
+static bool wait_for_turn(const struct partition *partition,
+                          struct space_wait *wait,
+                          struct space_turn *turn)
+{
+    wait->refused_ns = io_now_mono_ns(partition->shard->io);
+    if (wait->since_ns == 0) {
+        wait->since_ns = wait->refused_ns;
+    }
+    if (is_behind_other_log(partition, wait, turn)) {
+        return false;
+    }
+    *turn = (struct space_turn){.log = partition->id,
+                                .since_ns = wait->since_ns,
+                                .expires_ns = wait->refused_ns + SPACE_TURN_NS};
+    return true;
+}
+
+static void stop_waiting(const struct partition *partition,
+                         struct space_wait *wait,
+                         struct space_turn *turn)
+{
+    *wait = (struct space_wait){0};
+    if (log_id_equal(&turn->log, &partition->id)) {
+        turn->expires_ns = 0;
+    }
 }
 
 /* Return whether a batch of @bytes must wait so that the log with the turn gets its space. */
 static bool must_leave_space(const struct partition *partition, size_t bytes)
 {
     const struct shard *shard = partition->shard;
-    const struct space_turn *turn = &shard->space_turn;
+    const struct cache_turn *turn = &shard->cache_turn;
     const struct cache *cache = &shard->cache;
 
     /* Do not delay the metadata, or a follower that catches up after an election. */
     bool is_urgent = partition->is_metadata || partition->epoch_last != partition->epoch;
-    if (is_urgent || !is_behind_other_log(partition)) {
+    if (is_urgent || !is_behind_other_log(partition, &partition->cache_wait, &turn->holder)) {
         return false;
     }
     uint64_t held = cache->bytes - cache->bytes_evictable;
@@ -162,35 +194,6 @@ static bool must_leave_space(const struct partition *partition, size_t bytes)
     }
     /* No flush can free space, so wait only if the other log can append now. */
     return held + (turn->may_exceed ? 0 : turn->bytes) <= cache->bytes_max;
-}
-
-/* Record that @partition waits for @bytes, and give it the turn if it has waited longest. */
-static void wait_for_space(struct partition *partition, size_t bytes, bool may_exceed)
-{
-    struct shard *shard = partition->shard;
-    uint64_t now_ns = io_now_mono_ns(shard->io);
-
-    if (partition->space_wait_ns == 0) {
-        partition->space_wait_ns = now_ns;
-    }
-    if (!is_behind_other_log(partition)) {
-        shard->space_turn =
-            (struct space_turn){.log = partition->id,
-                                .bytes = MIN(cache_chunk_needed(bytes), shard->cache.bytes_max),
-                                .may_exceed = may_exceed,
-                                .since_ns = partition->space_wait_ns,
-                                .expires_ns = now_ns + SPACE_TURN_NS};
-    }
-}
-
-static void stop_waiting_for_space(struct partition *partition)
-{
-    struct space_turn *turn = &partition->shard->space_turn;
-
-    partition->space_wait_ns = 0;
-    if (log_id_equal(&turn->log, &partition->id)) {
-        turn->expires_ns = 0;
-    }
 }
 
 enum pyr_err backpressure_reserve(struct partition *partition,
@@ -212,13 +215,41 @@ enum pyr_err backpressure_reserve(struct partition *partition,
     } else {
         err = cache_reserve(&shard->cache, &partition->cached, bytes, ret_space);
     }
+
+    struct cache_turn *turn = &shard->cache_turn;
     if (err == PYR_ERR_BUSY) {
-        wait_for_space(partition, bytes, may_exceed);
-    } else if (partition->space_wait_ns != 0) {
-        stop_waiting_for_space(partition);
+        if (wait_for_turn(partition, &partition->cache_wait, &turn->holder)) {
+            turn->bytes = MIN(cache_chunk_needed(bytes), shard->cache.bytes_max);
+            turn->may_exceed = may_exceed;
+        }
+    } else if (partition->cache_wait.since_ns != 0) {
+        stop_waiting(partition, &partition->cache_wait, &turn->holder);
     }
     return err;
 }
+
+enum pyr_err backpressure_check_wal(const struct partition *partition, struct pyr_error *reterr)
+{
+    if (is_behind_other_log(partition, &partition->wal_wait, &partition->shard->wal_turn)) {
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "log '%s': other large batches are waiting for the disk; retry",
+                       partition->name);
+    }
+    return PYR_OK;
+}
+
+void backpressure_on_wal_result(struct partition *partition, enum pyr_err err)
+{
+    struct space_turn *turn = &partition->shard->wal_turn;
+
+    if (err == PYR_ERR_BUSY) {
+        (void)wait_for_turn(partition, &partition->wal_wait, turn);
+    } else {
+        stop_waiting(partition, &partition->wal_wait, turn);
+    }
+}
+
+/* -- Exceeding the cache's configured size -- */
 
 bool uncommitted_grow_cache(struct partition *partition, size_t bytes)
 {

@@ -73,15 +73,19 @@ struct shard_wal_check {
     uint64_t next_ns;  /* The earliest time at which the WAL's files are checked again. */
 };
 
-/* The log that has waited longest for space in the write cache (shard/backpressure.c). */
+/* The log that has waited longest for space in the write cache or the WAL, and therefore gets the
+ * next free space (shard/backpressure.c). */
 struct space_turn {
     struct log_id log;
-    uint64_t bytes;    /* The cache space that its batch needs. */
-    bool may_exceed;   /* Its batch may exceed the cache's limit once nothing is left to flush. */
-    uint64_t since_ns; /* When it began to wait. */
-    /* When the log loses its claim to the next free space, unless it asks for space again before
-     * then. */
-    uint64_t expires_ns;
+    uint64_t since_ns;   /* When the log began to wait. */
+    uint64_t expires_ns; /* The turn ends at this time, unless the log asks for space again. */
+};
+
+/* The log that has waited longest for space in the write cache, and what it needs. */
+struct cache_turn {
+    struct space_turn holder;
+    uint64_t bytes;  /* The cache space that its batch needs. */
+    bool may_exceed; /* Its batch may exceed the cache's limit once nothing is left to flush. */
 };
 
 /* State of the progress file, which saves across restarts when each log was deleted and how far the
@@ -291,7 +295,8 @@ struct shard {
      * `catch_up_ns` is when it last asked for cache space, or 0 if no log is chosen. */
     struct log_id catch_up_log;
     uint64_t catch_up_ns;
-    struct space_turn space_turn; /* Which log gets the next free cache space. */
+    struct cache_turn cache_turn;
+    struct space_turn wal_turn; /* Which log gets the next free cache space. */
 
     /* Owner: replica/scheduler.c. Only that file assigns the next fields, which decide when each
      * replica runs. */
@@ -467,6 +472,15 @@ MUST_CHECK enum pyr_err backpressure_reserve(struct partition *partition,
                                              size_t bytes,
                                              bool is_follower,
                                              struct bytes_mut *ret_space);
+
+/** Return PYR_ERR_BUSY if a large batch of @partition must leave the WAL to a log that has waited
+ * longer. Pass the final result of the batch's WAL append to backpressure_on_wal_result(). */
+MUST_CHECK enum pyr_err backpressure_check_wal(const struct partition *partition,
+                                               struct pyr_error *reterr);
+
+/** Record that the WAL append of a large batch of @partition has returned @err. After PYR_ERR_BUSY,
+ * the log keeps its place among the waiting ones. */
+void backpressure_on_wal_result(struct partition *partition, enum pyr_err err);
 
 /** Call when the follower @partition has received a batch of the current epoch. When the cache is
  * short of space, only one log at a time may add batches of earlier epochs (backpressure.c). If

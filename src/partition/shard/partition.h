@@ -349,6 +349,12 @@ struct partition_hooks {
     bool (*is_snapshot_idle)(const struct replica *replica);
 };
 
+/* A log's wait for space in the write cache or the WAL. Both times are 0 if it is not waiting. */
+struct space_wait {
+    uint64_t since_ns;   /* When the log was first refused space. */
+    uint64_t refused_ns; /* When it was last refused. */
+};
+
 /* The in-memory state of one partition's log on this node. Besides the file that owns each field,
  * recovery may set its initial value. Built by: recovery/. */
 struct partition {
@@ -401,8 +407,9 @@ struct partition {
      * flushed to segments, newest first. */
     struct flushed_config *flushed_configs;
 
-    /* Owner: shard/backpressure.c. When the log began to wait for cache space, or 0. */
-    uint64_t space_wait_ns;
+    /* Owner: shard/backpressure.c. */
+    struct space_wait cache_wait;
+    struct space_wait wal_wait; /* Only large batches wait here. */
 
     /* Owner: shard/segment_memory.c. The memory that is charged for the log's segments. */
     struct segment_memory segment_memory;
