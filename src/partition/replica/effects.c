@@ -14,7 +14,9 @@
  * advances its commit offset, using the deferred commit and the leader's heartbeats; otherwise it
  * would deadlock. The leader may fail before it commits enough to free space, so the append is
  * abandoned after a timeout or when a newer epoch appears. The follower keeps the batches that it
- * has already appended, and the leader resends the rest.
+ * has already appended, and the leader resends the rest. The timeout does not run while the leader
+ * is alive and the append is queued for space, because the leader would only send the same batches
+ * again, perhaps after reading them from its own slow disk.
  *
  * A new leader can commit nothing until the first batch of its epoch is replicated, so the cache
  * limit is raised for the batches up to that one (partition/shard/backpressure.c).
@@ -354,10 +356,30 @@ void effects_resume(struct replica *replica)
     effects_drop(replica);
 }
 
+/* Return the last time at which the deferred append was still queued for space and its leader was
+ * still alive, or 0. */
+static uint64_t last_worth_waiting_ns(const struct replica *replica)
+{
+    const struct partition *partition = replica->partition;
+    const struct consensus *consensus = &replica->consensus;
+
+    if (!replica->options.last_heartbeat_ns || consensus->leader == QUORUM_NO_MEMBER) {
+        return 0;
+    }
+    uint64_t queued_ns = MAX(partition->cache_wait.refused_ns, partition->wal_wait.refused_ns);
+    uint64_t heard_ns = replica->options.last_heartbeat_ns(
+        replica->options.ctx, consensus_peer(consensus, consensus->leader),
+        consensus->promised_epoch);
+    return MIN(queued_ns, heard_ns);
+}
+
 uint64_t effects_deadline_ns(const struct replica *replica)
 {
-    bool is_append = replica_has_deferred_append(replica);
-    return is_append ? replica->deferred_ns + replica->consensus.timeout_ns : UINT64_MAX;
+    if (!replica_has_deferred_append(replica)) {
+        return UINT64_MAX;
+    }
+    uint64_t extended_ns = last_worth_waiting_ns(replica);
+    return MAX(replica->deferred_ns, extended_ns) + replica->consensus.timeout_ns;
 }
 
 void effects_abandon_append(struct replica *replica)
