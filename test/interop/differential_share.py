@@ -4,7 +4,7 @@
 import base64
 
 from differential_scripts import fill, pairs, records, script, topics, with_id
-from kafka_wire import batch, batches_in
+from kafka_wire import batch, batches_in, only_record_in
 
 GROUP = 32  # A resource type.
 ACCEPT, RELEASE, REJECT, RENEW = range(1, 5)
@@ -86,6 +86,11 @@ def share_sessions(c):
     ask("one of the closed session's records", "ShareFetch", ShareAcquireMode=1, MaxRecords=1)
 
 
+def letters_in(fetch_response):
+    batches = batches_in(fetch_response["Responses"][0]["Partitions"][0]["Records"])
+    return {"Letters": [only_record_in(one["Body"]) for one in batches]}
+
+
 @script()
 def dead_letters(c):
     """dead letters"""
@@ -109,7 +114,7 @@ def dead_letters(c):
                 "Fetch",
                 node=1,
                 Topics=topics(target, FetchOffset=offset, PartitionMaxBytes=1 << 20),
-                keep=lambda response: {"Body": [one["Body"] for one in batches_in(response["Responses"][0]["Partitions"][0]["Records"])]},
+                keep=letters_in,
             )
 
         ask(f"{name}: first delivery", "ShareFetch")

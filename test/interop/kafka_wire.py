@@ -137,6 +137,14 @@ class Reader(io.BytesIO):
             raise ValueError("the response ends in the middle of a field")
         return data
 
+    def varint(self):
+        number = self.uvarint()
+        return number >> 1 ^ -(number & 1)
+
+    def varint_bytes(self):
+        count = self.varint()
+        return None if count < 0 else self.take(count)
+
     def uvarint(self):
         byte = self.take(1)[0]
         return byte if byte < 0x80 else byte & 0x7F | self.uvarint() << 7
@@ -216,3 +224,13 @@ def batches_in(data):
         found.append(fields | {"Crc": fields["Crc"] == segments.crc32c(data[CRC_END:end]), "Body": data[BATCH_HEADER.size : end]})
         data = data[end:]
     return found
+
+
+def only_record_in(body):
+    """Return the fields of the only record in @body, the Body of an uncompressed batch."""
+    source = Reader(body)
+    source.varint()  # The record's length.
+    record = {"Attributes": source.take(1), "TimestampDelta": source.varint(), "OffsetDelta": source.varint()}
+    record |= {"Key": source.varint_bytes(), "Value": source.varint_bytes()}
+    headers = [{"Name": source.varint_bytes().decode(), "Value": source.varint_bytes()} for _ in range(source.varint())]
+    return record | {"Headers": headers}
