@@ -25,8 +25,8 @@ enum {
     /* How long a follower that is behind may take to catch up, when it gets a read at the
      * consistency level `local`. */
     FOLLOWER_WAIT_MS = 50,
-    /* How long pyr_kv_events_done, which lets compaction remove a table's processed events, waits
-     * for followers to respond. */
+    /* pyr_kv_events_done tells each replica of a partition that compaction may remove the processed
+     * events. This is how long it waits for one replica's response, after the leader's. */
     RELEASE_WAIT_MS = 500,
 };
 
