@@ -5,7 +5,7 @@
  * Most leader changes are learned from NOT_LEADER responses, which name the new leader. A full
  * refresh covers all open topics in one request. It runs after a topic is opened or a response
  * names an unknown node, while a leader is unknown or unresponsive, and also periodically to
- * discover new partitions.
+ * discover new partitions and a changed partitioner.
  *
  * Only the controller can confirm that a topic does not exist, because other nodes may lag.
  */
@@ -68,9 +68,19 @@ static bool partition_update(struct client *client,
     return true;
 }
 
+static enum pyr_table_partitioner partitioner_of(const struct wire_topic *row)
+{
+    if (!topic_is_table(row)) {
+        return PYR_TABLE_MURMUR2;
+    }
+    return (enum pyr_table_partitioner)topic_number_of(row, TOPIC_CONFIG_TABLE_PARTITIONER);
+}
+
+/* Update @topic from @row. @is_authoritative says whether the controller has sent the row. */
 static void topic_update(struct client *client,
                          struct client_topic *topic,
-                         const struct wire_topic *row)
+                         const struct wire_topic *row,
+                         bool is_authoritative)
 {
     ASSERT(row->partition_count <= WIRE_PARTITIONS_MAX);
 
@@ -88,12 +98,13 @@ static void topic_update(struct client *client,
             partition->number == index && partition_update(client, topic, index, partition);
     }
     /* The partition count only grows unless the topic was recreated; a lower count is stale. */
-    if (is_complete && (is_new || row->partition_count > topic->partition_count)) {
+    bool is_newer = is_new || row->partition_count > topic->partition_count;
+    if (is_complete && is_newer) {
         topic->partition_count = row->partition_count;
-        topic->partitioner =
-            topic_is_table(row)
-                ? (enum pyr_table_partitioner)topic_number_of(row, TOPIC_CONFIG_TABLE_PARTITIONER)
-                : PYR_TABLE_MURMUR2;
+    }
+    /* Another node than the controller may lag, and still report the previous partitioner. */
+    if (is_complete && (is_newer || is_authoritative)) {
+        topic->partitioner = partitioner_of(row);
     }
     topic->is_known = is_complete;
     topic->is_missing = false;
@@ -134,7 +145,7 @@ static void metadata_apply(struct client *client, const struct client_call *call
              * Ask the controller. */
             client->is_stale = true;
         } else if (topic && row->error == PYR_OK) {
-            topic_update(client, topic, row);
+            topic_update(client, topic, row, is_authoritative);
         } else if (topic && is_authoritative) {
             topic->is_missing = true;
             topic->is_denied = row->error == PYR_ERR_DENIED;
@@ -481,7 +492,7 @@ enum pyr_err client_topic_open_fresh(struct client *client,
     client_lock(client);
     struct client_topic *held = topic_retain(client, name);
     if (held && nodes_apply(client, ret_call, response)) {
-        topic_update(client, held, response->topics);
+        topic_update(client, held, response->topics, true);
     }
     client_unlock(client);
     enum pyr_err err = client_topic_open(client, name, 0, ret_topic, reterr);

@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "lib/case.h"
 #include "record/batch.h"
+#include "wire/topic_config.h"
 
 enum { SPACE_BYTES = 4096, RESPONSE_BYTES = 8192 };
 
@@ -38,6 +39,9 @@ static void metadata_response(struct fake *fake,
     const struct wire_replica_node replicas[FAKE_NODES] = {{{1}}, {{2}}};
     struct wire_partition partitions[FAKE_PARTITIONS_MAX];
     struct wire_topic topics[4] = {{0}};
+    const struct wire_config_change table[] = {
+        topic_config_pair("pyralog.table", "true"),
+        topic_config_pair("pyralog.table.partitioner", cluster->partitioner)};
     uint32_t replica_count = cluster->has_one_replica ? 1 : FAKE_NODES;
     bool is_stale = cluster->stale_metadata_count > 0;
     int32_t controller = is_stale || cluster->has_no_controller ? 0 : 1;
@@ -69,7 +73,9 @@ static void metadata_response(struct fake *fake,
             (struct wire_topic){.error = is_there ? PYR_OK : PYR_ERR_NOT_FOUND,
                                 .name = name,
                                 .partitions = partitions,
-                                .partition_count = is_there ? cluster->partition_count : 0};
+                                .partition_count = is_there ? cluster->partition_count : 0,
+                                .configs = table,
+                                .config_count = cluster->partitioner ? COUNT_OF(table) : 0};
         response.as.metadata_response.topic_count++;
     }
     send_response(fake, to, &response);

@@ -53,6 +53,7 @@ struct fake_cluster {
     pthread_mutex_t lock;     /* Guards the fields below. */
     uint32_t partition_count; /* Reported in metadata; only partition 0 has a log. */
     uint8_t topic_id;         /* Change it to simulate a recreated topic. */
+    const char *partitioner;  /* If set, the topic is a table with this partitioner. */
     int32_t leader;           /* 0: none. */
     bool hides_leader;        /* Followers give no leader hint. */
     uint32_t

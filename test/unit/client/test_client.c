@@ -487,6 +487,38 @@ TEST(client, partition_count_shrinks_only_for_recreated_topic)
     fixture_close(&fixture);
 }
 
+/* Make the fake topic a table with the partitioner @name, or a plain topic if that is NULL. Return
+ * the client's partitioner after a refresh. */
+static enum pyr_table_partitioner partitioner_change(struct fixture *fixture, const char *name)
+{
+    struct client_topic *none = NULL;
+    (void)pthread_mutex_lock(&fixture->cluster->lock);
+    fixture->cluster->partitioner = name;
+    (void)pthread_mutex_unlock(&fixture->cluster->lock);
+    CHECK_INT(client_topic_open(fixture->client, "nothing", 0, &none, NULL), PYR_ERR_NOT_FOUND);
+    return client_topic_partitioner(fixture->topic);
+}
+
+TEST(client, follows_the_partitioner_of_an_open_topic)
+{
+    struct fixture fixture = fixture_open();
+
+    CHECK_INT(partitioner_change(&fixture, "crc32"), PYR_TABLE_CRC32);
+    CHECK_INT(partitioner_change(&fixture, NULL), PYR_TABLE_MURMUR2);
+    CHECK_INT(partitioner_change(&fixture, "tagged"), PYR_TABLE_TAGGED);
+
+    /* A lagging node that is not the controller cannot bring an old partitioner back. */
+    struct client_topic *none = NULL;
+    (void)pthread_mutex_lock(&fixture.cluster->lock);
+    fixture.cluster->has_no_controller = true;
+    fixture.cluster->partitioner = "crc32";
+    (void)pthread_mutex_unlock(&fixture.cluster->lock);
+    CHECK(client_topic_open(fixture.client, "nothing", 200, &none, NULL) != PYR_OK);
+    CHECK_INT(client_topic_partitioner(fixture.topic), PYR_TABLE_TAGGED);
+
+    fixture_close(&fixture);
+}
+
 /* Each call to a group's coordinator opens a topic, so a pause would slow all of them down. */
 TEST(client, does_not_pause_between_opening_topics)
 {
