@@ -213,6 +213,23 @@ static void append_done(struct client_call *call)
     append->done(append);
 }
 
+/* Restart at sequence 0 in the next producer epoch. The epoch has only 16 bits, so a new producer
+ * ID follows the last one. */
+static enum pyr_err epoch_advance(struct client_producer *producer, struct pyr_error *reterr)
+{
+    if (producer->stamp.producer_epoch < INT16_MAX) {
+        producer->stamp.producer_epoch++;
+        producer->stamp.base_sequence = 0;
+        return PYR_OK;
+    }
+    if (producer->owns_id) {
+        return producer_id_renew(producer, reterr);
+    }
+    return err_set(reterr, PYR_ERR_FAILED,
+                   "each failed batch increments the producer epoch, which is now at its "
+                   "maximum; open a new producer");
+}
+
 /* If a batch has failed, resume sending with a new producer epoch. The caller holds the lock. */
 static enum pyr_err stream_renew(struct client_producer *producer, struct pyr_error *reterr)
 {
@@ -224,9 +241,6 @@ static enum pyr_err stream_renew(struct client_producer *producer, struct pyr_er
     client_lock(client);
     bool is_broken = producer->stream.is_broken;
     bool is_empty = list_is_empty(&producer->stream.calls);
-    if (is_broken && is_empty) {
-        producer->stream = (struct client_stream){0};
-    }
     client_unlock(client);
     if (!is_broken) {
         return PYR_OK;
@@ -235,18 +249,11 @@ static enum pyr_err stream_renew(struct client_producer *producer, struct pyr_er
         return err_set(reterr, PYR_ERR_BUSY,
                        "a batch failed; retry once the batches sent after it have completed");
     }
-    /* Each failed batch increments the producer epoch, which has only 16 bits. Handle the case that
-     * it has reached its maximum. */
-    if (producer->stamp.producer_epoch == INT16_MAX) {
-        if (producer->owns_id) {
-            return producer_id_renew(producer, reterr);
-        }
-        return err_set(reterr, PYR_ERR_FAILED,
-                       "each failed batch increments the producer epoch, which is now at its "
-                       "maximum; open a new producer");
-    }
-    producer->stamp.producer_epoch++;
-    producer->stamp.base_sequence = 0;
+    /* If this fails, the stream must stay broken, so that no batch is sent in the old epoch. */
+    TRY(epoch_advance(producer, reterr));
+    client_lock(client);
+    producer->stream = (struct client_stream){0};
+    client_unlock(client);
     return PYR_OK;
 }
 

@@ -712,6 +712,30 @@ TEST(produce, fails_batches_after_a_failure)
     fixture_close(&fixture);
 }
 
+/* The producer cannot increment the highest epoch, nor replace an ID that it was given. */
+TEST(produce, sends_nothing_after_a_failure_in_the_last_epoch)
+{
+    static const enum fake_outcome outcomes[] = {FAKE_REFUSED};
+    struct fixture fixture = fixture_open();
+    const struct client_producer_id number = {.producer = 7, .epoch = INT16_MAX};
+    const struct client_producer_options options = {.partition = fixture.partition,
+                                                    .number = &number};
+    struct client_producer *producer = NULL;
+    CHECK_INT(client_producer_open(fixture.client, &options, &producer, NULL), PYR_OK);
+    fake_set_outcomes(fixture.cluster, outcomes, COUNT_OF(outcomes));
+
+    CHECK_INT(produce(&fixture, producer, 0), PYR_ERR_TOO_LARGE);
+    CHECK_INT(produce(&fixture, producer, 0), PYR_ERR_FAILED);
+    CHECK_INT(produce(&fixture, producer, 0), PYR_ERR_FAILED);
+
+    (void)pthread_mutex_lock(&fixture.cluster->lock);
+    uint32_t append_count = fixture.cluster->append_count;
+    (void)pthread_mutex_unlock(&fixture.cluster->lock);
+    CHECK_INT(append_count, 1);
+    client_producer_close(producer);
+    fixture_close(&fixture);
+}
+
 /* -- Reading -- */
 
 /* A reader at the log end receives new records; a reader past it gets an error with the valid
