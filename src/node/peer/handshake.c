@@ -53,8 +53,5 @@ void handshake_on_message(struct broker_shard *broker, const struct wire_message
     string_copy(hello->client_address, peer->client_address, sizeof peer->client_address);
     string_copy(hello->kafka_address, peer->kafka_address, sizeof peer->kafka_address);
     string_copy(hello->rack, peer->rack, sizeof peer->rack);
-    if (!heartbeat_add_peer(broker, peer)) {
-        broker_log_failure(broker, "heartbeat_error",
-                           "out of memory tracking heartbeats of node %d", sender->node.value);
-    }
+    heartbeat_add_peer(broker, peer);
 }

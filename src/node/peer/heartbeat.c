@@ -337,7 +337,7 @@ static void pair_reset_timeout(const struct broker_shard *broker, struct heartbe
     pair->heard_ns = broker->now_ns;
 }
 
-bool heartbeat_add_peer(struct broker_shard *broker, struct peer *peer)
+void heartbeat_add_peer(struct broker_shard *broker, struct peer *peer)
 {
     const struct broker_node *node = broker->node;
     ASSERT(peer->shard_count > 0);
@@ -348,7 +348,9 @@ bool heartbeat_add_peer(struct broker_shard *broker, struct peer *peer)
     peer->pairs = io_alloc(broker->io, pair_count * sizeof(struct heartbeat_pair),
                            _Alignof(struct heartbeat_pair));
     if (!peer->pairs) {
-        return false;
+        broker_log_failure(broker, "heartbeat_error",
+                           "out of memory tracking heartbeats of node %d", peer->member.node.value);
+        return;
     }
     peer->pair_count = pair_count;
     peer->heard_ns = broker->now_ns;
@@ -364,7 +366,6 @@ bool heartbeat_add_peer(struct broker_shard *broker, struct peer *peer)
         share_with_members(one, false);
         lead_update(one, peer);
     }
-    return true;
 }
 
 void heartbeat_remove_partition(struct hosted_partition *hosted)
@@ -550,7 +551,12 @@ void heartbeats_step(struct broker_shard *broker)
         recount_shared(broker);
     }
     for (uint32_t number = 0; number < broker->peer_count; number++) {
-        peer_step(broker, &broker->peers[number]);
+        struct peer *peer = &broker->peers[number];
+        if (!peer->pairs) {
+            /* Memory was short at the handshake, which the peer sends only when it connects. */
+            heartbeat_add_peer(broker, peer);
+        }
+        peer_step(broker, peer);
     }
 }
 

@@ -93,8 +93,9 @@ struct shard_heartbeats {
     int64_t metadata_committed;
 };
 
-/** Start tracking a new or restarted peer. Return false if out of memory. */
-bool heartbeat_add_peer(struct broker_shard *broker, struct peer *peer);
+/** Start tracking a new or restarted peer. If memory is short, the peer counts as down until
+ * heartbeats_step succeeds with another attempt. */
+void heartbeat_add_peer(struct broker_shard *broker, struct peer *peer);
 
 /** Free the heartbeat state of @peer. */
 void heartbeat_remove_peer(struct broker_shard *broker, struct peer *peer);

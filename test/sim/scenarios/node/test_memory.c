@@ -1,14 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Runs a cluster in which one node has far less memory than the others.
+ * Runs a cluster in which one node has far less memory than the others, or an allocation fails.
  * Covers node/peer/peer_memory.c.
  */
 #include <stdlib.h>
 
 #include "base/time_units.h"
 #include "io/budget.h"
+#include "io/testing.h"
 #include "lib/case.h"
 #include "node/internal.h"
+#include "node/peer/handshake.h"
 #include "node/peer/peer_memory.h"
 #include "sim/cluster/client.h"
 
@@ -104,5 +106,28 @@ TEST(memory, a_follower_without_memory_for_a_batch_catches_up_later)
     budget_count_external(io, MEMORY_EXTERNAL_PROCESSES, -taken);
     cluster_sim_run(cluster, 5 * NS_PER_S);
     CHECK_INT(partition_record_bounds(partition).end.value, 1);
+    cluster_sim_destroy(cluster);
+}
+
+TEST(memory, tracks_a_restarted_peer_whose_handshake_found_no_memory)
+{
+    struct cluster_sim *cluster = start_unequal_cluster();
+    struct broker_shard *broker = cluster_sim_broker(cluster, 0, 0);
+    uint8_t frame[4 * KIB];
+    struct wire_message hello;
+
+    cluster_sim_crash(cluster, 1);
+    cluster_sim_run(cluster, 5 * NS_PER_S);
+    cluster_sim_start(cluster, 1);
+    const struct broker_node *restarted = cluster_sim_broker(cluster, 1, 0)->node;
+    size_t bytes = broker_handshake(restarted, 0, (struct bytes_mut){frame, sizeof frame});
+    CHECK_INT(wire_decode((struct bytes){frame, bytes}, &(struct wire_arena){0}, &hello, NULL),
+              PYR_OK);
+    io_testing_fail_allocation(broker->io, 1);
+    handshake_on_message(broker, &hello);
+    CHECK(!peer_is_alive(broker_find_peer(broker, restarted->self.node)));
+
+    cluster_sim_run(cluster, 5 * NS_PER_S);
+    CHECK(peer_is_alive(broker_find_peer(broker, restarted->self.node)));
     cluster_sim_destroy(cluster);
 }
