@@ -304,14 +304,31 @@ static void fill_start_msg(const struct metadata_manager *manager,
     msg->is_current = manager->is_current; /* OFC-3 */
 }
 
-/* Build the message that starts or stops the local replica of @partition. Return NULL if none is
- * needed. */
+/* Make sure that manager->spare_msg exists. Return false if out of memory. */
+static bool reserve_msg(struct metadata_manager *manager)
+{
+    struct broker_shard *broker = manager->broker;
+
+    if (manager->spare_msg) {
+        return true;
+    }
+    manager->spare_msg =
+        io_alloc(broker->io, sizeof(struct start_replica_msg), _Alignof(struct start_replica_msg));
+    if (!manager->spare_msg) {
+        broker_log_failure(broker, "replica_failed",
+                           "out of memory for starting or stopping replicas; will retry");
+        return false;
+    }
+    return true;
+}
+
+/* Turn manager->spare_msg into the message that starts or stops the local replica of @partition,
+ * and return it. Return NULL if none is needed. */
 static struct shard_msg *make_partition_msg(struct metadata_manager *manager,
                                             const struct cluster_topic *topic,
                                             const struct cluster_partition *partition)
 {
-    struct broker_shard *broker = manager->broker;
-    const struct replica_id *self = &broker->node->self;
+    const struct replica_id *self = &manager->broker->node->self;
     bool is_over = false;
     const struct replica_id *holder = cluster_partition_replica_on(partition, self->node, &is_over);
     bool is_alive = topic->state == CLUSTER_TOPIC_ACTIVE;
@@ -325,13 +342,8 @@ static struct shard_msg *make_partition_msg(struct metadata_manager *manager,
         return NULL;
     }
     bool is_start = is_alive && !is_over;
-    size_t bytes = is_start ? sizeof(struct start_replica_msg) : sizeof(struct shard_msg);
-    struct shard_msg *msg = io_alloc(broker->io, bytes, _Alignof(struct start_replica_msg));
-    if (!msg) {
-        broker_log_failure(broker, "replica_failed", "out of memory opening '%s-%" PRId32 "'",
-                           topic->name, partition->number);
-        return NULL;
-    }
+    struct shard_msg *msg = manager->spare_msg;
+    manager->spare_msg = NULL;
     msg->kind = is_start ? SHARD_MSG_START_REPLICA : SHARD_MSG_STOP_REPLICA;
     msg->log = partition->log;
     (void)snprintf(msg->name, sizeof msg->name, "%s-%" PRId32, topic->name, partition->number);
@@ -462,11 +474,15 @@ static bool process_changes(struct metadata_manager *manager)
         return true;
     }
     manager->undelivered = NULL;
-    int acts = 0;
-    while (acts < ACTS_MAX && process_next_change(manager)) {
-        acts++;
+    for (int acts = 0; acts < ACTS_MAX; acts++) {
+        if (!reserve_msg(manager)) {
+            return true;
+        }
+        if (!process_next_change(manager)) {
+            return manager->undelivered != NULL;
+        }
     }
-    return acts == ACTS_MAX || manager->undelivered;
+    return true;
 }
 
 /* -- Metadata log -- */
@@ -814,6 +830,7 @@ void manager_close(struct metadata_manager *manager)
     ASSERT(!manager->applier.is_reading);
 
     io_free(io, manager->undelivered);
+    io_free(io, manager->spare_msg);
     metadata_image_destroy(manager->meta);
     io_free(io, manager->memory);
     io_free(io, manager);

@@ -74,6 +74,9 @@ struct metadata_manager {
     struct cluster_partition walked;
     struct move_counts moves;
     struct shard_msg *undelivered; /* Message to resend because the shard's mailbox was full. */
+    /* Memory for the next message, or NULL. It is allocated before `seen` or `walked` advances, so
+     * that a failed allocation skips no partition. */
+    struct shard_msg *spare_msg;
     bool is_current; /* All metadata records committed before startup have been applied. */
     /* The offset up to which this node must apply the metadata log, while it rebuilds the in-memory
      * metadata, before it serves requests for topics. INT64_MAX means that the node must first

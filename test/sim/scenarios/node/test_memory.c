@@ -7,8 +7,10 @@
 
 #include "base/time_units.h"
 #include "io/budget.h"
+#include "io/memory.h"
 #include "io/testing.h"
 #include "lib/case.h"
+#include "node/controller/metadata_manager.h"
 #include "node/internal.h"
 #include "node/peer/handshake.h"
 #include "node/peer/peer_memory.h"
@@ -130,4 +132,69 @@ TEST(memory, tracks_a_restarted_peer_whose_handshake_found_no_memory)
     cluster_sim_run(cluster, 5 * NS_PER_S);
     CHECK(peer_is_alive(broker_find_peer(broker, restarted->self.node)));
     cluster_sim_destroy(cluster);
+}
+
+static void check_exit_reason(void *ctx, int32_t number, const struct pyr_error *error)
+{
+    (void)ctx;
+    (void)number;
+    CHECK_INT(error->code, PYR_ERR_NO_MEMORY);
+}
+
+/* Create or delete a topic, depending on @is_deletion, while the @nth allocation of a node that is
+ * not the controller fails. Check that the node starts or stops its replica. Return false if the
+ * node has made fewer allocations. */
+static bool change_topic_with_failure(bool is_deletion, uint64_t nth)
+{
+    const struct cluster_sim_options options = {.nodes = NODES,
+                                                .seed = case_seed(1),
+                                                .link_ns = NS_PER_MS,
+                                                .on_exit = check_exit_reason};
+    struct cluster_sim *cluster = cluster_sim_create(&options);
+    struct log_id log;
+    int32_t leader = 0;
+    cluster_sim_start_nodes(cluster, NODES);
+    cluster_sim_run(cluster, 10 * NS_PER_S);
+    int32_t controller = manager_controller(cluster_sim_broker(cluster, 0, 0)->manager).value - 1;
+    int32_t number = (controller + 1) % NODES;
+    if (is_deletion) {
+        CHECK_INT(ask_create(cluster, NODES, ASK_TOPIC, 1), PYR_OK);
+        cluster_sim_run(cluster, 5 * NS_PER_S);
+        CHECK(ask_partition(cluster, controller, ASK_TOPIC, &log, &leader));
+    }
+
+    struct io *io = cluster_sim_broker(cluster, number, 0)->io;
+    io_testing_fail_allocation(io, nth);
+    if (is_deletion) {
+        CHECK_INT(ask_delete_or_restore(cluster, NODES, WIRE_TOPIC_DELETE, ASK_TOPIC, 2), PYR_OK);
+    } else {
+        CHECK_INT(ask_create(cluster, NODES, ASK_TOPIC, 1), PYR_OK);
+    }
+    cluster_sim_run(cluster, NS_PER_S);
+    bool has_failed = true;
+    if (cluster_sim_is_up(cluster, number)) {
+        has_failed = io_failed_allocations(io) > 0;
+        io_testing_fail_allocation(io, 0);
+    } else {
+        cluster_sim_start(cluster, number); /* A node exits if it cannot apply the metadata. */
+    }
+    cluster_sim_run(cluster, 10 * NS_PER_S);
+
+    CHECK(is_deletion || ask_partition(cluster, controller, ASK_TOPIC, &log, &leader));
+    bool is_hosted = hosted_find(cluster_sim_broker(cluster, number, 0), &log) != NULL;
+    CHECK_INT(is_hosted, !is_deletion);
+    cluster_sim_destroy(cluster);
+    return has_failed;
+}
+
+/* Checks OFC-2. */
+TEST(memory, starts_and_stops_a_replica_whichever_allocation_fails)
+{
+    for (int is_deletion = 0; is_deletion <= 1; is_deletion++) {
+        uint64_t nth = 1;
+        while (change_topic_with_failure(is_deletion, nth)) {
+            nth++;
+        }
+        CHECK(nth > 1);
+    }
 }
