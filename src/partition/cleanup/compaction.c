@@ -215,6 +215,12 @@ static bool keyless_is_worth_it(const struct partition *partition, int64_t end)
     return partition->options.is_compacted && done > before && 2 * (done - before) >= held;
 }
 
+/* Return whether the last compaction did not finish, and one up to @limit can repeat it. */
+static bool must_repeat(const struct partition *partition, int64_t limit)
+{
+    return partition->compaction.is_unfinished && limit > 0 && limit >= partition->cleaned.end;
+}
+
 /* Return the size of the hash map needed to compact the records up to @limit; a small log gets a
  * small map. The map holds the latest offset of each key and of each producer, so a record adds at
  * most two entries. With a small memory budget, a compaction takes more passes. */
@@ -279,7 +285,7 @@ static void compaction_start(struct partition *partition)
         bool may_purge = limit > 0 && limit >= partition->cleaned.end &&
                          (purge_is_worth_it(partition, partition->checkpoint.durable.purge) ||
                           keyless_is_worth_it(partition, limit));
-        if (!may_purge &&
+        if (!may_purge && !must_repeat(partition, limit) &&
             segment_log_segment_of(partition->segments, limit) <= partition->cleaned.end) {
             return;
         }
@@ -299,6 +305,7 @@ static void compaction_start(struct partition *partition)
     cleaned_on_start(partition, limit, err, compact != NULL);
     if (err == PYR_OK) {
         partition->compaction.owes_purge = false;
+        partition->compaction.is_unfinished = compact != NULL;
     }
     if (compact) {
         partition_search_cached_aborts(partition, segment_compact_aborts(compact));
@@ -357,6 +364,7 @@ static void compaction_end(struct partition *partition, bool is_done)
     } else if (is_done) {
         shard_report_job(partition->shard, partition, "compaction", NULL);
         cleaned_on_end(partition, &report, err);
+        partition->compaction.is_unfinished = false;
         partition->compaction.tombstones_end = report.tombstones_end;
         partition->compaction.markers_end = report.markers_end;
         tombstones_age(partition);
@@ -481,7 +489,8 @@ static bool compaction_is_due(struct partition *partition)
     }
     int64_t limit = compaction_limit(partition);
     if (compaction_is_worth_it(partition, limit) || keyless_is_worth_it(partition, limit) ||
-        purge_is_worth_it(partition, partition->checkpoint.durable.purge)) {
+        purge_is_worth_it(partition, partition->checkpoint.durable.purge) ||
+        must_repeat(partition, limit)) {
         return true;
     }
     int64_t end = cleanable_end(partition);

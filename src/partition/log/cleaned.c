@@ -31,8 +31,8 @@ void partition_drop_keyless(struct partition *partition, int64_t offset)
 
 void cleaned_on_start(struct partition *partition, int64_t limit, enum pyr_err err, bool has_work)
 {
-    partition->cleaned.keyless_done = MIN(limit, partition->cleaned.keyless_end);
     if (err == PYR_OK) {
+        partition->cleaned.keyless_done = MIN(limit, partition->cleaned.keyless_end);
         partition->cleaned.purged_to = partition->checkpoint.durable.purge;
         partition->cleaned.tombstones_purged_to = partition->checkpoint.durable.tombstone_purge;
     }

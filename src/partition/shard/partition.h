@@ -242,7 +242,7 @@ struct partition_cleaned {
      * offset. The limit for tombstones is `tombstone_purge_wanted`. */
     int64_t purge_wanted;
     int64_t keyless_end;  /* Compaction may remove records without a key below this offset. */
-    int64_t keyless_done; /* The last compaction dropped keyless records below this offset. */
+    int64_t keyless_done; /* The last compaction covered keyless records below this offset. */
     int64_t failed_ms; /* When a compaction last failed, as a time of partition_now_ms(), or 0. */
     /* A request that the next compaction rewrite a segment without its unrepairable, corrupt
      * batches, or NULL. This struct does not own the request. */
@@ -284,6 +284,10 @@ struct partition_compaction {
     /* A compaction must still remove expired tombstones. A checkpoint allowed their removal, but
      * the node restarted before the compaction ran. */
     bool owes_purge;
+    /* The last compaction has not finished. If it has failed or was stopped, it must be repeated.
+     * `purged_to` and `keyless_done` do not show that: they advance when a compaction starts,
+     * because it may drop records from then on. */
+    bool is_unfinished;
 };
 
 /* A run: the newest batches of a log, which are held in the cache so that they can later be written

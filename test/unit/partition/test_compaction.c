@@ -3,7 +3,10 @@
  * Tests when a log is compacted: partition/cleanup/compaction.c and partition/log/cleaned.c, on a
  * simulated disk and clock.
  */
+#include <errno.h>
+
 #include "fault/shard_case.h"
+#include "io/testing.h"
 #include "lib/case.h"
 #include "partition/cleanup/cleanup.h"
 #include "partition/lifecycle.h"
@@ -15,6 +18,7 @@
 #define SECOND_NS UINT64_C(1000000000)
 #define HOUR_MS   UINT64_C(3600000)
 #define HOUR_S    UINT64_C(3600)
+#define NO_KEY    UINT32_MAX
 
 enum {
     LOGS = 4,
@@ -70,6 +74,9 @@ static int64_t put(struct shard_fixture *life,
     struct builder builder;
     builder_init(&builder, space);
     struct record record = {.timestamp = 1, .key = {(const uint8_t *)&key, sizeof key}};
+    if (key == NO_KEY) {
+        record.key = (struct bytes){0};
+    }
     record.value = is_tombstone ? (struct bytes){0} : (struct bytes){value, sizeof value};
     assert_int_equal(builder_add(&builder, &record, NULL), PYR_OK);
     const struct batch_identity stamp = BATCH_IDENTITY_NONE;
@@ -244,6 +251,80 @@ TEST(compaction, purges_an_untimed_tombstone_after_a_restart)
     CHECK_INT(life.logs[0]->compaction.tombstones_end, tombstone + 1);
     (void)shard_case_idle(&life, HOUR_S + 60);
     CHECK(!is_readable(life.logs[0], tombstone));
+    teardown(&life);
+}
+
+/* -- Failures -- */
+
+/* Make writes to new segment files fail for @seconds, and check that a compaction has failed. */
+static void fail_compactions(struct shard_fixture *life, uint64_t seconds)
+{
+    const struct sim_fault fault = {.kind = SIM_WRITE,
+                                    .name = life->logs[0]->name,
+                                    .times = UINT64_MAX,
+                                    .error = ENOSPC};
+
+    sim_fault_add(life->sim, &fault);
+    (void)shard_case_idle(life, seconds);
+    sim_faults_clear(life->sim);
+    CHECK(life->shard->counters.compaction_errors > 0);
+}
+
+TEST(compaction, repeats_a_failed_purge_of_tombstones)
+{
+    struct shard_fixture life;
+    struct partition *log = setup(&life, (struct pyr_compaction){.delete_retention_ms = HOUR_MS});
+    int64_t tombstone = put(&life, log, 0, true);
+    (void)put_keys(&life, log, 1, 40);
+    (void)shard_case_idle(&life, HOUR_S - 60);
+
+    fail_compactions(&life, 120);
+    CHECK(is_readable(log, tombstone));
+    (void)shard_case_idle(&life, 60);
+
+    CHECK(!is_readable(log, tombstone));
+    CHECK(shard_case_idle(&life, 100 * HOUR_S) < 10);
+    teardown(&life);
+}
+
+/* Return a compacted log whose records have no keys, and may now be dropped. */
+static struct partition *setup_keyless(struct shard_fixture *life)
+{
+    struct partition *log = setup(life, (struct pyr_compaction){0});
+
+    for (int count = 0; count < 100; count++) {
+        (void)put(life, log, NO_KEY, false);
+    }
+    (void)shard_case_idle(life, 60);
+    CHECK(is_readable(log, 0));
+    partition_drop_keyless(log, log->offset_committed);
+    shard_check_soon(life->shard);
+    return log;
+}
+
+TEST(compaction, repeats_a_failed_drop_of_keyless_records)
+{
+    struct shard_fixture life;
+    struct partition *log = setup_keyless(&life);
+
+    fail_compactions(&life, 10);
+    CHECK(is_readable(log, 0));
+    (void)shard_case_idle(&life, 60);
+
+    CHECK(!is_readable(log, 0));
+    teardown(&life);
+}
+
+TEST(compaction, drops_keyless_records_after_a_failure_to_start)
+{
+    struct shard_fixture life;
+    struct partition *log = setup_keyless(&life);
+
+    io_testing_fail_allocation(life.io, 1);
+    (void)shard_case_idle(&life, 60);
+
+    CHECK_INT(life.shard->counters.compaction_errors, 0);
+    CHECK(!is_readable(log, 0));
     teardown(&life);
 }
 
