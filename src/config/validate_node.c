@@ -81,11 +81,15 @@ bool config_is_local(const char *address)
     return false;
 }
 
+static bool is_tcp(const char *address)
+{
+    return strncmp(address, "ipc://", 6) != 0 && strncmp(address, "inproc://", 9) != 0;
+}
+
 /* Return the allowed form of a listen address if @address is malformed, and otherwise NULL. */
 static const char *address_form_problem(const char *address)
 {
-    bool is_tcp = strncmp(address, "ipc://", 6) != 0 && strncmp(address, "inproc://", 9) != 0;
-    if (!is_tcp || config_is_host_port(address, 0)) {
+    if (!is_tcp(address) || config_is_host_port(address, 0)) {
         return NULL;
     }
     const char *colon = strrchr(address, ':');
@@ -169,6 +173,38 @@ static void check_advertised(const struct config_target *target,
                               "an address that clients can reach, with a host such as a.example; a "
                               "listener on 0.0.0.0 or [::] needs one",
                               problems);
+    }
+}
+
+/* Check the addresses to which other nodes and native clients connect. Unlike a listen address,
+ * they cannot have the port 0. */
+static void check_connect_addresses(const struct config_target *target,
+                                    struct config_problems *problems)
+{
+    static const char form[] = "host:port, with a port from 1 to 65535";
+    const struct config_node *node = &((const struct config *)target->values)->node;
+    const char *advertised = node->advertised_address;
+
+    if (advertised[0] != '\0' && is_tcp(advertised) && !config_is_host_port(advertised, 1)) {
+        config_report_invalid(target, "network.advertised_address", form, problems);
+    }
+    for (size_t index = 0; index < node->cluster_nodes.count; index++) {
+        const struct config_peer *peer = &node->cluster_nodes.nodes[index];
+        /* check_listener checks the address on which this node listens. */
+        bool is_listener =
+            peer->id == node->node_id && strcmp(peer->address, node->peer_address) == 0;
+        bool is_valid = !is_tcp(peer->address) || config_is_host_port(peer->address, 1);
+        if (peer->address[0] == '\0' || is_listener || is_valid) {
+            continue;
+        }
+        char buffer[CONFIG_PROBLEM_BYTES_MAX];
+        struct strbuf message = strbuf_of(buffer, sizeof buffer);
+        config_put_origin(target, config_index("node.cluster_nodes"), &message);
+        strbuf_format(&message, ": node.cluster_nodes: node %" PRId64 " has the address \"",
+                      peer->id);
+        config_put_sanitized(&message, bytes_of_text(peer->address));
+        strbuf_format(&message, "\"; allowed: %s", form);
+        config_problem_add(problems, &message);
     }
 }
 
@@ -329,6 +365,7 @@ void config_validate_node(struct config_target *target, struct config_problems *
     }
     check_listener(target, "network.http_address", config->node.http_address, problems);
     check_ports_differ(target, problems);
+    check_connect_addresses(target, problems);
     if (config->node.profile_url[0] && strncmp(config->node.profile_url, "http://", 7) != 0) {
         config_report_invalid(target, "profiling.url", "a URL that starts with http://", problems);
     }

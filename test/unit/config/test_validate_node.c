@@ -133,6 +133,35 @@ TEST(config_validate_node, requires_a_valid_port)
     config_case_check(&one, NULL);
 }
 
+TEST(config_validate_node, requires_a_port_to_connect_to)
+{
+    static const char *const invalid[] = {"b:99999", "b:x", "b:0", "b", "[::1]"};
+    static const char *const valid[] = {"b:65535", "[::1]:1", "ipc:///run/b", "inproc://b"};
+    static const char nodes[] = "{\"node\": {\"cluster_nodes\": [{\"id\": 1, \"address\": "
+                                "\"localhost:1\"}, {\"id\": 2, \"address\": \"%s\"}]}}";
+    static const char advertised[] = "{\"network\": {\"advertised_address\": \"%s\"}}";
+    char text[256];
+
+    for (size_t index = 0; index < COUNT_OF(invalid); index++) {
+        (void)snprintf(text, sizeof text, nodes, invalid[index]);
+        (void)parse_and_validate(text);
+        CHECK_INT(one.problems.count, 1);
+        CHECK(strstr(one.problems.list[0].message, "node.cluster_nodes: node 2 has the address"));
+        (void)snprintf(text, sizeof text, advertised, invalid[index]);
+        (void)parse_and_validate(text);
+        CHECK_INT(one.problems.count, 1);
+        CHECK(strstr(one.problems.list[0].message, "allowed: host:port, with a port from 1"));
+    }
+    for (size_t index = 0; index < COUNT_OF(valid); index++) {
+        (void)snprintf(text, sizeof text, nodes, valid[index]);
+        (void)parse_and_validate(text);
+        config_case_check(&one, NULL);
+        (void)snprintf(text, sizeof text, advertised, valid[index]);
+        (void)parse_and_validate(text);
+        config_case_check(&one, NULL);
+    }
+}
+
 TEST(config_validate_node, rejects_two_listeners_on_one_port)
 {
     (void)parse_and_validate("{\"network\": {\"client_address\": \"127.0.0.1:7\", "
