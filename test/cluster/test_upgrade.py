@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Checks that the backup of an earlier release is restored, that its object store is attached, and that its data directory is refused.
+"""Checks that the backup of an earlier release is restored, and that its object store is attached.
 
-See test/compat.
+A node starts on a data directory of version 0.4.0 or later, and refuses an older one. See test/compat.
 """
 
 import json
@@ -121,13 +121,15 @@ class Upgrade(Case):
         self.check_backup()
 
 
-class UpgradeWithSchemas(Case):
-    ARCHIVE = "node-0.3.0.tar.gz"
-
+class CaseWithSchemas(Case):
     def check_content(self):
         super().check_content()
         self.assertEqual(self.type("consume", "payments"), "paid\n")
         self.assertEqual(self.type("consume", "refunds"), '{"cents":250}\n')
+
+
+class UpgradeWithSchemas(CaseWithSchemas):
+    ARCHIVE = "node-0.3.0.tar.gz"
 
     def test_data_directory(self):
         """upgrade: the data directory that version 0.3.0 left in a crash is refused, and left untouched"""
@@ -136,6 +138,20 @@ class UpgradeWithSchemas(Case):
 
     def test_backup(self):
         """upgrade: a backup of version 0.3.0 is restored"""
+        self.check_backup()
+
+
+class UpgradeInPlace(CaseWithSchemas):
+    ARCHIVE = "node-0.4.0.tar.gz"
+
+    def test_data_directory(self):
+        """upgrade: a node starts on the data directory that version 0.4.0 left in a crash"""
+        self.assertTrue(is_only_in_wal(self.directory / "data"))
+        self.start(**{"node.data_dir": str(self.directory / "data")})
+        self.check_content()
+
+    def test_backup(self):
+        """upgrade: a backup of version 0.4.0 is restored"""
         self.check_backup()
 
 
@@ -158,6 +174,10 @@ class ObjectStore(unittest.TestCase):
     def test_with_summaries(self):
         """upgrade: a topic that version 0.3.0 has tiered is attached and continued"""
         self.check_attach("tier-0.3.0.tar.gz")
+
+    def test_baseline(self):
+        """upgrade: a topic that version 0.4.0 has tiered is attached and continued"""
+        self.check_attach("tier-0.4.0.tar.gz")
 
 
 class SecondUpgrade(Case):

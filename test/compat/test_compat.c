@@ -276,3 +276,8 @@ TEST(compat, reads_and_extends_a_store_of_0_3_0)
 {
     archive_check("store-0.3.0.tar.gz", true);
 }
+
+TEST(compat, reads_and_extends_a_store_of_0_4_0)
+{
+    archive_check("store-0.4.0.tar.gz", true);
+}
