@@ -86,9 +86,9 @@ def share_sessions(c):
     ask("one of the closed session's records", "ShareFetch", ShareAcquireMode=1, MaxRecords=1)
 
 
-def letters_in(fetch_response):
+def records_in(fetch_response):
     batches = batches_in(fetch_response["Responses"][0]["Partitions"][0]["Records"])
-    return {"Letters": [only_record_in(one["Body"]) for one in batches]}
+    return {"DeadLetters": [only_record_in(one["Body"]) for one in batches]}
 
 
 @script()
@@ -114,7 +114,7 @@ def dead_letters(c):
                 "Fetch",
                 node=1,
                 Topics=topics(target, FetchOffset=offset, PartitionMaxBytes=1 << 20),
-                keep=letters_in,
+                keep=records_in,
             )
 
         ask(f"{name}: first delivery", "ShareFetch")
