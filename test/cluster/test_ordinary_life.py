@@ -155,7 +155,8 @@ class OrdinaryLife(unittest.TestCase):
                 return any(report.error for report in producer.flush())
 
             harness.wait_for("a produce is refused", is_refused)
-            harness.wait_for("the cluster is unhealthy", lambda: is_refused() and cluster.type("why").returncode != 0)
+            # The first refusals can end by themselves, and are then reported only as failing requests.
+            harness.wait_for("a disk stays full", lambda: is_refused() and "has been full" in cluster.type("why").stdout)
         self.assertRegex(" ".join(cluster.type("why").stdout.split()), r"disk.* largest topics: flood \(\d+ MiB\), ")
         self.assertRegex(workloads.command(cluster, "topic list"), r"flood +\d+ MiB +3 ")
         self.assertTrue(all(node.is_ready() for node in cluster.nodes.values()))

@@ -29,6 +29,11 @@ static bool is_problem(const struct broker_shard *broker, const struct failure_s
     if (series->awaits_retry && broker->now_ns >= series->expiry_ns) {
         return false;
     }
+    if (series->cause == CAUSE_DISK_FULL) {
+        /* The free space is an estimate, and the disk may stop counting as full at the next
+         * measurement. The refused request is then the only sign that clients have failed. */
+        return true;
+    }
     return series->kind != FAILURE_WARNING &&
            series->last_ns - series->first_ns >= HEALTH_PROBLEM_NS;
 }

@@ -4,10 +4,11 @@
  *
  * The shard tracks a series of failures for each pair of partition and activity, such as "produce"
  * or "compaction". A series that has lasted three seconds is a problem, which the node's status
- * lists with the text of its last error. A series ends with a success, or when the failures stop. A
- * client whose requests are refused may retry as rarely as once a minute, so a series of refusals
- * is remembered across such pauses. After the last refusal, it counts as a problem for somewhat
- * longer than its longest pause so far.
+ * lists with the text of its last error. A request that is refused for lack of disk space is a
+ * problem at once. A series ends with a success, or when the failures stop. A client whose requests
+ * are refused may retry as rarely as once a minute, so a series of refusals is remembered across
+ * such pauses. After the last refusal, it counts as a problem for somewhat longer than its longest
+ * pause so far.
  *
  * Failures come from four places: client operations that fail or stall through the node's fault,
  * tasks (feature/task.h), the results of background jobs, and code that reports only its failures,

@@ -706,6 +706,24 @@ TEST(health, reports_a_client_that_is_refused_once_a_minute)
     cluster_sim_destroy(world.cluster);
 }
 
+TEST(health, reports_a_full_disk_from_the_first_refusal_even_if_space_returns)
+{
+    struct world world;
+    world_begin(&world, (struct cluster_sim_options){0});
+
+    CHECK_INT(produce_unless_refused(&world, true), STATUS_DISK_FULL);
+    CHECK_INT(health_problem_count(world.owner, true), 1);
+
+    cluster_sim_fill_disk(world.cluster, world.leader, UINT64_MAX);
+    run_ms(&world, 4000);
+    CHECK_INT(disk_space_state(world.owner, world.owner->node->self.node), DISK_OK);
+    CHECK(reports_problem(&world, "is full"));
+
+    run_ms(&world, 5000);
+    CHECK_INT(health_problem_count(world.owner, true), 0);
+    cluster_sim_destroy(world.cluster);
+}
+
 TEST(health, ignores_long_polls_and_the_mistakes_of_clients)
 {
     static uint8_t memory[BATCH_SPACE];
