@@ -28,7 +28,15 @@ void log_reader_deinit(struct log_reader *reader)
     reader->buffer = (struct bytes_mut){0};
 }
 
-/* Make the buffer hold at least @bytes. For direct I/O, scratch space is allocated after it. */
+size_t log_reader_memory_bytes(const struct log_reader *reader, size_t bytes)
+{
+    size_t count = (size_t)align_up(bytes, BLOCK_BYTES);
+
+    /* For direct I/O, scratch space is allocated after the buffer. */
+    return reader->bypasses_page_cache ? 2 * count + DIRECT_READER_SLACK_BYTES : count;
+}
+
+/* Make the buffer hold at least @bytes. */
 static enum pyr_err buffer_reserve(struct log_reader *reader,
                                    struct io *io,
                                    size_t bytes,
@@ -39,7 +47,7 @@ static enum pyr_err buffer_reserve(struct log_reader *reader,
     }
     log_reader_deinit(reader);
     size_t count = (size_t)align_up(bytes, BLOCK_BYTES);
-    size_t total = reader->bypasses_page_cache ? 2 * count + DIRECT_READER_SLACK_BYTES : count;
+    size_t total = log_reader_memory_bytes(reader, bytes);
     uint8_t *data = io_alloc_raw(io, total, BLOCK_BYTES);
     if (!data) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "cannot allocate a read buffer of %zu bytes",
@@ -70,7 +78,8 @@ static enum pyr_err read_bounded(struct log_reader *reader,
             err = segment_view_read(view, &want, &reader->run, reterr);
         }
         bytes = reader->run.bytes_needed;
-        if (err != PYR_ERR_TOO_LARGE || bytes <= reader->buffer.count) {
+        if (err != PYR_ERR_TOO_LARGE || bytes <= reader->buffer.count ||
+ reader->has_fixed_buffer) {
             return err;
         }
         /* The memory budget approved only the initial buffer. If concurrent fetches all enlarged

@@ -26,6 +26,7 @@ struct log_reader {
     size_t buffer_bytes_min;  /* Initial buffer size. The first read allocates the buffer. */
     bool bypasses_page_cache; /* Data that is not in the page cache is read with direct I/O. */
     bool is_for_client;       /* If memory is short, fail instead of enlarging the buffer. */
+    bool has_fixed_buffer;    /* Fail with PYR_ERR_TOO_LARGE instead of enlarging the buffer. */
     struct segment_run run;   /* The last read's batches. Valid until the next read or release. */
     struct bytes_mut buffer;
     struct io *io;
@@ -39,6 +40,9 @@ MUST_CHECK enum pyr_err log_reader_read(struct log_reader *reader,
                                         struct segment_view *view,
                                         struct segment_read want,
                                         struct pyr_error *reterr);
+
+/** Return how much memory @reader allocates for a buffer of @bytes. */
+size_t log_reader_memory_bytes(const struct log_reader *reader, size_t bytes);
 
 /** Release the batches of the last read, which may pin a mapped segment. Keeps the buffer. */
 void log_reader_release(struct log_reader *reader);

@@ -166,8 +166,8 @@ struct replica {
     uint8_t *deferred_data;
     struct bytes deferred_batches;
 
-    /* Number of running background jobs that read, repair or replace the files of the log. The
-     * writes in `saving` and `write` are not counted. */
+    /* Number of queued or running background jobs that read, repair or replace the files of the
+     * log. The writes in `saving` and `write` are not counted. */
     uint32_t reads;
     uint32_t streams_busy; /* One bit per follower, set while sending to it has pending work. */
     int64_t timed_end;     /* Leader: the offset whose commit latency is being measured, or 0. */

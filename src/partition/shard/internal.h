@@ -131,6 +131,13 @@ struct turn_queue {
     uint32_t taken_count;
 };
 
+/* The segment reads for other replicas. See partition/replica/peer_read.h. */
+struct shard_peer_reads {
+    struct list waiting; /* The reads that wait for memory, in the order in which they start. */
+    uint32_t running_count;
+    uint64_t bytes; /* The size of the buffers of the running and the finished reads. */
+};
+
 struct shard_flush {
     struct list dirty; /* The logs that have batches to write to segments. */
     uint64_t bytes;    /* Bytes that are ready to be written to segments, summed over all logs. */
@@ -353,6 +360,8 @@ struct shard {
     /* Owner: replica/timeout_queue.c. Limits how many leaders run their periodic quorum check at
      * once. */
     struct turn_queue leader_turns;
+    /* Owner: replica/peer_read.c. Limits the memory of the segment reads for other replicas. */
+    struct shard_peer_reads peer_reads;
     /* Owner: cleanup/retention.c. Progress of the removal of old segments. */
     struct shard_retention retention;
     /* Owner: cleanup/compaction.c. The running compactions, and when to start more. */

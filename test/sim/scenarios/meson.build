@@ -16,7 +16,7 @@ scenarios = {
   'access': ['node/access_fixture.c', 'node/test_access.c', 'node/test_access_rights.c'],
   'service': ['node/test_service.c', 'node/test_isolation.c', 'node/test_background.c', 'node/test_features.c',
     'node/test_producer_memory.c', 'node/test_segment_memory.c',
-    'node/test_memory.c'],
+    'node/test_memory.c', 'node/test_catch_up_memory.c'],
 
   'kafka_metadata': ['kafka/test_kafka_metadata.c'],
   'kafka_cluster': ['kafka/test_kafka_cluster.c'],
