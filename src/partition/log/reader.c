@@ -78,8 +78,7 @@ static enum pyr_err read_bounded(struct log_reader *reader,
             err = segment_view_read(view, &want, &reader->run, reterr);
         }
         bytes = reader->run.bytes_needed;
-        if (err != PYR_ERR_TOO_LARGE || bytes <= reader->buffer.count ||
- reader->has_fixed_buffer) {
+        if (err != PYR_ERR_TOO_LARGE || bytes <= reader->buffer.count || reader->has_fixed_buffer) {
             return err;
         }
         /* The memory budget approved only the initial buffer. If concurrent fetches all enlarged

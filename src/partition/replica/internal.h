@@ -233,6 +233,8 @@ struct replica {
     /* List of local segment reads on behalf of other replicas, at most one for each. They serve
      * peers that are repairing their logs, and observers (non-member replicas). */
     struct peer_read *repair_sources;
+    /* The throttle delays further reads for peers that copy segments until this time. */
+    uint64_t copy_throttled_until_ns;
     uint64_t start_retry_ns; /* When to retry advancing the log start, or UINT64_MAX. */
     /* On the leader: when it began waiting for the slowest voter in order to advance the log start
      * offset; 0 if it is not waiting. */

@@ -27,8 +27,9 @@ struct peer_read {
     /* The replica that gets the batches, if it is repairing its log or is an observer (a non-member
      * replica). Unset in a read for a follower. */
     struct replica_id to;
-    /* For a repair request: the earliest time at which the throttle allows sending the response. */
-    uint64_t send_ns;
+    /* The time at which the throttle allows this read to start, or 0 if the read does not wait for
+     * the throttle. Only reads for a peer that copies segments do. */
+    uint64_t start_ns;
     /* Next read in the replica's list: either `repair_sources` or `orphaned_reads`. */
     struct peer_read *next;
     struct list_node waiting_link; /* Link in the shard's queue of reads that wait for memory. */

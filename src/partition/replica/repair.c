@@ -976,8 +976,8 @@ uint64_t repair_due_ns(const struct replica *replica)
         due_ns = MIN(replica->damage_notice_ns, due_ns);
     }
     for (const struct peer_read *read = replica->repair_sources; read; read = read->next) {
-        if (read->send_ns > 0 && read->send_ns < due_ns) {
-            due_ns = read->send_ns;
+        if (read->start_ns > 0 && read->start_ns < due_ns) {
+            due_ns = read->start_ns;
         }
     }
     return due_ns;

@@ -86,6 +86,19 @@ struct peer_read *repair_source_add(struct replica *replica,
     return read;
 }
 
+/* Start @read for a repair request, unless the throttle delays it. The wait comes before the read,
+ * so that a delayed response holds no buffer. */
+static void start_or_delay_read(struct replica *replica, struct peer_read *read)
+{
+    if (read->message.as.repair.is_copy &&
+        replica->copy_throttled_until_ns > replica_now_ns(replica)) {
+        read->start_ns = replica->copy_throttled_until_ns;
+        replica_schedule(replica); /* The next step sets the replica's timer. */
+    } else {
+        peer_read_start(read);
+    }
+}
+
 void repair_on_request(struct replica *replica, const struct peer_msg *msg)
 {
     const struct consensus_repair *wanted = &msg->message.as.repair;
@@ -140,7 +153,7 @@ void repair_on_request(struct replica *replica, const struct peer_msg *msg)
     read->message.as.repair.cleaned_to = marks.cleaned_to;
     read->message.as.repair.purged_to = marks.purged_to;
     read->message.as.repair.marker_span = marks.marker_span;
-    peer_read_start(read);
+    start_or_delay_read(replica, read);
 }
 
 /* Send the data that @read has returned for a repair request. */
@@ -181,13 +194,16 @@ static void repair_send_response(struct replica *replica, const struct peer_read
                                                      .epoch = info->end.epoch};
     response->internal_count = run->internal_count;
     response->checksum = response->is_copy ? checksum_crc32c(0, msg.batches) : 0;
+    if (response->is_copy && msg.batches.count > 0) {
+        replica->copy_throttled_until_ns = throttle_schedule(
+            &replica->partition->shard->throttle, msg.batches.count, replica_now_ns(replica));
+    }
     repair_respond(replica, &read->to, &msg.message, msg.batches);
 }
 
 /* Return whether the batches that @read fetched for a peer's repair request may be sent now. */
 static bool source_is_ready(struct replica *replica, struct peer_read *read)
 {
-    struct partition *partition = replica->partition;
     if (read->message.kind != CONSENSUS_REPAIR) {
         return true;
     }
@@ -217,17 +233,17 @@ static bool source_is_ready(struct replica *replica, struct peer_read *read)
         peer_read_start(read);
         return false;
     }
-    if (read->send_ns == 0 && read->log.reader.run.data.count > 0) {
-        read->send_ns = throttle_schedule(&partition->shard->throttle,
-                                          read->log.reader.run.data.count, replica_now_ns(replica));
-    }
-    return read->send_ns <= replica_now_ns(replica);
+    return true;
 }
 
 void repair_source_step(struct replica *replica)
 {
     for (struct peer_read **link = &replica->repair_sources; *link;) {
         struct peer_read *read = *link;
+        if (read->start_ns > 0 && read->start_ns <= replica_now_ns(replica)) {
+            read->start_ns = 0;
+            peer_read_start(read);
+        }
         if (!read->is_done || !source_is_ready(replica, read)) {
             link = &read->next;
             continue;
