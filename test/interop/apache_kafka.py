@@ -29,6 +29,7 @@ HERE = Path(__file__).resolve().parent
 sys.dont_write_bytecode = not sys.pycache_prefix
 sys.path.insert(0, str(HERE.parent / "harness"))
 import harness  # noqa: E402
+import kafka_raw  # noqa: E402
 
 HOME = Path(os.environ.get("PYRALOG_INTEROP_CACHE", harness.ROOT / "build" / "interop")) / "kafka"
 JARS_SHA256 = {
@@ -41,6 +42,8 @@ LIBS = HOME / RELEASE
 COPY_GOAL = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies"
 CLUSTER_ID = "cHlyYWxvZy1pbnRlcm9wIQ"
 START_SECONDS_MAX = 300
+SEPARATE_CONTROLLER = 0  # The node id of a controller that is not a broker.
+INVALID_REPLICATION_FACTOR = 38
 # A test pays mostly for the startup of a JVM, so it uses only the first compiler tier and the simplest collector.
 JVM_FOR_TESTS = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto", "-XX:-UsePerfData", "-Xmx1g"]
 # The options of Kafka's own kafka-server-start.sh.
@@ -133,23 +136,32 @@ def count_brokers(port):
 
 
 class Cluster:
-    """A KRaft cluster of @count brokers, not yet started. Broker 1 is also the controller. @settings are broker properties."""
+    """A KRaft cluster of @count brokers, not yet started. @settings are properties for all nodes.
 
-    def __init__(self, count=1, settings=None, jvm=JVM_FOR_TESTS, parent=None):
+    The node @controller_id is the controller. That is a broker, or SEPARATE_CONTROLLER for a process of its own.
+    """
+
+    def __init__(self, count=1, settings=None, jvm=JVM_FOR_TESTS, parent=None, controller_id=1):
         install()
         self.directory = Path(tempfile.mkdtemp(prefix="apache-kafka-", dir=parent))
         self.ports = {number: harness.Port() for number in range(1, count + 1)}
         self.controller, self.jvm, self.processes = harness.Port(), jvm, {}
         self.bootstrap = ",".join(map(str, self.ports.values()))
-        for number, port in self.ports.items():
+        self.controller_id, self.node_ids = controller_id, sorted({controller_id, *self.ports})
+        for number in self.node_ids:
+            listeners = {}  # By role.
+            if number in self.ports:
+                listeners["broker"] = f"PLAINTEXT://{self.ports[number]}"
+            if number == controller_id:
+                listeners["controller"] = f"CONTROLLER://{self.controller}"
             write_properties(
                 self.directory / f"{number}.properties",
                 {
                     "node.id": number,
-                    "process.roles": "broker,controller" if number == 1 else "broker",
-                    "listeners": f"PLAINTEXT://{port}" + (f",CONTROLLER://{self.controller}" if number == 1 else ""),
+                    "process.roles": ",".join(listeners),
+                    "listeners": ",".join(listeners.values()),
                     "controller.listener.names": "CONTROLLER",
-                    "controller.quorum.voters": f"1@{self.controller}",
+                    "controller.quorum.voters": f"{controller_id}@{self.controller}",
                     "log.dirs": self.directory / f"data{number}",
                     "default.replication.factor": count,
                     "offsets.topic.replication.factor": count,
@@ -165,19 +177,21 @@ class Cluster:
             )
 
     def format(self):
+        properties = self.directory / f"{self.controller_id}.properties"
         subprocess.run(
-            java("kafka.tools.StorageTool", "format", "--cluster-id", CLUSTER_ID, "--config", self.directory / "1.properties"),
+            java("kafka.tools.StorageTool", "format", "--cluster-id", CLUSTER_ID, "--config", properties),
             stdout=subprocess.DEVNULL,
             check=True,
         )
-        for number in list(self.ports)[1:]:  # This is all that StorageTool writes for a broker that is not a controller.
+        # This is all that StorageTool writes for a broker that is not a controller.
+        for number in self.ports.keys() - {self.controller_id}:
             (self.directory / f"data{number}").mkdir()
             write_properties(
                 self.directory / f"data{number}" / "meta.properties", {"version": 1, "cluster.id": CLUSTER_ID, "node.id": number}
             )
 
     def launch(self, *numbers):
-        for number in numbers or self.ports:
+        for number in numbers or self.node_ids:
             with open(self.directory / f"{number}.log", "ab") as log:
                 words = java("kafka.Kafka", self.directory / f"{number}.properties", jvm=self.jvm)
                 self.processes[number] = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
@@ -186,6 +200,9 @@ class Cluster:
         """Format the data directories, launch the brokers, and wait until each of them knows all others."""
         self.format()
         self.launch()
+        self.wait_ready()
+
+    def wait_ready(self):
         for number in self.ports:
             harness.wait_for(f"Kafka broker {number} is ready", lambda: self.is_ready(number), START_SECONDS_MAX)
 
@@ -194,6 +211,26 @@ class Cluster:
             self.processes[number].kill()
         for number in numbers:
             self.processes[number].wait()
+
+    def restart(self):
+        """Kill the brokers, launch them again once the separate controller has fenced them, and wait until they are ready.
+
+        A broker of Kafka 4.4.0 that returns sooner still finds itself as the leader in the metadata, and resumes the commits that
+        the kill has interrupted. When it is then fenced, it assumes that the partitions without a leader were deleted, and skips
+        their markers. If it records such a commit as complete before it resigns as the coordinator, the transaction hangs.
+        """
+        assert self.controller_id == SEPARATE_CONTROLLER
+        self.kill(*self.ports)
+        harness.wait_for("Kafka's controller has fenced the brokers", self.are_brokers_fenced)
+        self.launch(*self.ports)
+        self.wait_ready()
+
+    def are_brokers_fenced(self):
+        """Return whether the controller has fenced all brokers. It then finds no broker for a new topic."""
+        wanted = {"name": "probe", "num_partitions": 1, "replication_factor": 1}
+        with kafka_raw.Connection(str(self.controller)) as connection:
+            response = connection.call("create_topics", timeout_ms=60000, validate_only=True, topics=[wanted])
+        return response["topics"][0]["error_code"] == INVALID_REPLICATION_FACTOR
 
     def is_ready(self, number):
         if self.processes[number].poll() is not None:

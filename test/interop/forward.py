@@ -52,7 +52,7 @@ ACLS = [
 
 
 class Center(apache_kafka.Cluster):
-    """One broker. The test uses its loopback listener as a superuser, and the sites log in at CENTER."""
+    """One broker and a separate controller. The test uses the broker's loopback listener as a superuser, and the sites log in at CENTER."""
 
     def __init__(self):
         super().__init__(
@@ -69,9 +69,10 @@ class Center(apache_kafka.Cluster):
                 "broker.heartbeat.interval.ms": 500,
                 "broker.session.timeout.ms": 4000,
             },
+            controller_id=apache_kafka.SEPARATE_CONTROLLER,
         )
         with open(self.directory / "1.properties", "a") as properties:  # The last value of a key counts.
-            properties.write(f"listeners=PLAINTEXT://{self.bootstrap},CONTROLLER://{self.controller},SITES://{CENTER}\n")
+            properties.write(f"listeners=PLAINTEXT://{self.bootstrap},SITES://{CENTER}\n")
 
     def call(self, api, version=None, **fields):
         with kafka_raw.Connection(self.bootstrap) as connection:
@@ -97,11 +98,6 @@ class Center(apache_kafka.Cluster):
     def create_topic(self, topic, configs=()):
         wanted = {"name": topic, "num_partitions": PARTITIONS, "replication_factor": 1, "configs": configs}
         assert not self.call("create_topics", timeout_ms=60000, topics=[wanted])["topics"][0]["error_code"]
-
-    def restart(self):
-        self.kill(1)
-        self.launch()
-        harness.wait_for("Kafka is ready again", lambda: self.is_ready(1))
 
     def has_open_transaction(self, site, topic):
         """Return whether @topic has records of a transaction of @site that is still open."""

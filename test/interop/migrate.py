@@ -106,9 +106,7 @@ def move_under_load(kafka, cluster):
             cluster.kill(1)
             await_records(migration)
             cluster.launch(1)
-            kafka.kill(1)
-            kafka.launch()
-            harness.wait_for("Kafka is back", lambda: kafka.is_ready(1), apache_kafka.START_SECONDS_MAX)
+            kafka.restart()
             await_records(migration)
         with Migration([*words, "--cutover"]) as early:
             assert "still receives records" in early.finish(succeeds=False).errors(), early.errors()
@@ -196,7 +194,7 @@ def prepare(bootstrap):
 
 
 def run(target, report):
-    with apache_kafka.Cluster(1, KAFKA_SETTINGS) as kafka:
+    with apache_kafka.Cluster(1, KAFKA_SETTINGS, controller_id=apache_kafka.SEPARATE_CONTROLLER) as kafka:
         kafka.start()
         prepare(kafka.bootstrap)
         report.functions([move_under_load, same_records, same_metadata], kafka, target.cluster)
