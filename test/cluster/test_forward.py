@@ -19,6 +19,7 @@ import urllib.request
 from pathlib import Path
 
 import harness
+import kafka_raw
 import rdkafka
 from migration import Migration
 from test_backup import SECONDS_MAX, objects, run
@@ -451,6 +452,32 @@ class Outages(ForwardCase):
             self.await_no_lag(forwarder, 0)
             self.assertEqual(self.values("doubt"), numbered(0, first + 100))
             self.stop(forwarder)
+
+    def test_hanging_transaction(self):
+        """forward: if an open transaction hides the outcome of a commit, the forwarder names that cause, and waits"""
+        self.create("hanging", numbered(0, 100))
+        self.link.cut = "request"
+        forwarder = self.forward("hanging", "--exactly-once")
+        wait_for("the link is cut", lambda: not self.link.cut)
+        forwarder.process.kill()
+        forwarder.process.wait()
+        self.link.is_up = True
+
+        # The forwarder's group has the name of its transactional id. Another producer leaves an uncommitted offset in it.
+        with kafka_raw.Connection(self.to) as connection:
+            rows = connection.call("list_transactions", 0)["transaction_states"]
+        (group_id,) = (row["transactional_id"] for row in rows if ".hanging." in row["transactional_id"])
+        with (
+            rdkafka.Consumer(self.to, {"group.id": group_id}) as group,
+            rdkafka.TransactionalProducer(self.to, "stuck", {"transaction.timeout.ms": 600000}) as producer,
+        ):
+            producer.begin()
+            producer.send_offsets(group, {("hanging", 0): 0})
+            forwarder = self.forward("hanging", "--exactly-once")
+            self.await_message(forwarder, "kafka-transactions.sh find-hanging")
+            producer.abort()
+        self.await_no_lag(forwarder, 100)
+        self.assertEqual([record.value for record in read(self.to, "hanging", 100)], numbered(0, 100))
 
     def test_waiting_is_cheap(self):
         """forward: waiting for a slow link takes little CPU time"""

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "admin/format.h"
+#include "base/time_units.h"
 #include "record/schema_id.h"
 
 enum {
@@ -579,6 +580,7 @@ enum pyr_err center_read_offsets(struct center *center,
     const struct librdkafka *rd = &center->rd;
     rd_kafka_conf_t *conf = rd->conf_dup(center->conf);
     rd_kafka_t *consumer = NULL;
+    const char *action = "read the outcome of the last transaction at the center";
 
     (void)librdkafka_set(rd, conf, "group.id", center->id, NULL);
     TRY(create_center_client(center, RD_KAFKA_CONSUMER, conf, &consumer, reterr));
@@ -591,6 +593,15 @@ enum pyr_err center_read_offsets(struct center *center,
             code = partitions->elems[index].err;
         }
     }
-    return center_check(center, code, "read the outcome of the last transaction at the center",
-                        reterr);
+    /* While an open transaction has offsets of the group, the broker responds with
+     * UNSTABLE_OFFSET_COMMIT, and librdkafka retries until its timeout. The forwarder has already
+     * ended its own transaction, so the coordinator has probably lost track of this one. */
+    if (code == RD_KAFKA_RESP_ERR__TIMED_OUT || code == RD_KAFKA_RESP_ERR_UNSTABLE_OFFSET_COMMIT) {
+        return err_set(reterr, PYR_ERR_TIMEOUT,
+                       "cannot %s within %d s: unless the link is down, the transaction probably "
+                       "hangs there; find it with 'kafka-transactions.sh find-hanging', and abort "
+                       "it with 'kafka-transactions.sh abort', in __consumer_offsets last",
+                       action, (int)(CENTER_CALL_MS / MS_PER_S));
+    }
+    return center_check(center, code, action, reterr);
 }
