@@ -70,6 +70,7 @@ enum pyr_err shard_wal_open(struct io_loop *loop,
                                   .shard = given->index,
                                   .may_create = may_create,
                                   .file_bytes = given->wal_file_bytes,
+                                  .file_bytes_initial = given->wal_file_bytes_initial,
                                   .files_max = given->wal_files_max,
                                   .depth = given->wal_depth,
                                   .flush_ns = given->flush_ns,
@@ -268,6 +269,16 @@ enum pyr_err shard_save(struct shard *shard, struct pyr_error *reterr)
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a checkpoint");
     }
     return PYR_OK;
+}
+
+static bool shard_wal_has_shrunk(const struct shard *shard)
+{
+    return !wal_is_shrinking(shard->wal);
+}
+
+void shard_await_wal_shrink(struct shard *shard)
+{
+    shard_run_until(shard, shard_wal_has_shrunk);
 }
 
 void shard_close(struct shard *shard)

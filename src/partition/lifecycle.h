@@ -140,6 +140,9 @@ MUST_CHECK enum pyr_err shard_wal_open(struct io_loop *loop,
  */
 MUST_CHECK enum pyr_err shard_save(struct shard *shard, struct pyr_error *reterr);
 
+/** Wait until the unused WAL files of @shard have shrunk to fit the free disk space. Blocks. */
+void shard_await_wal_shrink(struct shard *shard);
+
 /** Call after opening @partition. If no checkpoint lists the log yet, request one, because a
  * damaged partition.metadata file can be rebuilt only from a checkpoint. Return whether that file
  * was rebuilt when the log was loaded; later calls return false. */

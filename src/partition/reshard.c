@@ -19,6 +19,9 @@
 #include "partition/datadir/ballast.h"
 #include "partition/shard/internal.h"
 
+/* The length to which unused WAL files shrink while the shards change. They grow again later. */
+#define SHORT_WAL_FILE_BYTES ((uint64_t)(128 * KIB))
+
 /* The contents of the first checkpoint of one new shard's WAL: an entry for each of its logs. */
 struct checkpoint_body {
     uint8_t *data;
@@ -94,7 +97,12 @@ static enum pyr_err collect_shard(struct reshard *reshard,
     found.partitions = 0;
     found.segments = 0;
     shard_report_add(report, &found);
+
+    /* Saving the records takes disk space. The WAL first frees its spare files' space for that, and
+     * afterward the space that the records had, which the next shard may need. */
+    shard_await_wal_shrink(shard);
     enum pyr_err err = shard_save(shard, reterr);
+    shard_await_wal_shrink(shard);
     for (struct partition *at = shard->partitions; err == PYR_OK && at; at = at->next) {
         err = collect_entry(reshard, at, reterr);
     }
@@ -381,9 +389,10 @@ enum pyr_err reshard_run(struct io_loop *loop,
                               .shards = shards,
                               .wal_generation = dir->wal_generation + 1};
     reshard.options.scrub_bytes_per_s = 0;
-    /* Preallocate as little as possible. The old shards take no more appends, and a new file in
-     * each of their WALs could use up the disk. */
+    /* Preallocate as little as possible. The old shards take no more appends, so their WAL files
+     * can shrink, which makes space for the records that are not in segments yet. */
     reshard.options.spare_bytes = 1;
+    reshard.options.wal_file_bytes_initial = SHORT_WAL_FILE_BYTES;
     /* The new WALs are written before the old ones are removed, and the disk may be full. So
      * release the disk space that the ballast file reserves; the node allocates it again later. */
     if (ballast_bytes(dir) > 0) {

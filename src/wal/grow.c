@@ -55,6 +55,12 @@ void wal_set_free_space(struct wal *wal, uint64_t bytes)
     growth->oversize_bytes = oversize;
 }
 
+bool wal_is_shrinking(const struct wal *wal)
+{
+    /* The flag stays set until no further file can shrink. */
+    return wal->growth.is_shrink_due && wal->is_preparing;
+}
+
 uint64_t wal_new_file_bytes(const struct wal *wal)
 {
     return MIN(wal->options.file_bytes_initial, wal->identity.file_bytes);

@@ -386,6 +386,10 @@ void wal_set_low_space(struct wal *wal, bool is_low_space);
  * that, unless an entry needs more, and shrink as the disk fills. */
 void wal_set_free_space(struct wal *wal, uint64_t bytes);
 
+/** Return whether @wal is still shrinking files after wal_set_free_space() or a checkpoint. It is
+ * not while it waits to retry a failed resize. */
+bool wal_is_shrinking(const struct wal *wal);
+
 /** Return whether fewer than `depth` WAL writes are in flight, so that a new one would be submitted
  * at once. While this is false, callers can keep batching. */
 bool wal_can_flush(const struct wal *wal);

@@ -101,8 +101,10 @@ class DiskErrors(unittest.TestCase):
 
     def test_less_memory_on_a_full_disk(self):
         """disk errors: a full disk does not keep a crashed node from reducing its shards"""
+        # Seven shards are the default with eight cores. The long buffer time leaves many records unflushed at the crash.
+        settings = {"storage.shards": 7, "storage.cache_config.max_buffer_time_ms": 600000}
         try:
-            cluster = harness.Cluster(1, {"storage.shards": 7}, {1: 200 << 20})  # As on a machine with eight cores.
+            cluster = harness.Cluster(1, settings, {1: 200 << 20})
         except (OSError, subprocess.CalledProcessError):
             self.skipTest("a disk of its own needs root and a loop device")
         node = cluster.nodes[1]

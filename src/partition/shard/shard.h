@@ -35,8 +35,10 @@ struct shard_options {
     /* How long appended data stays in the write cache before it is flushed to a segment. */
     uint64_t buffer_time_ns;
     uint64_t wal_file_bytes; /* Size of each WAL file; 0 selects the default. */
-    uint32_t wal_files_max;  /* Maximum number of WAL files; 0 selects the default. */
-    uint32_t wal_depth;      /* Maximum number of WAL writes in flight; 0 selects the default. */
+    /* The length of a new WAL file, and the least to which one shrinks; 0 selects the default. */
+    uint64_t wal_file_bytes_initial;
+    uint32_t wal_files_max; /* Maximum number of WAL files; 0 selects the default. */
+    uint32_t wal_depth;     /* Maximum number of WAL writes in flight; 0 selects the default. */
     /* A batch of at least this size is written directly to its segment instead of to the WAL
      * (log/bypass.h). 0 disables this. */
     uint64_t bypass_bytes;
