@@ -138,6 +138,16 @@ def mutate(rng, schema):
     return root[0]
 
 
+def verdict_of(status, response):
+    """Return whether a verbose compatibility check found the schema compatible, or None if it is invalid.
+
+    Like Confluent's registry, a verbose check reports an invalid schema as a message, and not as an error.
+    """
+    if status == 422 or any(message.startswith("Invalid schema") for message in response["messages"]):
+        return None
+    return response["is_compatible"]
+
+
 def avro_pairs(api, _):
     """Avro's library and the registry agree on which generated schemas are valid, and which pairs are compatible"""
     rng = random.Random(SEED)
@@ -146,7 +156,7 @@ def avro_pairs(api, _):
     for number, ((writer, reader), expected) in enumerate(zip(pairs, verdicts, strict=True)):
         api.call("POST", f"/subjects/pair{number // 5}/versions", {"schema": json.dumps(writer)})
         status, found = api.send("POST", f"/compatibility/subjects/pair{number // 5}/versions?verbose=true", {"schema": json.dumps(reader)})
-        if (None if status == 422 else found["is_compatible"]) != expected:
+        if verdict_of(status, found) != expected:
             wrong.append(
                 (len(str(reader)), f"writer {json.dumps(writer)}\nreader {json.dumps(reader)}\nAvro: {expected}; Pyralog: {found}")
             )
