@@ -507,6 +507,10 @@ MUST_CHECK enum pyr_err consensus_force_reconfigure(struct consensus *consensus,
  * responded. */
 uint32_t consensus_unresponsive_voters(const struct consensus *consensus);
 
+/** Return a bitmask of the voters that no quorum counts, because an operator has declared them lost
+ * and too few others remain. */
+uint32_t consensus_uncounted_voters(const struct consensus *consensus);
+
 /** Return whether the log may lack records that were acknowledged before fsync and lost in a
  * crash. */
 bool consensus_is_recovering(const struct consensus *consensus);

@@ -49,6 +49,20 @@ void force_reconfigure_apply(const struct consensus *consensus, struct quorum_se
     ASSERT(set->halves[0].voter_count >= 1);
 }
 
+uint32_t consensus_uncounted_voters(const struct consensus *consensus)
+{
+    const struct quorum_set *set = &consensus->set;
+    uint32_t uncounted = excluded_mask(consensus, set);
+
+    for (int32_t index = 0; index < set->half_count; index++) {
+        const struct quorum_half *half = &set->halves[index];
+        for (int32_t voter = 0; voter < half->voter_count; voter++) {
+            uncounted &= ~(UINT32_C(1) << half->members[voter]);
+        }
+    }
+    return uncounted;
+}
+
 static bool contains_node(struct node_id node, const struct node_id *nodes, int32_t count)
 {
     bool is_there = false;

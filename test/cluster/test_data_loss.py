@@ -126,6 +126,33 @@ class Loss(unittest.TestCase):
         self.succeed("produce", "orders", lines="b\n")
         self.assertEqual(self.succeed("consume", "orders"), "a\nb\n")
 
+    def test_advice_after_forced_election(self):
+        """loss: after a forced election, `why` reports the reduced quorum, and warns against the old disks"""
+
+        def has_leaders():
+            self.cluster.type("cluster", "elect", "--without=2,3", "--accept-loss")
+            problems = self.cluster.health.problems() or []
+            reduced = " ".join(problem["what"] for problem in problems if problem["kind"] == "quorum_reduced")
+            return "orders-0" in reduced and "__meta-0" in reduced and json.dumps(problems)
+
+        self.succeed("topic", "create", "orders")
+        self.succeed("produce", "orders", lines="a\n")
+        self.wait_healthy()
+        self.cluster.kill(2, 3)
+
+        said = harness.wait_for("all partitions continue on node 1", has_leaders, SECONDS_MAX)
+        self.assertIn("Before node 3 returns, move its data directory aside", said)
+        self.assertNotRegex(said, "original disk|systemctl start")
+        self.succeed("produce", "orders", lines="b\n")
+
+        self.cluster.launch(2)  # Against the advice. It cannot elect a second leader without node 3.
+        self.wait_why("Node 2 is excluded from the quorum", "start it with an empty one")
+        self.cluster.health.follow_advice()
+        self.wait_healthy()
+        receipt = json.loads(self.succeed("produce", "--json", "orders", lines="c\n").splitlines()[0])
+        self.assertGreaterEqual(receipt["replicas_durable"], 2)
+        self.assertEqual(self.succeed("consume", "orders"), "a\nb\nc\n")
+
     def test_consumer_is_notified(self):
         """loss: a consumer is notified that records it read were lost, even after the log has regrown"""
         self.succeed("topic", "create", "orders")

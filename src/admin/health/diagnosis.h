@@ -171,6 +171,9 @@ void diagnose_partitions(const struct diagnosis *diagnosis);
 /** Return whether @node reports a problem with @cause. */
 bool node_reports_cause(const struct view_node *node, enum problem_cause cause);
 
+/** Return whether a forced election has continued without @node, which is down. */
+bool node_is_declared_lost(const struct view *view, struct node_id node);
+
 /** Return whether @partition lacks a leader, or the replicas that appends need. */
 bool partition_lacks_quorum(const struct view *view, const struct snapshot_partition *partition);
 

@@ -56,7 +56,9 @@ static void report_node_down(const struct diagnosis *diagnosis, const struct vie
     enum rule_id rule = is_heard ? RULE_NODE_SEEN_BY_PEERS : RULE_NODE_SILENT;
     struct phrase silence = {""};
 
-    if (is_refused) {
+    if (!is_heard && node_is_declared_lost(view, node->row->node)) {
+        rule = RULE_NODE_DECLARED_LOST;
+    } else if (is_refused) {
         rule = RULE_NODE_NOT_RUNNING;
     } else if (node->refusal == CLIENT_REFUSED_AT_LIMIT) {
         rule = RULE_NODE_FULL;

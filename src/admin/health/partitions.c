@@ -71,6 +71,26 @@ bool replica_serves(const struct view *view, const struct view_replica *replica)
                                  : node_is_seen_by_peers(view, replica->node);
 }
 
+/* Return whether the leader of @partition has a smaller quorum since a forced election. */
+static bool has_reduced_quorum(const struct snapshot_partition *partition)
+{
+    const struct view_replica *leader = view_find_leader(partition);
+    return leader && leader->status.excluded.value > 0;
+}
+
+bool node_is_declared_lost(const struct view *view, struct node_id node)
+{
+    /* A leader reports only one of the excluded nodes. But a forced election leaves so few voters
+     * that the leader needs them all, so a voter that is down must be an excluded one. */
+    for (uint32_t index = 0; index < view->partition_count; index++) {
+        const struct snapshot_partition *partition = &view->partitions[index];
+        if (has_reduced_quorum(partition) && view_replica(partition, node)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 const struct snapshot_partition *partition_before(const struct diagnosis *diagnosis,
                                                   const struct snapshot_partition *partition)
 {
@@ -213,6 +233,9 @@ static enum trouble trouble_of(const struct view *view, const struct snapshot_pa
 {
     if (partition->leader.value == 0) {
         return TROUBLE_LEADER;
+    }
+    if (has_reduced_quorum(partition)) {
+        return TROUBLE_NONE; /* report_reduced_quorums() has the advice for this case. */
     }
     return available_count(view, partition) < copies_needed(partition) ? TROUBLE_APPENDS
                                                                        : TROUBLE_NONE;
@@ -700,6 +723,43 @@ static void report_single_replicas(const struct diagnosis *diagnosis)
     }
 }
 
+/* Return whether the leader of @partition does not count the voter on @node, and the node is not
+ * already replacing that voter with a new disk. */
+static bool awaits_new_disk(const struct snapshot_partition *partition, struct node_id node)
+{
+    const struct view_replica *leader = view_find_leader(partition);
+    const struct view_replica *replica = view_replica(partition, node);
+
+    if (!leader || !replica || !node_id_equal(leader->status.excluded, node)) {
+        return false;
+    }
+    bool has_old_replica =
+        replica->has_response && !replica->status.is_learner && !replica->status.is_joining;
+    return !leader->status.is_changing && (!replica->is_up || has_old_replica);
+}
+
+/* Report the partitions that have not regained their quorum after a forced election. */
+static void report_reduced_quorums(const struct diagnosis *diagnosis)
+{
+    const struct view *view = diagnosis->now;
+
+    for (uint32_t number = 0; number < view->response->node_count; number++) {
+        struct node_id node = view->nodes[number].row->node;
+        struct group group = {.count = 0};
+        for (uint32_t index = 0; index < diagnosis->count; index++) {
+            const struct snapshot_partition *partition =
+                &view->partitions[diagnosis->first + index];
+            const struct snapshot_partition *before = partition_before(diagnosis, partition);
+            if (before && awaits_new_disk(before, node) && awaits_new_disk(partition, node)) {
+                group_add(&group, partition);
+            }
+        }
+        if (group.count > 0) {
+            REPORT(diagnosis, RULE_QUORUM_REDUCED, node, name_group(&group).text);
+        }
+    }
+}
+
 void diagnose_partitions(const struct diagnosis *diagnosis)
 {
     const struct view *view = diagnosis->now;
@@ -712,5 +772,6 @@ void diagnose_partitions(const struct diagnosis *diagnosis)
         report_failed_replicas(diagnosis, &view->partitions[index]);
         report_stalled_appends(diagnosis, &view->partitions[index]);
     }
+    report_reduced_quorums(diagnosis);
     report_single_replicas(diagnosis);
 }

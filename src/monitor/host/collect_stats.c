@@ -92,6 +92,9 @@ struct reported_replica hosted_collect_replica(const struct hosted_partition *ho
     if (awaited != 0) {
         replica.awaited = status.voters->members[__builtin_ctz(awaited)].node;
     }
+    if (elections.uncounted != 0) {
+        replica.excluded = status.voters->members[__builtin_ctz(elections.uncounted)].node;
+    }
     collect_error(hosted, &replica);
     replica.role_name = role_name(&replica);
     partition_collect_log(hosted->partition, &replica);

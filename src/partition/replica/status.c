@@ -58,7 +58,8 @@ struct replica_elections replica_elections(const struct replica *replica)
         .is_recovering = is_recovering,
         .may_lack_data = is_recovering || consensus->rollback.is_checking || has_lost_tail,
         .awaited = consensus_awaited_voters(consensus),
-        .unresponsive = consensus_unresponsive_voters(consensus)};
+        .unresponsive = consensus_unresponsive_voters(consensus),
+        .uncounted = consensus_uncounted_voters(consensus)};
 }
 
 struct replica_storage replica_storage(const struct replica *replica)

@@ -66,6 +66,8 @@ struct replica_elections {
     /* Bit mask of the voters that this replica is waiting for in crash recovery, and that have
      * never responded. */
     uint32_t unresponsive;
+    /* Bit mask of the voters that no quorum counts since a forced election. */
+    uint32_t uncounted;
 };
 
 struct replica_storage {
