@@ -50,8 +50,10 @@ void applier_step(struct applier *applier)
 {
     struct partition *partition = applier->hosted->partition;
     struct pyr_error error;
-    bool has_more = !applier->is_reading && applier->retry_ns <= applier->hosted->broker->now_ns;
-    while (has_more) {
+    bool has_more = !applier->is_reading;
+
+    /* A failure also ends the loop if the batches before it were applied. */
+    while (has_more && applier->retry_ns <= applier->hosted->broker->now_ns) {
         int64_t offset = applier->end(applier->ctx);
         struct partition_view view;
         if (offset == 0) {
