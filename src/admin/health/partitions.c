@@ -738,25 +738,20 @@ static bool awaits_new_disk(const struct snapshot_partition *partition, struct n
     return !leader->status.is_changing && (!replica->is_up || has_old_replica);
 }
 
-/* Report the partitions that have not regained their quorum after a forced election. */
-static void report_reduced_quorums(const struct diagnosis *diagnosis)
+/* Report the partitions whose leaders have not counted @node since a forced election. */
+static void report_reduced_quorums(const struct diagnosis *diagnosis, struct node_id node)
 {
-    const struct view *view = diagnosis->now;
+    struct group group = {.count = 0};
 
-    for (uint32_t number = 0; number < view->response->node_count; number++) {
-        struct node_id node = view->nodes[number].row->node;
-        struct group group = {.count = 0};
-        for (uint32_t index = 0; index < diagnosis->count; index++) {
-            const struct snapshot_partition *partition =
-                &view->partitions[diagnosis->first + index];
-            const struct snapshot_partition *before = partition_before(diagnosis, partition);
-            if (before && awaits_new_disk(before, node) && awaits_new_disk(partition, node)) {
-                group_add(&group, partition);
-            }
+    for (uint32_t index = diagnosis->first; index < diagnosis->first + diagnosis->count; index++) {
+        const struct snapshot_partition *partition = &diagnosis->now->partitions[index];
+        const struct snapshot_partition *before = partition_before(diagnosis, partition);
+        if (before && awaits_new_disk(before, node) && awaits_new_disk(partition, node)) {
+            group_add(&group, partition);
         }
-        if (group.count > 0) {
-            REPORT(diagnosis, RULE_QUORUM_REDUCED, node, name_group(&group).text);
-        }
+    }
+    if (group.count > 0) {
+        REPORT(diagnosis, RULE_QUORUM_REDUCED, node, name_group(&group).text);
     }
 }
 
@@ -772,6 +767,8 @@ void diagnose_partitions(const struct diagnosis *diagnosis)
         report_failed_replicas(diagnosis, &view->partitions[index]);
         report_stalled_appends(diagnosis, &view->partitions[index]);
     }
-    report_reduced_quorums(diagnosis);
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
+        report_reduced_quorums(diagnosis, view->nodes[index].row->node);
+    }
     report_single_replicas(diagnosis);
 }

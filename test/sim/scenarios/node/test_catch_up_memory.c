@@ -114,6 +114,17 @@ static void fill_memory(struct io *io)
     }
 }
 
+/* Sample the memory of the leaders' nodes, and fill it up again if the case asks for that. */
+static void watch_leaders(struct fixture *fixture)
+{
+    for (int32_t number = 0; number < LAGGING; number++) {
+        sample_memory(fixture, io_of(fixture, number));
+        if (fixture->keeps_memory_full) {
+            fill_memory(io_of(fixture, number));
+        }
+    }
+}
+
 /* Start the node LAGGING, wait until it has every record, and destroy the cluster. The leaders'
  * disks are slow, so that their reads overlap. */
 static void catch_up(struct fixture *fixture)
@@ -127,12 +138,7 @@ static void catch_up(struct fixture *fixture)
     while (!has_caught_up(fixture)) {
         CHECK(cluster_sim_now_ns(fixture->cluster) < deadline_ns);
         cluster_sim_run(fixture->cluster, NS_PER_MS);
-        for (int32_t number = 0; number < LAGGING; number++) {
-            sample_memory(fixture, io_of(fixture, number));
-            if (fixture->keeps_memory_full) {
-                fill_memory(io_of(fixture, number));
-            }
-        }
+        watch_leaders(fixture);
     }
     cluster_sim_destroy(fixture->cluster);
 }
