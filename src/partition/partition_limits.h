@@ -164,6 +164,17 @@ ASSERT_STATIC(FLUSH_BACKLOG_SHARE < FLUSH_DEFERRED_SHARE, "deferred data alone i
  * its WAL for weeks. */
 #define CHECKPOINT_AGE_NS_MAX UINT64_C(3600000000000)
 
+/* The number of files that have a checkpoint's size: its two copies, and the space that is
+ * preallocated for the next two (TWIN-3). */
+#define CHECKPOINT_FILES 4U
+
+/* Batches of up to this size in a checkpoint are worth neither a wait nor another checkpoint. */
+#define CHECKPOINT_SLACK_BYTES ((uint64_t)MIB)
+
+/* Longest time from its start that a checkpoint waits for batches to commit, if storing them would
+ * use the disk's reserve. Appends to all logs may have to wait as long for space in the WAL. */
+#define CHECKPOINT_COMMIT_WAIT_NS UINT64_C(2000000000)
+
 /* Before a checkpoint is written, the logs that it covers must be synced. To sync several in
  * parallel, it examines up to this many logs at a time, starting at the first unsynced one. */
 #define CHECKPOINT_LOOK_AHEAD 64

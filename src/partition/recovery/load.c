@@ -786,6 +786,7 @@ enum pyr_err log_load_add_to_shard(struct log_load *load,
     /* The batches just loaded into the cache were stored in the checkpoint file itself, so they are
      * already durable. */
     partition->offset_durable = partition->offset_end;
+    shard->checkpoint.stored_bytes += load->state.cached.count;
     logs_add(shard, partition);
     int64_t committed = load->state.inline_committed;
     if (committed > partition->offset_committed && committed <= partition->offset_end) {

@@ -10,7 +10,10 @@
  * the data that those segments already hold.
  *
  * Uncommitted batches cannot be flushed (PAR-9). Waiting for them would let one unavailable quorum
- * fill the WAL for all logs, so they are copied into the log's checkpoint entry instead.
+ * fill the WAL for all logs, so they are copied into the log's checkpoint entry instead. On disk
+ * they then take CHECKPOINT_FILES times their size. So if they are large, another checkpoint
+ * releases that space once they have committed. If that space would come out of the disk's reserve,
+ * the checkpoint first gives them a short time to commit.
  */
 #include "base/assert.h"
 #include "base/mutant.h"
@@ -19,13 +22,25 @@
 #include "partition/shard/internal.h"
 #include "partition/state/state.h"
 
+/* Return the size of the cached batches that cannot be flushed yet. A checkpoint that starts now
+ * stores no more than these. */
+static uint64_t unflushable_bytes(const struct shard *shard)
+{
+    return shard->cache.bytes_unwritten - shard->flush.bytes;
+}
+
 /* Return whether a checkpoint would store more than one WAL write's worth of uncommitted batches.
  * The disk would then write them a third time, while appends are already waiting for it. */
 static bool checkpoint_is_costly(const struct shard *shard)
 {
-    uint64_t uncommitted_bytes = shard->cache.bytes_unwritten - shard->flush.bytes;
+    return unflushable_bytes(shard) > WAL_FLUSH_BYTES_TARGET_DEFAULT;
+}
 
-    return uncommitted_bytes > WAL_FLUSH_BYTES_TARGET_DEFAULT;
+/* Return whether a new checkpoint would be much smaller than the last one. It must be less than
+ * half as large, so that a steady stream of appends cannot cause one checkpoint after another. */
+static bool checkpoint_is_oversized(const struct shard *shard)
+{
+    return shard->checkpoint.stored_bytes > 2 * unflushable_bytes(shard) + CHECKPOINT_SLACK_BYTES;
 }
 
 void shard_checkpoint_on_wal_full(struct shard *shard, enum pyr_err err)
@@ -317,6 +332,30 @@ static size_t copy_cached_batches(const struct partition *partition, uint8_t *da
     return bytes;
 }
 
+/* Return the size of the batches that the running checkpoint would store if it were written now. */
+static uint64_t bytes_to_store(const struct shard *shard)
+{
+    uint64_t bytes = 0;
+    for (const struct partition *at = shard->partitions; at; at = at->next) {
+        bytes += copy_cached_batches(at, NULL);
+    }
+    return bytes;
+}
+
+/* Return whether the running checkpoint, whose logs are flushed, should wait for its batches to
+ * commit, because storing them would use the disk's reserve. */
+static bool should_wait_for_commit(const struct shard *shard)
+{
+    const struct shard_checkpoint *checkpoint = &shard->checkpoint;
+    bool has_time = io_now_mono_ns(shard->io) < checkpoint->start_ns + CHECKPOINT_COMMIT_WAIT_NS;
+    if (!has_time || shard->is_stopping || shard->disk_spare_bytes == 0) {
+        return false;
+    }
+    /* The files already have the space for as many bytes as the last checkpoint stored. */
+    uint64_t growth_max = MAX(shard->disk_spare_bytes / CHECKPOINT_FILES, CHECKPOINT_SLACK_BYTES);
+    return bytes_to_store(shard) > checkpoint->stored_bytes + growth_max;
+}
+
 size_t checkpoint_entry_write(const struct partition *partition,
                               const struct log_state *state,
                               uint8_t *data)
@@ -461,6 +500,7 @@ static enum pyr_err checkpoint_body_build(struct shard *shard, struct bytes_mut 
         position += checkpoint_entry_write(partition, &state, data + position);
     }
     ASSERT(position == bytes);
+    shard->checkpoint.stored_bytes = bytes_to_store(shard);
     *ret_body = (struct bytes_mut){data, bytes};
     return PYR_OK;
 }
@@ -574,6 +614,9 @@ void shard_checkpoint_step(struct shard *shard)
         if (wal_needs_lost_file(shard->wal) && !shard->is_stopping) {
             shard_checkpoint_request(shard);
         }
+        if (checkpoint_is_oversized(shard) && !shard->is_stopping) {
+            checkpoint_request_paced(shard);
+        }
         bool must_wait = shard->checkpoint.retry_ns != 0 &&
                          io_now_mono_ns(shard->io) < shard->checkpoint.retry_ns;
         if (must_wait || !checkpoint_is_due(shard)) {
@@ -584,7 +627,7 @@ void shard_checkpoint_step(struct shard *shard)
     }
     bool is_paused = flush_is_paused(shard, io_now_mono_ns(shard->io));
     if (shard->checkpoint.state == SHARD_CHECKPOINT_FLUSHING && !is_paused &&
-        checkpoint_flush(shard)) {
+        checkpoint_flush(shard) && !should_wait_for_commit(shard)) {
         checkpoint_write(shard);
     }
     if (shard->checkpoint.state == SHARD_CHECKPOINT_WRITING &&

@@ -178,6 +178,9 @@ struct shard_checkpoint {
     /* Bytes that were written to the WAL although they could have gone directly to a segment. A
      * segment accepts such direct writes only after a checkpoint has recorded it (PAR-12). */
     uint64_t bypass_missed_bytes;
+    /* Signal: the size of the batches that the newest checkpoint stores. Recovery adds those that
+     * it loads. */
+    uint64_t stored_bytes;
 };
 
 /* While a large WAL write keeps the disk busy, new small batches are held back in order to be
@@ -264,9 +267,11 @@ struct shard {
     uint64_t progress;
     struct file_cache files;
     /* The size of the disk, or 0 if it is unknown. shard_set_space() sets this field and the next
-     * two. */
+     * three. */
     uint64_t disk_total_bytes;
     uint64_t disk_reserve_bytes;
+    /* This shard's share of the free space outside the reserve, or 0 if that is unknown. */
+    uint64_t disk_spare_bytes;
     bool is_space_low;
     struct pyr_error failure; /* Why the shard failed; the code is PYR_OK while it is healthy. */
 

@@ -300,6 +300,7 @@ void shard_set_space(struct shard *shard,
     wal_set_free_space(shard->wal, spare_bytes / shard->dir->shards);
     shard->disk_total_bytes = total_bytes;
     shard->disk_reserve_bytes = reserve_bytes;
+    shard->disk_spare_bytes = MAX(spare_bytes / shard->dir->shards, 1);
     shard->is_space_low = is_low;
 }
 

@@ -28,6 +28,7 @@ test('partition', executable('test_partition',
   'test_scrub.c',
   'test_shard.c',
   'test_checkpoint_format.c',
+  'test_checkpoint_space.c',
   'test_backpressure.c',
   'test_prefault.c',
   link_args: '-Wl,--allow-multiple-definition', # test_evict.c includes cache.c.
