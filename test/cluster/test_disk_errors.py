@@ -252,6 +252,28 @@ class DiskErrors(unittest.TestCase):
         self.assertEqual(cluster.type("consume", "orders").stdout, "first\n" + "".join(lines))
         harness.wait_for("health", lambda: cluster.type("why").returncode == 0)
 
+    def test_fill_after_restore(self):
+        """disk errors: `backup fill` needs a backup that was made after the restore, and says so"""
+        cluster = harness.Cluster(1, SMALL)
+        self.start(cluster)
+        old, new = cluster.directory / "old", cluster.directory / "new"
+        line = "x" * 40000 + "\n"
+        cluster.type("produce", "--compression=none", "orders", lines=line).check_returncode()
+        cluster.type("backup", "create", old).check_returncode()
+        cluster.type("topic", "delete", "orders").check_returncode()
+        cluster.type("backup", "restore", "--topic=orders", old).check_returncode()
+        cluster.type("backup", "create", new).check_returncode()
+        cluster.stop()
+        cluster.nodes[1].forget_wal()
+        for path in cluster.nodes[1].data.glob("orders-0/*.log"):
+            path.write_bytes(path.read_bytes().replace(b"x" * 4096, bytes(4096), 1))
+        cluster.start()
+
+        self.assertRegex(cluster.type("backup", "fill", old).stderr, "before this topic was restored.*--topic=orders --as=COPY")
+        self.assertRegex(cluster.type("backup", "fill", new).stdout, r"orders: filled in \d+ record")
+
+        self.assertTrue(cluster.type("consume", "orders").stdout == "first\n" + line)
+
     def test_fill_large_gap(self):
         """disk errors: `backup fill` finds and replaces more damaged records than fit into a request"""
         cluster = harness.Cluster(1, SMALL)

@@ -240,6 +240,8 @@ static int64_t damage_end(const struct fill *fill)
     return fill->damage->ranges[fill->damage->range_count - 1].end;
 }
 
+/* A restored topic has a new id, and is refused too. Nothing records which backup it came from or
+ * where the restore ended, so its offsets may hold other records than the backup's. */
 static enum pyr_err check_topic_id(const struct fill *fill, struct pyr_error *reterr)
 {
     const struct log_id log = client_partition_log(fill->backup->client, fill->route.partition);
@@ -248,9 +250,13 @@ static enum pyr_err check_topic_id(const struct fill *fill, struct pyr_error *re
 
     memcpy(id.value, topic.value, sizeof id.value);
     if (!manifest_has_id(fill->topic, "id", id)) {
-        return err_set(reterr, PYR_ERR_FOREIGN,
-                       "the backup has another topic of this name, from another cluster or from "
-                       "before the topic was created again");
+        return err_set(
+            reterr, PYR_ERR_FOREIGN,
+            "the backup is from another cluster, or from before this topic was restored "
+            "or created again, so its records may differ; use a backup of this cluster "
+            "that was made since then, or run 'pyralog topic accept-loss' and read the "
+            "backup's records from a copy: 'pyralog backup restore --topic=%s --as=COPY DIR'",
+            fill->topic->string);
     }
     return PYR_OK;
 }
