@@ -2,6 +2,7 @@
 #include "node/data/disk_space.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "base/time_units.h"
 #include "io/by_path.h"
@@ -173,6 +174,25 @@ static bool is_tight(const struct disk_space *space)
     return is_below(space, MAX(tight_bytes, (int64_t)space->total_bytes / 8));
 }
 
+struct shortage {
+    char text[64];
+};
+
+/* Describe why is_below() is true for @needed_bytes. A write can fail although the last measurement
+ * found enough space, for example while another program fills the disk. */
+static struct shortage describe_shortage(const struct disk_space *space, int64_t needed_bytes)
+{
+    int64_t free_bytes = disk_space_free_bytes(space);
+    if (free_bytes >= needed_bytes) {
+        return (struct shortage){"a write has failed for lack of space"};
+    }
+    struct shortage shortage;
+    (void)snprintf(shortage.text, sizeof shortage.text,
+                   "%" PRId64 " MiB free, %" PRId64 " MiB needed", free_bytes / MIB,
+                   (needed_bytes + MIB - 1) / MIB);
+    return shortage;
+}
+
 static void update_state(struct broker_shard *broker)
 {
     struct disk_space *space = broker->node->disk;
@@ -191,10 +211,8 @@ static void update_state(struct broker_shard *broker)
     if (state >= DISK_FULL && !was_full) {
         space->full_since_ns = broker->now_ns;
         broker_log_warning(broker, "disk_full",
-                           "the disk is full: this node refuses produces until %" PRId64
-                           " MiB are free (now %" PRId64 " MiB); " DISK_ADVICE,
-                           (disk_space_resume_bytes(space) + MIB - 1) / MIB,
-                           disk_space_free_bytes(space) / MIB);
+                           "the disk is full (%s), so this node refuses produces; " DISK_ADVICE,
+                           describe_shortage(space, disk_space_resume_bytes(space)).text);
     } else if (state < DISK_FULL && was_full) {
         broker_log(broker, "disk_recovered",
                    "%" PRId64 " MiB of disk space are free; this node accepts produces again",
@@ -329,10 +347,9 @@ static enum pyr_err check_reserve(const struct hosted_partition *hosted, struct 
     }
     if (disk_space_state(broker, self) == DISK_FULL || is_below(space, space->reserve_bytes)) {
         return err_set(reterr, PYR_ERR_DISK_FULL,
-                       "log '%s': the disk of node %" PRId32 " is full (%" PRId64
-                       " MiB free, %" PRId64 " MiB needed); " DISK_ADVICE,
-                       hosted->name, self.value, disk_space_free_bytes(space) / MIB,
-                       (disk_space_resume_bytes(space) + MIB - 1) / MIB);
+                       "log '%s': the disk of node %" PRId32 " is full (%s); " DISK_ADVICE,
+                       hosted->name, self.value,
+                       describe_shortage(space, disk_space_resume_bytes(space)).text);
     }
     for (int32_t number = 0; number < status.voters->member_count; number++) {
         struct node_id node = status.voters->members[number].node;
@@ -365,9 +382,9 @@ static enum pyr_err check_batch_fits(const struct hosted_partition *hosted,
     }
     return err_set(reterr, PYR_ERR_DISK_FULL,
                    "log '%s': the disk of node %" PRId32 " is too full for a batch of %" PRId64
-                   " KiB (%" PRId64 " MiB free, %" PRId64 " MiB needed); " DISK_ADVICE,
+                   " KiB (%s); " DISK_ADVICE,
                    hosted->name, hosted->broker->node->self.node.value, batch_bytes / KIB,
-                   disk_space_free_bytes(space) / MIB, (needed_bytes + MIB - 1) / MIB);
+                   describe_shortage(space, needed_bytes).text);
 }
 
 /* Return whether @produce only deletes keys. Compressed batches are not inspected. */
