@@ -306,6 +306,9 @@ class Records(WithRegistry):
         self.assertEqual((unknown["value_encoding"], unknown["value_error"]), ("base64", "schema 999: it is not in the schema registry"))
         self.assertRegex(cut["value_error"], f"schema {first}: .*country")
         self.assertIn("offset 4 cannot be decoded: schema 999", self.run_failing("sql", statement))
+        self.assertIn("a value is printed as bytes", self.cluster.type("consume", "--from=5", "-f", "%s", "payments").stderr)
+        without_values = self.cluster.type("consume", "--from=4", "-f", "%o%%s ", "payments")
+        self.assertEqual((without_values.stdout, without_values.stderr), ("4%s 5%s ", ""))
 
     def test_protobuf(self):
         """decoding: Protobuf with imports works as text and as a descriptor, in topics and in tables"""

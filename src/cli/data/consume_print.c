@@ -108,17 +108,36 @@ static void put_formatted(const char *format,
     }
 }
 
-/* Return a copy of @record in @storage, with its key and value as JSON. */
+/* Return whether @format, which format_check() has accepted, has one of the @directives. */
+static bool format_has(const char *format, const char *directives)
+{
+    for (const char *at = strchr(format, '%'); at; at = strchr(at + 2, '%')) {
+        if (strchr(directives, at[1])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Return a copy of @record in @storage, with its key and value as JSON. A field that is not printed
+ * is not decoded, so it causes no warning. */
 static const struct pyr_record *decode_record(struct cli_schemas *schemas,
-                                              bool with_key,
+                                              const struct consume_options *options,
                                               const struct pyr_record *record,
                                               struct pyr_record *storage)
 {
+    const char *format = options->format;
+    bool prints_value = !format || format_has(format, "sS");
+    bool prints_key = format ? format_has(format, "k") : options->key_delimiter.count > 0;
+    struct bytes value = {record->value, record->value_bytes};
     struct bytes key = {record->key, record->key_bytes};
-    const struct bytes value = cli_schemas_decode(
-        schemas, FIELD_VALUE, (struct bytes){record->value, record->value_bytes}, record);
 
-    key = with_key ? cli_schemas_decode(schemas, FIELD_KEY, key, record) : key;
+    if (prints_value) {
+        value = cli_schemas_decode(schemas, FIELD_VALUE, value, record);
+    }
+    if (prints_key) {
+        key = cli_schemas_decode(schemas, FIELD_KEY, key, record);
+    }
     *storage = *record;
     storage->key = key.data;
     storage->key_bytes = key.count;
@@ -140,10 +159,7 @@ void record_print(const struct cli_session *session,
         return;
     }
     struct pyr_record decoded;
-    record = decode_record(schemas,
-                           options->format ? strstr(options->format, "%k") != NULL
-                                           : options->key_delimiter.count > 0,
-                           record, &decoded);
+    record = decode_record(schemas, options, record, &decoded);
     if (options->format) {
         put_formatted(options->format, batch, record);
         return;
