@@ -84,8 +84,9 @@ struct space_turn {
 /* The log that has waited longest for space in the write cache, and what it needs. */
 struct cache_turn {
     struct space_turn holder;
-    uint64_t bytes;  /* The cache space that its batch needs. */
-    bool may_exceed; /* Its batch may exceed the cache's limit once nothing is left to flush. */
+    uint64_t bytes; /* The cache space that the waiting batch needs. */
+    /* The waiting batch may exceed the cache's size limit once nothing is left to flush. */
+    bool may_exceed;
 };
 
 /* State of the progress file, which saves across restarts when each log was deleted and how far the
@@ -534,7 +535,8 @@ void flush_request(struct shard *shard);
  * too small to have a directory get one, so that they can be flushed too. */
 void shard_flush_request(struct shard *shard);
 
-/** Request a checkpoint if @err indicates that the WAL is full. */
+/** Request a checkpoint if @err indicates that the WAL is full. While the disk has space, skip a
+ * checkpoint that would have to store many uncommitted batches. */
 void shard_checkpoint_on_wal_full(struct shard *shard, enum pyr_err err);
 
 /** Return an unused job slot, or NULL if all are busy. */
