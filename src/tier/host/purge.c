@@ -7,7 +7,8 @@
 #include "tier/host/state.h"
 #include "tier/index.h"
 
-enum { LATE_UPLOAD_MS = 60000 }; /* An upload may arrive this long after its topic was purged. */
+/* A PUT may take effect this long after it has failed, or after its sender was deposed. */
+enum { LATE_PUT_MS = 60000 };
 
 /* Its replica is that of the metadata log, so it ends when this node stops being the controller. */
 struct purge {
@@ -17,6 +18,7 @@ struct purge {
     int64_t since_ms;             /* When the topic stopped being restorable. */
     struct object_request marker; /* The PUT of the topic's `deleted` key. */
     uint64_t marked_check;        /* The first ownership check after that PUT. */
+    uint64_t late_marker_ns;      /* An earlier PUT of that key may take effect until this time. */
     struct key_scan *scan;
     bool is_complete; /* No key is left. */
 };
@@ -32,6 +34,12 @@ static enum task_result explain_purge(struct purge *purge, enum task_result resu
     memcpy(reason, purge->task.failure, sizeof reason);
     return task_fail(&purge->task, "cannot delete the objects of topic '%s': %s", purge->name,
                      reason);
+}
+
+/* Note that a PUT of the marker may still be on its way to the store. */
+static void expect_late_marker(struct purge *purge)
+{
+    purge->late_marker_ns = purge->task.broker->now_ns + (LATE_PUT_MS * NS_PER_MS);
 }
 
 static enum task_result put_marker(struct task *task)
@@ -63,6 +71,7 @@ static enum task_result note_marker(struct task *task)
     struct purge *purge = (struct purge *)task;
 
     if (purge->marker.error.code != PYR_OK) {
+        expect_late_marker(purge);
         return explain_purge(purge, task_fail(task, "%s", purge->marker.error.message));
     }
     purge->marked_check = tier_owner_next_check(task->broker);
@@ -93,17 +102,21 @@ static enum task_result delete_all_but_marker(struct task *task)
     return explain_purge(purge, delete_topic_keys(purge, purge->marker.key));
 }
 
-/* The marker stays for as long as a deposed leader's objects may still arrive. */
-static enum task_result await_late_uploads(struct task *task)
+/* The marker stays for as long as a deposed leader's objects, or an earlier PUT of the marker
+ * itself, may still arrive. Nothing would delete a key that appears after the last scan. */
+static enum task_result await_late_puts(struct task *task)
 {
     const struct purge *purge = (struct purge *)task;
-    int64_t wait_ms = purge->since_ms + LATE_UPLOAD_MS - partition_now_ms(task->hosted->partition);
+    int64_t wait_ms = purge->since_ms + LATE_PUT_MS - partition_now_ms(task->hosted->partition);
 
+    if (task->broker->now_ns < purge->late_marker_ns) {
+        return task_sleep(task, purge->late_marker_ns);
+    }
     if (wait_ms <= 0) {
         return TASK_NEXT;
     }
     return task_sleep(task,
-                      task->broker->now_ns + ((uint64_t)MIN(wait_ms, LATE_UPLOAD_MS) * NS_PER_MS));
+                      task->broker->now_ns + ((uint64_t)MIN(wait_ms, LATE_PUT_MS) * NS_PER_MS));
 }
 
 static enum task_result delete_rest(struct task *task)
@@ -138,7 +151,7 @@ static const struct task_kind purge_task = {
     .activity = "purge_blocked",
     .scope = TASK_SCOPE_EPOCH,
     .bytes = sizeof(struct purge),
-    .steps = {put_marker, note_marker, delete_all_but_marker, await_late_uploads, scan_topic,
+    .steps = {put_marker, note_marker, delete_all_but_marker, await_late_puts, scan_topic,
               delete_rest, await_purge_record},
     .stop = stop_purge,
     .clear = clear_purge,
@@ -167,6 +180,12 @@ void tier_purge_poll(struct broker_shard *broker)
         purge->since_ms = topic.since_ms;
         string_copy(bytes_of_text(topic.name), purge->name, sizeof purge->name);
         shard->purge = &purge->task;
+        /* The previous controller may have sent a marker. Topics are purged one at a time, so only
+         * the first purge of an epoch has to wait for it. */
+        if (shard->purge_epoch != purge->task.epoch) {
+            shard->purge_epoch = purge->task.epoch;
+            expect_late_marker(purge);
+        }
     }
 }
 

@@ -33,6 +33,7 @@ struct tier_shard {
     struct tier_owner owner;
     struct tier_binding binding; /* Used on shard 0. */
     struct task *purge;          /* On the controller, while it deletes the objects of a topic. */
+    int32_t purge_epoch;         /* The controller's epoch in which the last purge started. */
     int64_t unpurged_end;        /* The metadata had no topic to purge when it ended here. */
     struct task_gate collecting; /* Admits one garbage collection at a time. */
     struct task *disk_watch;     /* Runs while the shard leads a tiered partition. */

@@ -230,6 +230,50 @@ TEST(tier_attach, purges_a_topic_despite_failures)
     tiered_stop(fixture);
 }
 
+/* Delete the topic, and fail each PUT of its marker until no late upload is expected any more. */
+static void delete_topic_while_markers_fail(struct tiered *fixture)
+{
+    fixture->store->fault = (struct sim_store_fault){.effect = SIM_STORE_FAILS,
+                                                     .verbs = 1 << OBJECT_PUT,
+                                                     .name = "deleted"};
+    change_topic(fixture, WIRE_TOPIC_DELETE);
+    tiered_run(fixture, 90000);
+    CHECK(fixture->store->base.failures > 0);
+}
+
+/* Heal the store, let a failed PUT of the marker take effect half a minute later, and check that
+ * the purge still leaves no key. */
+static void check_late_marker_is_deleted(struct tiered *fixture)
+{
+    char marker[OBJECT_KEY_BYTES];
+
+    sim_store_heal(fixture->store);
+    tiered_run(fixture, 30000);
+    CHECK_INT(sim_store_count(fixture->store, "/d/"), 0); /* The records do not wait. */
+    tier_deleted_key(marker, &fixture->log, 1);
+    sim_store_put(fixture->store, marker, ask_text(""));
+    tiered_run(fixture, 60000);
+    CHECK_INT(sim_store_count(fixture->store, "topics/"), 0);
+}
+
+TEST(tier_attach, deletes_a_late_marker_of_a_failed_attempt)
+{
+    struct tiered *fixture = start_with_records(50);
+    delete_topic_while_markers_fail(fixture);
+    check_late_marker_is_deleted(fixture);
+    tiered_stop(fixture);
+}
+
+TEST(tier_attach, deletes_a_late_marker_of_the_previous_controller)
+{
+    struct tiered *fixture = start_with_records(50);
+    delete_topic_while_markers_fail(fixture);
+    const struct metadata_manager *manager = cluster_sim_broker(fixture->cluster, 0, 0)->manager;
+    cluster_sim_crash(fixture->cluster, manager_controller(manager).value - 1);
+    check_late_marker_is_deleted(fixture);
+    tiered_stop(fixture);
+}
+
 /* Do what `pyralog cluster attach` does for the only partition, @log. */
 static void attach(struct tiered *fixture, const struct log_id *log)
 {
