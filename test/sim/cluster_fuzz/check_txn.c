@@ -98,7 +98,8 @@ static bool on_fetched(struct fuzz_txns *txns, struct fuzz_txn_consumer *consume
     bool has_advanced = read->offset > request->offset;
     /* A fetch does not wait for the object store, or for memory, beyond its timeout. */
     bool may_be_empty =
-        (txns->fuzz->tier && request->log < SIM_TXN_COMPACTED) || txns->fuzz->memory.is_shrunk;
+        (txns->fuzz->tier && request->log < SIM_TXN_COMPACTED) ||
+        memory_was_shrunk(txns->fuzz, consumer->client->node, consumer->client->sent_ns);
     if (read->stable > read->high_watermark ||
         (has_advanced ? read->offset > read->stable
                       : read->offset < read->stable && !may_be_empty)) {

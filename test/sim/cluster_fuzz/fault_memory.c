@@ -67,7 +67,9 @@ static void end_episode(struct fuzz *fuzz)
 {
     fuzz_trace(fuzz, "node %d has memory for state again", fuzz->memory.node + 1);
     if (fuzz->memory.is_shrunk) {
-        fuzz_crash(fuzz, fuzz->memory.node, cluster_sim_now_ns(fuzz->cluster));
+        uint64_t now_ns = cluster_sim_now_ns(fuzz->cluster);
+        fuzz_crash(fuzz, fuzz->memory.node, now_ns);
+        fuzz->memory.restored_ns[fuzz->memory.node] = now_ns;
     }
     cluster_sim_free_state(fuzz->cluster, fuzz->memory.node);
     fuzz->memory.is_shrunk = false;
@@ -117,6 +119,14 @@ bool memory_explains_exit(const struct fuzz *fuzz, int32_t number, const struct 
 {
     return fuzz->memory.is_shrunk && fuzz->memory.node == number &&
            error->code == PYR_ERR_NO_MEMORY;
+}
+
+bool memory_was_shrunk(const struct fuzz *fuzz, int32_t number, uint64_t since_ns)
+{
+    const struct fuzz_memory *memory = &fuzz->memory;
+    bool is_shrunk = memory->is_shrunk && memory->node == number;
+
+    return is_shrunk || memory->restored_ns[number] > since_ns;
 }
 
 bool memory_was_full(const struct fuzz *fuzz)

@@ -318,6 +318,8 @@ struct fuzz_memory {
     bool is_shrunk;                    /* That node has restarted with too small a budget. */
     uint64_t next_ns;                  /* When this episode ends, or the next one begins. */
     uint64_t refusals[FUZZ_NODES_MAX]; /* Counted since each node started. */
+    /* When each node last got its budget back after running with too small a one; 0: never. */
+    uint64_t restored_ns[FUZZ_NODES_MAX];
 };
 
 struct fuzz {
@@ -638,6 +640,10 @@ bool memory_was_full(const struct fuzz *fuzz);
 
 /** Return whether node @number may exit, or refuse to start, with @error for lack of memory. */
 bool memory_explains_exit(const struct fuzz *fuzz, int32_t number, const struct pyr_error *error);
+
+/** Return whether node @number has had too small a budget at any time after @since_ns. To judge a
+ * response, pass the time of its request: the response may arrive after the episode has ended. */
+bool memory_was_shrunk(const struct fuzz *fuzz, int32_t number, uint64_t since_ns);
 
 /* -- check_final.c -- */
 
