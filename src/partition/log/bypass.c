@@ -29,14 +29,18 @@ int64_t bypass_position(const struct partition *partition)
 
 /* Return whether crash recovery would start in the active segment, according to the last durable
  * checkpoint. Only then may batches be written directly to that segment, bypassing the WAL
- * (PAR-12). If not, make the next checkpoint start sooner, unless the segment is nearly full. */
+ * (PAR-12). If not, make the next checkpoint start sooner, unless batches of @bytes could not
+ * bypass the WAL after it either. */
 static bool has_recovery_point(struct partition *partition, size_t bytes)
 {
     if (partition->checkpoint.durable.end > segment_log_end(partition->segments).segment ||
         MUTANT(bypass_without_checkpoint)) {
         return true;
     }
-    if (segment_bypass_space(partition->segments) >= BYPASS_SEGMENT_BYTES_MIN) {
+    bool has_space = segment_bypass_space(partition->segments) >= BYPASS_SEGMENT_BYTES_MIN;
+    /* A batch needs preallocated space to bypass the WAL, and a small disk can spare little. */
+    bool can_preallocate = (int64_t)bytes <= partition->shard->files.allocate_bytes_max;
+    if (has_space && can_preallocate) {
         checkpoint_on_missed_bypass(partition, bytes);
     }
     return false;
