@@ -51,10 +51,14 @@ void shard_checkpoint_on_wal_full(struct shard *shard, enum pyr_err err)
     struct wal_usage usage;
     wal_usage(shard->wal, &usage);
 
+    if (usage.files_used <= 1) {
+        return;
+    }
     /* While the disk has space, the WAL can take more files, and checkpoint_is_due() starts a
      * checkpoint long before it runs out of them. */
-    bool can_wait = err == PYR_ERR_BUSY && !shard->is_space_low;
-    if (usage.files_used > 1 && !(can_wait && checkpoint_is_costly(shard))) {
+    if (err == PYR_ERR_BUSY && !shard->is_space_low) {
+        shard->checkpoint.is_wal_busy = true;
+    } else {
         shard_checkpoint_request(shard);
     }
 }
@@ -614,6 +618,12 @@ void shard_checkpoint_step(struct shard *shard)
         if (wal_needs_lost_file(shard->wal) && !shard->is_stopping) {
             shard_checkpoint_request(shard);
         }
+        /* Judge the cost only now, because the WAL may have taken a large batch since it was
+         * busy. */
+        if (shard->checkpoint.is_wal_busy && !checkpoint_is_costly(shard)) {
+            shard_checkpoint_request(shard);
+        }
+        shard->checkpoint.is_wal_busy = false;
         if (checkpoint_is_oversized(shard) && !shard->is_stopping) {
             checkpoint_request_paced(shard);
         }

@@ -169,6 +169,9 @@ struct shard_checkpoint {
     uint64_t deadline_ns;
     bool is_wanted; /* A checkpoint that is not urgent has been requested. */
     bool is_requested;
+    /* The WAL has refused an entry, and a checkpoint would let it reuse a file instead of growing.
+     * That checkpoint is skipped if it would have to store many uncommitted batches. */
+    bool is_wal_busy;
     /* The running or the requested checkpoint must run at full speed, instead of spreading its I/O
      * over `spread_ns`. */
     bool is_urgent;
