@@ -327,6 +327,19 @@ void produce_set_time(const struct hosted_partition *hosted,
     }
 }
 
+/* If the batch of @produce is a retry of one that is already in the log, set its response and
+ * return true. A retry needs no space, so it must not wait for any. Otherwise its producer could
+ * time out behind later batches, although the original has long been committed. */
+static bool resolve_retry(struct hosted_partition *hosted, struct produce_op *produce)
+{
+    const struct batch_header *header = &produce->validation.header;
+
+    if (produce->op.kind != OP_PRODUCE || produce->is_restored) {
+        return false;
+    }
+    return replica_find_original(hosted->replica, header, &produce->response);
+}
+
 enum pyr_err produce_append(struct hosted_partition *hosted,
                             struct produce_op *produce,
                             struct pyr_error *reterr)
@@ -334,7 +347,12 @@ enum pyr_err produce_append(struct hosted_partition *hosted,
     struct bytes_mut buffer = {0};
     TRY(replica_set_producer_account(hosted->replica, produce->validation.header.producer_id,
                                      produce->op.account, reterr));
-    TRY(replica_reserve(hosted->replica, produce->batch.count, &buffer, reterr));
+    enum pyr_err err = replica_reserve(hosted->replica, produce->batch.count, &buffer, reterr);
+    if (err == PYR_ERR_BUSY && resolve_retry(hosted, produce)) {
+        produce->append_time_ms = -1;
+        return PYR_OK;
+    }
+    TRY(err);
     ASSERT(buffer.count >= produce->batch.count);
     size_t bytes = batch_copy(hosted, produce, buffer);
     produce_set_time(hosted, produce, (struct bytes_mut){buffer.data, bytes});
@@ -347,8 +365,8 @@ enum pyr_err produce_append(struct hosted_partition *hosted,
                                            .txn_number = produce->txn.number,
                                            .txn_dropped_number = produce->txn.dropped_number,
                                            .resume_position = produce->resume_position};
-    enum pyr_err err = replica_append_if(hosted->replica, (struct bytes){buffer.data, bytes},
-                                         &wanted, &produce->response, reterr);
+    err = replica_append_if(hosted->replica, (struct bytes){buffer.data, bytes}, &wanted,
+                            &produce->response, reterr);
     if (err != PYR_OK) {
         replica_unreserve(hosted->replica);
     }
@@ -467,6 +485,17 @@ static enum status append_op(struct hosted_partition *hosted,
     return status;
 }
 
+/* The result of the append of @produce is known. Respond once it has committed, or at once if the
+ * producer does not wait for that. */
+static void respond_when_due(struct hosted_partition *hosted, struct produce_op *produce)
+{
+    if (produce->acks == ACKS_ALL || produce->op.kind != OP_PRODUCE) {
+        queue_push(&hosted->writes.awaiting_commit, &produce->op);
+    } else {
+        produce_complete(hosted, produce);
+    }
+}
+
 /* Append queued operations until the cache is full or a batch has to wait for validation. */
 static void append_queued(struct hosted_partition *hosted)
 {
@@ -494,10 +523,8 @@ static void append_queued(struct hosted_partition *hosted)
         if (status != STATUS_OK) {
             produce->op.leader = hosted_leader(hosted);
             op_fail_as(broker, &produce->op, status, error.message);
-        } else if (produce->acks == ACKS_ALL || produce->op.kind != OP_PRODUCE) {
-            queue_push(&hosted->writes.awaiting_commit, &produce->op);
         } else {
-            produce_complete(hosted, produce);
+            respond_when_due(hosted, produce);
         }
     }
 }
@@ -608,15 +635,20 @@ const struct produce_op *produce_next(const struct hosted_partition *hosted)
 
 void produce_enqueue(struct hosted_partition *hosted, struct op *op)
 {
-    queue_push(&hosted->writes.awaiting_space, op);
-    if (hosted->writes.awaiting_space.first == op) {
+    struct produce_op *produce = (struct produce_op *)op;
+    struct op_queue *queue = &hosted->writes.awaiting_space;
+
+    if (!queue->first) {
+        queue_push(queue, op);
         append_queued(hosted);
+    } else if (resolve_retry(hosted, produce)) {
+        respond_when_due(hosted, produce);
     } else {
+        queue_push(queue, op);
         tracing_enter(hosted->broker, op, TRACE_QUEUE);
     }
     if (op->kind == OP_PRODUCE && op->queue == &hosted->writes.awaiting_commit &&
-        ((struct produce_op *)op)->response.result == REPLICA_APPENDED &&
-        op->deadline_ns > hosted->broker->now_ns) {
+        produce->response.result == REPLICA_APPENDED && op->deadline_ns > hosted->broker->now_ns) {
         /* The commit will wake the partition, so only the timeout needs a timer. */
         hosted_wake_at(hosted, op->deadline_ns);
     } else {

@@ -328,6 +328,26 @@ enum pyr_err replica_check_producer(struct replica *replica,
     return PYR_OK;
 }
 
+bool replica_find_original(struct replica *replica,
+                           const struct batch_header *header,
+                           struct replica_response *ret_response)
+{
+    struct batch_header placed = *header;
+    struct batch_sequence batch = {.id = PRODUCER_NO_ID};
+    struct replica_response response;
+
+    placed.base_offset = replica->partition->offset_end;
+    (void)partition_state_parse_producer(&placed, &batch);
+    if (batch.id == PRODUCER_NO_ID ||
+        replica_check_producer(replica, &batch, &response, NULL) != PYR_OK ||
+        response.result != REPLICA_REPEATED) {
+        return false;
+    }
+    response.needs_commit = batch.is_transactional;
+    *ret_response = response;
+    return true;
+}
+
 enum pyr_err replica_raise_token(struct replica *replica,
                                  int64_t token,
                                  struct replica_response *ret_response,

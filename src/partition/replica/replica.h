@@ -465,6 +465,13 @@ MUST_CHECK enum pyr_err replica_check_producer(struct replica *replica,
                                                struct replica_response *ret_response,
                                                struct pyr_error *reterr);
 
+/** Return whether the client's batch with @header repeats a batch that is in the log. If so, store
+ * the response that replica_append_if() would give. Unlike that function, this needs no reserved
+ * space. Returns false if @replica cannot tell, for example because it does not lead. */
+bool replica_find_original(struct replica *replica,
+                           const struct batch_header *header,
+                           struct replica_response *ret_response);
+
 /**
  * Raise the log's fencing token to @token, so that appends with lower tokens are refused.
  *

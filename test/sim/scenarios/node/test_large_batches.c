@@ -80,7 +80,7 @@ static void on_response(void *ctx, const struct wire_message *response)
     }
 }
 
-static void send_batch(struct overload *overload, uint32_t index)
+static void send_batch(struct overload *overload, uint32_t index, enum acks acks)
 {
     static uint8_t memory[WAL_FILLING_BYTES + KIB];
     static const uint8_t value[WAL_FILLING_BYTES];
@@ -100,7 +100,7 @@ static void send_batch(struct overload *overload, uint32_t index)
                                    .shard = dir_shard_key(log_name),
                                    .payload = {batch.data, batch.count},
                                    .as.produce = {.log = producer->log,
-                                                  .acks = 2,
+                                                  .acks = acks,
                                                   .timeout_ms = 8000,
                                                   .token = -1,
                                                   .expected_end = -1}};
@@ -131,16 +131,15 @@ static uint64_t step_producers(struct overload *overload, uint32_t count, uint64
         uint64_t waited_ns = now_ns - MAX(producer->since_ns, start_ns);
         waited_ns_max = MAX(waited_ns, waited_ns_max);
         if (!producer->is_waiting) {
-            send_batch(overload, index);
+            send_batch(overload, index, ACKS_ALL);
         }
     }
     return waited_ns_max;
 }
 
-/* Run @workload for a minute. */
-static struct outcome run_overload(struct workload workload)
+/* Start the nodes and create the topics of @workload, and then make the disks slow. */
+static void start_cluster(struct overload *overload, struct workload workload)
 {
-    struct overload overload = {0};
     const struct cluster_sim_options options = {.nodes = NODES,
                                                 .seed = case_seed(1),
                                                 .link_ns = NS_PER_MS,
@@ -148,20 +147,30 @@ static struct outcome run_overload(struct workload workload)
                                                 .wal_file_bytes = 2 * workload.cache_bytes,
                                                 .on_response = on_response,
                                                 .on_peer_frame = on_peer_frame,
-                                                .ctx = &overload};
-    struct cluster_sim *cluster = overload.cluster = cluster_sim_create(&options);
+                                                .ctx = overload};
+    struct cluster_sim *cluster = overload->cluster = cluster_sim_create(&options);
     uint32_t count = workload.large_count + workload.small_count;
-    struct outcome *outcome = &overload.outcome;
 
     cluster_sim_start_nodes(cluster, NODES);
     cluster_sim_run(cluster, 10 * NS_PER_S);
     for (uint32_t index = 0; index < count; index++) {
         bool is_large = index < workload.large_count;
-        start_producer(&overload, index, is_large ? workload.large_bytes : 100 * KIB);
+        start_producer(overload, index, is_large ? workload.large_bytes : 100 * KIB);
     }
     for (int32_t number = 0; number < NODES; number++) {
         cluster_sim_slow_disk(cluster, number, workload.disk_ns);
     }
+}
+
+/* Run @workload for a minute. */
+static struct outcome run_overload(struct workload workload)
+{
+    struct overload overload = {0};
+    struct outcome *outcome = &overload.outcome;
+    uint32_t count = workload.large_count + workload.small_count;
+
+    start_cluster(&overload, workload);
+    struct cluster_sim *cluster = overload.cluster;
     uint64_t start_ns = cluster_sim_now_ns(cluster);
     while (cluster_sim_now_ns(cluster) < start_ns + (60 * NS_PER_S)) {
         uint64_t waited_ns = step_producers(&overload, count, start_ns);
@@ -213,4 +222,33 @@ TEST(large_batches, take_turns_for_the_wal_and_are_rarely_sent_again)
     CHECK(outcome.latency_ns_max < 14 * NS_PER_S);
     /* Each batch goes to two followers. A follower drops it if an earlier one is still waiting. */
     CHECK(2 * outcome.replicated_bytes < 7 * outcome.acknowledged_bytes);
+}
+
+/* Send the first producer's batch with @sequence, and return whether the leader acknowledges it
+ * before any disk operation can have finished. */
+static bool is_acknowledged_at_once(struct overload *overload, int32_t sequence)
+{
+    struct producer *producer = &overload->producers[0];
+
+    producer->sequence = sequence;
+    send_batch(overload, 0, ACKS_LEADER);
+    cluster_sim_run(overload->cluster, 10 * NS_PER_MS);
+    return producer->sequence == sequence + 1;
+}
+
+TEST(large_batches, do_not_wait_for_space_if_they_are_retries)
+{
+    struct overload overload = {0};
+
+    start_cluster(&overload, (struct workload){.cache_bytes = SMALL_CACHE_BYTES,
+                                               .disk_ns = 5 * NS_PER_S,
+                                               .large_bytes = HALF_CACHE_BYTES,
+                                               .large_count = 1});
+    CHECK(is_acknowledged_at_once(&overload, 0));
+    CHECK(is_acknowledged_at_once(&overload, 0));
+
+    /* The next batch has to wait for space, and the retry must not queue up behind it. */
+    CHECK(!is_acknowledged_at_once(&overload, 1));
+    CHECK(is_acknowledged_at_once(&overload, 0));
+    cluster_sim_destroy(overload.cluster);
 }
