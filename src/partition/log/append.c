@@ -181,7 +181,7 @@ enum pyr_err append_to_wal(struct partition *partition,
         err = add_wal_entry(partition, batches, first, offset_end, since_ns, reterr);
     }
     if (takes_turns) {
-        backpressure_on_wal_result(partition, err);
+        backpressure_on_wal_result(partition, since_ns, err);
     }
     if (err == PYR_OK) {
         pending_push(partition, offset_end);

@@ -238,15 +238,21 @@ enum pyr_err backpressure_check_wal(const struct partition *partition, struct py
     return PYR_OK;
 }
 
-void backpressure_on_wal_result(struct partition *partition, enum pyr_err err)
+void backpressure_on_wal_result(struct partition *partition, uint64_t since_ns, enum pyr_err err)
 {
+    struct space_wait *wait = &partition->wal_wait;
     struct space_turn *turn = &partition->shard->wal_turn;
 
-    if (err == PYR_ERR_BUSY) {
-        (void)wait_for_turn(partition, &partition->wal_wait, turn);
-    } else {
-        stop_waiting(partition, &partition->wal_wait, turn);
+    if (err != PYR_ERR_BUSY) {
+        stop_waiting(partition, wait, turn);
+        return;
     }
+    /* Count the wait from the batch's arrival. It may already have waited for the log's previous
+     * batch to be flushed, and must not go to the back of the queue after that. */
+    if (wait->since_ns == 0) {
+        wait->since_ns = since_ns;
+    }
+    (void)wait_for_turn(partition, wait, turn);
 }
 
 /* -- Exceeding the cache's configured size -- */

@@ -497,8 +497,9 @@ MUST_CHECK enum pyr_err backpressure_check_wal(const struct partition *partition
                                                struct pyr_error *reterr);
 
 /** Record that the WAL append of a large batch of @partition has returned @err. After PYR_ERR_BUSY,
- * the log keeps its place among the waiting ones. */
-void backpressure_on_wal_result(struct partition *partition, enum pyr_err err);
+ * the log keeps its place among the waiting ones. That place depends on @since_ns, the time at
+ * which the batch arrived (0 means now). */
+void backpressure_on_wal_result(struct partition *partition, uint64_t since_ns, enum pyr_err err);
 
 /** Call when the follower @partition has received a batch of the current epoch. When the cache is
  * short of space, only one log at a time may add batches of earlier epochs (backpressure.c). If

@@ -355,7 +355,7 @@ struct partition_hooks {
 
 /* A log's wait for space in the write cache or the WAL. Both times are 0 if it is not waiting. */
 struct space_wait {
-    uint64_t since_ns;   /* When the log was first refused space. */
+    uint64_t since_ns;   /* When the log began to wait. */
     uint64_t refused_ns; /* When it was last refused. */
 };
 
