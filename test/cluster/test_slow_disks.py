@@ -117,15 +117,16 @@ class SlowDisks(unittest.TestCase):
 
     @harness.margin
     def test_largest_batches(self):
-        """three nodes on cards of 1 GiB slow down three producers of 15 MiB records, and none times out"""
-        self.start(3, modeled_disk.CARD._replace(size_bytes=1 << 30), 3)
+        """three nodes on cards of 1 GiB slow down six producers of 15 MiB records, and none times out"""
+        self.start(3, modeled_disk.CARD._replace(size_bytes=1 << 30), 6)
         before = self.cluster.disks[1].counts()
         done = subprocess.run(
-            self.load("--size=15MiB", "--threads=3", f"--duration={OVERLOAD_S}s"), capture_output=True, text=True, check=False
+            self.load("--size=15MiB", "--threads=6", f"--duration={OVERLOAD_S}s"), capture_output=True, text=True, check=False
         )
         self.assertEqual((done.returncode, done.stderr), (0, ""))
         appends = json.loads(done.stdout)["append"]
         copies = (self.cluster.disks[1].counts() - before).written_bytes / appends["bytes"]
         print(f"# {copies:.2f} bytes written per byte; the slowest append took {appends['latency_ns']['max'] / 1e9:.1f} s")
-        self.assertLess(copies, 3)
+        # A disk this small cannot preallocate for such a batch, so it is written to the WAL and its segment. No checkpoint may copy it too.
+        self.assertLess(copies, 2.4)
         self.assertEqual(unrequested_leader_changes(self.cluster), set())
