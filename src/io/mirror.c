@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/limits.h"
 #include "base/mutant.h"
 #include "io/by_path.h"
@@ -122,6 +123,31 @@ enum pyr_err io_mirror_write(const struct io_mirror *mirror,
                              struct pyr_error *reterr)
 {
     return mirror_replace(mirror, 0, MIRROR_COPIES - 1, data, reterr);
+}
+
+enum pyr_err io_mirror_overwrite(const struct io_mirror *mirror,
+                                 struct bytes data,
+                                 struct pyr_error *reterr)
+{
+    ASSERT(data.count <= BLOCK_BYTES);
+
+    struct io_file *files[MIRROR_COPIES] = {0};
+    char path[PATH_BYTES_MAX];
+    int error = 0;
+
+    /* Open both copies first, so that a crash can never damage the only one. */
+    for (int copy = 0; copy < MIRROR_COPIES && error == 0; copy++) {
+        mirror_path(mirror, copy, "", path);
+        error = io_open(mirror->io, path, IO_OPEN_WRITE, &files[copy]);
+    }
+    for (int copy = 0; copy < MIRROR_COPIES && error == 0; copy++) {
+        mirror_path(mirror, copy, "", path);
+        error = mirror_fill(mirror->io, files[copy], data);
+    }
+    for (int copy = 0; copy < MIRROR_COPIES && files[copy]; copy++) {
+        io_close(mirror->io, files[copy]);
+    }
+    return err_check_errno(reterr, error, "overwrite '%s'", path);
 }
 
 /* -- Reading -- */

@@ -14,7 +14,8 @@
  *   TWIN-2  Damage to one copy does not change what is read.
  *   TWIN-3  With `reserves_space`, each replacement creates the `.new` files again and preallocates
  *           them for the next one. A full disk therefore prevents neither startup nor the
- *           checkpoint that frees WAL files.
+ *           checkpoint that frees WAL files. Another writer can still take that space just before
+ *           it is preallocated; io_mirror_overwrite() does not depend on it.
  *
  * Threads: any; blocks.
  */
@@ -49,6 +50,13 @@ struct io_mirror_contents {
 MUST_CHECK enum pyr_err io_mirror_write(const struct io_mirror *mirror,
                                         struct bytes data,
                                         struct pyr_error *reterr);
+
+/** Like io_mirror_write(), but overwrite the existing copies, one after the other. That needs no
+ * free space on most file systems, but a crash can damage one copy. @data must have the size of the
+ * old contents, and fit in one block. If a copy is missing, nothing is written. */
+MUST_CHECK enum pyr_err io_mirror_overwrite(const struct io_mirror *mirror,
+                                            struct bytes data,
+                                            struct pyr_error *reterr);
 
 /** Read an intact copy (TWIN-2), and rewrite the other if it differs. Returns PYR_ERR_NOT_FOUND if
  * neither exists. If neither is intact, returns the error of the first one that exists. */

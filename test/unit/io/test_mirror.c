@@ -28,6 +28,15 @@ static void write_text(struct sim_disk *disk, const char *text)
     sim_destroy(sim);
 }
 
+static enum pyr_err overwrite_text(struct sim_disk *disk, const char *text)
+{
+    struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
+    const struct io_mirror mirror = {.io = sim_io(sim), .dir = "/", .name = "file"};
+    enum pyr_err err = io_mirror_overwrite(&mirror, bytes_of_text(text), NULL);
+    sim_destroy(sim);
+    return err;
+}
+
 /* Return the first character of the contents, or 0 after an error. */
 static uint8_t read_initial(struct sim_disk *disk, bool is_read_only)
 {
@@ -82,19 +91,16 @@ TEST(io_mirror, survives_damage_to_one_copy_and_rewrites_it)
     }
 }
 
-/* TWIN-1. Once a reader has seen one version, damage must not bring back the other. */
-TEST(io_mirror, keeps_the_version_that_was_read_after_a_crash)
+/* Crash at every step of the recorded write of "new" over "old" on @disk. Once a reader has seen
+ * one version, damage must not bring back the other. */
+static void check_crashes(struct sim_disk *disk)
 {
-    struct sim_disk *disk = sim_disk_create();
-    write_text(disk, "old");
-    sim_record_start(disk);
-    write_text(disk, "new");
-
     for (size_t event = 0; event < sim_record_count(disk); event++) {
         for (uint64_t seed = 0; seed < 16; seed++) {
             uint64_t mark = 0;
             struct sim_disk *image =
                 sim_record_image(disk, event, SIM_CRASH_RANDOM, case_seed(seed), &mark);
+            sim_disk_set_space(image, UINT64_MAX); /* The read needs space to repair a copy. */
             uint8_t initial = read_initial(image, false);
             CHECK(initial == 'n' || (initial == 'o' && event + 1 < sim_record_count(disk)));
             inflict(image, copies[0], FLIPPED);
@@ -102,5 +108,36 @@ TEST(io_mirror, keeps_the_version_that_was_read_after_a_crash)
             sim_disk_destroy(image);
         }
     }
+}
+
+/* TWIN-1 */
+TEST(io_mirror, keeps_the_version_that_was_read_after_a_crash)
+{
+    struct sim_disk *disk = sim_disk_create();
+    write_text(disk, "old");
+    sim_record_start(disk);
+    write_text(disk, "new");
+    check_crashes(disk);
+    sim_disk_destroy(disk);
+}
+
+TEST(io_mirror, is_overwritten_safely_on_a_full_disk)
+{
+    struct sim_disk *disk = sim_disk_create();
+    write_text(disk, "old");
+    sim_disk_set_space(disk, 0);
+    sim_record_start(disk);
+    CHECK_INT(overwrite_text(disk, "new"), PYR_OK);
+    check_crashes(disk);
+    sim_disk_destroy(disk);
+}
+
+TEST(io_mirror, does_not_overwrite_its_only_copy)
+{
+    struct sim_disk *disk = sim_disk_create();
+    write_text(disk, "old");
+    inflict(disk, copies[1], DELETED);
+    CHECK_INT(overwrite_text(disk, "new"), PYR_ERR_NOT_FOUND);
+    CHECK_INT(read_initial(disk, true), 'o');
     sim_disk_destroy(disk);
 }

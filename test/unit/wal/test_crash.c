@@ -666,6 +666,30 @@ TEST(fault, makes_checkpoints_on_a_full_disk)
     sim_disk_destroy(disk);
 }
 
+/* Replacing `run` frees its old copies and then reserves that space again, so another writer can
+ * take the space in between. */
+TEST(fault, starts_on_a_full_disk_without_the_reserved_space)
+{
+    static struct session session;
+    struct sim_disk *disk = sim_disk_create();
+    CHECK_INT(session_open(&session, disk, 1), PYR_OK);
+    session_close(&session);
+    CHECK_INT(disk_remove(disk, "/0/run.new"), 0);
+    CHECK_INT(disk_remove(disk, "/0/run.copy.new"), 0);
+    sim_disk_set_space(disk, 0);
+
+    for (uint64_t start = 0; start < 3; start++) {
+        CHECK_INT(session_open(&session, disk, 2 + start), PYR_OK);
+        CHECK_INT(session.next, start);
+        CHECK_INT(session_append(&session), PYR_OK);
+        while (session.acked <= start) {
+            session_poll(&session);
+        }
+        session_close(&session);
+    }
+    sim_disk_destroy(disk);
+}
+
 /* Start a checkpoint, which may run out of memory. */
 static void checkpoint_low_memory(struct session *session)
 {
