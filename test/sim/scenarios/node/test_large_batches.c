@@ -100,7 +100,7 @@ static void send_batch(struct overload *overload, uint32_t index, enum acks acks
                                    .shard = dir_shard_key(log_name),
                                    .payload = {batch.data, batch.count},
                                    .as.produce = {.log = producer->log,
-                                                  .acks = acks,
+                                                  .acks = (uint8_t)acks,
                                                   .timeout_ms = 8000,
                                                   .token = -1,
                                                   .expected_end = -1}};
