@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The rows of `bench/run --headline`, and the pages that it writes from their results.
 
-It takes about 45 minutes. One node is compared in most cases, because three JVMs and their clients starve on a small machine.
+It takes 30 to 45 minutes. One node is compared in most cases, because three JVMs and their clients starve on a small machine.
 """
 
 import json
