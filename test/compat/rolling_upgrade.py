@@ -159,7 +159,9 @@ def main(arguments):
     options = parser.parse_args(arguments)
     if options.old:
         old, new = programs.build_commit(options.old), harness.program()
-        assert old, f"commit {options.old} is not in this clone; fetch the full git history"
+        if not old:
+            print(f"1..1\nok 1 - rolling upgrade # SKIP commit {options.old} is not in this clone; fetch the full git history")
+            return
     else:
         old, new = harness.program(), programs.build_next(wire.TABLES.version + 1)
     with harness.Cluster(3, SETTINGS, with_proxy=False) as cluster:
