@@ -118,36 +118,57 @@ static enum pyr_err mirror_replace(const struct io_mirror *mirror,
     return PYR_OK;
 }
 
+/* Return whether both copies exist, are identical, and have @bytes. */
+static bool mirror_copies_match(const struct io_mirror *mirror, size_t bytes)
+{
+    struct bytes_mut copies[MIRROR_COPIES] = {0};
+    bool is_match = true;
+
+    for (int copy = 0; copy < MIRROR_COPIES && is_match; copy++) {
+        char path[PATH_BYTES_MAX];
+        mirror_path(mirror, copy, "", path);
+        int error = io_path_load(mirror->io, path, (int64_t)bytes, &copies[copy]);
+        is_match = error == 0 && copies[copy].count == bytes;
+    }
+    is_match = is_match && memcmp(copies[0].data, copies[1].data, bytes) == 0;
+    io_free(mirror->io, copies[0].data);
+    io_free(mirror->io, copies[1].data);
+    return is_match;
+}
+
+/* Overwrite both copies with @data in place, one after the other. */
+static enum pyr_err mirror_overwrite(const struct io_mirror *mirror,
+                                     struct bytes data,
+                                     struct pyr_error *reterr)
+{
+    for (int copy = 0; copy < MIRROR_COPIES; copy++) {
+        char path[PATH_BYTES_MAX];
+        struct io_file *file = NULL;
+        mirror_path(mirror, copy, "", path);
+        int error = io_open(mirror->io, path, IO_OPEN_WRITE, &file);
+        if (error == 0) {
+            error = mirror_fill(mirror->io, file, data);
+            io_close(mirror->io, file);
+        }
+        TRY(err_check_errno(reterr, error, "overwrite '%s'", path));
+    }
+    return PYR_OK;
+}
+
 enum pyr_err io_mirror_write(const struct io_mirror *mirror,
                              struct bytes data,
                              struct pyr_error *reterr)
 {
-    return mirror_replace(mirror, 0, MIRROR_COPIES - 1, data, reterr);
-}
+    ASSERT(!mirror->may_overwrite || (data.count > 0 && data.count <= BLOCK_BYTES));
 
-enum pyr_err io_mirror_overwrite(const struct io_mirror *mirror,
-                                 struct bytes data,
-                                 struct pyr_error *reterr)
-{
-    ASSERT(data.count <= BLOCK_BYTES);
+    enum pyr_err err = mirror_replace(mirror, 0, MIRROR_COPIES - 1, data, reterr);
 
-    struct io_file *files[MIRROR_COPIES] = {0};
-    char path[PATH_BYTES_MAX];
-    int error = 0;
-
-    /* Open both copies first, so that a crash can never damage the only one. */
-    for (int copy = 0; copy < MIRROR_COPIES && error == 0; copy++) {
-        mirror_path(mirror, copy, "", path);
-        error = io_open(mirror->io, path, IO_OPEN_WRITE, &files[copy]);
+    /* If the copies differ, only one of them may be intact, and a crash must not damage it. */
+    if (err == PYR_ERR_DISK_FULL && mirror->may_overwrite &&
+        mirror_copies_match(mirror, data.count)) {
+        return mirror_overwrite(mirror, data, reterr); /* TWIN-4 */
     }
-    for (int copy = 0; copy < MIRROR_COPIES && error == 0; copy++) {
-        mirror_path(mirror, copy, "", path);
-        error = mirror_fill(mirror->io, files[copy], data);
-    }
-    for (int copy = 0; copy < MIRROR_COPIES && files[copy]; copy++) {
-        io_close(mirror->io, files[copy]);
-    }
-    return err_check_errno(reterr, error, "overwrite '%s'", path);
+    return err;
 }
 
 /* -- Reading -- */

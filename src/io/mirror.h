@@ -15,7 +15,11 @@
  *   TWIN-3  With `reserves_space`, each replacement creates the `.new` files again and preallocates
  *           them for the next one. A full disk therefore prevents neither startup nor the
  *           checkpoint that frees WAL files. Another writer can still take that space just before
- *           it is preallocated; io_mirror_overwrite() does not depend on it.
+ *           it is preallocated.
+ *   TWIN-4  With `may_overwrite`, a write that finds the disk full overwrites the copies in place,
+ *           one after the other, if they are identical and the size stays the same. That needs no
+ *           free space on most file systems, but a crash can damage one copy. It is for the files
+ *           that every start must write, which fit in one block.
  *
  * Threads: any; blocks.
  */
@@ -30,6 +34,7 @@ struct io_mirror {
     const char *dir;
     const char *name;
     bool reserves_space; /* See TWIN-3. */
+    bool may_overwrite;  /* See TWIN-4. */
 
     /* The remaining fields are only for reading. */
     bool is_read_only; /* Do not rewrite a damaged or outdated copy. */
@@ -50,13 +55,6 @@ struct io_mirror_contents {
 MUST_CHECK enum pyr_err io_mirror_write(const struct io_mirror *mirror,
                                         struct bytes data,
                                         struct pyr_error *reterr);
-
-/** Like io_mirror_write(), but overwrite the existing copies, one after the other. That needs no
- * free space on most file systems, but a crash can damage one copy. @data must have the size of the
- * old contents, and fit in one block. If a copy is missing, nothing is written. */
-MUST_CHECK enum pyr_err io_mirror_overwrite(const struct io_mirror *mirror,
-                                            struct bytes data,
-                                            struct pyr_error *reterr);
 
 /** Read an intact copy (TWIN-2), and rewrite the other if it differs. Returns PYR_ERR_NOT_FOUND if
  * neither exists. If neither is intact, returns the error of the first one that exists. */

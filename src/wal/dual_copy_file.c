@@ -64,16 +64,9 @@ enum pyr_err wal_dual_file_write(struct io *io,
     const struct io_mirror mirror = {.io = io,
                                      .dir = dir,
                                      .name = file_names[kind],
-                                     .reserves_space = true};
-    enum pyr_err err = io_mirror_write(&mirror, image, reterr);
-
-    /* The WAL cannot start without writing `run`, so that must work even if another writer has
-     * taken the space that was reserved for it. */
-    if (err == PYR_ERR_DISK_FULL && kind == WAL_DUAL_FILE_RUN &&
-        io_mirror_overwrite(&mirror, image, NULL) == PYR_OK) {
-        return PYR_OK;
-    }
-    return err;
+                                     .reserves_space = true,
+                                     .may_overwrite = kind == WAL_DUAL_FILE_RUN};
+    return io_mirror_write(&mirror, image, reterr);
 }
 
 struct dual_file_check {

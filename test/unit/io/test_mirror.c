@@ -31,8 +31,11 @@ static void write_text(struct sim_disk *disk, const char *text)
 static enum pyr_err overwrite_text(struct sim_disk *disk, const char *text)
 {
     struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
-    const struct io_mirror mirror = {.io = sim_io(sim), .dir = "/", .name = "file"};
-    enum pyr_err err = io_mirror_overwrite(&mirror, bytes_of_text(text), NULL);
+    const struct io_mirror mirror = {.io = sim_io(sim),
+                                     .dir = "/",
+                                     .name = "file",
+                                     .may_overwrite = true};
+    enum pyr_err err = io_mirror_write(&mirror, bytes_of_text(text), NULL);
     sim_destroy(sim);
     return err;
 }
@@ -121,6 +124,7 @@ TEST(io_mirror, keeps_the_version_that_was_read_after_a_crash)
     sim_disk_destroy(disk);
 }
 
+/* TWIN-4 */
 TEST(io_mirror, is_overwritten_safely_on_a_full_disk)
 {
     struct sim_disk *disk = sim_disk_create();
@@ -132,12 +136,15 @@ TEST(io_mirror, is_overwritten_safely_on_a_full_disk)
     sim_disk_destroy(disk);
 }
 
-TEST(io_mirror, does_not_overwrite_its_only_copy)
+TEST(io_mirror, does_not_overwrite_its_only_intact_copy)
 {
-    struct sim_disk *disk = sim_disk_create();
-    write_text(disk, "old");
-    inflict(disk, copies[1], DELETED);
-    CHECK_INT(overwrite_text(disk, "new"), PYR_ERR_NOT_FOUND);
-    CHECK_INT(read_initial(disk, true), 'o');
-    sim_disk_destroy(disk);
+    for (enum damage damage = 0; damage < DAMAGE_END; damage++) {
+        struct sim_disk *disk = sim_disk_create();
+        write_text(disk, "old");
+        inflict(disk, copies[1], damage);
+        sim_disk_set_space(disk, 0);
+        CHECK_INT(overwrite_text(disk, "new"), PYR_ERR_DISK_FULL);
+        CHECK_INT(read_initial(disk, true), 'o');
+        sim_disk_destroy(disk);
+    }
 }
