@@ -160,7 +160,10 @@ enum pyr_err identity_save(const struct dir *dir,
 {
     uint8_t data[FILE_BYTES_MAX];
     struct bytes file = {data, identity_encode(identity, data)};
-    const struct io_mirror mirror = {.io = dir->io, .dir = dir->path, .name = DIR_NODE_NAME};
+    const struct io_mirror mirror = {.io = dir->io,
+                                     .dir = dir->path,
+                                     .name = DIR_NODE_NAME,
+                                     .may_overwrite = true};
     return io_mirror_write(&mirror, file, reterr);
 }
 
@@ -222,7 +225,8 @@ enum pyr_err identity_start(struct dir *dir,
     }
     enum pyr_err err = identity_save(dir, &identity, reterr);
     if (err == PYR_ERR_DISK_FULL) {
-        ballast_shrink(dir);
+        /* The copies could not be overwritten in place, as on a copy-on-write file system. */
+        ballast_resize(dir, 0);
         err = identity_save(dir, &identity, reterr);
     }
     TRY(err);

@@ -28,8 +28,3 @@ void ballast_resize(const struct dir *dir, int64_t bytes)
     }
     io_close(dir->io, file);
 }
-
-void ballast_shrink(const struct dir *dir)
-{
-    ballast_resize(dir, ballast_bytes(dir) / 2);
-}

@@ -15,6 +15,3 @@ int64_t ballast_bytes(const struct dir *dir);
 /** Resize the ballast, the file that reserves disk space in @dir, to @bytes. Errors are ignored,
  * because the node also works without that file. */
 void ballast_resize(const struct dir *dir, int64_t bytes);
-
-/** Halve the file that reserves disk space in @dir, so that a node can start on a full disk. */
-void ballast_shrink(const struct dir *dir);

@@ -198,6 +198,23 @@ TEST(full_disk, survives_another_program_that_takes_all_space)
     check_converged(&fixture);
 }
 
+TEST(full_disk, node_starts_although_its_disk_is_refilled_before_each_start)
+{
+    struct fixture fixture;
+    start(&fixture);
+    CHECK_INT(produce(&fixture, 16), PYR_OK);
+    run(&fixture, 3);
+    for (int round = 0; round < 12; round++) { /* Enough to use up the ballast. */
+        cluster_sim_crash(fixture.cluster, 2);
+        cluster_sim_fill_disk(fixture.cluster, 2, 0);
+        cluster_sim_start(fixture.cluster, 2);
+        run(&fixture, 2);
+        CHECK(cluster_sim_is_up(fixture.cluster, 2));
+    }
+    limit_disks(&fixture, 7, DISK_BYTES);
+    check_converged(&fixture);
+}
+
 TEST(full_disk, one_full_node_stops_leading_and_copying)
 {
     struct fixture fixture;
