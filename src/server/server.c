@@ -300,8 +300,8 @@ static enum pyr_err apply_memory_plan(struct server *server, struct pyr_error *r
     struct shard_options options = shard_options_of(server, stored);
     enum pyr_err err = reshard_run(server->loop, &options, shards, &server->reshard_report, reterr);
     if (err == PYR_ERR_DISK_FULL) {
-        err_wrap(reterr, "the disk is full (free some space, or restore the previous memory limit "
-                         "and storage.shards)");
+        err_wrap(reterr, "cannot change the number of shards (not needed with the previous "
+                         "memory limit and storage.shards)");
     }
     TRY(err);
     if (configured == 0 && shards != stored) {
@@ -935,6 +935,9 @@ enum pyr_err server_start(const struct server_options *options,
                  "the memory budget of %" PRIu64 " MiB (%s) is too small for this node's "
                  "data; raise it, or set it back to its previous value",
                  server->plan.bytes_max / MIB, server->plan.source);
+    } else if (err == PYR_ERR_DISK_FULL) {
+        err_wrap(reterr, "the disk is out of space or inodes (remove other files from it, or "
+                         "enlarge it, and start the node again)");
     }
     if (err != PYR_OK) {
         /* Ignore a teardown failure: the process is about to exit. */

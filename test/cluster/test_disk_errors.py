@@ -123,6 +123,22 @@ class DiskErrors(unittest.TestCase):
         self.assertIn("shards_reduced", node.log.read_text())
         self.assertEqual(set(records) - set(cluster.type("consume", "--format=%p %o\\n", "bulk").stdout.splitlines()), set())
 
+    def test_first_start_on_a_full_disk(self):
+        """disk errors: a full disk stops a new node with advice that works"""
+        try:
+            cluster = self.enterContext(harness.Cluster(1, {}, {1: 80 << 20}))
+        except (OSError, subprocess.CalledProcessError):
+            self.skipTest("a disk of its own needs root and a loop device")
+        node = cluster.nodes[1]
+        cluster.disks[1].fill()
+
+        node.launch()
+
+        self.assertEqual(node.process.wait(harness.STOP_SECONDS_MAX), 1)
+        self.assertIn("remove other files from it, or enlarge it, and start the node again", node.log_tail())
+        cluster.disks[1].free()
+        cluster.start()
+
     def test_copy_to_small_disk(self):
         """disk errors: a new replica that does not fit leaves a part of the reserve free"""
         try:  # Half of the reserve must cover one more replication message and two new WAL files, of 1 MiB each.
