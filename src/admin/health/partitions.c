@@ -222,11 +222,46 @@ static uint32_t unavailable_nodes(const struct view *view,
     return silent;
 }
 
+static bool can_store(const struct view *view, const struct view_replica *replica)
+{
+    return is_available(view, replica) && !replica->cannot_write;
+}
+
+static uint32_t storing_count(const struct view *view, const struct snapshot_partition *partition)
+{
+    uint32_t count = 0;
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        if (can_store(view, view_voter(partition, index))) {
+            count++;
+        }
+    }
+    return count;
+}
+
+/* Return a bitmask of the nodes whose replica of @partition has a full or hung disk. */
+static uint32_t unwritable_nodes(const struct view *view,
+                                 const struct snapshot_partition *partition)
+{
+    uint32_t nodes = 0;
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        const struct view_replica *replica = view_voter(partition, index);
+        const struct view_node *node = view_find_node(view, replica->node);
+        if (node && replica->cannot_write) {
+            nodes |= 1U << ((uint32_t)(node - view->nodes) % 32);
+        }
+    }
+    return nodes;
+}
+
 enum trouble {
     TROUBLE_NONE,
     TROUBLE_LEADER, /* No leader. */
     /* Appends fail: fewer replicas are available than the write quorum or min.insync.replicas. */
     TROUBLE_APPENDS,
+    TROUBLE_DISKS, /* Appends fail: full or hung disks leave less than a write quorum. */
+    /* Like TROUBLE_DISKS, but reads fail too, because the leader has yet to commit the first batch
+     * of its epoch. */
+    TROUBLE_READS,
 };
 
 static enum trouble trouble_of(const struct view *view, const struct snapshot_partition *partition)
@@ -237,8 +272,23 @@ static enum trouble trouble_of(const struct view *view, const struct snapshot_pa
     if (has_reduced_quorum(partition)) {
         return TROUBLE_NONE; /* report_reduced_quorums() has the advice for this case. */
     }
-    return available_count(view, partition) < copies_needed(partition) ? TROUBLE_APPENDS
-                                                                       : TROUBLE_NONE;
+    const struct view_replica *leader = view_find_leader(partition);
+    bool lacks_disks = leader && unwritable_nodes(view, partition) != 0 &&
+                       storing_count(view, partition) < (uint32_t)rules_of(partition).write_quorum;
+    if (lacks_disks && leader->status.is_refusing) {
+        return TROUBLE_READS;
+    }
+    if (available_count(view, partition) < copies_needed(partition)) {
+        return TROUBLE_APPENDS;
+    }
+    /* The finding about the leader's own disk already says that appends fail. Internal logs may use
+     * the reserve of a full disk. */
+    bool is_internal =
+        partition == view->meta || cluster_topic_follows_cluster(partition->topic->name);
+    if (lacks_disks && !leader->cannot_write && !is_internal) {
+        return TROUBLE_DISKS;
+    }
+    return TROUBLE_NONE;
 }
 
 bool partition_lacks_quorum(const struct view *view, const struct snapshot_partition *partition)
@@ -284,8 +334,11 @@ static bool has_same_problem(const struct view *view,
                              const struct snapshot_partition *one,
                              const struct snapshot_partition *other)
 {
-    return (one == view->meta) == (other == view->meta) &&
-           trouble_of(view, one) == trouble_of(view, other) &&
+    enum trouble trouble = trouble_of(view, one);
+    bool names_disks = trouble == TROUBLE_DISKS || trouble == TROUBLE_READS;
+
+    return (one == view->meta) == (other == view->meta) && trouble == trouble_of(view, other) &&
+           (!names_disks || unwritable_nodes(view, one) == unwritable_nodes(view, other)) &&
            unavailable_nodes(view, one) == unavailable_nodes(view, other) &&
            has_stopped_voter(one) == has_stopped_voter(other) &&
            awaited_node(view, one) == awaited_node(view, other) &&
@@ -528,6 +581,58 @@ static void report_under_quorum(const struct diagnosis *diagnosis, const struct 
            name_needed(view, partition, needed).text);
 }
 
+/* Append to @cause why @replica, on @node, cannot store records, and to @remedy what helps. */
+static void put_obstacle(const struct view_node *node,
+                         const struct view_replica *replica,
+                         struct phrase *cause,
+                         struct phrase *remedy)
+{
+    int32_t id = replica->node.value;
+
+    if (!node->is_up) {
+        phrase_add(cause, "node %" PRId32 " is down", id);
+        phrase_add(remedy, "bring node %" PRId32 " back", id);
+    } else if (!replica->cannot_write) {
+        phrase_add(cause, "the replica on node %" PRId32 " has stopped", id);
+        phrase_add(remedy, "follow the advice for node %" PRId32, id);
+    } else if (node->counters.storage.full_ns > 0) {
+        phrase_add(cause, "the disk of node %" PRId32 " is full", id);
+        phrase_add(remedy, "free space on node %" PRId32, id);
+    } else {
+        phrase_add(cause, "the disk of node %" PRId32 " is hung", id);
+        phrase_add(remedy, "repair the disk of node %" PRId32, id);
+    }
+}
+
+/* Report with @rule that too few replicas of the partitions in @group can store records. */
+static void report_lack_of_disks(const struct diagnosis *diagnosis,
+                                 const struct group *group,
+                                 enum rule_id rule)
+{
+    const struct view *view = diagnosis->now;
+    const struct snapshot_partition *partition = group->first;
+    uint32_t needed = (uint32_t)rules_of(partition).write_quorum;
+    bool is_one_enough = storing_count(view, partition) + 1 == needed;
+    struct phrase causes = {""};
+    struct phrase remedies = {""};
+
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        const struct view_replica *replica = view_voter(partition, index);
+        const struct view_node *node = view_find_node(view, replica->node);
+        if (!node || can_store(view, replica)) {
+            continue;
+        }
+        if (causes.text[0] != '\0') {
+            phrase_add(&causes, ", and ");
+            phrase_add(&remedies, ", %s ", is_one_enough ? "or" : "and");
+        }
+        put_obstacle(node, replica, &causes, &remedies);
+    }
+    REPORT(diagnosis, rule, no_node, name_group(group).text,
+           group->count == 1 ? "rejects" : "reject", plural(needed, "replica").text, causes.text,
+           remedies.text);
+}
+
 /* Report the partition at @index, and all others with the same problem, as one finding. */
 static void report_group(const struct diagnosis *diagnosis, uint32_t index)
 {
@@ -545,8 +650,13 @@ static void report_group(const struct diagnosis *diagnosis, uint32_t index)
             group_add(&group, &view->partitions[index]);
         }
     }
-    if (trouble_of(view, one) == TROUBLE_LEADER) {
+    enum trouble trouble = trouble_of(view, one);
+    if (trouble == TROUBLE_LEADER) {
         report_leaderless(diagnosis, &group);
+    } else if (trouble == TROUBLE_READS) {
+        report_lack_of_disks(diagnosis, &group, RULE_READS_LACK_DISKS);
+    } else if (trouble == TROUBLE_DISKS) {
+        report_lack_of_disks(diagnosis, &group, RULE_APPENDS_LACK_DISKS);
     } else {
         report_under_quorum(diagnosis, &group);
     }

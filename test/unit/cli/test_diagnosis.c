@@ -256,6 +256,134 @@ TEST(diagnose, advises_a_transfer_only_if_another_disk_is_much_faster)
     CHECK(!advises_transfer(hung, NODES));
 }
 
+/* The state of a node, and of its replica of orders-0. */
+struct host {
+    bool is_down;
+    bool is_full;
+    bool is_hung;
+    bool lacks_replica;
+    struct reported_replica status;
+};
+
+struct scene {
+    uint32_t node_count;
+    uint32_t replica_count; /* The first nodes have the replicas. */
+    struct host hosts[NODES];
+};
+
+static void fill_node(const struct scene *scene, uint32_t index, struct view_node *node)
+{
+    const struct host *host = &scene->hosts[index];
+
+    node->is_up = !host->is_down;
+    node->counters.storage.full_ns = host->is_full ? NS_PER_S : 0;
+    node->counters.storage.waiting_ns = host->is_hung ? VIEW_HANG_NS : 0;
+    for (uint32_t other = 0; node->is_up && other < scene->node_count; other++) {
+        if (other != index) {
+            node->counters.cluster.links[node->counters.cluster.link_count++] =
+                (struct reported_peer){.node = {(int32_t)other + 1},
+                                       .is_live = !scene->hosts[other].is_down};
+        }
+    }
+}
+
+/* Return the findings about @scene, which is the same in both snapshots. The caller must free
+ * them. */
+static struct findings *diagnose_scene(const struct scene *scene)
+{
+    static const struct wire_node rows[NODES] = {{.node = {1}}, {.node = {2}}, {.node = {3}}};
+    static struct view_node nodes[NODES];
+    const struct wire_topic topic = {.name = bytes_of_text("orders"),
+                                     .replication_factor = scene->replica_count,
+                                     .write_quorum = scene->replica_count / 2 + 1,
+                                     .read_quorum = scene->replica_count / 2 + 1};
+    const struct wire_partition row = {.replica_count = scene->replica_count};
+    struct view_replica replicas[NODES];
+    struct snapshot_partition partitions[2] = {{.topic = &topic,
+                                                .row = &row,
+                                                .name = "orders-0",
+                                                .replicas = replicas,
+                                                .all_replica_count = scene->replica_count}};
+    const struct wire_metadata_response response = {.nodes = rows, .node_count = scene->node_count};
+    struct view view = {.response = &response,
+                        .nodes = nodes,
+                        .partitions = partitions,
+                        .partition_count = 1,
+                        .by_name = (uint32_t[2]){0}};
+    struct diagnosis diagnosis = {.before = &view,
+                                  .now = &view,
+                                  .count = 1,
+                                  .findings = findings_create(0)};
+    CHECK(diagnosis.findings != NULL);
+
+    memset(nodes, 0, sizeof nodes);
+    for (uint32_t index = 0; index < scene->node_count; index++) {
+        const struct host *host = &scene->hosts[index];
+        nodes[index].row = &rows[index];
+        fill_node(scene, index, &nodes[index]);
+        replicas[index] = (struct view_replica){.partition = partitions,
+                                                .node = rows[index].node,
+                                                .is_up = !host->is_down};
+        if (host->is_down || host->lacks_replica) {
+            continue;
+        }
+        replicas[index].has_response = true;
+        replicas[index].cannot_write = host->is_full || host->is_hung;
+        replicas[index].status = host->status;
+        if (host->status.role == REPORTED_LEADER) {
+            partitions[0].leader = rows[index].node;
+        }
+    }
+    diagnose_nodes(&diagnosis);
+    diagnose_partitions(&diagnosis);
+    diagnose_requests(&diagnosis);
+    return diagnosis.findings;
+}
+
+/* Return the last finding about @scene. The result is valid until the next call. */
+static const struct finding *last_finding(const struct scene *scene)
+{
+    static struct finding last;
+    struct findings *findings = diagnose_scene(scene);
+
+    CHECK(findings->count > 0);
+    last = findings->rows[findings->count - 1];
+    free(findings);
+    return &last;
+}
+
+TEST(diagnose, explains_a_write_quorum_that_lacks_disk_space)
+{
+    struct scene scene = {NODES,
+                          NODES,
+                          {{.is_full = true}, {.is_down = true}, {.status.role = REPORTED_LEADER}}};
+
+    const struct finding *finding = last_finding(&scene);
+    CHECK_TEXT(finding->what, "orders-0 can be read, but rejects appends.");
+    CHECK_TEXT(finding->why, "The write quorum is 2 replicas, but the disk of node 1 is full, and "
+                             "node 2 is down.");
+
+    scene.hosts[2].status.is_refusing = true;
+    finding = last_finding(&scene);
+    CHECK_TEXT(finding->what, "orders-0 can be neither read nor written.");
+    CHECK_TEXT(finding->next,
+               "To restore the write quorum, free space on node 1, or bring node 2 back.");
+
+    scene.hosts[2].is_hung = true;
+    CHECK_TEXT(last_finding(&scene)->next, "To restore the write quorum, free space on node 1, and "
+                                           "bring node 2 back, and repair the disk of node 3.");
+}
+
+TEST(diagnose, reports_only_the_full_disk_if_that_says_everything)
+{
+    const struct reported_replica leader = {.role = REPORTED_LEADER};
+    const struct scene has_quorum = {NODES, NODES, {{.is_full = true}, {.status = leader}}};
+    const struct scene alone = {1, 1, {{.is_full = true, .status = leader}}};
+
+    CHECK_TEXT(last_finding(&has_quorum)->rule->kind, "disk_full");
+    CHECK_TEXT(last_finding(&alone)->rule->kind, "disk_full");
+}
+
 TEST(node_status, merges_the_shards_of_a_node)
 {
     static const char *const pages[] = {
