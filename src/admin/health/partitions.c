@@ -330,6 +330,28 @@ static int32_t awaited_node(const struct view *view, const struct snapshot_parti
     return node;
 }
 
+/* Return a node that is up but has not created or opened its replica of @partition, if only such
+ * replicas keep the partition from electing a leader. Otherwise return 0. */
+static int32_t find_unopened_replica(const struct view *view,
+                                     const struct snapshot_partition *partition)
+{
+    uint32_t needed = partition_election_quorum(partition);
+    uint32_t running = 0;
+    uint32_t unopened = 0;
+    int32_t node = 0;
+
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        const struct view_replica *replica = view_voter(partition, index);
+        if (replica->is_up && !replica->has_response && !has_lost_replica(replica)) {
+            unopened++;
+            node = replica->node.value;
+        } else if (is_available(view, replica)) {
+            running++;
+        }
+    }
+    return running < needed && running + unopened >= needed ? node : 0;
+}
+
 static bool has_same_problem(const struct view *view,
                              const struct snapshot_partition *one,
                              const struct snapshot_partition *other)
@@ -341,6 +363,7 @@ static bool has_same_problem(const struct view *view,
            (!names_disks || unwritable_nodes(view, one) == unwritable_nodes(view, other)) &&
            unavailable_nodes(view, one) == unavailable_nodes(view, other) &&
            has_stopped_voter(one) == has_stopped_voter(other) &&
+           find_unopened_replica(view, one) == find_unopened_replica(view, other) &&
            awaited_node(view, one) == awaited_node(view, other) &&
            partition_election_quorum(one) == partition_election_quorum(other) &&
            one->row->replica_count == other->row->replica_count &&
@@ -542,6 +565,7 @@ static void report_leaderless(const struct diagnosis *diagnosis, const struct gr
     const struct phrase what = describe_leaderless(view, group);
     const struct phrase lost = name_lost_replicas(partition);
     const struct node_id limited = {find_node_without_files(view, partition)};
+    const struct node_id unopened = {find_unopened_replica(view, partition)};
     const struct node_id awaited = {awaited_node(view, partition)};
     uint32_t needed = partition_election_quorum(partition);
     uint32_t serving = available_count(view, partition);
@@ -550,8 +574,10 @@ static void report_leaderless(const struct diagnosis *diagnosis, const struct gr
     if (group->failed_elections > 0) {
         phrase_add(&failures, ", and %" PRIu32 " elections have failed", group->failed_elections);
     }
-    if (serving < needed && limited.value > 0) {
+    if ((serving < needed || unopened.value > 0) && limited.value > 0) {
         REPORT(diagnosis, RULE_ELECTION_LACKS_FILES, limited, what.text);
+    } else if (unopened.value > 0) {
+        REPORT(diagnosis, RULE_ELECTION_AWAITS_REPLICA, unopened, what.text);
     } else if (serving < needed) {
         REPORT(diagnosis, rule_of_election(view, partition), no_node, what.text,
                format_count(needed).text, plural(partition->row->replica_count, "replica").text,
@@ -559,6 +585,8 @@ static void report_leaderless(const struct diagnosis *diagnosis, const struct gr
                lost.text, list_unavailable(view, partition).text);
     } else if (awaited.value > 0) {
         REPORT(diagnosis, RULE_ELECTION_AWAITS_NODE, awaited, what.text, lost.text);
+    } else if (partition->all_replica_count == 1) {
+        REPORT(diagnosis, RULE_ONLY_REPLICA_NOT_LEADING, no_node, what.text);
     } else {
         REPORT(diagnosis, RULE_ELECTION_PENDING, no_node, what.text, format_count(needed).text,
                plural(partition->row->replica_count, "replica").text, format_count(serving).text,
@@ -709,8 +737,9 @@ static void report_stalled_appends(const struct diagnosis *diagnosis,
         return;
     }
     uint64_t record_count = (uint64_t)(leader->status.end - leader->status.committed);
-    REPORT(diagnosis, RULE_APPENDS_STALLED, leader->node, partition->name,
-           plural(record_count, "record").text,
+    bool is_alone = partition->all_replica_count == 1;
+    REPORT(diagnosis, is_alone ? RULE_ONLY_REPLICA_STALLED : RULE_APPENDS_STALLED, leader->node,
+           partition->name, plural(record_count, "record").text,
            plural((uint32_t)rules_of(partition).write_quorum, "replica").text,
            format_printable(partition->topic->name).text);
 }

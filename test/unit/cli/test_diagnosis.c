@@ -384,6 +384,73 @@ TEST(diagnose, reports_only_the_full_disk_if_that_says_everything)
     CHECK_TEXT(last_finding(&alone)->rule->kind, "disk_full");
 }
 
+TEST(diagnose, blames_a_replica_that_its_node_cannot_create)
+{
+    const struct host lacking = {.lacks_replica = true};
+    const struct scene scenes[] = {
+        {1, 1, {lacking}},
+        {NODES, NODES, {lacking, {.is_down = true}}},
+    };
+    const struct scene too_few = {NODES, NODES, {lacking, {.is_down = true}, {.is_down = true}}};
+
+    for (size_t index = 0; index < COUNT_OF(scenes); index++) {
+        CHECK_TEXT(last_finding(&scenes[index])->why,
+                   "Node 1 is up, but its replica is not running.");
+    }
+    CHECK(strstr(last_finding(&too_few)->next, "Bring") != NULL);
+}
+
+/* Check that no finding about the only replica, on @host, sends the operator to other nodes or asks
+ * for the return of this one. On a single node, that holds for all findings. */
+static void check_only_replica(struct host host, uint32_t node_count)
+{
+    static const char *const misleading[] = {
+        "follower",    "other replica", "others", "other nodes", "between the nodes",
+        "fall behind", "Bring",         "bring",  "empty one"};
+    struct findings *findings = diagnose_scene(&(struct scene){node_count, 1, {host}});
+
+    for (uint32_t index = 0; index < findings->count; index++) {
+        const struct finding *finding = &findings->rows[index];
+        struct phrase text = {""};
+        if (node_count > 1 && !strstr(finding->what, "orders-0")) {
+            continue;
+        }
+        phrase_add(&text, "%s %s", finding->why, finding->next);
+        for (size_t word = 0; word < COUNT_OF(misleading); word++) {
+            const char *found = strstr(text.text, misleading[word]);
+            CHECK_TEXT(found ? found : "", "");
+        }
+    }
+    bool serves = host.status.role == REPORTED_LEADER && !host.status.is_refusing &&
+                  host.status.committed == host.status.end;
+    CHECK(serves || findings->problem_count > 0);
+    free(findings);
+}
+
+TEST(diagnose, gives_advice_that_fits_an_only_replica)
+{
+    const struct host hosts[] = {
+        {.lacks_replica = true},
+        {.status = {.role = REPORTED_LEADER}},
+        {.status = {.role = REPORTED_LEADER, .end = 2}},
+        {.status = {.role = REPORTED_LEADER, .is_refusing = true}},
+        {.status = {.role = REPORTED_FOLLOWER, .failed_elections = 1}},
+        {.status = {.role = REPORTED_FOLLOWER, .is_unconfirmed = true}},
+        {.status = {.role = REPORTED_FOLLOWER, .is_joining = true}},
+        {.status = {.role = REPORTED_STOPPED}},
+    };
+
+    for (size_t index = 0; index < COUNT_OF(hosts); index++) {
+        for (uint32_t faults = 0; faults < 4; faults++) {
+            struct host host = hosts[index];
+            host.is_full = (faults & 1) != 0;
+            host.is_hung = (faults & 2) != 0;
+            check_only_replica(host, 1);
+            check_only_replica(host, NODES);
+        }
+    }
+}
+
 TEST(node_status, merges_the_shards_of_a_node)
 {
     static const char *const pages[] = {
