@@ -130,7 +130,8 @@ const char *server_health(const struct server *server)
 
 /* The HTTP health check. Unlike the check for the systemd watchdog, it also fails when memory for
  * network buffers runs out. The watchdog must ignore that condition, or a client could get the node
- * killed by filling the buffers. */
+ * killed by filling the buffers. Both checks ignore writes that wait for a full or hung disk,
+ * because a restart would not help. */
 static const char *health_text(void *ctx)
 {
     const struct server *server = ctx;

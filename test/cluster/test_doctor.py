@@ -333,6 +333,7 @@ class Doctor(unittest.TestCase):
         (node.directory / "delay").write_text("60000 1")
         with load(cluster, "--rate=1"):
             harness.wait_for("a hung disk", hangs)
+            self.assertEqual(page(node, "/health"), "ok\n")  # A restart would not help.
         cluster.kill(1)
 
     def test_saved_metrics(self):
