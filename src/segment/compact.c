@@ -8,7 +8,7 @@
  *   PHASE_BUILD_MAP  references the next segment     adds its keys to the key-to-offset map
  *   PHASE_MARKERS    references the next segment     looks for lost markers, to drop gaps
  *   PHASE_OPEN       pins files, waits for readers   opens files, reads their stored hashes
- *   PHASE_WRITE      installs the new segment        filters, writes, syncs, swaps
+ *   PHASE_WRITE      installs the new segment        scans, filters, writes, syncs, swaps
  *   PHASE_FREE       claims the next group           frees the removed files in steps
  */
 #include "segment/compact.h"
@@ -26,12 +26,6 @@
 #include "segment/read.h"
 #include "segment/reconstruct.h"
 #include "segment/remove.h"
-
-static uint64_t dropped_count(const struct segment_compact *compact)
-{
-    return compact->rewrite.records_dropped + compact->rewrite.tombstones_dropped +
-           compact->rewrite.batches_settled;
-}
 
 /* -- Reading, any thread -- */
 
@@ -242,20 +236,7 @@ static enum pyr_err open_group(struct segment_compact *compact)
     return PYR_OK;
 }
 
-/* -- Writing the merged segment -- */
-
-static enum pyr_err start_output(struct segment_compact *compact)
-{
-    struct group *group = &compact->group;
-    TRY(segment_writer_open(&group->writer, compact->io, compact->dir, SEGMENT_SUFFIX_CLEANED,
-                            &group->info, &compact->error));
-    group->writer.writes_log = true;
-    group->offset = group->views[0].info.identity.offset_base;
-    group->dropped_before = dropped_count(compact);
-    TRY(segment_writer_create_files(&group->writer, &compact->error));
-    return segment_writer_history(&group->writer, compact->history, compact->history_count,
-                                  &compact->error);
-}
+/* -- Looking for something to drop in a segment that is not merged -- */
 
 static enum pyr_err filter_batch(struct segment_compact *compact,
                                  struct bytes batch,
@@ -265,6 +246,78 @@ static enum pyr_err filter_batch(struct segment_compact *compact,
         return compact_settle_batch(compact, batch, ret_kept);
     }
     return segment_rewrite_batch(&compact->rewrite, batch, ret_kept);
+}
+
+/* Set `must_rewrite` if the filter changes @batch. The rewrite then filters the segment from its
+ * start, so restore the counts that it will add to again. */
+static enum pyr_err scan_batch(struct segment_compact *compact, struct bytes batch)
+{
+    struct segment_rewrite *rewrite = &compact->rewrite;
+    uint64_t records_dropped = rewrite->records_dropped;
+    uint64_t tombstones_dropped = rewrite->tombstones_dropped;
+    uint64_t batches_settled = rewrite->batches_settled;
+    struct bytes kept = {0};
+
+    enum pyr_err err = filter_batch(compact, batch, &kept);
+    if (rewrite->records_dropped > records_dropped ||
+        rewrite->tombstones_dropped > tombstones_dropped ||
+        rewrite->batches_settled > batches_settled) {
+        compact->group.must_rewrite = true;
+        rewrite->records_dropped = records_dropped;
+        rewrite->tombstones_dropped = tombstones_dropped;
+        rewrite->batches_settled = batches_settled;
+        rewrite->batches_undecodable = compact->group.undecodable_before;
+    }
+    if (err != PYR_OK) {
+        return err_set(&compact->error, err, "out of memory compacting '%s'", compact->dir);
+    }
+    return PYR_OK;
+}
+
+static enum pyr_err scan_run(struct segment_compact *compact, struct segment_run *run)
+{
+    struct group *group = &compact->group;
+    while (run->data.count > 0 && !group->must_rewrite && has_budget(compact)) {
+        struct segment_batch batch = {0};
+        struct bytes one = next_batch(&run->data, &batch);
+        group->offset = batch.offset_end;
+        if (batch_internal_count(one.data) == 0) {
+            TRY(scan_batch(compact, one));
+        }
+    }
+    if (run->data.count == 0) {
+        group->offset = run->offset_next;
+    }
+    return PYR_OK;
+}
+
+static enum pyr_err scan_input(struct segment_compact *compact)
+{
+    struct group *group = &compact->group;
+    struct segment_view *view = &group->views[0];
+    while (group->offset < view->info.end.offset && !group->must_rewrite && has_budget(compact)) {
+        struct segment_run run = {0};
+        TRY(read_input_run(compact, view, group->offset, &group->cursor, &run));
+        enum pyr_err err = scan_run(compact, &run);
+        segment_handle_release(run.handle);
+        TRY(err);
+    }
+    return PYR_OK;
+}
+
+/* -- Writing the merged segment -- */
+
+static enum pyr_err start_output(struct segment_compact *compact)
+{
+    struct group *group = &compact->group;
+    TRY(segment_writer_open(&group->writer, compact->io, compact->dir, SEGMENT_SUFFIX_CLEANED,
+                            &group->info, &compact->error));
+    group->writer.writes_log = true;
+    group->offset = group->views[0].info.identity.offset_base;
+    group->cursor = (struct segment_cursor){0};
+    TRY(segment_writer_create_files(&group->writer, &compact->error));
+    return segment_writer_history(&group->writer, compact->history, compact->history_count,
+                                  &compact->error);
 }
 
 static enum pyr_err write_output_run(struct segment_compact *compact, struct segment_run *run)
@@ -318,19 +371,17 @@ static enum pyr_err seal_output(struct group *group,
 }
 
 /* Keep a .log file that is about to be removed open, so that PHASE_FREE can free it in steps. */
-static void keep_to_shrink(struct segment_compact *compact,
-                           int64_t offset_base,
-                           enum segment_suffix suffix)
+static void keep_to_shrink(struct segment_compact *compact, int64_t offset_base)
 {
     char path[PATH_BYTES_MAX];
-    segment_path(path, compact->dir, offset_base, SEGMENT_KIND_LOG, suffix);
+    segment_path(path, compact->dir, offset_base, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE);
     struct io_file *file = io_open_to_shrink(compact->io, path, compact->step_bytes);
     if (file) {
         compact->shrinking[compact->shrinking_count++] = file;
     }
 }
 
-/* Seal and sync the output and swap it in, or discard it if nothing changed. */
+/* Seal and sync the output and swap it in. */
 static enum pyr_err finish_output(struct segment_compact *compact)
 {
     ASSERT(compact->group.writer.memory);
@@ -341,14 +392,6 @@ static enum pyr_err finish_output(struct segment_compact *compact)
     const struct segment_info *last = &group->views[group->count - 1].info;
     int64_t offset_base = group->info.identity.offset_base;
     group->is_done = true;
-    group->is_unchanged = group->count == 1 && dropped_count(compact) == group->dropped_before &&
-                          !compact_has_accepted_gaps(compact);
-    if (group->is_unchanged) {
-        segment_writer_close(&group->writer);
-        keep_to_shrink(compact, offset_base, SEGMENT_SUFFIX_CLEANED);
-        return segment_files_remove(compact->io, compact->dir, offset_base, SEGMENT_SUFFIX_CLEANED,
-                                    &compact->error);
-    }
     enum pyr_err err = seal_output(group, last, &compact->error);
     segment_writer_close(&group->writer);
     TRY(err);
@@ -358,7 +401,7 @@ static enum pyr_err finish_output(struct segment_compact *compact)
     struct io_entries entries = {0};
     TRY(io_dir_list(compact->io, compact->dir, &entries, &compact->error));
     for (uint32_t index = 0; index < group->count; index++) {
-        keep_to_shrink(compact, group->views[index].info.identity.offset_base, SEGMENT_SUFFIX_NONE);
+        keep_to_shrink(compact, group->views[index].info.identity.offset_base);
     }
     err = segment_swap(compact->io, compact->dir, &entries, offset_base, last->end.offset,
                        &compact->error);
@@ -404,6 +447,13 @@ static enum pyr_err write_group(struct segment_compact *compact)
     ASSERT(!compact->group.is_done);
 
     struct group *group = &compact->group;
+    if (!group->must_rewrite) {
+        TRY(scan_input(compact));
+        if (!group->must_rewrite) {
+            group->is_done = group->offset >= group->views[0].info.end.offset;
+            return PYR_OK;
+        }
+    }
     enum pyr_err err = write_inputs(compact, group);
     if (err == PYR_ERR_DISK_FULL && !group->is_swapping) { /* Give the space back. */
         segment_writer_close(&group->writer);
@@ -619,11 +669,14 @@ static enum segment_compact_step next_open(struct segment_compact *compact)
         compact->err = err_set(&compact->error, PYR_ERR_NO_MEMORY, "out of memory for a segment");
         return SEGMENT_COMPACT_FAILED;
     }
+    group->must_rewrite = group->count > 1 || compact_has_accepted_gaps(compact);
+    group->offset = group->views[0].info.identity.offset_base;
+    group->undecodable_before = compact->rewrite.batches_undecodable;
     compact->phase = PHASE_WRITE;
     return SEGMENT_COMPACT_RUN;
 }
 
-/* Replace the input segments with the output in the log's list. */
+/* Replace the input segments with the output in the log's list, if there is an output. */
 static void install_output(struct segment_compact *compact)
 {
     ASSERT(!compact->group.writer.memory);
@@ -633,15 +686,18 @@ static void install_output(struct segment_compact *compact)
     struct segment_log *log = compact->log;
     struct group *group = &compact->group;
     uint32_t count = group->count;
+    uint64_t input_bytes = 0;
     for (uint32_t index = 0; index < count; index++) {
-        compact->report.bytes_before += group->views[index].info.end.position;
+        input_bytes += group->views[index].info.end.position;
     }
+    compact->report.bytes_before += input_bytes;
     int64_t offset_base = group->inputs[0]->info.identity.offset_base;
     release_group(compact);
-    compact->report.bytes_after += group->info.end.position;
-    if (group->is_unchanged) {
+    if (!group->must_rewrite) {
+        compact->report.bytes_after += input_bytes;
         segment_destroy(compact->io, group->output);
     } else {
+        compact->report.bytes_after += group->info.end.position;
         size_t first = 0;
         while (log->rows[first]->info.identity.offset_base != offset_base) {
             first++;

@@ -11,8 +11,8 @@
  *
  * It first maps each key in the uncompacted range to its latest offset, up to offset_limit or until
  * the map is full. It then filters groups of segments into new files, syncs them and swaps them in
- * (see remove.h). A single segment with nothing to drop is left alone. Readers keep using the files
- * that they have open.
+ * (see remove.h). A segment that is not merged with another is read first, and nothing is written
+ * for it unless it has something to drop. Readers keep using the files that they have open.
  *
  * Internal entries, such as epoch starts, are replaced by placeholders; see segment_writer_pad().
  *

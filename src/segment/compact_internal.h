@@ -32,10 +32,11 @@ struct group {
     uint32_t input; /* Index of the input being read. */
     int64_t offset; /* Next offset to read. */
     struct segment_cursor cursor;
-    /* Number of records that compaction had dropped before this group of segments. */
-    uint64_t dropped_before;
-    bool is_done;      /* Compaction of this group of segments has finished. */
-    bool is_unchanged; /* The only input has nothing to drop, so it is not replaced. */
+    /* The number of undecodable batches that compaction had found before this group. */
+    uint64_t undecodable_before;
+    /* The group needs an output. False while its only input has shown nothing to drop. */
+    bool must_rewrite;
+    bool is_done; /* Compaction of this group of segments has finished. */
     /* The renames that swap in the compacted segment have failed partway. */
     bool is_swapping;
 };

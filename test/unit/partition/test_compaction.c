@@ -353,6 +353,26 @@ TEST(compaction, bounds_disk_use)
     }
 }
 
+/* Even a temporary copy of a segment wears the disk, and needs free space. */
+TEST(compaction, writes_nothing_if_all_keys_are_distinct)
+{
+    struct shard_fixture life;
+    struct partition *log = setup(&life, (struct pyr_compaction){0});
+    const struct sim_fault fault = {.kind = SIM_WRITE,
+                                    .name = ".cleaned",
+                                    .times = UINT64_MAX,
+                                    .error = ENOSPC};
+    sim_fault_add(life.sim, &fault);
+
+    (void)put_keys(&life, log, 0, 120);
+    (void)shard_case_idle(&life, 10);
+
+    CHECK_INT(life.shard->counters.compaction_errors, 0);
+    CHECK(log->cleaned.end >= 50);
+    CHECK_INT(life.shard->counters.compaction_removed_bytes, 0);
+    teardown(&life);
+}
+
 /* All logs get their turn, and together they keep to the rate. */
 TEST(compaction, keeps_to_the_rate_limit)
 {
