@@ -15,6 +15,7 @@ server_lib = static_library('server', files(
   'host_facts.c',
   'http.c',
   'http_memory.c',
+  'http_setup.c',
   'kafka_variables.c',
   'named_listeners.c',
   'oauth.c',

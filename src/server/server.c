@@ -17,7 +17,6 @@
 #include "io/system.h"
 #include "metadata/view_publisher.h"
 #include "node/data/disk_space.h"
-#include "node/peer/node_heartbeat.h"
 #include "node/service/service.h"
 #include "node/service/settings.h"
 #include "node/shard/health.h"
@@ -28,10 +27,6 @@
 #include "profile/resources.h"
 #include "protocol/http/api.h"
 #include "protocol/http/login.h"
-#include "protocol/http/schemas.h"
-#include "protocol/http/sql.h"
-#include "protocol/http/tables.h"
-#include "protocol/http/users.h"
 #include "schema/registry/registry.h"
 #include "server/access_setup.h"
 #include "server/certificates.h"
@@ -46,7 +41,7 @@
 #include "server/pages.h"
 #include "server/process_memory.h"
 #include "server/profiler.h"
-#include "server/sandbox.h"
+#include "server/server_internal.h"
 #include "server/server_limits.h"
 #include "server/tracer.h"
 
@@ -60,53 +55,7 @@
  * that has synced no file for this long. */
 #define STALL_NS (30 * NS_PER_S)
 
-struct server {
-    struct server_options options;
-    struct memory_plan plan;
-    struct process_memory memory;
-    struct io *io;
-    struct io_loop *loop; /* Used only during startup. */
-    struct dir dir;
-    struct shard_report reshard_report; /* What a change of the shard count has recovered. */
-    struct identity identity;
-    struct tls_context *tls; /* NULL without TLS. */
-    struct certificates certificates;
-    struct view_publisher views;
-    struct heartbeat_outbox heartbeats;
-    struct disk_space disk;
-    struct referrals referrals;
-    struct remote_options remote;
-    struct server_access access;
-    struct seed_node *seeds; /* One element per configured node. */
-    struct stats_peer peer_stats[CONFIG_NODES_MAX];
-    struct transport_peer_counters peer_counters[CONFIG_NODES_MAX];
-    struct broker_node node;
-    struct cluster_config applied; /* The cluster settings that shard 0 has applied. */
-    struct stats *stats;
-    struct tracer *tracer;
-    struct profiler profiler;
-    struct port client_port;
-    struct port kafka_port;
-    struct port http_port;
-    struct named_listeners listeners;
-    char http_advertised[ADDRESS_BYTES_MAX + 1];
-    char api_addresses[2 * (ADDRESS_BYTES_MAX + 1)];
-    char *http_hosts;
-    struct network network;
-    struct socket_server *clients;
-    struct worker *workers;
-    uint32_t worker_count;
-    struct http *_Atomic http; /* Shard 0 reads it while the node starts. */
-    struct http_api api;
-    struct registry registry;
-    struct http_logins *logins; /* NULL without authentication. */
-    struct pages pages;
-    uint64_t start_ns;
-    _Atomic bool is_stopping;
-    bool is_dir_open;
-};
-
-/* -- HTTP callbacks -- */
+/* -- Health -- */
 
 uint32_t server_node_count(const struct server *server)
 {
@@ -126,82 +75,6 @@ const char *server_health(const struct server *server)
         }
     }
     return NULL;
-}
-
-/* The HTTP health check. Unlike the check for the systemd watchdog, it also fails when memory for
- * network buffers runs out. The watchdog must ignore that condition, or a client could get the node
- * killed by filling the buffers. Both checks ignore writes that wait for a full or hung disk,
- * because a restart would not help. */
-static const char *health_text(void *ctx)
-{
-    const struct server *server = ctx;
-    const char *problem = server_health(server);
-    if (!problem && (transport_read_counters(server->network.transport).is_stalled ||
-                     socket_server_read_counters(server->clients).is_stalled)) {
-        return "requests are stalled because the node is out of memory; raise limits.memory";
-    }
-    return problem;
-}
-
-static void peers_fill(struct server *server, struct stats_node *info)
-{
-    info->peers = server->peer_stats;
-    for (int32_t id = 1; id < EPOCH_NODES && info->peer_count < CONFIG_NODES_MAX; id++) {
-        struct transport_peer_counters *counters = &server->peer_counters[info->peer_count];
-        if (!transport_read_peer_counters(server->network.transport, (struct node_id){id},
-                                          counters) ||
-            counters->address[0] == '\0') {
-            continue;
-        }
-        struct stats_peer *peer = &server->peer_stats[info->peer_count++];
-        *peer = (struct stats_peer){.node = (uint32_t)id,
-                                    .is_up = counters->is_open,
-                                    .address = counters->address,
-                                    .connects = counters->opens,
-                                    .frames_sent = counters->frames_sent,
-                                    .bytes_sent = counters->bytes_sent,
-                                    .frames_lost = counters->frames_lost,
-                                    .bytes_queued = counters->bytes_queued};
-    }
-}
-
-static const char *unready_reason(const struct server *server)
-{
-    if (atomic_load(&server->is_stopping)) {
-        return "the node is stopping";
-    }
-    bool is_deploying = server->options.is_deploying && *server->options.is_deploying;
-    return is_deploying ? "the node has not applied its deployment yet; its log says why" : "";
-}
-
-static void get_info(void *ctx, struct stats_node *ret_info)
-{
-    struct server *server = ctx;
-    const struct config_node *config = &server->options.config->node;
-    struct transport_counters counters = transport_read_counters(server->network.transport);
-    struct socket_server_counters clients = socket_server_read_counters(server->clients);
-    ret_info->node = (uint32_t)config->node_id;
-    ret_info->cluster = config->cluster_name;
-    ret_info->version = PYR_VERSION;
-    ret_info->client_address = server->node.client_address;
-    ret_info->uptime_ns = io_now_mono_ns(server->io) - server->start_ns;
-    ret_info->time_ms = io_now_wall_ms(server->io);
-    ret_info->unready_reason = unready_reason(server);
-    ret_info->profiling_hz = pyr_profile_hz(server->profiler.continuous);
-    ret_info->clients = clients.connections;
-    ret_info->throttled_ns = server->access.control.throttled_ns;
-    ret_info->store = server->node.remote.store;
-    ret_info->store_failures = ret_info->store ? ret_info->store->failures : 0;
-    ret_info->lacks_oauth_keys = oauth_lacks_keys(server->access.oauth);
-    ret_info->bytes_received = counters.bytes_received + clients.bytes_received;
-    ret_info->bytes_sent = counters.bytes_sent + clients.bytes_sent;
-    int64_t expiry_s = certificates_expiry_s(&server->certificates);
-    if (expiry_s < INT64_MAX) {
-        int64_t left_s = expiry_s - ret_info->time_ms / MS_PER_S;
-        ret_info->has_tls = true;
-        ret_info->tls_expiry_ns = (uint64_t)(left_s < 0 ? 0 : MIN(left_s, UINT32_MAX)) * NS_PER_S;
-    }
-    peers_fill(server, ret_info);
 }
 
 static void worker_failed(void *ctx, uint32_t index, const struct pyr_error *error)
@@ -250,7 +123,7 @@ static uint32_t segment_handles_max(const struct server *server, uint32_t shards
     return count;
 }
 
-static struct host_file_reserves file_reserves(const struct server *server)
+struct host_file_reserves server_file_reserves(const struct server *server)
 {
     uint32_t shards = server->dir.shards;
     return host_reserve_files(&server->options.host, segment_handles_max(server, shards), shards);
@@ -431,24 +304,6 @@ static uint32_t connections_max(const struct server *server, uint64_t wanted)
     return (uint32_t)allowed;
 }
 
-/* Reserve the HTTP port, and choose the address at which other nodes and the CLI can reach it. */
-static enum pyr_err hold_http_port(struct server *server, struct pyr_error *reterr)
-{
-    const char *address = server->http_port.address;
-    const char *configured = server->options.config->node.http_address;
-    TRY_WRAP(port_hold(configured, &server->http_port, reterr), reterr, "network.http_address");
-    bool is_wildcard = config_is_wildcard(address);
-    const char *host = server->node.client_address;
-    const char *host_end = strrchr(host, ':');
-    struct strbuf text = strbuf_of(server->http_advertised, sizeof server->http_advertised);
-    if (is_wildcard && host_end) {
-        strbuf_format(&text, "%.*s%s", (int)(host_end - host), host, strrchr(address, ':'));
-    } else {
-        strbuf_put(&text, address);
-    }
-    return PYR_OK;
-}
-
 static enum pyr_err start_network(struct server *server, struct pyr_error *reterr)
 {
     uint32_t shards = server->dir.shards;
@@ -461,7 +316,7 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
     }
     TRY(named_listeners_open(&server->listeners, config, reterr));
     node_fill(server);
-    TRY(hold_http_port(server, reterr));
+    TRY(server_hold_http_port(server, reterr));
     server->workers =
         io_alloc(server->io, shards * sizeof *server->workers, _Alignof(struct worker));
     if (!server->workers) {
@@ -473,7 +328,7 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
                                        .config = config,
                                        .node = &server->node,
                                        .tls = server->tls,
-                                       .files_reserved = file_reserves(server).from_peers,
+                                       .files_reserved = server_file_reserves(server).from_peers,
                                        .failed = server->options.failed,
                                        .failed_ctx = server->options.ctx,
                                        .workers = server->workers,
@@ -487,7 +342,7 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
         .node = &server->node,
         .connections_max = connections_max(server, (uint64_t)config->connections_max),
         .host_connections_max = (uint32_t)config->host_connections_max,
-        .files_reserved = file_reserves(server).from_clients,
+        .files_reserved = server_file_reserves(server).from_clients,
         .shard_count = shards,
         .is_overloaded = service_is_overloaded,
         .on_refusal = health_on_refusal};
@@ -654,113 +509,6 @@ static enum pyr_err start_workers(struct server *server, struct pyr_error *reter
     return PYR_OK;
 }
 
-/* Choose where the HTTP API's client reaches this node. The advertised address may work only from
- * outside, as a mapped port does. With TLS it is tried first, because the certificate need not name
- * the listener's own address. */
-static void choose_api_addresses(struct server *server)
-{
-    struct strbuf text = strbuf_of(server->api_addresses, sizeof server->api_addresses);
-    const char *listener = server->client_port.address;
-
-    if (server->tls && strcmp(server->node.client_address, listener) != 0) {
-        strbuf_format(&text, "%s,", server->node.client_address);
-    }
-    if (config_is_wildcard(listener)) {
-        strbuf_format(&text, "%s%s", listener[0] == '[' ? "[::1]" : "127.0.0.1",
-                      strrchr(listener, ':'));
-    } else {
-        strbuf_put(&text, listener);
-    }
-}
-
-static enum pyr_err start_api(struct server *server, struct pyr_error *reterr)
-{
-    const struct access_control *access = &server->access.control;
-    const struct config_node *config = &server->options.config->node;
-    const struct http_logins_options options = {&server->api, access->audit, access->ctx};
-    server->api.io = server->io;
-    server->api.node = server->node.self.node;
-    choose_api_addresses(server);
-    server->api.client_address = server->api_addresses;
-    server->api.http_address = server->http_advertised;
-    server->api.tls = server->tls;
-    server->api.needs_login = access->is_enabled;
-    server->api.warn = http_log_warning;
-    server->api.logger = server->options.logger;
-    TRY(registry_open(&server->registry, &server->api, &server->node, reterr));
-    TRY(http_use_registry(&server->api, config->registry_url, config->registry_login_file,
-                          config->registry_ca_file, reterr));
-    return access->is_enabled ? http_logins_open(&options, &server->logins, reterr) : PYR_OK;
-}
-
-static void log_sandbox(const struct server *server)
-{
-    const struct sandbox_support support = sandbox_probe();
-
-    LOG(server->options.logger, LOGGER_INFO, "worker_sandbox",
-        LOGGER_STRING("landlock", support.has_landlock ? "on" : "unavailable"),
-        LOGGER_STRING("seccomp", support.has_seccomp ? "on" : "unavailable"));
-}
-
-static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
-{
-    const struct config_node *config = &server->options.config->node;
-    size_t hosts_bytes = (config->cluster_nodes.count + 5) * CONFIG_TEXT_BYTES_MAX;
-    server->http_hosts = io_alloc(server->io, hosts_bytes, 1);
-    if (!server->http_hosts) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting the HTTP server");
-    }
-    struct strbuf hosts = strbuf_of(server->http_hosts, hosts_bytes);
-    strbuf_format(&hosts, "localhost,%s,%s,%s,%s", config->http_allowed_hosts, config->http_address,
-                  server->node.client_address, server->node.kafka_address);
-    for (size_t index = 0; index < config->cluster_nodes.count; index++) {
-        strbuf_format(&hosts, ",%s", config->cluster_nodes.nodes[index].address);
-    }
-    server->pages = (struct pages){.io = server->io,
-                                   .config = server->options.config,
-                                   .stats = server->stats,
-                                   .store = server->remote.store,
-                                   .host = server->options.host,
-                                   .recovery_ns = io_now_mono_ns(server->io) - server->start_ns,
-                                   .data_dir = config->data_dir,
-                                   .ctx = server,
-                                   .get_info = get_info,
-                                   .health = health_text,
-                                   .lock = PTHREAD_MUTEX_INITIALIZER};
-    TRY(start_api(server, reterr));
-    const struct http_options options = {
-        .io = server->io,
-        .address = server->http_port.address,
-        .hosts = server->http_hosts,
-        .sockets = socket_server_sockets(server->clients),
-        .files_reserved = file_reserves(server).from_http,
-        .tls = server->tls,
-        .requires_cert = config->tls_require_client_cert,
-        .handshake_rate = (uint32_t)config->host_handshake_rate,
-        .logger = server->options.logger,
-        .logins = server->logins,
-        .access = &server->access.control,
-        .tables = {{.routes = pages_routes, .ctx = &server->pages},
-                   {.routes = tracer_routes, .ctx = server->tracer},
-                   {http_node_routes, &server->api, http_api_prepare, .is_for_any_user = false},
-                   {http_api_routes, &server->api, http_api_prepare, true, .has_changes = true},
-                   {http_record_routes, &server->api, http_api_prepare, .is_for_any_user = true},
-                   {http_sql_routes, &server->api, http_api_prepare, .is_for_any_user = true},
-                   {http_table_routes, &server->api, http_table_prepare, .is_for_any_user = true},
-                   {http_user_routes, &server->api, http_api_prepare, true, .has_changes = true},
-                   {registry_routes, &server->registry, registry_prepare, true,
-                    .put_error = registry_put_error},
-                   {http_session_routes, server->logins, NULL, .is_for_any_user = true}}};
-    log_sandbox(server);
-    TRY(pages_start_history(&server->pages, reterr));
-    struct http *http = NULL;
-    enum pyr_err err = http_open(&options, &http, reterr);
-    server->http = http;
-    port_release(&server->http_port);
-    TRY_WRAP(err, reterr, "network.http_address");
-    return PYR_OK;
-}
-
 /* -- Stopping -- */
 
 /* Move all shard threads to @state. Closing thousands of logs can take long, so keep waiting while
@@ -871,7 +619,7 @@ static enum pyr_err start_listeners(struct server *server, struct pyr_error *ret
     }
     TRY(named_listeners_start(&server->listeners, server->clients, server->options.logger, reterr));
     socket_server_add_ipv6_loopback(server->clients, &protocol_kafka);
-    return start_http(server, reterr);
+    return server_start_http(server, reterr);
 }
 
 static enum pyr_err start_all(struct server *server, struct pyr_error *reterr)
