@@ -355,6 +355,25 @@ class Records(WithRegistry):
         self.assertEqual(self.run_ok("consume", "old").splitlines(), lines)
         harness.wait_for("a warning", lambda: f"schema {refused} stays as" in self.cluster.nodes[1].log.read_text())
 
+    def test_nested_positions(self):
+        """decoding: a nested Protobuf message that follows a map or a group keeps its position when its schema is compiled again"""
+        text = """syntax = "proto2"; package sent_as_text;
+            message Outer { map<int32, int32> counts = 1; optional group Old = 2 {} message Inner { optional string name = 1; } }"""
+        from_text = self.register("nested-text", text, schemaType="PROTOBUF")
+        descriptor = base64.b64decode(self.ok("GET", f"/schemas/ids/{from_text}?format=serialized")["schema"])
+        descriptor = base64.b64encode(descriptor.replace(b"sent_as_text", b"as_binary_fd")).decode()
+        numbers = from_text, self.register("nested-descriptor", descriptor, schemaType="PROTOBUF")
+        self.run_ok("topic", "create", "--partitions=1", "nested")
+        line = '{"name":"a"}'
+        keys = [f"/api/v1/tables/__schemas/keys/layout/{number:010}/compiler" for number in numbers]
+        for number, key in zip(numbers, keys, strict=True):
+            self.run_ok("produce", f"--value-schema={number}", "--value-message=Outer.Inner", "nested", lines=line)
+            self.ok("DELETE", key)
+        harness.wait_for(
+            "both are compiled", lambda: self.run_ok("consume", "nested") and all(self.send("GET", key)[0] == 200 for key in keys)
+        )
+        self.assertEqual(self.run_ok("consume", "nested").splitlines(), [line, line])
+
     def test_external(self):
         """decoding: commands, HTTP and the confined SQL worker can use another registry"""
         url = f"http://{self.cluster.nodes[1].http}"

@@ -26,6 +26,9 @@ static void put_fuzzed(struct outbuf *job, enum schema_format format, struct byt
     outbuf_put_text(job, "}]}");
 }
 
+/* The bit of a mode that sets `was_text` in the job. The input's own modes never have it. */
+enum { MODE_WAS_TEXT = 0x80 };
+
 /* Return the result of a job, which is in @region, or NULL. */
 static struct json_node *check_pair(struct region *region,
                                     uint8_t mode,
@@ -39,8 +42,9 @@ static struct json_node *check_pair(struct region *region,
     struct pyr_error error = {.code = PYR_OK};
     struct json_node *result = NULL;
 
-    outbuf_format(&job, "{\"backward\":true,\"forward\":true,\"normalize\":%s,\"schema\":",
-                  mode & 4 ? "true" : "false");
+    outbuf_format(
+        &job, "{\"backward\":true,\"forward\":true,\"normalize\":%s,\"was_text\":%s,\"schema\":",
+        mode & 4 ? "true" : "false", mode & MODE_WAS_TEXT ? "true" : "false");
     put_fuzzed(&job, format, first);
     outbuf_put_text(&job, ",\"others\":[");
     if (second.count > 0) {
@@ -117,7 +121,13 @@ static void try_schemas(struct region *region,
     const struct json_node *again = check_pair(region, mode, printed, schema);
     ASSERT(region->has_failed || (again && !json_first(json_get(again, "messages"))));
     ASSERT(region->has_failed || bytes_equal(json_text(json_get(again, "schema")), printed));
-    /* A newer version compiles the printed text again, and must get the same types. */
+
+    /* A newer version compiles the descriptor or the printed text, and must get the same types. */
+    const struct json_node *descriptor = json_get(result, "descriptor");
+    if (descriptor) {
+        uint8_t was_text = json_get(result, "was_descriptor") ? 0 : MODE_WAS_TEXT;
+        again = check_pair(region, mode | was_text, json_text(descriptor), (struct bytes){0});
+    }
     ASSERT(region->has_failed || bytes_equal(json_text(json_get(again, "layout")),
                                              json_text(json_get(result, "layout"))));
     ASSERT(outbuf_decode_base64(&stored, json_text(json_get(result, "layout"))));

@@ -74,6 +74,9 @@ static enum pyr_err put_compiled(struct checker *checker,
         outbuf_put_text(out, ",\"descriptor\":");
         outbuf_put_base64(out, schema->descriptor);
     }
+    if (schema->was_descriptor) {
+        outbuf_put_text(out, ",\"was_descriptor\":true");
+    }
     part->count = 0;
     layout_put(part, &schema->layout);
     if (part->has_failed || part->count > SCHEMA_LAYOUT_BYTES_MAX) {
@@ -176,7 +179,8 @@ static enum pyr_err run_check(struct checker *checker, struct bytes job, struct 
     TRY(json_tree_parse(job, &checker->region, &checker->job, reterr));
     checker->schema =
         (struct definition){.region = &checker->region,
-                            .normalizes = json_is(json_get(checker->job, "normalize"), JSON_TRUE)};
+                            .normalizes = json_is(json_get(checker->job, "normalize"), JSON_TRUE),
+                            .was_text = json_is(json_get(checker->job, "was_text"), JSON_TRUE)};
     TRY(parse_definition(checker, json_get(checker->job, "schema"), &checker->schema, reterr));
     enum pyr_err err = put_compiled(checker, &part, reterr);
     outbuf_free(&part);

@@ -7,16 +7,22 @@
  *
  *     schema      the SCHEMA to compile
  *     normalize   true to normalize it
+ *     was_text    true if the schema is a Protobuf descriptor that stands for a client's text
  *     others      SCHEMAs to compare it with, each with a "version"
  *     backward    true if it must be able to read their data
  *     forward     true if they must be able to read its data
  *
  * The result has these:
  *
- *     schema      the text to store, in which white space no longer matters
- *     descriptor  for Protobuf, the FileDescriptorProto in base64
- *     layout      the layout in base64
- *     messages    why the schemas are incompatible; empty if they are not
+ *     schema          the text to store, in which white space no longer matters
+ *     descriptor      for Protobuf, the FileDescriptorProto in base64
+ *     was_descriptor  true if the client has sent a descriptor; missing otherwise
+ *     layout          the layout in base64
+ *     messages        why the schemas are incompatible; empty if they are not
+ *
+ * A Protobuf record names its message by position. The stored text does not keep the positions of
+ * nested messages that follow a map or a group. To get the same layout again, compile the
+ * descriptor, and set `was_text` unless the result had `was_descriptor`.
  */
 #pragma once
 

@@ -10,19 +10,21 @@
 #include "schema/codec/layout.h"
 #include "schema/parse/libprotobuf.h"
 
-/* Set the first four fields, and zero the rest. Everything is allocated in `region`. */
+/* Set the first five fields, and zero the rest. Everything is allocated in `region`. */
 struct definition {
     struct region *region;
     /* An array of {"name", "schema"}, in which each document follows those that it refers to. The
      * last is the schema itself. */
     const struct json_node *documents;
     bool normalizes;
+    bool was_text; /* Protobuf: the schema is the descriptor of a text that a client has sent. */
     protobuf_compile_fn *compile_protobuf; /* NULL if libprotobuf is missing. */
 
     struct layout layout;
     struct json_node *tree;  /* Avro and JSON Schema: the schema, in the form that is stored. */
     struct bytes text;       /* Protobuf: the schema as text, */
     struct bytes descriptor; /* and as a FileDescriptorProto. */
+    bool was_descriptor;     /* Protobuf: the client has sent a descriptor instead of text. */
 };
 
 /** Fail with PYR_ERR_TOO_LARGE, because a region is full. */

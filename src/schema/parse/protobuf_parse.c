@@ -23,7 +23,6 @@ struct protobuf_parser {
     struct region *region;
     struct bytes parts[PROTOBUF_PART_COUNT];
     const struct json_node *schema_file;
-    bool is_descriptor; /* The schema itself was given as one. */
     struct declaration *declarations;
     struct declaration **declarations_end;
     struct layout_type *scalars[KIND_COUNT];
@@ -56,14 +55,17 @@ static struct protobuf_file file_of(struct region *region, const struct json_nod
 
 static enum pyr_err compile_files(struct protobuf_parser *parser, struct pyr_error *reterr)
 {
-    const struct definition *definition = parser->definition;
+    struct definition *definition = parser->definition;
     struct protobuf_file *files =
         region_alloc(parser->region, definition->documents->count, sizeof *files);
     struct protobuf_request request = {files, 0, definition->normalizes, keep_part, parser};
 
     JSON_FOREACH (document, files ? definition->documents : NULL) {
-        files[request.file_count] = file_of(parser->region, document);
-        parser->is_descriptor = files[request.file_count++].is_descriptor;
+        const struct protobuf_file file = file_of(parser->region, document);
+        files[request.file_count++] = file;
+        if (!document->next) {
+            definition->was_descriptor = file.is_descriptor && !definition->was_text;
+        }
     }
     if (!parser->region->has_failed) {
         definition->compile_protobuf(&request);
@@ -192,7 +194,7 @@ static struct layout_type *scope_of(struct protobuf_parser *parser, const struct
     }
     scope->members = members;
     JSON_FOREACH (node, list) {
-        if (parser->is_descriptor || !is_map_entry(node)) {
+        if (parser->definition->was_descriptor || !is_map_entry(node)) {
             members[scope->member_count++].type = type_declared(parser, node, (struct bytes){0});
         }
     }

@@ -23,6 +23,7 @@ struct candidate {
     struct subject_versions versions;
     struct json_node *given; /* In the form of a stored schema, with the text of the request. */
     uint8_t text_hash[SCHEMA_GUID_BYTES];
+    bool was_text; /* `given` has a Protobuf descriptor in place of the text that was registered. */
 
     /* Set by check_candidate and identify_candidate. */
     struct json_node *compiled; /* The worker's result. */
@@ -206,8 +207,10 @@ static enum pyr_err put_job(const struct candidate *candidate,
     const char *level = candidate->settings.level;
     const char *separator = "";
 
-    outbuf_format(job, "{\"normalize\":%s,\"backward\":%s,\"forward\":%s,\"schema\":{",
+    outbuf_format(job, "{\"normalize\":%s,\"was_text\":%s,",
                   candidate->settings.normalizes ? "true" : "false",
+                  candidate->was_text ? "true" : "false");
+    outbuf_format(job, "\"backward\":%s,\"forward\":%s,\"schema\":{",
                   strstr(level, "FORWARD") ? "false" : "true",
                   strstr(level, "BACKWARD") ? "false" : "true");
     TRY(documents_put(job, candidate->given, load_if_readable, call, reterr));
@@ -425,6 +428,19 @@ static void write_layout(const struct candidate *candidate, int32_t id)
     layout->count = 0;
 }
 
+/* Replace the text of the stored schema in @candidate with its descriptor, if it has one. Only the
+ * descriptor keeps the positions by which records name nested messages. */
+static void use_descriptor(struct candidate *candidate)
+{
+    const struct json_node *descriptor = json_get(candidate->given, "descriptor");
+    struct json_node *schema = json_get(candidate->given, "schema");
+
+    if (descriptor && schema) {
+        schema->text = json_text(descriptor);
+        candidate->was_text = !json_get(candidate->given, "was_descriptor");
+    }
+}
+
 enum pyr_err schema_recompile(struct registry_call *call, int32_t id, struct pyr_error *reterr)
 {
     struct candidate candidate = {.call = call, .settings.level = "NONE"};
@@ -435,6 +451,7 @@ enum pyr_err schema_recompile(struct registry_call *call, int32_t id, struct pyr
         return PYR_OK;
     }
     TRY(schema_read(call, id, &candidate.given, reterr));
+    use_descriptor(&candidate);
     enum pyr_err err = check_candidate(&candidate, NULL, 0, reterr);
     if (err == PYR_OK) {
         write_layout(&candidate, id);
@@ -513,6 +530,9 @@ static enum pyr_err write_schema(const struct candidate *candidate,
     if (descriptor.data) {
         outbuf_put_text(text, ",\"descriptor\":");
         outbuf_put_string(text, descriptor);
+    }
+    if (json_get(candidate->compiled, "was_descriptor")) {
+        outbuf_put_text(text, ",\"was_descriptor\":true");
     }
     outbuf_put_text(text, "}");
     storage_put(call, key_of_id("schema", id->number), outbuf_bytes(text));

@@ -3,8 +3,8 @@
  * Versions and schemas, as they are stored and as responses show them.
  *
  * A stored schema is an object with the members of the REST API, and with "guid", "hash" and, for
- * Protobuf, "descriptor". The hash identifies its content. It is also the GUID, unless the schema
- * was imported with another one.
+ * Protobuf, "descriptor" and "was_descriptor" (see schema/parse/check.h). The hash identifies its
+ * content. It is also the GUID, unless the schema was imported with another one.
  */
 #include <inttypes.h>
 #include <strings.h>
