@@ -46,7 +46,7 @@ MODES = {
             "release", "full", "random clocks clients", "randomized tests and shifted clocks on real nodes, and some Kafka clients"
         ),
         "margins": Part("release", "full", "margins", "the limits of time and memory on real nodes"),
-        "upgrade": Part("release", "full", "upgrade", "the move from a running version 0.3.0, and a rolling upgrade"),
+        "upgrade": Part("release", "full", "upgrade", "the move from a running version 0.3.0, and rolling upgrades"),
         "soak": Part("release", "full", "soak", "all features together on three small nodes"),
         "asan": Part("asan", "sampled", "unit fault fuzz sim", "all unit and simulator tests under ASan and UBSan"),
         "mutants": Part("asan", "sampled", "mutants", "the check that the tests detect each deliberate bug"),

@@ -2,8 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Upgrade a cluster under load, roll it back, and upgrade it again.
 
-No release can be upgraded to this version in place yet. So this build (PYRALOG_BUILD) is the old program, and the new one is an
-imitation of the next version. If OLD is given, this build is the new program instead.
+With OLD, that commit is the old program, and this build (PYRALOG_BUILD) is the new one. Without it, this build is the old program,
+and the new one is an imitation of the next version.
 """
 
 import argparse
