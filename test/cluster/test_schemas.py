@@ -368,7 +368,7 @@ class Records(WithRegistry):
         keys = [f"/api/v1/tables/__schemas/keys/layout/{number:010}/compiler" for number in numbers]
         for number, key in zip(numbers, keys, strict=True):
             self.run_ok("produce", f"--value-schema={number}", "--value-message=Outer.Inner", "nested", lines=line)
-            self.ok("DELETE", key)
+            self.ok("DELETE", key)  # As after an upgrade, the next lookup now compiles the schema again.
         harness.wait_for(
             "both are compiled", lambda: self.run_ok("consume", "nested") and all(self.send("GET", key)[0] == 200 for key in keys)
         )

@@ -7,7 +7,7 @@
  *
  *     schema      the SCHEMA to compile
  *     normalize   true to normalize it
- *     was_text    true if the schema is a Protobuf descriptor that stands for a client's text
+ *     was_text    true if the schema is a stored descriptor, and was registered as a .proto text
  *     others      SCHEMAs to compare it with, each with a "version"
  *     backward    true if it must be able to read their data
  *     forward     true if they must be able to read its data

@@ -10,21 +10,25 @@
 #include "schema/codec/layout.h"
 #include "schema/parse/libprotobuf.h"
 
-/* Set the first five fields, and zero the rest. Everything is allocated in `region`. */
+/* A schema that is being parsed. The caller sets the fields above `layout`, and zeroes the rest,
+ * which the parser fills in. Everything is allocated in `region`. */
 struct definition {
     struct region *region;
     /* An array of {"name", "schema"}, in which each document follows those that it refers to. The
      * last is the schema itself. */
     const struct json_node *documents;
     bool normalizes;
-    bool was_text; /* Protobuf: the schema is the descriptor of a text that a client has sent. */
+    /* Protobuf: the client registered a .proto text, although `documents` now has its stored
+     * descriptor. The positions of nested messages then do not count the entries of maps. */
+    bool was_text;
     protobuf_compile_fn *compile_protobuf; /* NULL if libprotobuf is missing. */
 
     struct layout layout;
     struct json_node *tree;  /* Avro and JSON Schema: the schema, in the form that is stored. */
     struct bytes text;       /* Protobuf: the schema as text, */
     struct bytes descriptor; /* and as a FileDescriptorProto. */
-    bool was_descriptor;     /* Protobuf: the client has sent a descriptor instead of text. */
+    /* Protobuf: the client registered a FileDescriptorProto instead of a .proto text. */
+    bool was_descriptor;
 };
 
 /** Fail with PYR_ERR_TOO_LARGE, because a region is full. */
