@@ -28,7 +28,8 @@ struct server {
     struct io *io;
     struct io_loop *loop; /* Used only during startup. */
     struct dir dir;
-    struct shard_report reshard_report; /* What a change of the shard count has recovered. */
+    /* The results of the WAL recovery that runs at startup if the number of shards changes. */
+    struct shard_report reshard_report;
     struct identity identity;
     struct tls_context *tls; /* NULL without TLS. */
     struct certificates certificates;
