@@ -20,7 +20,7 @@
 #include "admin/backup/internal.h"
 #include "io/grow.h"
 #include "metadata/records.h"
-#include "segment/compact_filter.h"
+#include "segment/compaction/compact_filter.h"
 
 enum {
     FILL_POLL_MS = 200,

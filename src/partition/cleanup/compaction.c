@@ -3,7 +3,7 @@
  * Schedules compaction. Each replica of a replicated log compacts its own segments, as far as
  * partition/replica/compaction_limit.c allows.
  *
- * segment/compact.h does the work, one background job at a time, so appends and reads continue.
+ * segment/compaction/compact.h does the work, one background job at a time, so appends and reads continue.
  * A log is due when enough of its bytes are dirty (not compacted yet) or its oldest dirty record
  * reaches the maximum lag. Due logs take turns, one or two at a time. Compaction touches only
  * segments before the one in which WAL replay would start after a crash, so recovery never writes
@@ -43,7 +43,7 @@
 #include "partition/log/loss_scan.h"
 #include "partition/replica/replica.h"
 #include "partition/replica/transactions.h"
-#include "segment/compact.h"
+#include "segment/compaction/compact.h"
 
 enum {
     HURRY_MS = 10000,

@@ -15,7 +15,7 @@
 #pragma once
 
 #include "partition/shard/partition.h"
-#include "segment/compact.h"
+#include "segment/compaction/compact.h"
 
 struct loss_scan {
     struct segment_view view;

@@ -17,7 +17,7 @@
 #pragma once
 
 #include "partition/partition_limits.h"
-#include "segment/compact.h"
+#include "segment/compaction/compact.h"
 #include "segment/log.h"
 #include "segment/recreate.h"
 #include "segment/remove.h"

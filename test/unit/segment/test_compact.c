@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Tests compaction against a model of the latest value per key, and with concurrent readers. Covers
- * segment/compact.c, segment/aborted.c, segment/offset_map.c and segment/compact_filter.c.
+ * segment/compaction/compact.c, segment/aborted.c, segment/compaction/offset_map.c and segment/compaction/compact_filter.c.
  */
 #include <lz4frame.h>
 #include <stdio.h>
@@ -15,8 +15,8 @@
 #include "record/iterator.h"
 #include "record/marker.h"
 #include "segment/aborted.h"
-#include "segment/compact.h"
-#include "segment/offset_map.h"
+#include "segment/compaction/compact.h"
+#include "segment/compaction/offset_map.h"
 #include "unit/io/backend.h"
 
 /* -- Fixture: a log of keyed records, and a list of what was written -- */

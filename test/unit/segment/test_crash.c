@@ -13,7 +13,7 @@
 #include "io/testing.h"
 #include "lib/case.h"
 #include "log_case.h"
-#include "segment/compact.h"
+#include "segment/compaction/compact.h"
 #include "sim/io/io.h"
 
 #define FIRST_SEGMENT "/log/00000000000000000000"

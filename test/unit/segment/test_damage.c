@@ -9,7 +9,7 @@
 
 #include "lib/case.h"
 #include "log_case.h"
-#include "segment/compact.h"
+#include "segment/compaction/compact.h"
 #include "segment/internal.h"
 #include "segment/scrub.h"
 #include "segment/verify.h"

@@ -5,7 +5,7 @@
  */
 #include "lib/case.h"
 #include "log_case.h"
-#include "segment/compact.h"
+#include "segment/compaction/compact.h"
 #include "sim/io/io.h"
 
 enum { BATCHES = 60, BATCH_RECORDS = 3, RECORDS = BATCHES * BATCH_RECORDS, SEGMENT_BYTES = 10000 };

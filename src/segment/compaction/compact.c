@@ -11,7 +11,7 @@
  *   PHASE_WRITE      installs the new segment        scans, filters, writes, syncs, swaps
  *   PHASE_FREE       claims the next group           frees the removed files in steps
  */
-#include "segment/compact.h"
+#include "segment/compaction/compact.h"
 
 #include <errno.h>
 
@@ -19,7 +19,7 @@
 #include "base/mutant.h"
 #include "io/by_path.h"
 #include "io/grow.h"
-#include "segment/compact_internal.h"
+#include "segment/compaction/compact_internal.h"
 #include "segment/digest_index.h"
 #include "segment/internal.h"
 #include "segment/mirror.h"

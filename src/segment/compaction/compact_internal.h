@@ -4,8 +4,8 @@
  */
 #pragma once
 
-#include "segment/compact.h"
-#include "segment/compact_filter.h"
+#include "segment/compaction/compact.h"
+#include "segment/compaction/compact_filter.h"
 #include "segment/internal.h"
 #include "segment/lost_markers.h"
 #include "segment/writer.h"

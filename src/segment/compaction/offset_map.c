@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "segment/offset_map.h"
+#include "segment/compaction/offset_map.h"
 
 #include "base/assert.h"
 #include "base/checksum.h"

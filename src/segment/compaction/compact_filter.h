@@ -27,7 +27,7 @@
 
 #include "record/iterator.h"
 #include "segment/aborted.h"
-#include "segment/offset_map.h"
+#include "segment/compaction/offset_map.h"
 
 /* State and scratch buffers for filtering batches during compaction. Not thread-safe. */
 struct segment_rewrite {

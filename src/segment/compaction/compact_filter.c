@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "segment/compact_filter.h"
+#include "segment/compaction/compact_filter.h"
 
 #include "base/assert.h"
 #include "base/endian.h"
