@@ -13,8 +13,8 @@
  */
 #include "base/assert.h"
 #include "segment/internal.h"
-#include "segment/mirror.h"
-#include "segment/recreate.h"
+#include "segment/repair/mirror.h"
+#include "segment/repair/recreate.h"
 #include "segment/writer.h"
 
 /* -- Plan -- */

@@ -55,7 +55,7 @@ struct file_cache {
     uint32_t buffer_count;
     uint64_t lent_count;  /* The buffers of direct_buffer_bytes that are in use. */
     uint64_t lent_max;    /* Further buffers are only as large as their appends. */
-    bool recreates_files; /* The owner runs the jobs of segment/recreate.h for its logs. */
+    bool recreates_files; /* The owner runs the jobs of segment/repair/recreate.h for its logs. */
     bool has_lost_files;  /* One of those logs has requested them. */
 };
 

@@ -20,7 +20,7 @@ struct segment_bypass {
     bool is_lost; /* The file was recreated, so appends must write the blocks in `ranges` too. */
 };
 
-/* The second copies of the segments; see segment/mirror.h. */
+/* The second copies of the segments; see segment/repair/mirror.h. */
 struct segment_mirror {
     bool is_on;      /* Jobs write both copies. Changes only while no job is running. */
     bool is_decided; /* segment_mirror_set() has been called. */
@@ -30,7 +30,7 @@ struct segment_mirror {
     int64_t check_end;
 };
 
-/* The pass that recreates deleted files; see segment/recreate.h. */
+/* The pass that recreates deleted files; see segment/repair/recreate.h. */
 struct segment_recreation {
     bool is_due;
     bool has_dir;     /* The job for the directory is done. */

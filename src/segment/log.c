@@ -7,7 +7,7 @@
 #include "io/full_io.h"
 #include "io/grow.h"
 #include "segment/internal.h"
-#include "segment/recreate.h"
+#include "segment/repair/recreate.h"
 #include "segment/tail.h"
 
 /* -- The list -- */

@@ -337,7 +337,7 @@ struct segment_append {
     bool expects_bypass;      /* Batches may bypass the WAL while the job runs. */
     struct write_skip *skips; /* Blocks that bypassed the WAL. */
     size_t skip_count;
-    bool checks_files; /* See segment/recreate.h. */
+    bool checks_files; /* See segment/repair/recreate.h. */
     bool is_mirrored;
     bool needs_mirror_check; /* One of the segment's two copies seems damaged. */
     bool is_started;
@@ -423,7 +423,7 @@ struct segment_sync {
     bool is_started;
     uint32_t fsync_count; /* Files of the active segment whose fsync has started. */
     bool syncs_dir;
-    bool checks_files; /* See segment/recreate.h. */
+    bool checks_files; /* See segment/repair/recreate.h. */
     bool is_mirrored;
     bool needs_mirror_check; /* One of a segment's two copies seems damaged. */
     /* Each sync backs up the log's last, partly filled disk block in case of a torn write,

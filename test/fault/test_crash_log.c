@@ -25,7 +25,7 @@
 #include "partition/log/internal.h"
 #include "record/builder.h"
 #include "segment/read.h"
-#include "segment/verify.h"
+#include "segment/repair/verify.h"
 
 enum {
     STATES_MAX = 3000,

@@ -2,7 +2,7 @@
 /*
  * Tests repairing a corrupt segment with data from other replicas.
  *
- * Covers partition/replica/repair.c, segment/repair.c and segment/salvage.c.
+ * Covers partition/replica/repair.c, segment/repair/repair.c and segment/repair/salvage.c.
  */
 #include "base/checksum.h"
 #include "fault/replica_case.h"
@@ -10,8 +10,8 @@
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
 #include "segment/read.h"
-#include "segment/salvage.h"
-#include "segment/scrub.h"
+#include "segment/repair/salvage.h"
+#include "segment/repair/scrub.h"
 #include "segment/tail.h"
 
 enum { RECORDS = 150, SEGMENT_BYTES = 8192, DAMAGE = 5000, READ_BYTES = 64 << 10 };

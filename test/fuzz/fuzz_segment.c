@@ -17,7 +17,7 @@
 #include "record/builder.h"
 #include "segment/log.h"
 #include "segment/read.h"
-#include "segment/verify.h"
+#include "segment/repair/verify.h"
 #include "sim/io/io.h"
 
 enum { CHANGE_BYTES = 5, BATCHES = 40, SEGMENT_BYTES = 9000, BUFFER_BYTES = 1 << 16 };

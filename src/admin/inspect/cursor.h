@@ -8,7 +8,7 @@
  *
  * Segment data past the recovery point is also in the WAL, and the WAL's copy is the one returned.
  *
- * The cursor skips the rest of a segment that it cannot parse. segment/verify.h reports such
+ * The cursor skips the rest of a segment that it cannot parse. segment/repair/verify.h reports such
  * damage.
  */
 #pragma once

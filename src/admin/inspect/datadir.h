@@ -18,7 +18,7 @@
 #include "partition/datadir/datadir.h"
 #include "partition/log/bypass.h"
 #include "record/batch.h"
-#include "segment/verify.h"
+#include "segment/repair/verify.h"
 #include "wal/inspect.h"
 
 /* Where to find a batch that recovery would replay: in the WAL, or among the uncommitted batches

@@ -11,7 +11,7 @@
 #include "io/by_path.h"
 #include "io/expiry_clock.h"
 #include "io/mirror.h"
-#include "segment/verify.h"
+#include "segment/repair/verify.h"
 
 struct verification {
     const struct offline *offline;

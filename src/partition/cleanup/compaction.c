@@ -3,11 +3,12 @@
  * Schedules compaction. Each replica of a replicated log compacts its own segments, as far as
  * partition/replica/compaction_limit.c allows.
  *
- * segment/compaction/compact.h does the work, one background job at a time, so appends and reads continue.
- * A log is due when enough of its bytes are dirty (not compacted yet) or its oldest dirty record
- * reaches the maximum lag. Due logs take turns, one or two at a time. Compaction touches only
- * segments before the one in which WAL replay would start after a crash, so recovery never writes
- * to a compacted file. If a compaction fails, the segments that it already replaced stay compacted.
+ * segment/compaction/compact.h does the work, one background job at a time, so appends and reads
+ * continue. A log is due when enough of its bytes are dirty (not compacted yet) or its oldest dirty
+ * record reaches the maximum lag. Due logs take turns, one or two at a time. Compaction touches
+ * only segments before the one in which WAL replay would start after a crash, so recovery never
+ * writes to a compacted file. If a compaction fails, the segments that it already replaced stay
+ * compacted.
  *
  * To bound its disk use, a compacted log limits each segment to an eighth of its clean (already
  * compacted) data, or 16 MiB if that is more. By default, compaction is due when the log has as

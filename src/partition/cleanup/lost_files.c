@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Keeps a node running after some of its files were deleted or truncated from outside. For each log
- * that has noticed such a loss, a background job recreates the files (segment/recreate.h). The
- * WAL's files are checked periodically.
+ * that has noticed such a loss, a background job recreates the files (segment/repair/recreate.h).
+ * The WAL's files are checked periodically.
  */
 #include "partition/cleanup/cleanup.h"
 #include "partition/cleanup/internal.h"
 #include "partition/replica/replica.h"
-#include "segment/reconstruct.h"
+#include "segment/repair/reconstruct.h"
 
 static void recreate_run(struct work *work)
 {

@@ -13,13 +13,13 @@
 #include "partition/recovery/recovery.h"
 #include "partition/replica/internal.h"
 #include "partition/shard/flushed_config.h"
-#include "segment/install.h"
-#include "segment/mirror.h"
-#include "segment/reassemble.h"
-#include "segment/rebuild_index.h"
-#include "segment/reconstruct.h"
-#include "segment/repair.h"
-#include "segment/salvage.h"
+#include "segment/repair/install.h"
+#include "segment/repair/mirror.h"
+#include "segment/repair/reassemble.h"
+#include "segment/repair/rebuild_index.h"
+#include "segment/repair/reconstruct.h"
+#include "segment/repair/repair.h"
+#include "segment/repair/salvage.h"
 #include "segment/state_file.h"
 
 /* Add the recovery statistics of one log, @found, to @report. Leave out the bytes that were
@@ -397,8 +397,9 @@ static enum pyr_err partition_open_without_tail(struct partition *partition,
     return partition_tail_read(partition, reterr);
 }
 
-/* If a crash interrupted the switch to segments copied from other replicas (segment/install.h),
- * finish it, update the log state that was read from the checkpoint, and set *@ret_is_found. */
+/* If a crash interrupted the switch to segments copied from other replicas
+ * (segment/repair/install.h), finish it, update the log state that was read from the checkpoint,
+ * and set *@ret_is_found. */
 static enum pyr_err install_recover(struct log_load *load, bool *ret_is_found)
 {
     struct log_state *state = &load->state;

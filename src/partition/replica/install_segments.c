@@ -4,7 +4,7 @@
  *
  * A replica normally catches up or repairs damage by fetching the batches as they were first
  * written. Once compaction has rewritten them, it instead copies the compacted batches into new
- * segments, and switches to those atomically (segment/install.h):
+ * segments, and switches to those atomically (segment/repair/install.h):
  *
  *   to catch up   The leader's INSTALL_SNAPSHOT carries a list of its segments, up to the last
  *                 compacted one. The follower first stages (copies) those segments. Meanwhile it
@@ -24,8 +24,8 @@
  * and has rewritten the batches of those transactions instead (loss.c). Its rewritten ranges must
  * therefore not follow transactional batches that were copied from another replica (LOS-2).
  *
- * A placeholder for lost segment files (segment/reconstruct.h) may stand for many segments, so its
- * replacement is split where the source's segments end. Batches that every replica lacks are
+ * A placeholder for lost segment files (segment/repair/reconstruct.h) may stand for many segments,
+ * so its replacement is split where the source's segments end. Batches that every replica lacks are
  * replaced with a placeholder batch. loss.c then has to handle only the damage that all replicas
  * share.
  *
@@ -40,7 +40,7 @@
 #include "io/by_path.h"
 #include "partition/log/internal.h"
 #include "partition/replica/internal.h"
-#include "segment/install.h"
+#include "segment/repair/install.h"
 #include "segment/state_file.h"
 
 enum { INSTALL_REQUESTS_PER_PEER = 3, INSTALL_POLLS_PER_TIMEOUT = 8 };

@@ -22,7 +22,7 @@
 #include <inttypes.h>
 
 #include "partition/replica/internal.h"
-#include "segment/install.h"
+#include "segment/repair/install.h"
 
 void install_snapshot_send(struct replica *replica,
                            const struct replica_id *to,

@@ -3,8 +3,8 @@
  * Handles damage that cannot be repaired, because no replica has an intact copy.
  *
  * The damaged batches stay where they are. A run of such batches is called a gap, and reads can
- * skip it (segment/gap.h). repair.c keeps checking whether they are readable again. Handling the
- * lost records goes through these states:
+ * skip it (segment/repair/gap.h). repair.c keeps checking whether they are readable again. Handling
+ * the lost records goes through these states:
  *
  *   CLOSING    the damaged segment is closed to appends
  *   MEASURING  jobs restore what the WAL still has, and count the rest (log/loss_scan.h)
@@ -23,10 +23,10 @@
  * the followers then find that the leader has compacted the range, and copy its segments.
  *
  * A gap may hold the marker of a transaction. If the producer state knows that the transaction has
- * ended, compaction applies the outcome to its batches (segment/lost_markers.h). But if the state
- * was rebuilt from the damaged log, and no later marker reveals the outcome, the transaction seems
- * open. It stays open, so that read-committed consumers stop before it, until the gap is repaired
- * or the loss is accepted. Accepting the loss aborts the transaction.
+ * ended, compaction applies the outcome to its batches (segment/repair/lost_markers.h). But if the
+ * state was rebuilt from the damaged log, and no later marker reveals the outcome, the transaction
+ * seems open. It stays open, so that read-committed consumers stop before it, until the gap is
+ * repaired or the loss is accepted. Accepting the loss aborts the transaction.
  *
  * Invariants:
  *   LOS-1  a segment is rewritten only if that drops no more records than were accepted
@@ -48,7 +48,7 @@
 #include "partition/replica/internal.h"
 #include "partition/replica/tier.h"
 #include "partition/replica/transactions.h"
-#include "segment/fill_file.h"
+#include "segment/repair/fill_file.h"
 
 enum { MEASURE_STEP_BYTES = 8 * MIB };
 

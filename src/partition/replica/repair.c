@@ -9,7 +9,7 @@
  *   SEEKING   a job scans for the damaged batch, as the scrub does
  *   FINDING   a job finds the index entries on either side of that batch
  *   ASKING    the range between them is requested from one peer after another
- *   WRITING   a job verifies the data against the digests and writes it (segment/repair.h)
+ *   WRITING   a job verifies the data against the digests and writes it (segment/repair/repair.h)
  *
  * The repair then scans again from the start of the range. That verifies the write and finds the
  * next damaged range, since one lost write often damages many.
@@ -41,16 +41,16 @@
  *
  * Threads: the shard's thread; jobs run on the thread pool.
  */
-#include "segment/repair.h"
+#include "segment/repair/repair.h"
 
 #include "partition/log/internal.h"
 #include "partition/replica/internal.h"
 #include "partition/replica/peer_read.h"
 #include "partition/shard/flushed_config.h"
 #include "quorum/commit.h"
-#include "segment/mirror.h"
 #include "segment/read.h"
-#include "segment/reconstruct.h"
+#include "segment/repair/mirror.h"
+#include "segment/repair/reconstruct.h"
 
 enum {
     REQUESTS_PER_PEER = 3,

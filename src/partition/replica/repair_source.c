@@ -8,7 +8,7 @@
 #include "partition/replica/internal.h"
 #include "partition/replica/peer_read.h"
 #include "quorum/commit.h"
-#include "segment/reconstruct.h"
+#include "segment/repair/reconstruct.h"
 
 /* Maximum response size, unless a single batch is larger. */
 enum { RESPONSE_BYTES = 256 * 1024 };

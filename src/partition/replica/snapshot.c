@@ -25,7 +25,7 @@
 #include "partition/log/internal.h"
 #include "partition/log/reader.h"
 #include "partition/replica/internal.h"
-#include "segment/reconstruct.h"
+#include "segment/repair/reconstruct.h"
 #include "segment/state_file.h"
 
 struct snapshot_write {

@@ -33,8 +33,8 @@
 #include "partition/state/clock_record.h"
 #include "record/batch.h"
 #include "segment/bypass.h"
-#include "segment/mirror.h"
 #include "segment/remove.h"
+#include "segment/repair/mirror.h"
 
 void flush_request(struct shard *shard)
 {

@@ -19,9 +19,9 @@
 #include "partition/partition_limits.h"
 #include "segment/compaction/compact.h"
 #include "segment/log.h"
-#include "segment/recreate.h"
 #include "segment/remove.h"
-#include "segment/scrub.h"
+#include "segment/repair/recreate.h"
+#include "segment/repair/scrub.h"
 
 struct deleted;
 struct partition;

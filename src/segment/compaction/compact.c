@@ -22,10 +22,10 @@
 #include "segment/compaction/compact_internal.h"
 #include "segment/digest_index.h"
 #include "segment/internal.h"
-#include "segment/mirror.h"
 #include "segment/read.h"
-#include "segment/reconstruct.h"
 #include "segment/remove.h"
+#include "segment/repair/mirror.h"
+#include "segment/repair/reconstruct.h"
 
 /* -- Reading, any thread -- */
 

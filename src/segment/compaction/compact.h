@@ -29,7 +29,7 @@
  */
 #pragma once
 
-#include "segment/gap.h"
+#include "segment/repair/gap.h"
 
 struct abort_search;
 struct segment_compact;

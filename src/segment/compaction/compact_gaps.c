@@ -7,7 +7,7 @@
 #include "base/assert.h"
 #include "io/by_path.h"
 #include "segment/compaction/compact_internal.h"
-#include "segment/fill_file.h"
+#include "segment/repair/fill_file.h"
 
 enum pyr_err compact_settle_batch(struct segment_compact *compact,
                                   struct bytes batch,

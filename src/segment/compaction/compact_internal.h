@@ -7,7 +7,7 @@
 #include "segment/compaction/compact.h"
 #include "segment/compaction/compact_filter.h"
 #include "segment/internal.h"
-#include "segment/lost_markers.h"
+#include "segment/repair/lost_markers.h"
 #include "segment/writer.h"
 
 enum phase {

@@ -3,7 +3,7 @@
  * Corrupts every replica of a log at once, each at different offsets.
  *
  *      node 1   |==x=|====|====|====|====|==...      bars separate repair ranges
- *      node 2   |====|====|====|=x==|====|==...      (segment/repair.h)
+ *      node 2   |====|====|====|=x==|====|==...      (segment/repair/repair.h)
  *      node 3   |====|x===|====|====|====|==...
  *
  * No replica is intact, yet no record is lost. No replica can be copied whole or discarded, so each
@@ -18,7 +18,7 @@
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
 #include "segment/read.h"
-#include "segment/repair.h"
+#include "segment/repair/repair.h"
 #include "sim/replica/internal.h"
 
 enum { CORRUPTION_DRAWS_MAX = 8 };

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests the background scrub on a simulated disk: partition/cleanup/scrub.c, with segment/scrub.c
- * and direct_reader.c.
+ * Tests the background scrub on a simulated disk: partition/cleanup/scrub.c, with
+ * segment/repair/scrub.c and direct_reader.c.
  */
 #include <inttypes.h>
 #include <stdio.h>

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Tests compaction against a model of the latest value per key, and with concurrent readers. Covers
- * segment/compaction/compact.c, segment/aborted.c, segment/compaction/offset_map.c and segment/compaction/compact_filter.c.
+ * segment/compaction/compact.c, segment/aborted.c, segment/compaction/offset_map.c and
+ * segment/compaction/compact_filter.c.
  */
 #include <lz4frame.h>
 #include <stdio.h>

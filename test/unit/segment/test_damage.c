@@ -2,7 +2,7 @@
 /*
  * Checks that bit flips and truncations in any file of a small log are detected or harmless. The
  * log has compacted, sealed and active segments; log_case_read fails the test on any wrong record.
- * Covers segment/verify.c.
+ * Covers segment/repair/verify.c.
  */
 #include <malloc.h>
 #include <stdio.h>
@@ -11,8 +11,8 @@
 #include "log_case.h"
 #include "segment/compaction/compact.h"
 #include "segment/internal.h"
-#include "segment/scrub.h"
-#include "segment/verify.h"
+#include "segment/repair/scrub.h"
+#include "segment/repair/verify.h"
 #include "sim/io/io.h"
 
 /* -- A small log on a simulated disk -- */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Tests that damage in a log without another copy costs only the damaged batches. Covers
- * segment/gap.c, and what recovery and compaction do with gaps.
+ * segment/repair/gap.c, and what recovery and compaction do with gaps.
  */
 #include "lib/case.h"
 #include "log_case.h"

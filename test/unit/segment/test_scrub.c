@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests scrubbing while the log changes between steps. Covers segment/scrub.c and
+ * Tests scrubbing while the log changes between steps. Covers segment/repair/scrub.c and
  * segment/direct_reader.c.
  */
 #include "lib/case.h"
 #include "log_case.h"
-#include "segment/scrub.h"
+#include "segment/repair/scrub.h"
 #include "unit/io/backend.h"
 
 /* -- Fixture: a log of several segments, all synced, and a scrub -- */

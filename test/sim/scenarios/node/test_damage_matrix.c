@@ -9,8 +9,9 @@
  * fails the test. Each cell runs in a forked copy of the cluster. PYRALOG_CELLS=PATTERN runs all
  * cells whose name matches, such as '1 own .log *', and prints each result.
  *
- * Covers segment/reconstruct.c, segment/mirror.c, segment/mirror_file.c, segment/state_file.c,
- * segment/recreate.c, partition/cleanup/lost_files.c and partition/replica/mirror.c.
+ * Covers segment/repair/reconstruct.c, segment/repair/mirror.c, segment/repair/mirror_file.c,
+ * segment/state_file.c, segment/repair/recreate.c, partition/cleanup/lost_files.c and
+ * partition/replica/mirror.c.
  */
 #include <errno.h>
 #include <fnmatch.h>
@@ -355,7 +356,7 @@ static const char *await_healing(const struct cell *cell, int seconds, bool is_s
     return "a replica stays damaged or closed";
 }
 
-/* Return whether only recovery can get records back from the WAL (segment/recreate.h). */
+/* Return whether only recovery can get records back from the WAL (segment/repair/recreate.h). */
 static bool may_exit(const struct cell *cell)
 {
     return fixture.nodes == 1 && cell->damage == CLOSED_DIR_LOSS && cell->moment == RUNNING_BEFORE;

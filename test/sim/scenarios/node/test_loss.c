@@ -3,7 +3,7 @@
  * Tests what a single node does about damaged records, of which it has no other copy.
  *
  * Covers partition/replica/loss.c, partition/log/loss_scan.c, partition/log/wal_cursor.c,
- * segment/reassemble.c, segment/intact_scan.c and node/replica/damage.c.
+ * segment/repair/reassemble.c, segment/repair/intact_scan.c and node/replica/damage.c.
  */
 #include <fnmatch.h>
 #include <stdio.h>

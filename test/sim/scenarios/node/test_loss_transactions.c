@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Tests that damage on a single node never changes the outcome of a transaction unnoticed. Covers
- * segment/lost_markers.c.
+ * segment/repair/lost_markers.c.
  */
 #include <stdio.h>
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "segment/intact_scan.h"
+#include "segment/repair/intact_scan.h"
 
 #include <errno.h>
 #include <inttypes.h>

@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "segment/verify.h"
+#include "segment/repair/verify.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "base/assert.h"
 #include "io/by_path.h"
-#include "segment/mirror_file.h"
 #include "segment/read.h"
-#include "segment/rebuild_index.h"
-#include "segment/reconstruct.h"
+#include "segment/repair/mirror_file.h"
+#include "segment/repair/rebuild_index.h"
+#include "segment/repair/reconstruct.h"
 
 /* State of one verification. */
 struct pass {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "segment/reassemble.h"
+#include "segment/repair/reassemble.h"
 
 #include <inttypes.h>
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "segment/lost_markers.h"
+#include "segment/repair/lost_markers.h"
 
 #include "base/assert.h"
 #include "io/grow.h"

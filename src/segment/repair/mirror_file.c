@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "segment/mirror_file.h"
+#include "segment/repair/mirror_file.h"
 
 #include <errno.h>
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "segment/recreate.h"
+#include "segment/repair/recreate.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -8,10 +8,10 @@
 #include "io/by_path.h"
 #include "io/full_io.h"
 #include "segment/internal.h"
-#include "segment/mirror.h"
-#include "segment/rebuild_index.h"
-#include "segment/reconstruct.h"
-#include "segment/salvage.h"
+#include "segment/repair/mirror.h"
+#include "segment/repair/rebuild_index.h"
+#include "segment/repair/reconstruct.h"
+#include "segment/repair/salvage.h"
 #include "segment/tail.h"
 
 /* -- Checking -- */

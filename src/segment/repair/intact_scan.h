@@ -10,7 +10,7 @@
  */
 #pragma once
 
-#include "segment/reconstruct.h"
+#include "segment/repair/reconstruct.h"
 
 /* A verified batch, which is valid until the next one is read from the same source. */
 struct intact_batch {

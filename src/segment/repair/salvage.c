@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "segment/salvage.h"
+#include "segment/repair/salvage.h"
 
 #include <errno.h>
 #include <string.h>

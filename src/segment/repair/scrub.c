@@ -4,7 +4,7 @@
  * checks. It therefore neither keeps deleted files open for long nor evicts readers' file handles
  * from the handle cache.
  */
-#include "segment/scrub.h"
+#include "segment/repair/scrub.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -12,8 +12,8 @@
 #include "base/assert.h"
 #include "segment/digest_index.h"
 #include "segment/internal.h"
-#include "segment/rebuild_index.h"
-#include "segment/recreate.h"
+#include "segment/repair/rebuild_index.h"
+#include "segment/repair/recreate.h"
 
 enum pyr_err segment_scrub_init(struct segment_scrub *scrub, struct io *io, size_t read_bytes)
 {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "segment/reconstruct.h"
+#include "segment/repair/reconstruct.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -9,8 +9,8 @@
 #include "io/by_path.h"
 #include "record/batch.h"
 #include "segment/internal.h"
-#include "segment/rebuild_index.h"
 #include "segment/remove.h"
+#include "segment/repair/rebuild_index.h"
 #include "segment/writer.h"
 
 struct segment_outline segment_outline_of(struct io *io,

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "segment/mirror.h"
+#include "segment/repair/mirror.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -8,10 +8,10 @@
 #include "io/by_path.h"
 #include "io/full_io.h"
 #include "segment/internal.h"
-#include "segment/mirror_file.h"
-#include "segment/rebuild_index.h"
-#include "segment/reconstruct.h"
 #include "segment/remove.h"
+#include "segment/repair/mirror_file.h"
+#include "segment/repair/rebuild_index.h"
+#include "segment/repair/reconstruct.h"
 
 /* Open the copy of the .log at @offset_base for writing, and create it if necessary. */
 static int mirror_open_copy(struct io *io,

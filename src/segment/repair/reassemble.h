@@ -16,7 +16,7 @@
  */
 #pragma once
 
-#include "segment/intact_scan.h"
+#include "segment/repair/intact_scan.h"
 
 /* Other copies of a log's batches, in the order in which they were appended. */
 struct segment_copies {

@@ -87,7 +87,7 @@ typedef struct bytes (*segment_source_fn)(void *ctx, int64_t offset);
 
 /** Overwrite @gap with the batches of @source, which is asked for increasing offsets. The segment
  * must be closed. Returns PYR_ERR_NOT_FOUND or PYR_ERR_INVALID, and writes nothing, unless @source
- * has exactly the original batches. Other errors are those of segment/repair.h. */
+ * has exactly the original batches. Other errors are those of segment/repair/repair.h. */
 MUST_CHECK enum pyr_err segment_gap_restore(struct segment_view *view,
                                             const struct segment_gap *gap,
                                             segment_source_fn source,

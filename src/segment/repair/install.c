@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "segment/install.h"
+#include "segment/repair/install.h"
 
 #include "base/assert.h"
 #include "base/checksum.h"
@@ -9,8 +9,8 @@
 #include "record/batch.h"
 #include "record/builder.h"
 #include "segment/internal.h"
-#include "segment/mirror.h"
 #include "segment/remove.h"
+#include "segment/repair/mirror.h"
 #include "segment/state_file.h"
 
 enum { VERSION = 1, HEAD_BYTES = 56, BOUNDARY_BYTES = 36, EPOCH_BYTES = 20, CRC_BYTES = 4 };

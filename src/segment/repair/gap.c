@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "segment/gap.h"
+#include "segment/repair/gap.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -11,7 +11,7 @@
 #include "record/batch.h"
 #include "segment/aborted.h"
 #include "segment/digest_index.h"
-#include "segment/repair.h"
+#include "segment/repair/repair.h"
 
 /* An interval ends with the first batch that reaches the next multiple of the index's spacing. It
  * is longer only if the index has lost entries. */

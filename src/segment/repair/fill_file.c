@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "segment/fill_file.h"
+#include "segment/repair/fill_file.h"
 
 #include <errno.h>
 #include <inttypes.h>
