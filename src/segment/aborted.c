@@ -118,7 +118,7 @@ bool abort_search_next(struct abort_search *search, struct segment_log *log)
         search->reads_all = true;
     }
     drop_search_view(search, log);
-    if (search->offset < search->offset_end && log->is_installing) {
+    if (search->offset < search->offset_end && segment_log_is_installing(log)) {
         (void)err_set(&search->error, PYR_ERR_BUSY, "the segments of '%s' are being replaced",
                       log->dir);
     }

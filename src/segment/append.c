@@ -65,10 +65,7 @@ enum pyr_err segment_append_plan(struct segment_log *log,
     ASSERT(parts || part_count == 0);
 
     TRY(segment_log_check(log, reterr));
-    if (log->is_appending || log->is_installing || log->is_replacing_files ||
-        log->recreation.is_due) {
-        return err_set(reterr, PYR_ERR_BUSY, "a write to '%s' is in progress", log->dir);
-    }
+    TRY(segment_job_check(log, SEGMENT_JOB_APPEND, reterr));
     enum pyr_err err = segment_log_reserve(log, 1);
     if (err == PYR_OK) {
         err = segment_log_reserve_epochs(log, SEGMENT_APPEND_EPOCHS_MAX);
@@ -114,7 +111,7 @@ enum pyr_err segment_append_plan(struct segment_log *log,
         job->buffer = file_cache_acquire_buffer(log->files, bytes_of_parts(parts, part_count));
     }
     log->bypass.is_append_compatible = job->expects_bypass && job->buffer.data && !job->new_segment;
-    log->is_appending = true;
+    segment_job_begin(log, SEGMENT_JOB_APPEND);
     return PYR_OK;
 }
 
@@ -411,9 +408,8 @@ enum pyr_err segment_append_apply(struct segment_log *log,
                                   struct pyr_error *reterr)
 {
     ASSERT(job->dir == log->dir);
-    ASSERT(!log->is_installing);
-    ASSERT(log->is_appending);
-    log->is_appending = false;
+
+    segment_job_end(log, SEGMENT_JOB_APPEND);
     log->has_prepared = job->has_prepared;
     if (job->needs_mirror_check) {
         segment_mirror_request_check(log, job->info.identity.offset_base, INT64_MAX);
@@ -446,14 +442,14 @@ enum pyr_err segment_append_apply(struct segment_log *log,
 bool segment_prepare_plan(struct segment_log *log, struct segment_prepare *job)
 {
     ASSERT(log->bytes_max > 0);
-    ASSERT(!log->is_preparing || !log->has_prepared);
+    ASSERT(!segment_job_is_running(log, SEGMENT_JOB_PREPARE) || !log->has_prepared);
 
     const struct segment *last = segment_log_last(log);
     int64_t step = log->files->allocate_bytes_max;
     bool is_due = step > 0 && last && last->state == SEGMENT_STATE_OPEN &&
                   (int64_t)last->info.end.position > log->bytes_max / 2;
-    if (!is_due || log->has_prepared || log->is_preparing || log->is_appending ||
-        log->is_installing || log->has_failed) {
+    if (!is_due || log->has_prepared || log->has_failed ||
+        !segment_job_may_start(log, SEGMENT_JOB_PREPARE)) {
         return false;
     }
     *job = (struct segment_prepare){
@@ -461,7 +457,7 @@ bool segment_prepare_plan(struct segment_log *log, struct segment_prepare *job)
         .dir = log->dir,
         .bytes = MIN(step, log->bytes_max),
     };
-    log->is_preparing = true;
+    segment_job_begin(log, SEGMENT_JOB_PREPARE);
     return true;
 }
 
@@ -486,8 +482,7 @@ void segment_prepare_run(struct segment_prepare *job)
 void segment_prepare_apply(struct segment_log *log, struct segment_prepare *job)
 {
     ASSERT(job->dir == log->dir);
-    ASSERT(log->is_preparing);
     ASSERT(!log->has_prepared);
-    log->is_preparing = false;
+    segment_job_end(log, SEGMENT_JOB_PREPARE);
     log->has_prepared = job->error == 0;
 }

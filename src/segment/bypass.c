@@ -48,9 +48,10 @@ struct io_file *segment_bypass_open(struct segment_log *log, const struct bypass
     }
     const struct segment_info *info = &segment_log_last(log)->info;
     /* A failed write of the blocks fails the WAL, so their disk space must be allocated. */
-    bool is_ready = run->position + (int64_t)run->bytes <= info->bytes_allocated &&
-                    (!log->is_appending || bypass->is_append_compatible) &&
-                    bypass->pinned_end == ranges_end(bypass);
+    bool is_ready =
+        run->position + (int64_t)run->bytes <= info->bytes_allocated &&
+        (!segment_job_is_running(log, SEGMENT_JOB_APPEND) || bypass->is_append_compatible) &&
+        bypass->pinned_end == ranges_end(bypass);
     /* Opening the file could block. If it is not open, the next append job opens it. */
     const struct segment_handle *handle = segment_log_last(log)->handle;
     is_ready = is_ready && handle && handle->direct && segment_bypass_reserve(log) == PYR_OK;

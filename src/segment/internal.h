@@ -4,6 +4,7 @@
  */
 #pragma once
 
+#include "segment/jobs.h"
 #include "segment/log.h"
 
 /* The blocks of the active segment that bypassed the WAL; see segment/bypass.h. */
@@ -92,14 +93,7 @@ struct segment_log {
     bool was_buffered;  /* The last append did not use direct I/O. */
     bool has_failed;    /* SEG-6. */
 
-    /* Each of these flags is set while a background job of that kind is in progress. */
-    bool is_appending;
-    bool is_syncing;
-    bool is_preparing;
-    bool is_removing;
-    bool is_compacting;
-    bool is_replacing_files; /* A job of mirror.h or recreate.h, so no other job may start. */
-    bool is_installing;      /* Files are being replaced, so no read or other job may start. */
+    uint32_t running_jobs; /* Owner: jobs.c. One bit for each enum segment_job. */
 };
 
 /** Return the last segment, or NULL. */

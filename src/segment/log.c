@@ -297,8 +297,7 @@ void segment_log_close(struct segment_log *log)
     if (!log) {
         return;
     }
-    ASSERT(!log->is_appending && !log->is_syncing && !log->is_preparing);
-    ASSERT(!log->is_installing && !log->is_removing && !log->is_compacting);
+    ASSERT(log->running_jobs == 0);
     ASSERT(log->synced.offset <= segment_log_end_entry(log).offset); /* SEG-8 */
     if (!log->has_failed && !log->bypass.is_unknown) {
         (void)!segment_log_trim(log, NULL); /* Recovery also does it. */
@@ -317,9 +316,7 @@ bool segment_log_is_idle(const struct segment_log *log)
     for (size_t index = 0; index < log->count; index++) {
         unopened += log->rows[index]->views_unopened;
     }
-    return unopened == 0 && !log->is_appending && !log->is_syncing && !log->is_preparing &&
-           !log->is_installing && !log->is_removing && !log->is_replacing_files &&
-           !segment_recreate_is_due(log);
+    return unopened == 0 && segment_job_may_start(log, SEGMENT_JOB_RENAME);
 }
 
 void segment_log_detach(struct segment_log *log)
@@ -362,7 +359,7 @@ int64_t segment_log_cleaned_end(const struct segment_log *log)
 
 int64_t segment_log_close_at(struct segment_log *log, int64_t offset)
 {
-    ASSERT(!log->is_appending);
+    ASSERT(!segment_job_is_running(log, SEGMENT_JOB_APPEND));
 
     size_t index = segment_log_index_of(log, offset);
     if (index == log->count) {
@@ -566,7 +563,7 @@ void segment_log_take_view(struct segment_log *log,
 
 bool segment_log_is_installing(const struct segment_log *log)
 {
-    return log->is_installing;
+    return segment_job_is_running(log, SEGMENT_JOB_INSTALL);
 }
 
 static enum pyr_err installing_error(const struct segment_log *log, struct pyr_error *reterr)
@@ -586,7 +583,7 @@ enum pyr_err segment_log_view(struct segment_log *log,
                        "offset %" PRId64 " is not in '%s', which holds %" PRId64 " to %" PRId64,
                        offset, log->dir, log->offset_start, segment_log_end_entry(log).offset);
     }
-    if (log->is_installing) {
+    if (segment_log_is_installing(log)) {
         return installing_error(log, reterr);
     }
     segment_log_take_view(log, log->rows[index], ret_view);
@@ -606,7 +603,7 @@ enum pyr_err segment_log_view_retained(struct segment_log *log,
                        "offset %" PRId64 " is not in '%s', which ends at %" PRId64, offset,
                        log->dir, segment_log_end_entry(log).offset);
     }
-    if (log->is_installing) {
+    if (segment_log_is_installing(log)) {
         return installing_error(log, reterr);
     }
     segment_log_take_view(log, log->rows[index], ret_view);

@@ -12,8 +12,8 @@
  * An append or a sync can run in steps instead, which leave the data writes and the fsyncs of the
  * active segment to the caller's event loop.
  *
- * One job of each kind (append, sync, preallocation, removal, compaction) may run at the same time,
- * along with any number of readers. An install cannot run together with any other job.
+ * jobs.h decides which jobs may run at the same time. Any number of readers may run with them,
+ * except during an install.
  *
  * The log end is what has been written to the files; the synced end is what is durable and goes
  * into the next checkpoint as the recovery point. After a crash, opening the log truncates to the

@@ -35,12 +35,7 @@ struct segment_end segment_log_base(const struct segment_log *log, int64_t offse
 enum pyr_err segment_log_reset_check(struct segment_log *log, struct pyr_error *reterr)
 {
     TRY(segment_log_check(log, reterr));
-    bool is_busy = log->is_appending || log->is_syncing || log->is_preparing ||
-                   log->is_installing || log->is_removing || log->is_compacting ||
-                   log->is_replacing_files;
-    if (is_busy) {
-        return err_set(reterr, PYR_ERR_BUSY, "another operation on '%s' is in progress", log->dir);
-    }
+    TRY(segment_job_check(log, SEGMENT_JOB_RESET, reterr));
     /* Reserve space to remember the current segments for later deletion. */
     if (!IO_RESERVE(log->io, &log->pre_reset, &log->pre_reset_capacity,
                     log->pre_reset_count + log->count)) {
@@ -80,6 +75,6 @@ bool segment_pre_reset_removal_plan(struct segment_log *log, struct segment_remo
     log->pre_reset_count -= count;
     memmove(log->pre_reset, log->pre_reset + count,
             log->pre_reset_count * sizeof log->pre_reset[0]);
-    log->is_removing = true;
+    segment_job_begin(log, SEGMENT_JOB_REMOVE);
     return true;
 }

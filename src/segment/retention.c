@@ -140,7 +140,7 @@ void segment_removal_add_deleted_state(struct segment_log *log)
 bool segment_removal_plan(struct segment_log *log, struct segment_removal *job)
 {
     size_t end = 0;
-    if (log->is_removing || log->is_installing || log->is_replacing_files) {
+    if (!segment_job_may_start(log, SEGMENT_JOB_REMOVE)) {
         return false;
     }
     *job = (struct segment_removal){.io = log->io, .dir = log->dir};
@@ -151,7 +151,7 @@ bool segment_removal_plan(struct segment_log *log, struct segment_removal *job)
         job->count = log->retired_count;
         job->is_unlink_phase = true;
         log->retired_count = 0;
-        log->is_removing = true;
+        segment_job_begin(log, SEGMENT_JOB_REMOVE);
         return true;
     }
     if (segment_pre_reset_removal_plan(log, job)) {
@@ -175,7 +175,7 @@ bool segment_removal_plan(struct segment_log *log, struct segment_removal *job)
     segment_log_drop(log, 0, end);
     ASSERT(log->count > 0);
     segment_log_trim_epochs(log, log->rows[0]->info.identity.offset_base);
-    log->is_removing = true;
+    segment_job_begin(log, SEGMENT_JOB_REMOVE);
     return true;
 }
 
@@ -246,9 +246,8 @@ enum pyr_err segment_removal_apply(struct segment_log *log,
                                    struct pyr_error *reterr)
 {
     ASSERT(job->dir == log->dir);
-    ASSERT(log->is_removing);
     ASSERT(job->is_unlink_phase);
-    log->is_removing = false;
+    segment_job_end(log, SEGMENT_JOB_REMOVE);
     if (job->err != PYR_OK) {
         /* The segments are already out of the log; the next startup deletes any files left. */
         segment_copy_error(reterr, &job->error);

@@ -67,10 +67,7 @@ enum pyr_err segment_sync_plan(struct segment_log *log,
                                struct pyr_error *reterr)
 {
     TRY(segment_log_check(log, reterr));
-    if (log->is_syncing || log->is_installing || log->is_replacing_files ||
-        log->recreation.is_due) {
-        return err_set(reterr, PYR_ERR_BUSY, "'%s' is being synced", log->dir);
-    }
+    TRY(segment_job_check(log, SEGMENT_JOB_SYNC, reterr));
     *job = (struct segment_sync){
         .io = log->io,
         .dir = log->dir,
@@ -86,7 +83,7 @@ enum pyr_err segment_sync_plan(struct segment_log *log,
     }
     select_segments(log, job);
     ASSERT(job->end.offset >= log->synced.offset); /* SEG-8 */
-    log->is_syncing = true;
+    segment_job_begin(log, SEGMENT_JOB_SYNC);
     log->dir_dirty = false;
     log->epochs_dirty = false;
     return PYR_OK;
@@ -227,9 +224,8 @@ enum pyr_err segment_sync_apply(struct segment_log *log,
                                 struct pyr_error *reterr)
 {
     ASSERT(job->dir == log->dir);
-    ASSERT(!log->is_installing);
-    ASSERT(log->is_syncing);
-    log->is_syncing = false;
+
+    segment_job_end(log, SEGMENT_JOB_SYNC);
     if (job->needs_mirror_check) {
         segment_mirror_request_check(log, job->infos[0].identity.offset_base, INT64_MAX);
     }

@@ -711,7 +711,7 @@ static void install_output(struct segment_compact *compact)
 
 enum segment_compact_step segment_compact_next(struct segment_compact *compact)
 {
-    ASSERT(compact->log->is_compacting);
+    ASSERT(segment_job_is_running(compact->log, SEGMENT_JOB_COMPACT));
 
     if (compact->err == PYR_OK && compact->phase == PHASE_ABORTS && next_aborts(compact)) {
         return SEGMENT_COMPACT_RUN;
@@ -834,10 +834,7 @@ enum pyr_err segment_compact_create(struct segment_log *log,
     ASSERT(options->offset_limit >= 0);
 
     TRY(segment_log_check(log, reterr));
-    if (log->is_compacting || log->is_installing || log->is_replacing_files ||
-        log->recreation.is_due) {
-        return err_set(reterr, PYR_ERR_BUSY, "another operation on '%s' is in progress", log->dir);
-    }
+    TRY(segment_job_check(log, SEGMENT_JOB_COMPACT, reterr));
     struct segment_compact *compact =
         io_alloc(log->io, sizeof *compact, _Alignof(struct segment_compact));
     if (!compact) {
@@ -865,7 +862,7 @@ enum pyr_err segment_compact_create(struct segment_log *log,
         }
         copies->data = memcpy(compact->copies, copies->data, copies->count);
     }
-    log->is_compacting = true;
+    segment_job_begin(log, SEGMENT_JOB_COMPACT);
     *ret_compact = compact;
     return PYR_OK;
 }
@@ -894,7 +891,6 @@ void segment_compact_destroy(struct segment_compact *compact)
         return;
     }
     struct segment_log *log = compact->log;
-    ASSERT(log->is_compacting);
     drop_view(compact);
     release_group(compact);
     while (compact->shrinking_count > 0) {
@@ -910,6 +906,6 @@ void segment_compact_destroy(struct segment_compact *compact)
     io_free(compact->io, compact->epochs);
     io_free(compact->io, compact->copies);
     io_free(compact->io, compact->file_copies);
-    log->is_compacting = false;
+    segment_job_end(log, SEGMENT_JOB_COMPACT);
     io_free(compact->io, compact);
 }

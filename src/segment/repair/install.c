@@ -517,7 +517,7 @@ enum pyr_err segment_install_plan(const struct segment_install *install,
 {
     const struct segment_manifest *manifest = &install->manifest;
     int64_t end = manifest->end.offset;
-    if (!segment_log_is_idle(log) || log->is_compacting) {
+    if (!segment_log_is_idle(log) || !segment_job_may_start(log, SEGMENT_JOB_INSTALL)) {
         return err_set(reterr, PYR_ERR_BUSY, "another operation on '%s' is in progress", log->dir);
     }
     bool replaces_all = segment_log_end(log).offset < end;
@@ -528,7 +528,7 @@ enum pyr_err segment_install_plan(const struct segment_install *install,
         (epochs_more > 0 && segment_log_reserve_epochs(log, epochs_more) != PYR_OK)) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for segments of '%s'", log->dir);
     }
-    log->is_installing = true;
+    segment_job_begin(log, SEGMENT_JOB_INSTALL);
     return PYR_OK;
 }
 
@@ -539,7 +539,7 @@ void segment_install_apply(struct segment_install *install,
     const struct segment_manifest *manifest = &install->manifest;
     int64_t end = manifest->end.offset;
     bool replaces_all = segment_log_end(log).offset < end;
-    log->is_installing = false;
+    segment_job_end(log, SEGMENT_JOB_INSTALL);
     if (!is_renamed) {
         log->has_failed = true; /* SEG-6: only recovery can finish the install. */
         return;

@@ -196,8 +196,8 @@ bool segment_mirror_is_due(const struct segment_log *log)
 {
     const struct segment_mirror *mirror = &log->mirror;
 
-    return log->is_replacing_files || mirror->check_offset < mirror->check_end ||
-           mirror_has_unwanted_copies(mirror);
+    return segment_job_is_running(log, SEGMENT_JOB_CHECK) ||
+           mirror->check_offset < mirror->check_end || mirror_has_unwanted_copies(mirror);
 }
 
 /* -- The job -- */
@@ -228,9 +228,8 @@ static bool mirror_plan_check(struct segment_log *log, struct segment_mirror_job
 bool segment_mirror_plan(struct segment_log *log, struct segment_mirror_job *job)
 {
     struct segment_mirror *mirror = &log->mirror;
-    bool is_busy = log->is_appending || log->is_syncing || log->is_removing || log->is_compacting ||
-                   log->is_installing || log->is_replacing_files || log->recreation.is_due;
-    if (is_busy || log->has_failed || !segment_mirror_is_due(log)) {
+    if (!segment_job_may_start(log, SEGMENT_JOB_CHECK) || log->has_failed ||
+        !segment_mirror_is_due(log)) {
         return false;
     }
     /* A log without segments has no copies to remove, and may not even have a directory. */
@@ -241,8 +240,11 @@ bool segment_mirror_plan(struct segment_log *log, struct segment_mirror_job *job
                                        .removes_copies = mirror_has_unwanted_copies(mirror),
                                        .is_mirrored = mirror->is_wanted,
                                        .is_copy_new = mirror->has_new_copies};
-    log->is_replacing_files = job->removes_copies || mirror_plan_check(log, job);
-    return log->is_replacing_files;
+    if (!job->removes_copies && !mirror_plan_check(log, job)) {
+        return false;
+    }
+    segment_job_begin(log, SEGMENT_JOB_CHECK);
+    return true;
 }
 
 /* Verify both copies of the file @kind, and restore one that is damaged. Clears job->is_intact if
@@ -399,9 +401,8 @@ enum pyr_err segment_mirror_apply(struct segment_log *log,
                                   struct pyr_error *reterr)
 {
     int64_t base = job->info.identity.offset_base;
-    ASSERT(log->is_replacing_files);
 
-    log->is_replacing_files = false;
+    segment_job_end(log, SEGMENT_JOB_CHECK);
     io_free(log->io, job->epochs);
     log->has_failed |= job->has_failed_sync; /* SEG-6 */
     if (job->has_replaced_files) {

@@ -107,9 +107,7 @@ static bool plan_next_segment(struct segment_log *log, struct segment_recreate *
 
 bool segment_recreate_plan(struct segment_log *log, struct segment_recreate *job)
 {
-    bool is_busy = log->is_appending || log->is_syncing || log->is_removing || log->is_installing ||
-                   log->is_compacting || log->is_replacing_files;
-    if (is_busy || !segment_recreate_is_due(log)) {
+    if (!segment_job_may_start(log, SEGMENT_JOB_RECREATE) || !segment_recreate_is_due(log)) {
         return false;
     }
     if (log->recreation.has_dir && !plan_next_segment(log, job)) {
@@ -118,7 +116,7 @@ bool segment_recreate_plan(struct segment_log *log, struct segment_recreate *job
     job->io = log->io;
     job->dir = log->dir;
     job->is_only_copy = log->is_only_copy;
-    log->is_replacing_files = true;
+    segment_job_begin(log, SEGMENT_JOB_RECREATE);
     return true;
 }
 
@@ -289,9 +287,8 @@ enum pyr_err segment_recreate_apply(struct segment_log *log,
                                     struct pyr_error *reterr)
 {
     struct segment_recreation *pass = &log->recreation;
-    ASSERT(log->is_replacing_files);
 
-    log->is_replacing_files = false;
+    segment_job_end(log, SEGMENT_JOB_RECREATE);
     io_free(log->io, job->epochs);
     segment_handle_release(job->handle);
     pass->has_changed |= job->has_changed;

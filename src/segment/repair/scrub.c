@@ -63,7 +63,7 @@ bool segment_scrub_plan(struct segment_scrub *scrub, struct segment_log *log, ui
     ASSERT(!scrub->view.segment);
     ASSERT(bytes_max > 0);
 
-    if (log->is_installing ||
+    if (segment_log_is_installing(log) ||
         !segment_log_view_unopened(log, scrub->offset, scrub->offset_target, &scrub->view)) {
         return false;
     }
