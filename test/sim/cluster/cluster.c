@@ -613,6 +613,17 @@ void cluster_sim_fill_disk(struct cluster_sim *cluster, int32_t number, uint64_t
     cluster->nodes[number].is_stale = true;
 }
 
+void cluster_sim_close_segments(struct cluster_sim *cluster, int32_t number)
+{
+    for (uint32_t index = 0; index < cluster->nodes[number].broker_count; index++) {
+        struct shard *shard = broker_storage_shard(cluster_sim_broker(cluster, number, index));
+        while (!list_is_empty(&shard->files.lru)) {
+            file_cache_evict(&shard->files,
+                             LIST_FRONT(&shard->files.lru, struct segment, lru_link));
+        }
+    }
+}
+
 void cluster_sim_fill_state(struct cluster_sim *cluster, int32_t number, int64_t free_bytes)
 {
     struct cluster_sim_node *node = &cluster->nodes[number];

@@ -475,6 +475,16 @@ void txn_client_poll(struct txn_client *client)
     }
 }
 
+int16_t txn_client_call(struct txn_client *client, const struct sim_txn_request *request)
+{
+    txn_client_send(client, request);
+    while (client->is_busy) {
+        cluster_sim_run(client->cluster, NS_PER_MS);
+        txn_client_poll(client);
+    }
+    return client->response.error;
+}
+
 void txn_client_deinit(struct txn_client *client)
 {
     kafka_client_deinit(&client->kafka);

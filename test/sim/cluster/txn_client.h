@@ -109,6 +109,9 @@ void txn_client_send(struct txn_client *client, const struct sim_txn_request *re
 /** End the pending request with SIM_TXN_NO_RESPONSE if it could not be sent or has timed out. */
 void txn_client_poll(struct txn_client *client);
 
+/** Send @request, and run the simulation until `response` is complete. Return its error code. */
+int16_t txn_client_call(struct txn_client *client, const struct sim_txn_request *request);
+
 /** Free the memory of @client. The cluster must not run afterward. */
 void txn_client_deinit(struct txn_client *client);
 

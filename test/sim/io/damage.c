@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "sim/io/damage.h"
 
+#include <errno.h>
+#include <fnmatch.h>
+#include <stdio.h>
 #include <string.h>
 
 enum { WRITES_MAX = 8 }; /* The bad write is among this many. */
@@ -37,4 +40,69 @@ void sim_damage_delete_wal(struct sim_disk *disk)
             (void)disk_remove(disk, path);
         }
     }
+}
+
+int64_t sim_damage_used_bytes(struct sim_disk *disk, const char *path)
+{
+    static const uint8_t zeros[BLOCK_BYTES];
+    uint8_t block[BLOCK_BYTES];
+    uint32_t number = 0;
+
+    if (disk_find(disk, path, &number) != 0) {
+        return 0;
+    }
+    for (int64_t position = (int64_t)align_down((uint64_t)disk_bytes(disk, number), BLOCK_BYTES);
+         position >= 0; position -= BLOCK_BYTES) {
+        size_t count = disk_read(disk, number, position, (struct bytes_mut){block, sizeof block});
+        if (memcmp(block, zeros, count) == 0) {
+            continue;
+        }
+        while (block[count - 1] == 0) {
+            count--;
+        }
+        return position + (int64_t)count;
+    }
+    return 0;
+}
+
+void sim_damage_delete(struct sim_disk *disk, const char *path)
+{
+    char dir[PATH_BYTES_MAX];
+
+    (void)snprintf(dir, sizeof dir, "%.*s", (int)(strrchr(path, '/') - path), path);
+    if (disk_remove(disk, path) == 0) {
+        int errnum = disk_sync_dir(disk, dir);
+        ASSERT(errnum == 0);
+    }
+}
+
+/* Delete every file whose path consists of the first @count bytes of @path and matches @rest. */
+static void delete_files(struct sim_disk *disk, const char *path, size_t count, const char *rest)
+{
+    char other[PATH_BYTES_MAX];
+
+    for (size_t index = sim_disk_file_count(disk); index > 0; index--) {
+        (void)sim_disk_file(disk, index - 1, (struct bytes_mut){(uint8_t *)other, sizeof other});
+        if (strncmp(other, path, count) == 0 && fnmatch(rest, other + count, FNM_EXTMATCH) == 0) {
+            sim_damage_delete(disk, other);
+        }
+    }
+}
+
+void sim_damage_delete_segment(struct sim_disk *disk, const char *path)
+{
+    delete_files(disk, path, strlen(path) - strlen("log"), "!(*.copy)");
+}
+
+void sim_damage_delete_parent(struct sim_disk *disk, const char *path)
+{
+    char dir[PATH_BYTES_MAX];
+    int count = (int)(strrchr(path, '/') - path);
+
+    delete_files(disk, path, (size_t)count + 1, "*");
+    (void)snprintf(dir, sizeof dir, "%.*s/quarantine", count, path);
+    sim_damage_delete(disk, dir);
+    dir[count] = '\0';
+    sim_damage_delete(disk, dir);
+    ASSERT(disk_find(disk, dir, &(uint32_t){0}) == ENOENT);
 }

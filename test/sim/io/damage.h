@@ -28,3 +28,15 @@ struct sim_fault sim_damage_bad_write(struct prng *prng,
 /** Delete the WAL files on @disk. After a clean stop, that costs only their copies of old records,
  * which later writes would overwrite too. */
 void sim_damage_delete_wal(struct sim_disk *disk);
+
+/** Return the size of @path without its trailing zeros, which may be unused. */
+int64_t sim_damage_used_bytes(struct sim_disk *disk, const char *path);
+
+/** Delete the file or empty directory @path durably, if it exists. */
+void sim_damage_delete(struct sim_disk *disk, const char *path);
+
+/** Delete all files of the segment whose .log is @path, except for second copies. */
+void sim_damage_delete_segment(struct sim_disk *disk, const char *path);
+
+/** Delete the directory of the log that has the file @path. */
+void sim_damage_delete_parent(struct sim_disk *disk, const char *path);

@@ -53,12 +53,7 @@ static bool ask_kafka(struct damage_fixture *fixture, const struct sim_txn_reque
     struct txn_client *client = &fixture->client;
 
     for (int attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
-        txn_client_send(client, request);
-        while (client->is_busy) {
-            run_ms(fixture, 1);
-            txn_client_poll(client);
-        }
-        if (!txn_client_is_retriable(client->response.error)) {
+        if (!txn_client_is_retriable(txn_client_call(client, request))) {
             break;
         }
         run_ms(fixture, 100);

@@ -13,7 +13,6 @@
  * segment/state_file.c, segment/repair/recreate.c, partition/cleanup/lost_files.c and
  * partition/replica/mirror.c.
  */
-#include <errno.h>
 #include <fnmatch.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -24,6 +23,7 @@
 #include "lib/case.h"
 #include "node/internal.h"
 #include "partition/replica/internal.h"
+#include "sim/io/damage.h"
 #include "sim/scenarios/node/damage_fixture.h"
 
 enum {
@@ -135,30 +135,6 @@ static const struct file_kind *kind_of(const char *path)
     return NULL;
 }
 
-/* Return the size of @path without its trailing zeros, which may be unused. */
-static int64_t used_bytes(struct sim_disk *disk, const char *path)
-{
-    static const uint8_t zeros[BLOCK_BYTES];
-    uint8_t block[BLOCK_BYTES];
-    uint32_t number = 0;
-
-    if (disk_find(disk, path, &number) != 0) {
-        return 0;
-    }
-    for (int64_t position = (int64_t)align_down((uint64_t)disk_bytes(disk, number), BLOCK_BYTES);
-         position >= 0; position -= BLOCK_BYTES) {
-        size_t count = disk_read(disk, number, position, (struct bytes_mut){block, sizeof block});
-        if (memcmp(block, zeros, count) == 0) {
-            continue;
-        }
-        while (block[count - 1] == 0) {
-            count--;
-        }
-        return position + (int64_t)count;
-    }
-    return 0;
-}
-
 static int compare_paths(const void *left, const void *right)
 {
     return strcmp(left, right);
@@ -176,7 +152,7 @@ static bool choose_file(struct cell *cell)
         CHECK(count < FILES_MAX);
         (void)sim_disk_file(disk, index,
                             (struct bytes_mut){(uint8_t *)paths[count], sizeof paths[0]});
-        if (kind_of(paths[count]) == cell->kind && used_bytes(disk, paths[count]) > 0) {
+        if (kind_of(paths[count]) == cell->kind && sim_damage_used_bytes(disk, paths[count]) > 0) {
             count++;
         }
     }
@@ -192,55 +168,11 @@ static bool choose_file(struct cell *cell)
     return true;
 }
 
-static void delete_file(struct sim_disk *disk, const char *path)
-{
-    char dir[PATH_BYTES_MAX];
-
-    (void)snprintf(dir, sizeof dir, "%.*s", (int)(strrchr(path, '/') - path), path);
-    if (disk_remove(disk, path) == 0) {
-        CHECK_INT(disk_sync_dir(disk, dir), 0);
-    }
-}
-
-/* Delete every file whose path consists of the first @count bytes of @path and matches @rest. */
-static void delete_files(struct sim_disk *disk, const char *path, size_t count, const char *rest)
-{
-    char other[PATH_BYTES_MAX];
-
-    for (size_t index = sim_disk_file_count(disk); index > 0; index--) {
-        (void)sim_disk_file(disk, index - 1, (struct bytes_mut){(uint8_t *)other, sizeof other});
-        if (strncmp(other, path, count) == 0 && fnmatch(rest, other + count, FNM_EXTMATCH) == 0) {
-            delete_file(disk, other);
-        }
-    }
-}
-
-static void delete_parent(struct sim_disk *disk, const char *path)
-{
-    char dir[PATH_BYTES_MAX];
-    int count = (int)(strrchr(path, '/') - path);
-
-    delete_files(disk, path, (size_t)count + 1, "*");
-    (void)snprintf(dir, sizeof dir, "%.*s", count, path);
-    delete_file(disk, dir);
-    CHECK_INT(disk_find(disk, dir, &(uint32_t){0}), ENOENT);
-}
-
-static void close_segments(const struct cell *cell)
-{
-    struct shard *shard =
-        broker_storage_shard(cluster_sim_broker(fixture.cluster, cell->victim, 0));
-
-    while (shard->files.handle_count > 0) {
-        file_cache_evict(&shard->files, LIST_FRONT(&shard->files.lru, struct segment, lru_link));
-    }
-}
-
 static void apply_damage(const struct cell *cell)
 {
     static const uint8_t zeros[SECTOR_BYTES];
     struct sim_disk *disk = cluster_sim_disk(fixture.cluster, cell->victim);
-    int64_t bytes = used_bytes(disk, cell->path);
+    int64_t bytes = sim_damage_used_bytes(disk, cell->path);
     /* The middle of a small .digest is unused, so take its first entry. */
     bool has_entry = strstr(cell->path, ".digest") && bytes > SEGMENT_DIGEST_HEADER_BYTES;
     int64_t position = has_entry ? SEGMENT_DIGEST_HEADER_BYTES : bytes / 2;
@@ -256,14 +188,14 @@ static void apply_damage(const struct cell *cell)
     } else if (cell->damage == TRUNCATION) {
         CHECK(sim_disk_truncate(disk, cell->path, position));
     } else if (cell->damage == SEGMENT_LOSS) {
-        delete_files(disk, cell->path, strlen(cell->path) - strlen("log"), "!(*.copy)");
+        sim_damage_delete_segment(disk, cell->path);
     } else if (cell->damage == DIR_LOSS) {
-        delete_parent(disk, cell->path);
+        sim_damage_delete_parent(disk, cell->path);
     } else if (cell->damage == CLOSED_DIR_LOSS) {
-        close_segments(cell);
-        delete_parent(disk, cell->path);
+        cluster_sim_close_segments(fixture.cluster, cell->victim);
+        sim_damage_delete_parent(disk, cell->path);
     } else {
-        delete_file(disk, cell->path);
+        sim_damage_delete(disk, cell->path);
     }
 }
 
@@ -275,7 +207,7 @@ static void delete_other_copy(const struct cell *cell)
     int count = suffix ? (int)(suffix - cell->path) : (int)strlen(cell->path);
 
     (void)snprintf(path, sizeof path, "%.*s%s", count, cell->path, suffix ? "" : ".copy");
-    delete_file(cluster_sim_disk(fixture.cluster, cell->victim), path);
+    sim_damage_delete(cluster_sim_disk(fixture.cluster, cell->victim), path);
 }
 
 /* -- One cell -- */

@@ -42,16 +42,9 @@ struct workload {
 /* Send @request, with a few retries. Return whether it has succeeded. */
 static bool ask_kafka(struct workload *load, const struct sim_txn_request *request, int attempts)
 {
-    struct txn_client *client = &load->client;
-
     for (int attempt = 0; attempt < attempts; attempt++) {
         cluster_sim_run(load->fixture.cluster, attempt > 0 ? 100 * NS_PER_MS : 0);
-        txn_client_send(client, request);
-        while (client->is_busy) {
-            cluster_sim_run(load->fixture.cluster, NS_PER_MS);
-            txn_client_poll(client);
-        }
-        if (client->response.error == KAFKA_NONE) {
+        if (txn_client_call(&load->client, request) == KAFKA_NONE) {
             return true;
         }
     }
