@@ -11,6 +11,7 @@
 #include "io/full_io.h"
 #include "partition/log/bypass.h"
 #include "partition/log/internal.h"
+#include "partition/recovery/hole_rules.h"
 #include "partition/recovery/recovery.h"
 #include "quorum/epoch.h"
 #include "segment/chain.h"
@@ -280,26 +281,14 @@ static enum pyr_err adopt_all_flushed(struct partition *partition, struct pyr_er
     return PYR_OK;
 }
 
-/* Decide where @partition ends. It has no other replica, and its last WAL entries may have been in
- * a corrupt part of the WAL that is @hole_bytes long. The log keeps all batches that are in its
- * segments. It then skips one offset for each corrupt byte, so that no offset of a lost record is
- * used again. */
-static enum pyr_err settle_unknown_end(struct partition *partition,
-                                       uint64_t hole_bytes,
-                                       struct pyr_error *reterr)
+/* Skip @margin offsets at the end of @partition, which may have had records there. */
+static enum pyr_err skip_margin(struct partition *partition,
+                                uint64_t margin,
+                                struct pyr_error *reterr)
 {
     ASSERT(holes_is_only_copy(partition));
 
-    TRY(adopt_all_flushed(partition, reterr));
-    if (partition_holds_node_state(partition)) {
-        /* For an internal topic, do not skip any offsets in place of the records that may be lost.
-         * The metadata log has lost nothing, because its segments are complete (FLU-1). The group
-         * and transaction coordinators can continue from an earlier state, but could not work with
-         * offsets marked as lost in their logs. */
-        partition->holes.may_lack_changes = !partition->is_metadata;
-        return PYR_OK;
-    }
-    const struct wal_log_end end = {.offset = partition->offset_end + (int64_t)hole_bytes,
+    const struct wal_log_end end = {.offset = partition->offset_end + (int64_t)margin,
                                     .epoch = partition->epoch,
                                     .internal_count = (uint16_t)partition->cached.internal_count};
     return append_lost_range(partition, &end, true, reterr);
@@ -364,18 +353,12 @@ static enum pyr_err bridge_replica(struct partition *partition,
     return PYR_OK;
 }
 
-/* Finish the recovery of a replica that has lost WAL entries and has peers. Keep the batches that
- * are in its segment files, because the peers may no longer have them. Then record an upper bound
- * on where its log ended before the loss: the last known end plus @margin offsets. */
-static enum pyr_err settle_replica(struct partition *partition,
-                                   uint64_t margin,
-                                   struct pyr_error *reterr)
+/* Make @partition wait for its peers (HOL-1). Record an upper bound on where its log ended before
+ * the loss: the last known end plus @margin offsets. WAL replay had reached @replayed_end. */
+static void await_peers(struct partition *partition, int64_t replayed_end, uint64_t margin)
 {
-    int64_t replayed_end = partition->offset_end;
+    ASSERT(!holes_is_only_copy(partition));
 
-    if (margin > 0 && !partition->holes.is_patched) {
-        TRY(adopt_committed(partition, &no_limit, reterr));
-    }
     int64_t known_end = MAX(partition->holes.wal_end, partition->offset_end);
     int64_t needed_end = MAX(replayed_end, partition->offset_committed);
     bool fits_checkpoint = partition->shard->cache.bytes_unwritten <= UNCOMMITTED_BYTES_MAX;
@@ -384,15 +367,23 @@ static enum pyr_err settle_replica(struct partition *partition,
     }
     const struct consensus_lost_end lost_end = {.offset = known_end + (int64_t)margin,
                                                 .is_margin = margin > 0};
-    lost_tail_set_unknown(partition, lost_end); /* HOL-1 */
-    return PYR_OK;
+    lost_tail_set_unknown(partition, lost_end);
+    partition->holes.needs_peers = true;
 }
 
 /* -- Replay -- */
 
-static bool tells_log_end(const struct wal_entry *entry)
+static struct hole_facts facts_of(const struct partition *partition)
 {
-    return entry->kind != WAL_ENTRY_PROMISE && entry->kind != WAL_ENTRY_CLOCK;
+    const struct partition_holes *holes = &partition->holes;
+
+    return (struct hole_facts){.has_peers = !holes_is_only_copy(partition),
+                               .is_replicated = partition->is_replicated,
+                               .may_lack_entries = holes->has_gap,
+                               .lacks_batches = holes->needs_peers || partition->is_bypass_missing,
+                               .is_patched = holes->is_patched,
+                               .holds_node_state = partition_holds_node_state(partition),
+                               .is_metadata = partition->is_metadata};
 }
 
 void holes_note_log_end(struct partition *partition, const struct wal_entry *entry)
@@ -402,7 +393,7 @@ void holes_note_log_end(struct partition *partition, const struct wal_entry *ent
         partition->holes.wal_end = batch_offset_end(&header);
     } else if (entry->kind == WAL_ENTRY_APPEND_INDIRECT) {
         partition->holes.wal_end = entry->segment.offset_end;
-    } else if (tells_log_end(entry)) {
+    } else if (hole_entry_tells_log_end(entry->kind)) {
         partition->holes.wal_end = entry->offset;
     }
 }
@@ -413,28 +404,30 @@ enum pyr_err holes_bridge(struct partition *partition,
 {
     struct partition_holes *holes = &partition->holes;
     const struct wal_log_end end = {entry->offset, entry->epoch, entry->internal_count};
-    bool changes_end = entry->kind == WAL_ENTRY_TRUNCATE || entry->kind == WAL_ENTRY_RESTART;
+    const struct hole_facts facts = facts_of(partition);
 
-    if (!tells_log_end(entry)) {
-        return PYR_OK;
+    enum bridge_action action = hole_decide_bridge(&facts, entry->kind);
+    if (action != BRIDGE_NONE) {
+        holes->has_gap = false;
+        holes->needs_peers = action != BRIDGE_FILL;
     }
-    holes->has_gap = false;
-    holes->needs_peers =
-        partition->is_replicated && (changes_end || !holes_is_only_copy(partition));
-    if (changes_end && partition->is_replicated) {
+    switch (action) {
+    case BRIDGE_NONE:
+        break;
+    case BRIDGE_DROP_UNCOMMITTED:
         drop_uncommitted(partition);
-        return PYR_OK;
-    }
-    if (holes->needs_peers) {
+        break;
+    case BRIDGE_KEEP_PREFIX:
         return bridge_replica(partition, &end, reterr);
+    case BRIDGE_FILL:
+        partition->is_bypass_missing = false;
+        /* The log counts as patched even if its segments have all missing batches. Some of those
+         * may be lost batches, which an earlier, interrupted recovery has written. */
+        holes->is_patched = true;
+        TRY(adopt_flushed(partition, &end, reterr));
+        return holes_append_lost(partition, &end, reterr);
     }
-    partition->is_bypass_missing = false;
-    /* Treat the log as modified by recovery even if its segments turn out to have all missing
-     * batches. Some of those may be placeholders for lost records, which an earlier, interrupted
-     * recovery has written. */
-    holes->is_patched = true;
-    TRY(adopt_flushed(partition, &end, reterr));
-    return holes_append_lost(partition, &end, reterr);
+    return PYR_OK;
 }
 
 enum pyr_err holes_check_wal_end(struct shard *shard,
@@ -468,36 +461,64 @@ enum pyr_err holes_check_wal_end(struct shard *shard,
     return PYR_OK;
 }
 
+/* Carry out @action. @margin is the most offsets that the log may have had in lost WAL entries. */
+static enum pyr_err run_settle_action(struct partition *partition,
+                                      enum settle_action action,
+                                      uint64_t margin,
+                                      struct pyr_error *reterr)
+{
+    int64_t replayed_end = partition->offset_end;
+
+    switch (action) {
+    case SETTLE_NONE:
+        break;
+    case SETTLE_ASK_PEERS:
+        await_peers(partition, replayed_end, margin);
+        break;
+    case SETTLE_ADOPT_AND_ASK_PEERS:
+        TRY(adopt_committed(partition, &no_limit, reterr));
+        await_peers(partition, replayed_end, margin);
+        break;
+    case SETTLE_DROP_AND_ASK_PEERS:
+        drop_uncommitted(partition);
+        await_peers(partition, replayed_end, margin);
+        break;
+    case SETTLE_ADOPT:
+        return adopt_all_flushed(partition, reterr);
+    case SETTLE_ADOPT_AND_WARN:
+        partition->holes.may_lack_changes = true;
+        return adopt_all_flushed(partition, reterr);
+    case SETTLE_ADOPT_AND_SKIP:
+        TRY(adopt_all_flushed(partition, reterr));
+        return skip_margin(partition, margin, reterr);
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err settle_log(struct partition *partition,
                                const struct wal_replay_report *found,
                                struct pyr_error *reterr)
 {
     struct partition_holes *holes = &partition->holes;
     bool may_lack_entries = holes->has_gap || holes->entry_position < found->unknown_end;
-    bool is_end_unknown = may_lack_entries || partition->is_bypass_missing;
-    uint64_t margin = MAX(found->unknown_bytes, (uint64_t)MIB);
 
-    if (is_end_unknown && partition->entry_number == 0) {
+    /* If all entries of a log are lost, nothing has said whether it is replicated. */
+    if ((may_lack_entries || partition->is_bypass_missing) && partition->entry_number == 0) {
         partition->is_replicated = partition->shard->dir->is_node;
     }
-    if (!holes_is_only_copy(partition)) {
-        /* If recovery has filled in for lost WAL entries of this log, the log was the only replica
-         * at that point of the WAL and got its peers later. Drop its uncommitted batches, so that
-         * no placeholder for lost records is read from the write cache (HOL-2). */
-        if (holes->is_patched) {
-            drop_uncommitted(partition);
-        }
-        if (is_end_unknown || holes->is_patched) {
-            holes->needs_peers = true;
-        }
-    } else if (is_end_unknown || holes->needs_peers) {
-        holes->needs_peers = false;
-        TRY(settle_unknown_end(partition, margin, reterr));
+    struct hole_facts facts = facts_of(partition);
+    facts.may_lack_entries = may_lack_entries;
+
+    /* Each byte of the holes may have held one record. A replica with peers needs no margin if the
+     * WAL says where its log ended. */
+    uint64_t margin = MAX(found->unknown_bytes, (uint64_t)MIB);
+    if (facts.has_peers && !may_lack_entries) {
+        margin = 0;
     }
+    holes->needs_peers = false;
     partition->is_bypass_missing = false;
-    if (holes->needs_peers && !MUTANT(hole_ignored_by_replica)) {
-        TRY(settle_replica(partition, may_lack_entries ? margin : 0, reterr));
-    }
+    TRY(run_settle_action(partition, hole_decide_settle(&facts), margin, reterr));
+
     if (holes->is_patched && partition->offset_committed < partition->offset_end) {
         /* With one replica, every stored batch is committed. Only committed ones are flushed. */
         partition->offset_committed = partition->offset_end;

@@ -6,7 +6,7 @@
  * A jump in a log's entry numbers shows that it has lost entries. The log's next entry, or a
  * summary entry that the WAL wrote for it, says where the log ended after the lost entries.
  * Recovery first looks for the missing batches in the segments, which a flush may have written past
- * the checkpoint. The next step depends on whether the log has another copy:
+ * the checkpoint. The next step depends on whether the log has another copy (hole_rules.h):
  *
  *   - A replica with peers keeps the part of its log that is certain, and gets the rest from the
  *     leader. It may also have lost a promised epoch, so it asks all voters which epochs and
@@ -37,10 +37,8 @@
 /** Return whether @partition had no other replica at the point that WAL replay has reached. */
 bool holes_is_only_copy(const struct partition *partition);
 
-/** Call when WAL replay finds that entries of @partition before @entry are lost. @entry normally
- * says where the log ended after the lost entries. This extends the log toward that end, with
- * batches from its segment files or with placeholders for lost records. If @entry does not say,
- * this does nothing, and the caller repeats the call with the next entry. Blocks. */
+/** Call before each WAL @entry of @partition is replayed. If earlier entries are lost and @entry
+ * says where the log ended after them, this extends the log toward that end. Blocks. */
 MUST_CHECK enum pyr_err holes_bridge(struct partition *partition,
                                      const struct wal_entry *entry,
                                      struct pyr_error *reterr);

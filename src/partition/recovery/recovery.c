@@ -493,8 +493,8 @@ static enum pyr_err apply_entry(struct partition *partition,
     return PYR_OK;
 }
 
-/* Check whether WAL entries of @partition were lost in a damaged range before @entry, and if so
- * bring the log up to @entry with holes_bridge(). */
+/* Check whether WAL entries of @partition were lost in a damaged range before @entry, and
+ * bring the log up to @entry. */
 static enum pyr_err recover_missed_entries(struct partition *partition,
                                            const struct wal_replay_entry *entry,
                                            struct pyr_error *reterr)
@@ -509,13 +509,7 @@ static enum pyr_err recover_missed_entries(struct partition *partition,
         partition->entry_number = previous;
         holes->has_gap = true;
     }
-    /* The log is missing batches and no longer has peers that could supply them. */
-    bool has_lost_peers =
-        (holes->needs_peers || partition->is_bypass_missing) && holes_is_only_copy(partition);
-    if (holes->has_gap || has_lost_peers) {
-        return holes_bridge(partition, &entry->entry, reterr);
-    }
-    return PYR_OK;
+    return holes_bridge(partition, &entry->entry, reterr);
 }
 
 static enum pyr_err recover_entry(struct shard *shard,
