@@ -11,8 +11,8 @@
  *     TIMEOUT_NOW       tells a caught-up follower to campaign at once (leadership transfer)
  *     GET_LOG_END       asks for the receiver's log end, for quorum reads (quorum_read.h)
  *                       and the startup check for lost disk writes (rollback_check.c)
- *     REPAIR            asks for committed batches to replace damaged ones, or to copy a
- *                       compacted range
+ *     REPAIR            asks for committed batches, or has one of the other subjects in
+ *                       repair_subject.h
  *
  * Every message carries the ids of its log, its sender, the sender's data directory and the
  * sender's current run (boot id). Messages from a node's previous disk or from a deleted log of the
@@ -137,15 +137,7 @@ struct consensus_log_end {
     struct consensus_lost_end lost_end; /* In a response: what the responder may have lost. */
 };
 
-/*
- * The body of REPAIR and its response: a range of committed batches that is damaged on the
- * requester's disk.
- *
- * The requester verifies the batches against the hashes in its own segment index, so any replica
- * may respond, whatever its epoch (partition/replica/repair.c). The damage may keep the requester
- * from reading who the voters are, which is stored in the log. In that case, a responder that has
- * already deleted the range sends a snapshot instead of batches, with an empty range.
- */
+/* The body of REPAIR and its response. Only repair_subject() tells its meanings apart. */
 struct consensus_repair {
     int64_t offset;     /* Offset of the first batch. */
     int64_t offset_end; /* End offset, exclusive. */
@@ -196,14 +188,6 @@ struct consensus_message {
         struct consensus_repair repair;
     } as;
 };
-
-/** Return whether the payload of @message is a state snapshot rather than batches. */
-static inline bool consensus_message_has_snapshot(const struct consensus_message *message)
-{
-    const struct consensus_repair *repair = &message->as.repair;
-    return message->kind == CONSENSUS_INSTALL_SNAPSHOT ||
-           (message->kind == CONSENSUS_REPAIR_RESPONSE && repair->offset_end == repair->offset);
-}
 
 /* Identifies the sender and the log. It is the same for all messages of a replica until its process
  * restarts. */

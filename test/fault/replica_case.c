@@ -145,6 +145,7 @@ static void begin(int32_t write_quorum, int32_t read_quorum, uint64_t cache, boo
     trio.state_save_bytes = 0;
     trio.msg_count = 0;
     trio.corrupt_next = 0;
+    trio.tamper = NULL;
     trio.config = (struct quorum_config){
         .rules = {.voter_count = REPLICAS,
                   .write_quorum = write_quorum,
@@ -214,6 +215,9 @@ static void msg_deliver(void)
     if (!is_lost && trio.corrupt_next > 0 && msg.msg.batches.count > 0) {
         msg.batches[msg.msg.batches.count - 1] ^= 1;
         trio.corrupt_next--;
+    }
+    if (!is_lost && trio.tamper) {
+        trio.tamper(&msg.msg);
     }
     if (!is_lost) {
         err = replica_receive(node->replica, &msg.msg, NULL);

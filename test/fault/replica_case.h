@@ -64,6 +64,8 @@ struct trio {
     bool is_compacted;         /* Applies at the next start. */
     bool polls_heartbeats;     /* Replicas poll for heartbeats instead of being notified of each. */
     uint32_t corrupt_next; /* Number of upcoming messages with batches in which to flip a bit. */
+    /* If set, it may change each message before it is delivered. */
+    void (*tamper)(struct peer_msg *msg);
 };
 
 /* The global fixture. */

@@ -574,6 +574,43 @@ TEST(replica_repair, rejects_corrupt_response)
     trio_deinit();
 }
 
+static int lies_left;
+static int lie_kind;
+
+static void lie_about_range(struct peer_msg *msg)
+{
+    struct consensus_repair *response = &msg->message.as.repair;
+
+    if (msg->message.kind != CONSENSUS_REPAIR_RESPONSE || msg->batches.count == 0 ||
+        lies_left == 0) {
+        return;
+    }
+    const int64_t ends[] = {INT64_MAX, response->offset_end + 1, response->offset_end,
+                            response->offset, response->offset - 1};
+    response->offset_end = ends[lie_kind];
+    msg->batches.count /= 2;
+    lies_left--;
+}
+
+/* A response whose range does not match its batches or the request costs only another request. */
+TEST(replica_repair, survives_a_response_with_a_wrong_range)
+{
+    for (lie_kind = 0; lie_kind < 5; lie_kind++) {
+        int one = (begin() + 1) % REPLICAS;
+        damage(one);
+        lies_left = 1;
+        trio.tamper = lie_about_range;
+
+        partition_report_damage(trio.nodes[one].log, damage_find(one));
+
+        await_repair(one);
+        CHECK_INT(lies_left, 0);
+        CHECK_INT(replica_counts(trio.nodes[one].replica)->repairs_failed, 0);
+        CHECK_INT(damage_find(one), -1);
+        trio_deinit();
+    }
+}
+
 /* Repair is retried until some peer has an intact copy. */
 TEST(replica_repair, retries_until_a_peer_is_intact)
 {

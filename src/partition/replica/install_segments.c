@@ -479,6 +479,8 @@ void install_on_batches(struct replica *replica, const struct peer_msg *msg)
 {
     struct replica_install *install = replica->install;
     const struct consensus_repair *response = &msg->message.as.repair;
+    ASSERT(repair_subject(response) == REPAIR_SUBJECT_COPY);
+
     if (!install || install->state != INSTALL_ASKING || response->offset != install->offset) {
         return;
     }
@@ -489,8 +491,7 @@ void install_on_batches(struct replica *replica, const struct peer_msg *msg)
     struct segment_manifest *manifest = &install->files.manifest;
     /* Verify the response's checksum too. A batch's own checksum does not cover its offset, and
      * compaction leaves gaps, so a corrupt offset would look valid. */
-    bool is_valid = response->offset_end > response->offset &&
-                    response->offset_end <= manifest->end.offset && response->marker_span >= 0 &&
+    bool is_valid = response->offset_end <= manifest->end.offset && response->marker_span >= 0 &&
                     response->checksum == checksum_crc32c(0, msg->batches);
     const struct compaction_marks marks = {.cleaned_to = response->cleaned_to,
                                            .purged_to =

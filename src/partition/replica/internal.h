@@ -18,17 +18,11 @@
 #include "partition/state/state.h"
 #include "quorum/commit.h"
 #include "record/control.h"
+#include "replication/repair_subject.h"
 #include "segment/file_write.h"
 
 /* Maximum number of actions (effects) from one consensus step that can be deferred. */
 enum { REPLICA_DEFERRED_MAX = 8 };
-
-/* A REPAIR message for this offset asks only how far the receiver has compacted its log. */
-enum { REPAIR_PROGRESS_OFFSET = -1 };
-
-/* A REPAIR message for this offset only says that the sender's log is damaged. It has no
- * response. */
-enum { REPAIR_NOTICE_OFFSET = -2 };
 
 /* A peer's last message, such as a report that its log is corrupt, counts as out of date after this
  * many election timeouts. */
@@ -739,7 +733,7 @@ void repair_record_failure(struct replica *replica);
  * batches. */
 void repair_on_rewrite(struct replica *replica);
 
-/** Handle a peer's response with the batches for a damaged range. */
+/** Handle @msg, a response to a REPAIR message of any subject. */
 void repair_on_response(struct replica *replica, const struct peer_msg *msg);
 
 /** Take the next step in repairing this replica's damaged data, and answer the repair requests of
@@ -763,7 +757,7 @@ struct peer_read *repair_source_add(struct replica *replica,
                                     int64_t offset,
                                     int64_t offset_end);
 
-/** Handle a peer's repair request by starting to read the range. */
+/** Handle @msg, a REPAIR message of any subject. */
 void repair_on_request(struct replica *replica, const struct peer_msg *msg);
 
 /** Answer each peer's request for repair data whose local segment read has finished. */

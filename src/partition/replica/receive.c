@@ -60,7 +60,8 @@ static void note_follower_is_up(struct replica *replica, const struct peer_msg *
     if (peer != QUORUM_NO_MEMBER) {
         struct follower_stream *stream = &replica->streams[peer];
         stream->heard_ns = replica_now_ns(replica);
-        if (msg->message.kind == CONSENSUS_REPAIR && msg->message.as.repair.is_copy) {
+        if (msg->message.kind == CONSENSUS_REPAIR &&
+            repair_is_about(&msg->message, REPAIR_SUBJECT_COPY)) {
             stream->copy_ns = stream->heard_ns;
         }
     }
@@ -154,15 +155,13 @@ static enum pyr_err msg_route(struct replica *replica,
 {
     bool is_our_log = log_id_equal(&msg->envelope.log, &replica->partition->id);
     enum consensus_message_kind kind = is_our_log ? msg->message.kind : CONSENSUS_MESSAGE_NONE;
-    bool is_repair = kind == CONSENSUS_REPAIR || kind == CONSENSUS_REPAIR_RESPONSE;
-    if (is_repair && msg->message.as.repair.offset == REPAIR_PROGRESS_OFFSET) {
-        compaction_on_progress(replica, msg);
-        return PYR_OK;
-    }
     if (kind == CONSENSUS_REPAIR) {
         repair_on_request(replica, msg);
     } else if (kind == CONSENSUS_REPAIR_RESPONSE) {
         repair_on_response(replica, msg);
+    }
+    if (is_our_log && repair_is_about(&msg->message, REPAIR_SUBJECT_PROGRESS)) {
+        return PYR_OK; /* An idle log exchanges these too, and they need no step. */
     }
     if (replica->is_config_unknown) {
         if (kind == CONSENSUS_APPEND) {

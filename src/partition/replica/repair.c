@@ -842,56 +842,74 @@ static void repair_on_missing(struct replica *replica, const struct peer_msg *ms
     }
 }
 
-void repair_on_response(struct replica *replica, const struct peer_msg *msg)
+/* Add the batches in @msg, which continue the damaged range, to those that have arrived. */
+static void take_batches(struct replica *replica, const struct peer_msg *msg)
 {
     struct replica_repair *repair = replica->repair;
-    const struct consensus_repair *response = &msg->message.as.repair;
+    int64_t end = msg->message.as.repair.offset_end;
 
-    if (response->is_copy) {
-        install_on_batches(replica, msg);
-        return;
-    }
-    bool is_ours = repair && repair->state == REPAIR_ASKING && response->offset == repair->next;
-    bool wants_batches = is_ours && repair->next < repair->place.after.offset;
-    if (is_ours && response->is_missing) {
-        repair_on_missing(replica, msg);
-        return;
-    }
-    if (wants_batches && lacks_hashes(repair)) {
-        repair_give_up(replica); /* The sender has the data, so copy whole segments. */
-        return;
-    }
-    if (is_ours && response->is_compacted) {
-        repair->compacted_peer = consensus_find_member(&replica->consensus, &msg->envelope.from);
-        repair->must_replace = true;
-        repair_request(replica);
-        return;
-    }
-    if (!is_ours || msg->batches.count == 0) {
-        return;
-    }
-    if (consensus_message_has_snapshot(&msg->message) &&
-        accept_peer_snapshot(replica, msg->batches)) {
-        /* The peer's snapshot lets the replica rebuild its state without the corrupt batches. */
-        repair_release_buffers(replica);
-        damage_queue_postpone(replica);
-        return;
-    }
-    bool fits = msg->batches.count <= repair->space.count - repair->count;
-    if (response->offset_end <= repair->next || !fits) {
+    bool fits = end <= repair->place.after.offset &&
+                msg->batches.count <= repair->space.count - repair->count;
+    if (!fits || msg->batches.count == 0) {
         return;
     }
     memcpy(repair->space.data + repair->count, msg->batches.data, msg->batches.count);
     repair->count += msg->batches.count;
-    repair->next = response->offset_end;
+    repair->next = end;
     repair->lacking = 0;
-    if (repair->count == repair->space.count) {
+
+    /* A correct peer reaches both ends at once. Otherwise, the job rejects the batches (SEG-15). */
+    if (repair->count == repair->space.count || end == repair->place.after.offset) {
         repair_start_job(repair, REPAIR_WRITING);
     } else {
-        /* The request count selects the peer, so decrement it to ask the same peer for the
-         * remaining batches. */
-        repair->requests--;
+        repair->requests--; /* The count selects the peer, so this asks the same one again. */
         repair_request(replica);
+    }
+}
+
+/* Handle @msg, a response with a range or a snapshot. */
+static void on_range_response(struct replica *replica, const struct peer_msg *msg)
+{
+    struct replica_repair *repair = replica->repair;
+    const struct consensus_repair *response = &msg->message.as.repair;
+
+    if (!repair || repair->state != REPAIR_ASKING || response->offset != repair->next) {
+        return;
+    }
+    bool wants_batches = repair->next < repair->place.after.offset;
+    if (response->is_missing) {
+        repair_on_missing(replica, msg);
+    } else if (wants_batches && lacks_hashes(repair)) {
+        repair_give_up(replica); /* The sender has the data, so copy whole segments. */
+    } else if (response->is_compacted) {
+        repair->compacted_peer = consensus_find_member(&replica->consensus, &msg->envelope.from);
+        repair->must_replace = true;
+        repair_request(replica);
+    } else if (repair_subject(response) == REPAIR_SUBJECT_RANGE) {
+        take_batches(replica, msg);
+    } else if (accept_peer_snapshot(replica, msg->batches)) {
+        /* The snapshot lets the replica rebuild its state without the damaged batches. */
+        repair_release_buffers(replica);
+        damage_queue_postpone(replica);
+    }
+}
+
+void repair_on_response(struct replica *replica, const struct peer_msg *msg)
+{
+    switch (repair_subject(&msg->message.as.repair)) {
+    case REPAIR_SUBJECT_RANGE:
+    case REPAIR_SUBJECT_SNAPSHOT:
+        on_range_response(replica, msg);
+        break;
+    case REPAIR_SUBJECT_COPY:
+        install_on_batches(replica, msg);
+        break;
+    case REPAIR_SUBJECT_PROGRESS:
+        compaction_on_progress(replica, msg);
+        break;
+    case REPAIR_SUBJECT_NOTICE:
+    case REPAIR_SUBJECT_INVALID:
+        break;
     }
 }
 
@@ -904,7 +922,7 @@ static void send_damage_notices(struct replica *replica)
     replica->damage_notice_ns = replica_now_ns(replica) + consensus->timeout_ns;
     for (int32_t peer = 0; peer < consensus->peer_count; peer++) {
         repair_send_request(replica, consensus_peer(consensus, peer),
-                            (struct consensus_repair){.offset = REPAIR_NOTICE_OFFSET});
+                            (struct consensus_repair){.offset = REPAIR_OFFSET_OF_NOTICE});
     }
 }
 

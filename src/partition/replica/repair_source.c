@@ -99,24 +99,15 @@ static void start_or_delay_read(struct replica *replica, struct peer_read *read)
     }
 }
 
-void repair_on_request(struct replica *replica, const struct peer_msg *msg)
+/* Handle @msg, which asks for a range, a copy or a snapshot. */
+static void serve_request(struct replica *replica, const struct peer_msg *msg)
 {
     const struct consensus_repair *wanted = &msg->message.as.repair;
     const struct replica_id *from = &msg->envelope.from;
     struct partition *partition = replica->partition;
+    ASSERT(wanted->offset >= 0);
 
-    if (wanted->offset == REPAIR_NOTICE_OFFSET) {
-        int32_t peer = consensus_find_member(&replica->consensus, from);
-        if (peer != QUORUM_NO_MEMBER) {
-            replica->streams[peer].damaged_ns = replica_now_ns(replica);
-        }
-        return;
-    }
-    if (wanted->offset < 0 || from->node.value <= 0) {
-        return;
-    }
-    /* A repair request for an empty range is a request for a snapshot. */
-    bool wants_snapshot = wanted->offset_end == wanted->offset;
+    bool wants_snapshot = repair_subject(wanted) == REPAIR_SUBJECT_SNAPSHOT;
     bool is_gone = wanted->offset < replica->consensus.log_start.end ||
                    wanted->offset < segment_log_cleaned_end(partition->segments);
     bool offers_snapshot =
@@ -154,6 +145,37 @@ void repair_on_request(struct replica *replica, const struct peer_msg *msg)
     read->message.as.repair.purged_to = marks.purged_to;
     read->message.as.repair.marker_span = marks.marker_span;
     start_or_delay_read(replica, read);
+}
+
+static void note_peer_is_damaged(struct replica *replica, const struct replica_id *from)
+{
+    int32_t peer = consensus_find_member(&replica->consensus, from);
+
+    if (peer != QUORUM_NO_MEMBER) {
+        replica->streams[peer].damaged_ns = replica_now_ns(replica);
+    }
+}
+
+void repair_on_request(struct replica *replica, const struct peer_msg *msg)
+{
+    if (msg->envelope.from.node.value <= 0) {
+        return;
+    }
+    switch (repair_subject(&msg->message.as.repair)) {
+    case REPAIR_SUBJECT_RANGE:
+    case REPAIR_SUBJECT_COPY:
+    case REPAIR_SUBJECT_SNAPSHOT:
+        serve_request(replica, msg);
+        break;
+    case REPAIR_SUBJECT_PROGRESS:
+        compaction_on_progress(replica, msg);
+        break;
+    case REPAIR_SUBJECT_NOTICE:
+        note_peer_is_damaged(replica, &msg->envelope.from);
+        break;
+    case REPAIR_SUBJECT_INVALID:
+        break;
+    }
 }
 
 /* Send the data that @read has returned for a repair request. */

@@ -231,9 +231,9 @@ void checker_on_send(struct world *world,
     replica->promise_sent = sent > replica->promise_sent ? sent : replica->promise_sent;
     bool is_compacted =
         message->kind == CONSENSUS_REPAIR_RESPONSE && message->as.repair.is_compacted;
-    struct bytes rest = consensus_message_has_snapshot(message) || is_compacted
-                            ? (struct bytes){0}
-                            : msg->inner.batches;
+    bool has_snapshot = message->kind == CONSENSUS_INSTALL_SNAPSHOT ||
+                        repair_is_about(message, REPAIR_SUBJECT_SNAPSHOT);
+    struct bytes rest = has_snapshot || is_compacted ? (struct bytes){0} : msg->inner.batches;
     while (rest.count > 0) {
         struct batch_header header;
         if (batch_header_read(rest, &header, NULL) != PYR_OK) {
