@@ -702,19 +702,7 @@ void damage_queue_next(struct replica *replica);
  * offset. */
 void damage_queue_step(struct replica *replica);
 
-/* -- repair.c -- */
-
-/** Return whether @id is on the same node as @replica. */
-static inline bool replica_is_self(const struct replica *replica, const struct replica_id *id)
-{
-    return node_id_equal(id->node, replica->consensus.self.from.node);
-}
-
-/** Send a request for the batches in @range to the replica @to. If @to is this replica itself, the
- * request is served from the local log; install_segments.c uses this. */
-void repair_send_request(struct replica *replica,
-                         const struct replica_id *to,
-                         struct consensus_repair range);
+/* -- damage_report.c -- */
 
 /** Forget any damage that was reported in the segment @info, which a check has found intact.
  * @was_repaired says that the check has restored one of its files. */
@@ -733,8 +721,7 @@ void repair_record_failure(struct replica *replica);
  * batches. */
 void repair_on_rewrite(struct replica *replica);
 
-/** Handle @msg, a response to a REPAIR message of any subject. */
-void repair_on_response(struct replica *replica, const struct peer_msg *msg);
+/* -- repair.c -- */
 
 /** Take the next step in repairing this replica's damaged data, and answer the repair requests of
  * peers whose reads have finished. */
@@ -745,6 +732,23 @@ uint64_t repair_due_ns(const struct replica *replica);
 
 /** Free all repair state. */
 void repair_free(struct replica *replica);
+
+/* -- repair_fetch.c -- */
+
+/** Return whether @id is on the same node as @replica. */
+static inline bool replica_is_self(const struct replica *replica, const struct replica_id *id)
+{
+    return node_id_equal(id->node, replica->consensus.self.from.node);
+}
+
+/** Send a request for the batches in @range to the replica @to. If @to is this replica itself, the
+ * request is served from the local log; install_segments.c uses this. */
+void repair_send_request(struct replica *replica,
+                         const struct replica_id *to,
+                         struct consensus_repair range);
+
+/** Handle @msg, a response to a REPAIR message of any subject. */
+void repair_on_response(struct replica *replica, const struct peer_msg *msg);
 
 /* -- repair_source.c -- */
 

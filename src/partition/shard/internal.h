@@ -362,7 +362,7 @@ struct shard {
     /* Owner: replica/replica.c. Buffer in which a consensus state machine returns the actions that
      * it requests. All replicas of the shard share it. */
     struct replica_effect *effects;
-    /* Owner: replica/repair.c. Number of corrupt log ranges that have been repaired. */
+    /* Owner: replica/damage_report.c. Number of corrupt log ranges that have been repaired. */
     uint64_t repairs;
     /* Owner: replica/timeout_queue.c. Limits how many replicas run an election at once. */
     struct turn_queue election_turns;

@@ -510,9 +510,10 @@ struct partition {
      * a time of io/expiry_clock.h; 0 if never. */
     int64_t loss_ms;
 
-    /* Owner: replica/repair.c. The segment (by base offset) and the offset of the first unrepaired
-     * corruption that the background scan has found, or -1. A replica also stores corruption that
-     * it has confirmed by other means in `damage_offset`. Checkpoints save that offset. */
+    /* Owner: replica/damage_report.c. The segment (by base offset) and the offset of the first
+     * unrepaired corruption that the background scan has found, or -1. A replica also stores
+     * corruption that it has confirmed by other means in `damage_offset`. Checkpoints save that
+     * offset. */
     int64_t damage_segment;
     int64_t damage_offset;
     /* A checkpoint has been requested to save `damage_offset`, the location of the corruption. */

@@ -1,0 +1,304 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The ASKING state of a repair (repair.c): requests a damaged range or a snapshot from the peers.
+ *
+ * A replica that cannot read its membership configuration stays out of elections and replication.
+ * If it fell back to an older configuration, voters that have since been removed could elect it.
+ *
+ * Configurations are stored in the log, so the replica requests the corrupt range of its log. It
+ * asks the log's original members, any peer that sends it batches, and the nodes that the cluster
+ * metadata lists, which may be unable to elect a leader without this replica. A peer returns the
+ * range or, if it has deleted the range, a snapshot as of its commit offset. Committed state is the
+ * same everywhere, so one response suffices. The snapshot is accepted only if it extends past the
+ * damage, so that its configuration is at least as new as any unreadable one (BLD-1). A damaged
+ * local snapshot is also replaced with a peer's snapshot.
+ *
+ * The repair does not discard the local log, whose newest batches may have counted toward a commit.
+ * The replica keeps its log and its current epoch (Raft's term), and rejoins as after any outage.
+ * Its leader then decides whether the log must be discarded (RPL-10).
+ *
+ * Invariants:
+ *   BLD-1  if corruption makes a replica's newest membership configuration unreadable, the replica
+ *          never falls back to an older one
+ *
+ * Threads: the shard's thread. A peer's snapshot is written to disk by a task (io/turn.h).
+ */
+#include "partition/replica/repair_internal.h"
+#include "partition/shard/flushed_config.h"
+#include "quorum/commit.h"
+
+enum { REQUESTS_PER_PEER = 3 };
+
+/* -- Requests -- */
+
+/* Return the index of the replica @id in repair->holders, or holder_count if it is not there. */
+static uint32_t find_holder(const struct replica_repair *repair, const struct replica_id *id)
+{
+    uint32_t index = 0;
+
+    while (index < repair->holder_count && !replica_id_equal(&repair->holders[index], id)) {
+        index++;
+    }
+    return index;
+}
+
+void repair_list_holders(struct replica_repair *repair)
+{
+    const struct replica *replica = repair->replica;
+    struct batch_iter iter = {.rest = flushed_config_synced(replica->partition)};
+    struct config_history_row row;
+
+    if (replica->is_config_unknown && batch_iter_next(&iter) &&
+        config_history_read_batch(iter.data, &iter.header, &row)) {
+        struct quorum_set voters;
+        quorum_set_init(&voters, &row.config, row.is_joint ? &row.next : NULL);
+        for (int32_t voter = 0; voter < voters.member_count; voter++) {
+            repair->holders[repair->holder_count++] = voters.members[voter];
+        }
+        return;
+    }
+    for (int32_t peer = 0; peer < replica->consensus.peer_count; peer++) {
+        repair->holders[repair->holder_count++] = *consensus_peer(&replica->consensus, peer);
+    }
+}
+
+uint32_t repair_requests_max(const struct replica *replica)
+{
+    uint32_t others = replica->options.other_node ? 2 : 1;
+    return REQUESTS_PER_PEER *
+           (replica->repair->holder_count + (replica->is_config_unknown ? others : 0));
+}
+
+void repair_send_request(struct replica *replica,
+                         const struct replica_id *to,
+                         struct consensus_repair range)
+{
+    const struct consensus *consensus = &replica->consensus;
+    const struct peer_msg msg = {.envelope = consensus->self,
+                                 .message = {.kind = CONSENSUS_REPAIR,
+                                             .epoch = consensus->promised_epoch,
+                                             .promised_epoch = consensus->promised_epoch_durable,
+                                             .config_end = replica->is_config_unknown
+                                                               ? QUORUM_END_UNKNOWN
+                                                               : consensus->config_end,
+                                             .as.repair = range}};
+
+    if (replica_is_self(replica, to)) {
+        repair_on_request(replica, &msg);
+    } else {
+        replica_send_to(replica, to, &msg.message, (struct bytes){0});
+    }
+}
+
+void repair_request(struct replica *replica)
+{
+    struct replica_repair *repair = replica->repair;
+    ASSERT(repair->state == REPAIR_ASKING);
+    ASSERT(repair->next <= repair->place.after.offset);
+
+    if (repair->requests >= repair_requests_max(replica) + repair->refusals) {
+        repair_give_up(replica);
+        return;
+    }
+    uint32_t target_count = repair_requests_max(replica) / REQUESTS_PER_PEER;
+    uint32_t peer = repair->requests % target_count;
+    const struct replica_id *to =
+        peer < repair->holder_count ? &repair->holders[peer] : &replica->presumed_leader;
+    struct replica_id other = {0};
+    if (peer > repair->holder_count) {
+        other.node = replica->options.other_node(
+            replica->options.ctx,
+            REQUESTS_PER_PEER * replica->counts.repairs_failed + repair->requests / target_count);
+        to = &other;
+    }
+    repair->requests++;
+    repair->asked_ns = replica_now_ns(replica);
+    /* Once a peer lacks a batch, ask the local log too: that batch may be intact here. */
+    if (to->node.value > 0 && (!replica_is_self(replica, to) || repair->refusals > 0)) {
+        repair_send_request(replica, to,
+                            (struct consensus_repair){.offset = repair->next,
+                                                      .offset_end = repair->place.after.offset});
+    } else {
+        /* There is no peer at this index, so ask the next peer without waiting. */
+        repair->asked_ns = 0;
+    }
+}
+
+void repair_request_range(struct replica *replica)
+{
+    struct replica_repair *repair = replica->repair;
+    repair->count = 0;
+    repair->lacking = 0;
+    repair->next = repair->place.before.offset;
+    repair->state = REPAIR_ASKING;
+    repair_request(replica);
+}
+
+void repair_request_snapshot(struct replica *replica, int64_t offset)
+{
+    struct replica_repair *repair = replica->repair;
+    ASSERT(replica->is_config_unknown);
+    ASSERT(!repair->space.data);
+
+    repair->place.before.offset = offset;
+    repair->place.after.offset = offset;
+    repair_request_range(replica);
+}
+
+/* -- Responses -- */
+
+/* Save @payload, an untrusted state snapshot from a peer, if it is valid and ends past the corrupt
+ * part of the local log. Return whether it was accepted. The state is rebuilt after the write; if
+ * the write fails, that finds the damage again. */
+static bool accept_peer_snapshot(struct replica *replica, struct bytes payload)
+{
+    struct partition *partition = replica->partition;
+    struct snapshot_info place = {0};
+    ASSERT(replica_snapshot_is_idle(replica));
+
+    bool is_past = partition_state_inspect(payload, &partition->id, &place) == PYR_OK &&
+                   place.position.end >= replica_replay_start(replica) &&
+                   place.position.end > replica->damage; /* BLD-1 */
+    if (!replica->is_config_unknown || !is_past || replica->build ||
+        file_write_is_running(replica->write)) {
+        return false;
+    }
+    enum pyr_err err = replica_snapshot_write(replica, payload, NULL);
+    if (file_write_is_running(replica->write)) {
+        replica->state_retry_ns = UINT64_MAX;
+    } else if (err != PYR_OK) {
+        return false;
+    }
+    replica->counts.configs_recovered++;
+    return true;
+}
+
+/* Call when no peer has a snapshot. If log files were lost, rebuild the state without them. */
+static void repair_forgo_snapshot(struct replica *replica)
+{
+    const struct replica_repair *repair = replica->repair;
+
+    if (segment_is_reconstructed(&repair->view.info)) {
+        replica->peers_lack_state = true;
+        repair_leave_damage(replica, repair->offset);
+    } else if (replica->lacks_snapshot && replica->partition->has_lost_dir) {
+        replica->peers_lack_state = true;
+        repair_release_buffers(replica);
+        damage_queue_postpone(replica);
+    }
+}
+
+static void note_lacking(struct replica_repair *repair, const struct replica_id *id)
+{
+    uint32_t holder = find_holder(repair, id);
+
+    if (holder < repair->holder_count && (repair->lacking >> holder & 1) == 0) {
+        repair->lacking |= UINT32_C(1) << holder;
+        repair->refusals++;
+    }
+}
+
+/* Handle the response @msg, whose sender lacks the next batch or the requested snapshot. */
+static void repair_on_missing(struct replica *replica, const struct peer_msg *msg)
+{
+    struct replica_repair *repair = replica->repair;
+    bool wants_snapshot = repair->next == repair->place.after.offset;
+    int64_t end = msg->message.as.repair.boundary.offset;
+
+    if (repair->lacking == 0) {
+        repair->lacking_end = repair->place.after.offset;
+    }
+    if (end > repair->next) {
+        repair->lacking_end = MIN(end, repair->lacking_end);
+    }
+    note_lacking(repair, &msg->envelope.from);
+    if (wants_snapshot) {
+        note_lacking(repair, &replica->options.self);
+    }
+
+    bool has_more = repair->lacking_end < repair->place.after.offset;
+    if ((uint32_t)__builtin_popcount(repair->lacking) < repair->holder_count) {
+        repair_request(replica);
+    } else if (wants_snapshot) {
+        repair_forgo_snapshot(replica);
+    } else if (has_more && segment_is_reconstructed(&repair->view.info)) {
+        /* No replica has this batch, but a peer may have a later part of the lost segment. */
+        repair->place.before.offset = repair->lacking_end;
+        repair->requests = 0;
+        repair->refusals = 0;
+        repair_request_range(replica);
+    } else {
+        repair_pass_gap(replica);
+    }
+}
+
+/* Add the batches in @msg, which continue the damaged range, to those that have arrived. */
+static void take_batches(struct replica *replica, const struct peer_msg *msg)
+{
+    struct replica_repair *repair = replica->repair;
+    int64_t end = msg->message.as.repair.offset_end;
+
+    bool fits = end <= repair->place.after.offset &&
+                msg->batches.count <= repair->space.count - repair->count;
+    if (!fits || msg->batches.count == 0) {
+        return;
+    }
+    memcpy(repair->space.data + repair->count, msg->batches.data, msg->batches.count);
+    repair->count += msg->batches.count;
+    repair->next = end;
+    repair->lacking = 0;
+
+    /* A correct peer reaches both ends at once. Otherwise, the job rejects the batches (SEG-15). */
+    if (repair->count == repair->space.count || end == repair->place.after.offset) {
+        repair_start_job(repair, REPAIR_WRITING);
+    } else {
+        repair->requests--; /* The count selects the peer, so this asks the same one again. */
+        repair_request(replica);
+    }
+}
+
+/* Handle @msg, a response with a range or a snapshot. */
+static void on_range_response(struct replica *replica, const struct peer_msg *msg)
+{
+    struct replica_repair *repair = replica->repair;
+    const struct consensus_repair *response = &msg->message.as.repair;
+
+    if (!repair || repair->state != REPAIR_ASKING || response->offset != repair->next) {
+        return;
+    }
+    bool wants_batches = repair->next < repair->place.after.offset;
+    if (response->is_missing) {
+        repair_on_missing(replica, msg);
+    } else if (wants_batches && repair_lacks_hashes(repair)) {
+        repair_give_up(replica); /* The sender has the data, so copy whole segments. */
+    } else if (response->is_compacted) {
+        repair->compacted_peer = consensus_find_member(&replica->consensus, &msg->envelope.from);
+        repair->must_replace = true;
+        repair_request(replica);
+    } else if (repair_subject(response) == REPAIR_SUBJECT_RANGE) {
+        take_batches(replica, msg);
+    } else if (accept_peer_snapshot(replica, msg->batches)) {
+        /* The snapshot lets the replica rebuild its state without the damaged batches. */
+        repair_release_buffers(replica);
+        damage_queue_postpone(replica);
+    }
+}
+
+void repair_on_response(struct replica *replica, const struct peer_msg *msg)
+{
+    switch (repair_subject(&msg->message.as.repair)) {
+    case REPAIR_SUBJECT_RANGE:
+    case REPAIR_SUBJECT_SNAPSHOT:
+        on_range_response(replica, msg);
+        break;
+    case REPAIR_SUBJECT_COPY:
+        install_on_batches(replica, msg);
+        break;
+    case REPAIR_SUBJECT_PROGRESS:
+        compaction_on_progress(replica, msg);
+        break;
+    case REPAIR_SUBJECT_NOTICE:
+    case REPAIR_SUBJECT_INVALID:
+        break;
+    }
+}
