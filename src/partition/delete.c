@@ -408,7 +408,6 @@ static void restore_add(struct log_move *move)
     recovery_add_cache_headroom(move->shard);
     if (load->err == PYR_OK) {
         partition->checkpoint.has_state_file = true;
-        lost_tail_finish(partition); /* A deleted log has no WAL entries to replay. */
         return;
     }
     log_load_deinit(load);

@@ -56,9 +56,9 @@
  * promised an epoch and the cluster has other nodes, it waits QUORUM_WAIT_TIMEOUTS timeouts for a
  * current leader to contact it.
  *
- * A replica that dropped a damaged segment at startup is not stopped. It knows its previous log end
- * (`previous_log_end`), and uses that in votes and quorum reads until it has caught up again. It
- * reports its actual log end to the leader, which resends the rest.
+ * A replica whose damaged segments version 0.4.0 has dropped is not stopped. It knows its previous
+ * log end (`previous_log_end`), and uses that in votes and quorum reads until it has caught up
+ * again. It reports its actual log end to the leader, which resends the rest.
  *
  * A replica that has lost WAL entries is not stopped either, but knows neither its previous log end
  * nor its last promise (`has_unknown_loss`). It waits for all voters. Each epoch that it could have

@@ -7,6 +7,7 @@
 #include "io/full_io.h"
 #include "io/grow.h"
 #include "segment/internal.h"
+#include "segment/repair/reconstruct.h"
 #include "segment/repair/recreate.h"
 #include "segment/tail.h"
 
@@ -364,6 +365,9 @@ int64_t segment_log_close_at(struct segment_log *log, int64_t offset)
     size_t index = segment_log_index_of(log, offset);
     if (index == log->count) {
         return 0;
+    }
+    while (index + 1 < log->count && segment_has_estimated_end(&log->rows[index]->info)) {
+        index++;
     }
     if (log->rows[index]->state == SEGMENT_STATE_OPEN && segment_bypass_is_pinned(log)) {
         log->bypass.is_closing = true;

@@ -109,8 +109,6 @@ struct recovery_point {
     size_t epoch_count;
     const struct segment_copies *copies; /* Required with `is_only_copy` and `boundaries`. */
     int64_t cleaned_to;                  /* Compaction has processed the offsets below this one. */
-    /* Quarantine segments past the recovery point instead of deleting them. */
-    bool quarantines_tail;
     /* Leave the bytes past the recovery point in the file, because WAL replay may need them
      * (segment/bypass.h). The caller calls segment_log_trim() afterward. */
     bool keeps_tail;
@@ -132,10 +130,8 @@ struct segment_report {
     uint64_t quarantine_total; /* Total files in quarantine/. */
     char truncate_reason[160]; /* Reason for the truncation; empty if none. */
     uint32_t assignment_epoch; /* Assignment epoch from partition.metadata. */
-    /* Set even if recovery fails: the offset below which it found no damage. */
-    int64_t offset_intact;
-    int64_t offset_damaged; /* Offset of damaged batches that recovery left in place, or -1. */
-    bool has_reassembled;   /* A segment was written again, and has lost nothing. */
+    int64_t offset_damaged;    /* Offset of damaged batches that recovery left in place, or -1. */
+    bool has_reassembled;      /* A segment was written again, and has lost nothing. */
 };
 
 /* The end of a log, as saved in a checkpoint to serve as the recovery point. */
@@ -229,8 +225,9 @@ struct segment_end segment_log_synced(const struct segment_log *log);
  * as they were appended. */
 int64_t segment_log_cleaned_end(const struct segment_log *log);
 
-/** Stop appending to the segment that holds @offset, and return its end. Returns 0 if no segment
- * holds @offset. No append may be running. */
+/** Stop appending to the segment that holds @offset, and return its end, or the next end that is
+ * not an estimate (repair/reconstruct.h). Returns 0 if no segment holds @offset. No append may be
+ * running. */
 int64_t segment_log_close_at(struct segment_log *log, int64_t offset);
 
 /** Start a new segment with the next append, or as soon as SEG-18 allows. */

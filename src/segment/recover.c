@@ -488,28 +488,12 @@ static enum pyr_err drop_segment(struct recovery *recovery, int64_t offset_base)
                                 SEGMENT_SUFFIX_DELETED, recovery->reterr);
 }
 
-/* Delete the segments past the log end; WAL replay restores their data. If the recovery option
- * `quarantines_tail` is set, the WAL may not have that data, so move the segments to
- * the quarantine directory instead. */
+/* Delete the segments past the log end; WAL replay restores their data. */
 static enum pyr_err drop_beyond(struct recovery *recovery)
 {
-    struct segment_log *log = recovery->log;
     for (; recovery->next < recovery->bases.count; recovery->next++) {
-        int64_t base = recovery->bases.rows[recovery->next];
-        char name[PATH_BYTES_MAX];
-        ASSERT(base >= recovery->recovery_point->offset_end); /* SEG-10 */
-        if (!recovery->recovery_point->quarantines_tail) {
-            recovery->report->files_removed++;
-            TRY(drop_segment(recovery, base));
-            continue;
-        }
-        (void)snprintf(name, sizeof name, "%020" PRId64 ".log", base);
-        if (recovery->report->quarantined++ == 0) {
-            (void)snprintf(recovery->report->quarantined_name,
-                           sizeof recovery->report->quarantined_name, "%.60s", name);
-        }
-        TRY(segment_quarantine(log->io, log->dir, name, recovery->reterr));
-        TRY(segment_files_remove(log->io, log->dir, base, SEGMENT_SUFFIX_NONE, recovery->reterr));
+        recovery->report->files_removed++;
+        TRY(drop_segment(recovery, recovery->bases.rows[recovery->next]));
     }
     return PYR_OK;
 }
@@ -628,9 +612,6 @@ static enum pyr_err recover_segments(struct recovery *recovery)
         if (is_beyond) {
             break;
         }
-        /* If this segment does not continue the previous one, either may be the damaged one. */
-        const struct segment *last = segment_log_last(recovery->log);
-        recovery->report->offset_intact = last ? last->info.identity.offset_base : base;
         recovery->next++;
         bool has_next = recovery->next < recovery->bases.count &&
                         recovery->bases.rows[recovery->next] <= recovery_point->offset_end;
@@ -668,7 +649,6 @@ static enum pyr_err check_ends(struct recovery *recovery)
             recovery_point->offset_end);
     }
     if (log->rows[0]->info.identity.offset_base > recovery_point->offset_start) {
-        recovery->report->offset_intact = 0;
         return err_set(recovery->reterr, PYR_ERR_CORRUPT,
                        "'%s' begins at offset %" PRId64 ", but must include offset %" PRId64,
                        log->dir, log->rows[0]->info.identity.offset_base,

@@ -235,7 +235,6 @@ enum pyr_err segment_recover_epochs(struct segment_log *log,
             err = epochs_of_checkpoint(recovery_point, report, info, &epochs);
         }
         if (err != PYR_OK) {
-            report->offset_intact = info->identity.offset_base;
             return err_set(reterr, err, "cannot read the leader epochs of '%s': %s", log->dir,
                            err_text(err));
         }

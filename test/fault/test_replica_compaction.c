@@ -283,13 +283,44 @@ TEST(replica_compaction, install_survives_crashes)
         trio_stop(away, true);
         trio_start(away);
         finished += node->log->has_install_file;
-        CHECK_INT(node->log->previous_log_end.end, 0); /* Recovery found no damage. */
+        CHECK_INT(node->log->damage_offset, -1); /* Recovery found no damage. */
         check_replicas(&keys);
         trio_stop(away, true);
         put(&keys, leader, 0, false);
         write_until_past(&keys, leader, &node_of(leader)->log->cleaned.end);
     }
     CHECK(finished > 0 && finished < CRASH_POINTS);
+    trio_deinit();
+}
+
+/* No checkpoint describes the copied segments yet, so install.state must supply the boundaries. */
+TEST(replica_compaction, repairs_a_copied_segment_that_is_lost_before_the_next_checkpoint)
+{
+    static const enum segment_kind kinds[] = {SEGMENT_KIND_LOG, SEGMENT_KIND_DIGEST};
+    struct written keys;
+    int leader = begin(&keys);
+    int away = leave_follower_behind(&keys, leader);
+    struct test_replica *node = node_of(away);
+    char path[PATH_BYTES_MAX];
+
+    trio_start(away);
+    TICK_UNTIL(node->log->has_install_file);
+    int64_t end = node->log->offset_end;
+    CHECK(node->log->checkpoint.written.end < end);
+    trio_stop(away, true);
+    trio_start(away); /* This finishes the renaming. */
+    trio_stop(away, true);
+    for (size_t index = 0; index < COUNT_OF(kinds); index++) {
+        segment_path(path, "/data/replica-0", 0, kinds[index], SEGMENT_SUFFIX_NONE);
+        CHECK_INT(disk_remove(node->disk, path), 0);
+    }
+
+    trio_start(away);
+
+    CHECK(node->log->has_install_file);
+    CHECK_INT(node->log->offset_end, end);
+    TICK_UNTIL(replica_counts(node->replica)->repair_installs == 1);
+    check_replicas(&keys);
     trio_deinit();
 }
 

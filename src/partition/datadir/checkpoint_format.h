@@ -140,8 +140,7 @@ struct log_state {
     /* The newest membership configuration batch before `offset_end`, if there is one; see
      * partition/shard/flushed_config.h. Borrowed. */
     struct bytes config_batch;
-    /* Where the log ended before recovery had to drop its last batches because they were corrupt or
-     * missing; see partition/log/lost_tail.c. */
+    /* Where the log ended before it lost its last batches; see partition/log/lost_tail.c. */
     struct quorum_position previous_log_end;
     /* When encoding: bytes to leave after this encoded state for the log's uncommitted batches,
      * which the caller copies there. */

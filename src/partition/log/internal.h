@@ -15,34 +15,6 @@
  * field of a WAL entry. Returns 0 for an unreplicated log. */
 uint32_t append_commit_lag(const struct partition *partition, int64_t offset);
 
-/** Call when recovery has to drop the last segments of @partition because they are corrupt or
- * missing. This starts to compute the offset at which the complete log ended (see lost_tail.c). The
- * initial value is the log end in the checkpoint entry @state. Returns false if out of memory. */
-bool lost_tail_start(struct partition *partition, const struct log_state *state);
-
-/** If recovery has dropped the last segments of @partition as corrupt or missing, it tracks where
- * the complete log ended (lost_tail.c). Advance that position past a batch that recovery has found,
- * which has leader epoch @epoch and covers @offset to @offset_end. Call this only while
- * partition->lost_tail is set. */
-void lost_tail_on_append(struct partition *partition,
-                         int32_t epoch,
-                         int64_t offset,
-                         int64_t offset_end);
-
-/** Call when @partition is truncated at @offset. If recovery has dropped the log's last segments as
- * corrupt or missing, the replica remembers where the complete log ended (lost_tail.c). A
- * truncation during WAL replay lowers that position, and a later truncation clears it. */
-void lost_tail_on_truncate(struct partition *partition, int64_t offset);
-
-/** Call when @partition is emptied and restarted at @position. If recovery has dropped the log's
- * last segments as corrupt or missing, WAL replay tracks where the complete log ended
- * (lost_tail.c). This sets that end to @position. */
-void lost_tail_on_reset(struct partition *partition, struct quorum_position position);
-
-/** Call after WAL replay. If recovery has dropped the last segments of @partition as corrupt or
- * missing, finish computing where the complete log ended. */
-void lost_tail_finish(struct partition *partition);
-
 /** Record that @partition has lost WAL entries, so that its former log end is unknown. @lost_end is
  * an upper bound on that end. */
 void lost_tail_set_unknown(struct partition *partition, struct consensus_lost_end lost_end);
@@ -57,9 +29,6 @@ bool lost_tail_is_unknown(const struct partition *partition);
 /** Forget where @partition ended before it lost data, so that its replica no longer has to catch up
  * to that offset. */
 void lost_tail_forget(struct partition *partition);
-
-/** Free the memory that lost_tail_start() has allocated, if any. */
-void lost_tail_free(struct partition *partition);
 
 /** Write the first WAL entry of a new replicated log, so that recovery finds the log. */
 MUST_CHECK enum pyr_err promise_write_initial(struct partition *partition,

@@ -35,7 +35,6 @@ static void continue_at(struct partition *partition,
     partition_commit_reset(partition, end, durable);
     flush_on_reset(partition, head->offset, head->clock_ms);
     cleaned_on_reset(partition);
-    lost_tail_on_reset(partition, end);
     clock_reset(partition, head->clock_ms);
 }
 

@@ -99,7 +99,7 @@ enum pyr_err partition_truncate(struct partition *partition,
     truncate_cache(partition, offset);
     bool has_cut_bypass = segment_bypass_truncate(partition->segments, bypass_position(partition));
     pending_on_truncate(partition, has_cut_bypass);
-    lost_tail_on_truncate(partition, offset);
+    lost_tail_forget(partition); /* The leader that asks for this has all committed batches. */
     if (partition->state) {
         partition_state_truncate(partition->state, offset);
     }

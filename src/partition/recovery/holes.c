@@ -318,9 +318,6 @@ static enum pyr_err adopt_committed(struct partition *partition,
                                     const struct wal_log_end *end,
                                     struct pyr_error *reterr)
 {
-    if (partition->lost_tail) {
-        return PYR_OK;
-    }
     TRY(adopt_flushed(partition, end, reterr));
     if (partition->holes.flushed_end > partition->offset_committed) {
         partition->offset_committed = partition->holes.flushed_end;

@@ -206,8 +206,7 @@ static bool wal_has_whole_log(const struct log_load *load)
     return end >= load->state.offset_end && load->state.cleaned_to == 0;
 }
 
-/* Open the segments of @partition up to the recovery point in @state. If the newest segment is
- * being dropped as damaged, it is moved to quarantine/. */
+/* Open the segments of @partition up to the recovery point in @state. */
 static enum pyr_err partition_segments_open(struct partition *partition,
                                             const struct log_state *state,
                                             struct segment_report *ret_found,
@@ -239,7 +238,7 @@ static enum pyr_err partition_segments_open(struct partition *partition,
         .offset_start = state->offset_start,
         .offset_end = state->offset_end,
         .is_reset = is_restarted,
-        .has_end_digest = state->offset_end > 0 && !partition->lost_tail,
+        .has_end_digest = state->offset_end > 0,
         .may_repair = true,
         .is_only_copy = is_only_copy(shard, state),
         .position = state->segment_position,
@@ -248,7 +247,6 @@ static enum pyr_err partition_segments_open(struct partition *partition,
         .cleaned_to = state->cleaned_to,
         .has_no_dir = partition->is_inline,
         .keeps_tail = shard->is_recovering && !MUTANT(bypass_cut_at_startup),
-        .quarantines_tail = partition->lost_tail != NULL,
         .digest = state->digest,
         .epoch = state->epoch_last,
         .internal_count = state->internal_count,
@@ -352,51 +350,6 @@ static enum pyr_err partition_tail_read(struct partition *partition, struct pyr_
     return PYR_OK;
 }
 
-/* Open @partition with only the segments below the offset @damaged (see lost_tail.c). If the log
- * start offset is at or past @damaged, no records remain, so open the log empty. The leader will
- * then supply the start offset. */
-static enum pyr_err partition_open_without_tail(struct partition *partition,
-                                                const struct log_state *state,
-                                                int64_t damaged,
-                                                struct segment_report *ret_found,
-                                                struct pyr_error *reterr)
-{
-    ASSERT(!partition->segments);
-
-    struct log_state left = {0};
-    if (state->offset_start < damaged) {
-        left = *state;
-        left.offset_end = damaged;
-    }
-    /* If a call of this function finds more corruption in an earlier segment, the function is
-     * called again. Free the state that the previous call may have allocated to track the dropped
-     * end of the log. */
-    lost_tail_free(partition);
-    if (!lost_tail_start(partition, state)) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening log '%s'",
-                       partition->name);
-    }
-    int64_t cleaned_to = MIN(partition->cleaned.end, left.offset_end);
-    cleaned_on_install(partition, cleaned_to, MIN(partition->cleaned.purged_to, cleaned_to),
-                       MIN(partition->cleaned.tombstones_purged_to, cleaned_to));
-    partition->offset_start = left.offset_start;
-    partition->checkpoint.written =
-        (struct checkpoint_marks){.start = left.offset_start,
-                                  .segment = left.offset_end,
-                                  .purge = partition->cleaned.purged_to,
-                                  .tombstone_purge = partition->cleaned.tombstones_purged_to};
-    partition->checkpoint.durable = partition->checkpoint.written;
-    struct pyr_error ignored; /* The original error is more informative. */
-    TRY(partition_segments_open(partition, &left, ret_found, &ignored));
-    struct record_offset record_end =
-        segment_log_record_offset(partition->segments, left.offset_end);
-    partition->record_start = record_offset_min(left.record_start, record_end);
-    partition->clock.newest_ms = segment_log_clock(partition->segments);
-    partition->flush.clock_written_ms = partition->clock.newest_ms;
-    partition->flush.clock_synced_ms = partition->clock.newest_ms;
-    return partition_tail_read(partition, reterr);
-}
-
 /* If a crash interrupted the switch to segments copied from other replicas
  * (segment/repair/install.h), finish it, update the log state that was read from the checkpoint,
  * and set *@ret_is_found. */
@@ -416,7 +369,13 @@ static enum pyr_err install_recover(struct log_load *load, bool *ret_is_found)
     if (state->offset_end < end->offset) {
         /* The install has replaced the whole log, so its earlier WAL entries are obsolete. */
         state->entry_number = MAX(manifest.entry_number, state->entry_number);
-        state->has_boundaries = false;
+        state->loss_ms = state->has_boundaries ? state->loss_ms : 0;
+        state->has_boundaries = true;
+        state->first = manifest.start;
+        state->uncompacted = *end;
+        state->epoch_count = 0;
+        state->timestamp_max = 0;
+        state->damage_offset = -1;
         state->cached = (struct bytes){0};
         state->config_batch = (struct bytes){0};
         state->offset_end = end->offset;
@@ -581,43 +540,23 @@ static void partition_free(struct partition *partition)
 {
     struct io *io = partition->shard->io;
     segment_log_close(partition->segments);
-    lost_tail_free(partition);
     flushed_config_clear(partition);
     io_free(io, partition->peer_acks);
     io_free(io, partition->flush.tail);
     io_free(io, partition);
 }
 
-/* Open the segments of @partition. A missing segment is normally replaced with a placeholder. If
- * that is impossible, a replica with peers drops the missing segment and all later ones. */
 static enum pyr_err load_segments(struct partition *partition, struct log_load *load)
 {
     const struct log_state *state = &load->state;
 
     TRY(partition_tail_restore(partition, state, &load->error));
-    enum pyr_err err = partition_segments_open(partition, state, &load->found, &load->error);
-    if (err == PYR_OK) {
-        /* The checkpoint has a copy of the last disk block of the last segment. If that segment was
-         * deleted by retention or is missing, the copy is obsolete, so read the current last
-         * block. */
-        const struct segment_end end = segment_log_synced(partition->segments);
-        bool is_same = end.segment == state->segment_base && end.bytes == state->segment_position;
-        return is_same ? PYR_OK : partition_tail_read(partition, &load->error);
-    }
-    bool has_tail_to_drop = state->offset_end > 0 && !is_only_copy(load->shard, state);
-    if (err != PYR_ERR_CORRUPT || !has_tail_to_drop) {
-        return err;
-    }
-    if (state->segment_base < state->offset_end) {
-        err = partition_open_without_tail(partition, state, state->segment_base, &load->found,
-                                          &load->error);
-    }
-    /* An earlier segment is missing, or is compacted and has lost its index. */
-    if (err == PYR_ERR_CORRUPT && !partition->segments) {
-        err = partition_open_without_tail(partition, state, load->found.offset_intact, &load->found,
-                                          &load->error);
-    }
-    return err;
+    TRY(partition_segments_open(partition, state, &load->found, &load->error));
+
+    /* The checkpoint's copy of the last block is obsolete if its segment was deleted or lost. */
+    const struct segment_end end = segment_log_synced(partition->segments);
+    bool is_same = end.segment == state->segment_base && end.bytes == state->segment_position;
+    return is_same ? PYR_OK : partition_tail_read(partition, &load->error);
 }
 
 /* Return an offset at which the log is corrupt, or -1 if none is known. Recovery may have just

@@ -126,16 +126,7 @@ enum pyr_err recovery_load_uncommitted(struct partition *partition,
     while (batches.count > 0) {
         struct batch_header header;
         enum pyr_err err = batch_header_read(batches, &header, reterr);
-        bool is_complete = err == PYR_OK;
-        if (is_complete && partition->lost_tail) {
-            lost_tail_on_append(partition, header.epoch, header.base_offset,
-                                batch_offset_end(&header));
-        }
-        if (is_complete && partition->lost_tail && header.base_offset > partition->offset_end) {
-            batches = bytes_after(batches, header.bytes);
-            continue;
-        }
-        if (!is_complete || header.base_offset != partition->offset_end) {
+        if (err != PYR_OK || header.base_offset != partition->offset_end) {
             return err_set(reterr, PYR_ERR_CORRUPT,
                            "log '%s': the checkpoint file lacks the uncommitted batch at offset "
                            "%" PRId64,
@@ -416,23 +407,16 @@ static void note_entry(struct partition *partition,
                        const struct wal_entry *entry,
                        struct shard_report *report)
 {
-    int64_t offset_end = entry->offset;
     if (entry->kind == WAL_ENTRY_APPEND) {
         const struct batch_header header = batch_header_of(entry->parts[0]);
         report->batches++;
         report->records += (uint64_t)header.record_count;
-        offset_end = batch_offset_end(&header);
-    } else if (entry->kind == WAL_ENTRY_APPEND_INDIRECT) {
-        offset_end = entry->segment.offset_end;
     } else if (entry->kind == WAL_ENTRY_TRUNCATE && partition->is_replicated) {
-        lost_tail_on_truncate(partition, entry->offset);
+        lost_tail_forget(partition);
     } else if (entry->kind == WAL_ENTRY_COMMIT) {
         peer_acks_store(partition, entry->parts[0]);
     } else if (entry->kind == WAL_ENTRY_CLOCK && !MUTANT(clock_not_replayed)) {
         partition->clock.newest_ms = MAX(partition->clock.newest_ms, entry->offset);
-    }
-    if (partition->lost_tail && offset_end > entry->offset) {
-        lost_tail_on_append(partition, entry->epoch, entry->offset, offset_end);
     }
 }
 
@@ -459,7 +443,7 @@ static enum pyr_err apply_entry(struct partition *partition,
     }
     bool is_append = action == REPLAY_GAP || action == REPLAY_READ_SEGMENT;
     bool is_behind = partition->holes.needs_peers && entry->offset > partition->offset_end;
-    if (is_append && (partition->lost_tail || is_behind)) {
+    if (is_append && is_behind) {
         /* The missing batches will be fetched from the leader, unless it has lost them too. */
         wal_replay_keep_file(partition->shard->wal);
         return PYR_OK;
@@ -573,7 +557,6 @@ static void finish_replayed_logs(struct shard *shard)
             at->offset_committed = at->offset_end;
         }
         at->epoch_durable = at->epoch;
-        lost_tail_finish(at);
         if (at->entry_seen > 0) {
             struct wal_entry newest = {.kind = WAL_ENTRY_SUMMARY,
                                        .number = at->entry_number,

@@ -193,8 +193,7 @@ struct replica {
     uint64_t refused_until_ns;
     struct replica_install *install; /* Copying of segments from peers, or NULL if not running. */
     /* Corruption has made the configuration unreadable. The replica takes no part in consensus
-     * until the corrupt data is repaired. This is also set while a replica that has lost the end of
-     * its log waits for a checkpoint to record the former end (log/lost_tail.c). */
+     * until the corrupt data is repaired. */
     bool is_config_unknown;
     /* The corruption that made the configuration unreadable is in the snapshot, not in the log. */
     bool lacks_snapshot;

@@ -195,11 +195,6 @@ struct consensus_event config_event(struct replica *replica)
     return event;
 }
 
-/* A replica that dropped the corrupt end of its log cannot start until a checkpoint has saved where
- * the log used to end. The replica polls for that checkpoint this many times per election
- * timeout. */
-enum { POLLS_PER_TIMEOUT = 8 };
-
 bool config_find_skipped(const struct replica *replica, struct config_history_row *ret_row)
 {
     const struct config_history_row *newest = config_history_newest(&replica->membership);
@@ -231,13 +226,6 @@ enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
      * snapshot past that offset contains the configuration. */
     if (replica->lacks_snapshot) {
         replica->damage = replica->partition->offset_start;
-    }
-    /* Corruption has shortened the log, and no checkpoint records its former end yet
-     * (log/lost_tail.c). */
-    if (replica->partition->checkpoint.is_previous_end_unsaved) {
-        replica->is_config_unknown = true;
-        replica->state_retry_ns =
-            replica_now_ns(replica) + replica->consensus.timeout_ns / POLLS_PER_TIMEOUT;
     }
     if (replica->is_config_unknown) {
         return PYR_OK;

@@ -379,7 +379,6 @@ static struct quorum_position entry_previous_end(const struct partition *partiti
 {
     const struct quorum_position has = {end->epoch, end->offset};
     ASSERT(end->offset <= partition->offset_end);
-    ASSERT(!partition->lost_tail);
 
     const struct quorum_position nothing = {0};
     bool is_there = quorum_position_compare(has, partition->previous_log_end) >= 0;
@@ -498,8 +497,6 @@ static enum pyr_err checkpoint_body_build(struct shard *shard, struct bytes_mut 
         partition->checkpoint.written.end = state.offset_end;
         partition->checkpoint.written.purge = state.purged_to;
         partition->checkpoint.written.tombstone_purge = state.purged_to - state.purged_marker_span;
-        partition->checkpoint.is_previous_end_written =
-            partition->checkpoint.is_previous_end_unsaved;
         partition->checkpoint.relaxed_ack.is_written = partition->checkpoint.relaxed_ack.is_wanted;
         position += checkpoint_entry_write(partition, &state, data + position);
     }
@@ -543,9 +540,6 @@ static void mark_logs_durable(struct shard *shard)
         at->checkpoint.durable.end = at->checkpoint.written.end;
         at->checkpoint.durable.purge = at->checkpoint.written.purge;
         at->checkpoint.durable.tombstone_purge = at->checkpoint.written.tombstone_purge;
-        if (at->checkpoint.is_previous_end_written) {
-            at->checkpoint.is_previous_end_unsaved = false;
-        }
         at->checkpoint.relaxed_ack.is_saved = at->checkpoint.relaxed_ack.is_written;
         if (at->checkpoint.written.start > at->checkpoint.durable.start) {
             at->checkpoint.durable.start = at->checkpoint.written.start;

@@ -152,12 +152,6 @@ struct partition_checkpoint {
     struct checkpoint_marks written;
     struct checkpoint_marks durable;
     struct partition_relaxed_ack relaxed_ack;
-    /* Signal: recovery found the log cut short by corruption, and no durable checkpoint records yet
-     * where the log used to end (previous_log_end). */
-    bool is_previous_end_unsaved;
-    /* The checkpoint being written records where the log ended before corruption cut it short
-     * (previous_log_end). */
-    bool is_previous_end_written;
     /* Signal: the log's directory may still contain deleted.state, a file that is written when a
      * log is deleted. That happens if the deletion failed or was undone. The next checkpoint makes
      * the file obsolete. */
@@ -463,13 +457,8 @@ struct partition {
     bool is_bypass_missing;
     struct partition_holes holes;
 
-    /* Owner: log/lost_tail.c. Only that file assigns the next fields, which are for a log whose end
-     * was lost to corruption. */
-    /* Where the log ended before damage cut it short; zero unless recovery has found batches
-     * missing. */
+    /* Owner: log/lost_tail.c. Where the log ended before it lost WAL entries, or zero. */
     struct quorum_position previous_log_end;
-    /* State for handling a corrupt log end; used only during recovery. */
-    struct lost_tail *lost_tail;
 
     /* Owner: delete.c. Only that file assigns the next fields, when the log is deleted. */
     /* The log is being deleted, so all operations on it fail with PYR_ERR_NOT_FOUND. */

@@ -11,6 +11,7 @@
 #include "segment/internal.h"
 #include "segment/remove.h"
 #include "segment/repair/mirror.h"
+#include "segment/repair/reconstruct.h"
 #include "segment/state_file.h"
 
 enum { VERSION = 1, HEAD_BYTES = 56, BOUNDARY_BYTES = 36, EPOCH_BYTES = 20, CRC_BYTES = 4 };
@@ -92,19 +93,25 @@ struct bytes_mut segment_manifest_encode(const struct segment_log *log,
                                          struct bytes suffix)
 {
     size_t first = segment_log_index_of(log, offset_start);
-    uint32_t count = (uint32_t)(segment_log_index_of(log, offset_end) - first);
-    ASSERT(count > 0 && log->rows[first + count - 1]->info.end.offset == offset_end);
+    size_t end = segment_log_index_of(log, offset_end);
+    ASSERT(end > first && log->rows[end - 1]->info.end.offset == offset_end);
 
-    size_t bytes_max = epoch_position(count, (uint32_t)log->epoch_count) + CRC_BYTES + suffix.count;
+    size_t bytes_max = epoch_position((uint32_t)(end - first), (uint32_t)log->epoch_count) +
+                       CRC_BYTES + suffix.count;
     uint8_t *data = io_alloc(log->io, bytes_max, 1);
     if (!data) {
         return (struct bytes_mut){0};
     }
     const struct digest_entry *start = &log->rows[first]->info.start;
     boundary_put(data + HEAD_BYTES, start, start->digest);
-    for (size_t index = 1; index <= count; index++) {
-        const struct segment_info *info = &log->rows[first + index - 1]->info;
-        boundary_put(data + HEAD_BYTES + index * BOUNDARY_BYTES, &info->end, info->history_digest);
+    uint32_t count = 0;
+    for (size_t index = first; index < end; index++) {
+        const struct segment_info *info = &log->rows[index]->info;
+        if (index + 1 == end || !segment_has_estimated_end(info)) {
+            count++;
+            boundary_put(data + HEAD_BYTES + (size_t)count * BOUNDARY_BYTES, &info->end,
+                         info->history_digest);
+        }
     }
     uint32_t epoch_count = 0;
     for (size_t index = 0; index < log->epoch_count; index++) {
@@ -185,6 +192,7 @@ bool segment_manifest_decode(struct bytes data, struct segment_manifest *ret_man
         return false;
     }
     manifest.data = (struct bytes){data.data, checked + CRC_BYTES};
+    manifest.start = boundary_get(&manifest, 0);
     manifest.end = boundary_get(&manifest, manifest.segment_count);
     if (!is_consistent(&manifest)) {
         return false;

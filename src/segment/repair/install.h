@@ -34,6 +34,7 @@ struct segment_manifest {
     uint32_t epoch_count;
     int64_t offset_start;              /* The log start offset, which lies in the first segment. */
     struct record_offset record_start; /* The log start as a record offset. */
+    struct digest_entry start;         /* The position before the first segment. */
     struct digest_entry end;           /* The position after the last segment. */
 
     /* The remaining fields are set by the replica that copies these segments, before it switches
@@ -46,8 +47,9 @@ struct segment_manifest {
 };
 
 /** Encode a manifest that lists segments of @log, and append @suffix to it. The list starts with
- * the segment that holds @offset_start and ends at @offset_end, which must be a segment boundary.
- * The caller must free the result with io_free. The result's `data` is NULL if out of memory. */
+ * the segment that holds @offset_start and ends at @offset_end, which must be a segment boundary. A
+ * segment with an estimated end (reconstruct.h) is listed as a part of the next one. The caller
+ * must free the result with io_free. The result's `data` is NULL if out of memory. */
 struct bytes_mut segment_manifest_encode(const struct segment_log *log,
                                          int64_t offset_start,
                                          struct record_offset record_start,

@@ -39,12 +39,6 @@ enum pyr_err segment_remains_find(const struct segment_log *log,
             break;
         }
     }
-    if (outline->end.offset - outline->start.offset > INT32_MAX && !point->is_only_copy) {
-        /* That takes several lost segments, and no copy would fit their estimated boundaries. */
-        return err_set(reterr, PYR_ERR_CORRUPT,
-                       "'%s' lacks the offsets from %" PRId64 " to %" PRId64, log->dir,
-                       outline->start.offset, outline->end.offset);
-    }
     remains->base_count = count;
     remains->copies = point->copies;
     remains->compacted_end = MAX(point->boundaries[BOUNDARY_UNCOMPACTED].offset, point->cleaned_to);

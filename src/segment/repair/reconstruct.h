@@ -83,6 +83,13 @@ static inline bool segment_is_lost(const struct segment_info *info)
            info->end.position == BATCH_HEADER_BYTES;
 }
 
+/** Return whether @info is a lost segment that ends only because it has the most offsets that a
+ * segment can have. The original log had no boundary there. */
+static inline bool segment_has_estimated_end(const struct segment_info *info)
+{
+    return segment_is_lost(info) && info->end.offset - info->start.offset == INT32_MAX;
+}
+
 /** Return whether the segment @info is lost, or was reassembled without its original hashes. */
 static inline bool segment_is_reconstructed(const struct segment_info *info)
 {

@@ -6,6 +6,7 @@
 #include "lib/case.h"
 #include "log_case.h"
 #include "segment/compaction/compact.h"
+#include "segment/repair/install.h"
 #include "sim/io/io.h"
 
 enum { BATCHES = 60, BATCH_RECORDS = 3, RECORDS = BATCHES * BATCH_RECORDS, SEGMENT_BYTES = 10000 };
@@ -276,5 +277,40 @@ TEST(segment_gap, dropping_fails_if_the_damage_has_grown)
     CHECK_INT(drop(&fixture, accepted), SEGMENT_COMPACT_FAILED);
 
     CHECK_INT(survey(&fixture).record_count, 2 * BATCH_RECORDS);
+    teardown(&fixture);
+}
+
+/* A copy from a peer could never fit the boundaries that recovery has to invent for such a gap. */
+TEST(segment_gap, a_copy_replaces_the_lost_segments_of_a_long_gap_together)
+{
+    const struct digest_entry end = {.offset = 5000000000, .internal_count = 7, .epoch = 2};
+    const struct segment_epoch epoch = {.epoch = 2};
+    struct fixture fixture;
+    setup(&fixture);
+    const struct segment_end synced = fixture.log.recovery_point;
+    const struct recovery_point point = {.offset_end = end.offset,
+                                         .has_end_digest = true,
+                                         .epoch = end.epoch,
+                                         .internal_count = end.internal_count,
+                                         .may_repair = true,
+                                         .boundaries[BOUNDARY_END] = end,
+                                         .segment_base = end.offset - 1,
+                                         .epochs = &epoch,
+                                         .epoch_count = 1,
+                                         .cleaned_to = end.offset};
+    log_case_close(&fixture.log);
+
+    CHECK_INT(segment_log_open(&fixture.log.options, &point, NULL, &fixture.log.log, NULL), PYR_OK);
+
+    struct segment_log *log = fixture.log.log;
+    CHECK_INT(segment_log_segments(log), 3 + 3);
+    CHECK_INT(segment_log_close_at(log, synced.offset), end.offset);
+    struct segment_manifest manifest;
+    const struct bytes_mut data =
+        segment_manifest_encode(log, 0, (struct record_offset){0}, end.offset, (struct bytes){0});
+    CHECK(segment_manifest_decode((struct bytes){data.data, data.count}, &manifest));
+    CHECK_INT(manifest.segment_count, 3 + 1);
+    CHECK_INT(manifest.end.internal_count, end.internal_count);
+    io_free(fixture.log.io, data.data);
     teardown(&fixture);
 }
