@@ -348,7 +348,7 @@ static void add_metadata_log(struct view *view)
     for (uint32_t index = 0; index < nodes; index++) {
         view->meta_nodes[index].node = response->nodes[index].node;
     }
-    view->meta_topic = (struct wire_topic){.name = bytes_of_text("__meta")};
+    view->meta_topic = (struct wire_topic){.name = bytes_of_text(METADATA_TOPIC)};
     struct cluster_id cluster;
     memcpy(cluster.value, response->cluster.value, sizeof cluster.value);
     view->meta_row = (struct wire_partition){.log = cluster_metadata_log_id(&cluster),
@@ -771,7 +771,7 @@ int64_t view_lag(const struct snapshot_partition *partition, const struct view_r
 
 bool view_lists(const struct view *view, const struct wire_topic *topic)
 {
-    return !view->hides_internal || !cluster_topic_follows_cluster(topic->name);
+    return !view->hides_internal || !topic_is_own(topic->name);
 }
 
 bool view_may_vote(const struct view *view, struct node_id id)

@@ -236,7 +236,7 @@ enum pyr_err user_state_purge(struct pyr_client *client,
     /* Keep the coordinators' topics open, or each deletion would wait for their metadata. Either
      * topic may not exist. */
     (void)!client_topic_open(client->client, TXN_TOPIC, 0, &txns, NULL);
-    (void)!client_topic_open(client->client, GROUPS_TOPIC, 0, &groups, NULL);
+    (void)!client_topic_open(client->client, OFFSETS_TOPIC, 0, &groups, NULL);
     enum pyr_err err = delete_items(client, state, reterr);
     client_topic_close(client->client, groups);
     client_topic_close(client->client, txns);

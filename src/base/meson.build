@@ -5,6 +5,7 @@ base_sources = files(
   'histogram.c',
   'json.c',
   'json_node.c',
+  'own_topics.c',
   'parse.c',
   'prng.c',
   'mpsc_queue.c',

@@ -31,7 +31,7 @@ static enum pyr_err check_replication_factors(const struct metadata_image *meta,
         struct cluster_partition partition = {.topic = topic.id, .number = -1};
         int32_t needed = topic.rules.voter_count;
         /* An internal topic shrinks with the cluster; see cluster_replicate_internal_topic(). */
-        if ((uint32_t)needed > count && !cluster_topic_follows_cluster(bytes_of_text(topic.name))) {
+        if ((uint32_t)needed > count && !topic_is_own(bytes_of_text(topic.name))) {
             return err_set(reterr, PYR_ERR_CONDITION, "%s would remain, but topic '%s' needs %s",
                            plural(count, "node").text, topic.name,
                            plural((uint64_t)needed, "replica").text);

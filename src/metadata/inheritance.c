@@ -56,7 +56,7 @@ uint32_t inheritance_continue(struct inheritance *walk,
             break;
         }
         memcpy(walk->after, topic->name, sizeof walk->after);
-        bool is_internal = cluster_topic_follows_cluster(bytes_of_text(topic->name));
+        bool is_internal = topic_is_own(bytes_of_text(topic->name));
         if (is_internal || !inherit_defaults(ctx, &defaults, topic)) {
             continue;
         }

@@ -243,7 +243,7 @@ static enum pyr_err check_resize(const struct metadata_image *meta,
 {
     uint32_t count_max = MIN(cluster_active_node_count(meta), (uint32_t)REPLICATION_FACTOR_MAX);
 
-    if (cluster_topic_follows_cluster(bytes_of_text(topic->name))) {
+    if (topic_is_own(bytes_of_text(topic->name))) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "the replica count of an internal topic follows the size of the cluster");
     }

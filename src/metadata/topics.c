@@ -119,19 +119,17 @@ bool cluster_topic_has_coordinators(struct bytes name)
 
 bool cluster_topic_is_internal(struct bytes name)
 {
-    /* Kafka's internal topic names are reserved along with Pyralog's own (the first two), because
-     * Kafka's tools would mistake a user's topic with such a name for the internal one. */
-    static const char *const names[] = {"__meta",
-                                        "__offsets",
-                                        "__consumer_offsets",
-                                        "__transaction_state",
-                                        "__share_group_state",
-                                        "__cluster_metadata"};
-    bool is_internal = false;
-    for (size_t index = 0; index < COUNT_OF(names); index++) {
-        is_internal |= bytes_equal(name, bytes_of_text(names[index]));
+    /* Kafka's tools would mistake a user's topic with such a name for the internal one. */
+    static const char *const kafka_names[] = {OFFSETS_KAFKA_TOPIC, "__share_group_state",
+                                              "__cluster_metadata"};
+
+    for (size_t index = 0; index < COUNT_OF(kafka_names); index++) {
+        if (bytes_equal(name, bytes_of_text(kafka_names[index]))) {
+            return true;
+        }
     }
-    return is_internal;
+    enum own_topic topic = own_topic_by_name(name);
+    return topic != OWN_TOPIC_NONE && topic != OWN_TOPIC_REGISTRY;
 }
 
 enum pyr_err cluster_topic_name_check(const char *name, struct pyr_error *reterr)

@@ -30,6 +30,7 @@
  */
 #pragma once
 
+#include "base/own_topics.h"
 #include "base/prng.h"
 #include "metadata/result.h"
 #include "metadata/topic_settings.h"
@@ -115,14 +116,8 @@ struct cluster_alter_request {
     struct cluster_assignment assignment;
 };
 
-/* The internal topic that stores offsets and group records. */
-#define OFFSETS_TOPIC "__offsets"
-/* The name under which Kafka clients see that topic; see protocol/kafka/consumer_offsets.h. */
+/* The name under which Kafka clients see OFFSETS_TOPIC; see protocol/kafka/consumer_offsets.h. */
 #define OFFSETS_KAFKA_TOPIC "__consumer_offsets"
-
-/* The table of the schema registry. Like an internal topic, it is not listed, and cannot be
- * altered or deleted. But it is backed up, and clients create and write it. */
-#define REGISTRY_TOPIC "__schemas"
 
 /* Partitions of `__offsets`. Groups in the same partition share a coordinator. */
 #define OFFSETS_PARTITIONS 16
@@ -130,15 +125,9 @@ struct cluster_alter_request {
 /** Return whether the topic @name has coordinators. Any user may create it and look it up. */
 bool cluster_topic_has_coordinators(struct bytes name);
 
-/** Return whether @name belongs to one of Pyralog's internal topics, or to one of Kafka's. */
+/** Return whether only nodes may create and write the topic @name. That is so for the cluster's own
+ * topics except the schema registry, and for the names of Kafka's internal topics. */
 bool cluster_topic_is_internal(struct bytes name);
-
-/** Return whether the topic @name is internal or the schema registry. Lists leave such a topic out,
- * and the controller adapts its replica count to the cluster. */
-static inline bool cluster_topic_follows_cluster(struct bytes name)
-{
-    return cluster_topic_is_internal(name) || bytes_equal(name, bytes_of_text(REGISTRY_TOPIC));
-}
 
 /** Validate a topic name: 1 to 249 letters, digits, '.', '_' or '-'. It must not be "." or "..", or
  * the name of an internal topic. Fails with PYR_ERR_INVALID. */

@@ -5,6 +5,7 @@
 #pragma once
 
 #include "base/limits.h"
+#include "base/own_topics.h"
 
 /* Bytes that a shard decompresses per event loop iteration to validate produced batches (a few
  * milliseconds of work). Further batches wait for the next iteration or go to a worker thread. */
@@ -13,7 +14,7 @@
 /* Maximum size of one metadata change, which is written as a single batch. */
 #define CLUSTER_DECISION_BYTES_MAX ((size_t)(4 * MIB))
 
-#define METADATA_LOG_NAME "__meta-0"
+#define METADATA_LOG_NAME METADATA_TOPIC "-0"
 
 /* Segment size of the metadata log. Compaction deletes whole segments, so up to this much obsolete
  * data stays on disk. */

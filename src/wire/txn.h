@@ -6,9 +6,10 @@
 
 #include <stdbool.h>
 
-/* The internal topic of the transaction coordinators. A transactional id belongs to the partition
- * partitioner_partition(id, TXN_PARTITIONS). */
-#define TXN_TOPIC      "__transaction_state"
+#include "base/own_topics.h"
+
+/* Partitions of TXN_TOPIC, the topic of the transaction coordinators. A transactional id belongs to
+ * the partition partitioner_partition(id, TXN_PARTITIONS). */
 #define TXN_PARTITIONS 16
 
 /* These values are stored on disk and sent in messages. */

@@ -26,7 +26,7 @@ static bool is_topic_wanted(const struct forward_options *options, const char *n
     bool is_included = options->topics.count == 0 || name_list_matches(&options->topics, name);
 
     return is_included && !name_list_matches(&options->excluded, name) &&
-           !cluster_topic_follows_cluster(bytes_of_text(name));
+           !topic_is_own(bytes_of_text(name));
 }
 
 static bool is_field_raw(const struct forward_options *options,

@@ -75,7 +75,7 @@ static void put_effect(const struct diagnosis *diagnosis,
     const struct reported_replica *status = &leader->status;
     uint32_t count = 0;
 
-    if (strncmp(leader->partition->name, "__offsets-", strlen("__offsets-")) == 0) {
+    if (own_topic_by_log_name(leader->partition->name) == OWN_TOPIC_OFFSETS) {
         phrase_add(phrase,
                    "It includes a group's offsets, so consumers that need them cannot start.");
     } else {
@@ -273,7 +273,7 @@ static bool can_read_groups(const struct view *view)
 
     for (uint32_t index = 0; index < view->partition_count; index++) {
         const struct snapshot_partition *partition = &view->partitions[index];
-        if (!bytes_equal(partition->topic->name, bytes_of_text(GROUPS_TOPIC))) {
+        if (!bytes_equal(partition->topic->name, bytes_of_text(OFFSETS_TOPIC))) {
             continue;
         }
         if (!view_find_leader(partition) || partition_lacks_quorum(view, partition)) {

@@ -283,8 +283,7 @@ static enum trouble trouble_of(const struct view *view, const struct snapshot_pa
     }
     /* The finding about the leader's own disk already says that appends fail. Internal logs may use
      * the reserve of a full disk. */
-    bool is_internal =
-        partition == view->meta || cluster_topic_follows_cluster(partition->topic->name);
+    bool is_internal = partition == view->meta || topic_is_own(partition->topic->name);
     if (lacks_disks && !leader->cannot_write && !is_internal) {
         return TROUBLE_DISKS;
     }
@@ -850,8 +849,7 @@ static void report_single_replicas(const struct diagnosis *diagnosis)
     for (uint32_t index = diagnosis->first; index < diagnosis->first + diagnosis->count; index++) {
         const struct snapshot_partition *partition = &view->partitions[index];
         /* The cluster adds replicas to its internal topics by itself. */
-        if (partition->row->replica_count == 1 &&
-            !cluster_topic_follows_cluster(partition->topic->name)) {
+        if (partition->row->replica_count == 1 && !topic_is_own(partition->topic->name)) {
             group_add(&group, partition);
         }
     }

@@ -56,7 +56,7 @@ static bool has_synced_writes(const struct diagnosis *diagnosis, const struct fi
     }
     for (uint32_t index = 0; index < view->partition_count; index++) {
         const struct snapshot_partition *partition = &view->partitions[index];
-        bool is_internal = cluster_topic_follows_cluster(partition->topic->name);
+        bool is_internal = topic_is_own(partition->topic->name);
         bool syncs_first = topic_number_of(partition->topic, TOPIC_CONFIG_SYNC) == PYR_SYNC_ALWAYS;
         if (!is_internal && syncs_first && replica_has_grown(diagnosis, partition, finding->node)) {
             return true;

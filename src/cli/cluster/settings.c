@@ -92,7 +92,7 @@ static bool follows_default(const struct wire_topic *topic, enum topic_config ke
         topic_number_of(topic, TOPIC_CONFIG_CLEANUP) == PYR_CLEANUP_COMPACT) {
         return false;
     }
-    return !setting.is_set && setting.has_effect && !cluster_topic_follows_cluster(topic->name);
+    return !setting.is_set && setting.has_effect && !topic_is_own(topic->name);
 }
 
 /* Add a row to @listing if @topic follows the default @followed. The first row begins it. */

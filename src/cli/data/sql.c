@@ -13,6 +13,7 @@
 
 #include "admin/format.h"
 #include "base/json.h"
+#include "base/own_topics.h"
 #include "base/time_units.h"
 #include "cli/commands.h"
 #include "cli/common/terminal.h"
@@ -367,7 +368,7 @@ static enum pyr_err list_tables(struct shell *shell, struct pyr_error *reterr)
     TRY(pyr_cluster_read(shell->client, NULL, &cluster, reterr));
     for (size_t index = 0; index < cluster->topic_count; index++) {
         const struct pyr_topic *topic = &cluster->topics[index];
-        if (strncmp(topic->name, "__", 2) != 0) {
+        if (!topic_is_own(bytes_of_text(topic->name))) {
             (void)printf("%s  %s\n", topic->options.table.is_enabled ? "table" : "topic",
                          topic->name);
         }

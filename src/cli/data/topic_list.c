@@ -26,7 +26,7 @@ static enum pyr_err list_run(struct cli_session *session, struct pyr_error *rete
         const struct wire_topic *topic = &view->response->topics[index];
         const struct tally tally = tally_of_topic(view, topic, first);
         first += topic->partition_count;
-        if ((cluster_topic_follows_cluster(topic->name) && !session->args.common.lists_internal) ||
+        if ((topic_is_own(topic->name) && !session->args.common.lists_internal) ||
             (only_tables && !topic_is_table(topic))) {
             continue;
         }

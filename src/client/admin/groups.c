@@ -115,12 +115,12 @@ static enum pyr_err copy_groups(const struct group_listing *listing,
     return PYR_OK;
 }
 
-/* Open GROUPS_TOPIC. *@ret_topic stays NULL if the cluster has never had a group. */
+/* Open OFFSETS_TOPIC. *@ret_topic stays NULL if the cluster has never had a group. */
 static enum pyr_err groups_topic_open(struct pyr_client *client,
                                       struct client_topic **ret_topic,
                                       struct pyr_error *reterr)
 {
-    enum pyr_err err = api_topic_open(client, GROUPS_TOPIC, ret_topic, reterr);
+    enum pyr_err err = api_topic_open(client, OFFSETS_TOPIC, ret_topic, reterr);
     return err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
 }
 

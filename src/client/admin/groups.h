@@ -2,7 +2,7 @@
 /*
  * Consumer group administration: list, describe, reset offsets and delete.
  *
- * A group's coordinator is the leader of the GROUPS_TOPIC partition that the group name hashes to.
+ * A group's coordinator is the leader of the OFFSETS_TOPIC partition that the group name hashes to.
  * Listing queries every coordinator. All functions are thread-safe and block. Each result is a
  * single malloc allocation.
  */

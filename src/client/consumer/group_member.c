@@ -15,14 +15,14 @@
 
 /* -- The coordinator -- */
 
-/* Create GROUPS_TOPIC. It is not an error if it already exists. */
+/* Create OFFSETS_TOPIC. It is not an error if it already exists. */
 static enum pyr_err groups_topic_create(struct client *client,
                                         uint32_t timeout_ms,
                                         struct pyr_error *reterr)
 {
     const struct client_route route = {.timeout_ms = timeout_ms};
     struct wire_message message = {.kind = WIRE_TOPIC_CREATE,
-                                   .as.topic_create.name = bytes_of_text(GROUPS_TOPIC)};
+                                   .as.topic_create.name = bytes_of_text(OFFSETS_TOPIC)};
     enum pyr_err err = client_run(client, &route, &message, NULL, reterr);
     return err == PYR_ERR_EXISTS ? PYR_OK : err;
 }
@@ -35,10 +35,10 @@ enum pyr_err client_find_coordinator(struct client *client,
                                      struct pyr_error *reterr)
 {
     struct client_topic *topic = NULL;
-    enum pyr_err err = client_topic_open(client, GROUPS_TOPIC, timeout_ms, &topic, reterr);
+    enum pyr_err err = client_topic_open(client, OFFSETS_TOPIC, timeout_ms, &topic, reterr);
     if (err == PYR_ERR_NOT_FOUND && should_create) {
         TRY(groups_topic_create(client, timeout_ms, reterr));
-        err = client_topic_open(client, GROUPS_TOPIC, timeout_ms, &topic, reterr);
+        err = client_topic_open(client, OFFSETS_TOPIC, timeout_ms, &topic, reterr);
     }
     TRY(err);
     int32_t number =

@@ -31,6 +31,7 @@
 
 #include "pyralog.h"
 
+#include "base/own_topics.h"
 #include "client/client.h"
 
 struct client_group;
@@ -163,9 +164,6 @@ MUST_CHECK enum pyr_err client_group_commit_start(struct client_group *group,
 
 /* -- The coordinator -- */
 
-/* The internal topic that stores group state and offsets. */
-#define GROUPS_TOPIC "__offsets"
-
 /* Identifies a consumer group's coordinator, which is the leader of the group's `partition` of the
  * offsets topic. To call the coordinator, address that partition with CLIENT_LEADER. */
 struct client_coordinator {
@@ -175,7 +173,7 @@ struct client_coordinator {
 };
 
 /** Find the coordinator of group @name, waiting up to @timeout_ms. The caller must close
- * ret_coordinator->topic. If GROUPS_TOPIC does not exist, create it if @should_create, or else
+ * ret_coordinator->topic. If OFFSETS_TOPIC does not exist, create it if @should_create, or else
  * return PYR_ERR_NOT_FOUND. */
 MUST_CHECK enum pyr_err client_find_coordinator(struct client *client,
                                                 const char *name,

@@ -24,8 +24,7 @@ bool disk_policy_deletes(struct broker_shard *broker)
 bool disk_policy_covers(const struct hosted_partition *hosted)
 {
     const struct partition_options *options = replica_status(hosted->replica).options;
-    bool is_state =
-        hosted->is_internal || hosted_is_of_topic(hosted, REGISTRY_TOPIC) || options->is_compacted;
+    bool is_state = own_topic_by_log_name(hosted->name) != OWN_TOPIC_NONE || options->is_compacted;
     /* Never delete the records of a tiered log or of a log that is being migrated from another
      * cluster. Their log start offset is set by tiered storage or by the source cluster. */
     bool is_managed = options->is_tiered || hosted->limits.is_migrating;

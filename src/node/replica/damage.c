@@ -60,7 +60,7 @@ static enum pyr_err check_topic(const struct hosted_partition *hosted, struct py
 
     /* Never drop records from a log that holds the cluster's own state. If the dropped record had
      * revoked a permission, the user would get that permission back. */
-    if (cluster_topic_follows_cluster(topic)) {
+    if (topic_is_own(topic)) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "log '%s' holds the cluster's own state, so none of its records may be "
                        "dropped; restore a backup into a new cluster",

@@ -47,6 +47,11 @@ void dir_wal_path(const struct dir *dir, uint32_t wal_generation, uint32_t index
     dir_path(dir, name, ret_path);
 }
 
+enum own_topic dir_own_topic(const struct dir *dir, const char *name)
+{
+    return dir->is_node ? own_topic_by_log_name(name) : OWN_TOPIC_NONE;
+}
+
 uint32_t dir_shard_key(const char *name)
 {
     const char *dash = strrchr(name, '-');
@@ -62,7 +67,7 @@ uint32_t dir_shard_key(const char *name)
     }
     struct bytes topic = {(const uint8_t *)name, (size_t)(dash - name)};
     /* The metadata log is always on shard 0, because a node reads it before any other log. */
-    bool is_metadata = bytes_equal(topic, bytes_of_text("__meta"));
+    bool is_metadata = own_topic_by_name(topic) == OWN_TOPIC_METADATA;
     return (is_metadata ? 0 : checksum_crc32c(0, topic)) + partition;
 }
 

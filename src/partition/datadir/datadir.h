@@ -30,6 +30,7 @@
 #pragma once
 
 #include "base/limits.h"
+#include "base/own_topics.h"
 #include "io/disk_scheduler.h"
 #include "io/io.h"
 
@@ -108,6 +109,9 @@ void dir_path(const struct dir *dir, const char *name, char *ret_path);
 /** Write the path of shard @index's WAL directory to @ret_path, as dir_path() does. @wal_generation
  * is a number in the directory's name that is raised whenever the shard count changes. */
 void dir_wal_path(const struct dir *dir, uint32_t wal_generation, uint32_t index, char *ret_path);
+
+/** Return which of a node's own topics the log @name in @dir belongs to. */
+enum own_topic dir_own_topic(const struct dir *dir, const char *name);
 
 /** Return the hash of the log name @name that selects the log's shard: the shard's index is this
  * value modulo the shard count. */

@@ -133,9 +133,8 @@ struct wal_entry append_entry(const struct partition *partition,
     /* If the log has no other replica, write the WAL entry twice when it belongs to an internal
      * topic or holds a transaction abort marker. Otherwise one bad sector could restore a revoked
      * permission, or make an aborted transaction visible. */
-    entry.is_doubled =
-        segment_log_is_only_copy(partition->segments) &&
-        (partition_holds_node_state(partition) || aborted_offset_first(batches) >= 0);
+    entry.is_doubled = segment_log_is_only_copy(partition->segments) &&
+                       (partition->holds_node_state || aborted_offset_first(batches) >= 0);
     return entry;
 }
 

@@ -19,7 +19,7 @@ static bool can_join_run(const struct partition *partition, const struct batch_h
     if (!partition->is_replicated || !segment_log_is_only_copy(partition->segments)) { /* PAR-15 */
         return false;
     }
-    if (batch_is_control(header) || partition->is_inline || partition_holds_node_state(partition)) {
+    if (batch_is_control(header) || partition->is_inline || partition->holds_node_state) {
         return false;
     }
     return header->epoch == partition->epoch_last && header->bytes < shard->options.bypass_bytes &&

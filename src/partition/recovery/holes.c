@@ -379,7 +379,7 @@ static struct hole_facts facts_of(const struct partition *partition)
                                .may_lack_entries = holes->has_gap,
                                .lacks_batches = holes->needs_peers || partition->is_bypass_missing,
                                .is_patched = holes->is_patched,
-                               .holds_node_state = partition_holds_node_state(partition),
+                               .holds_node_state = partition->holds_node_state,
                                .is_metadata = partition->is_metadata};
 }
 

@@ -287,7 +287,9 @@ static struct partition *partition_alloc(struct shard *shard, const struct log_s
     memcpy(partition->name, state->name, sizeof partition->name);
     partition->options = (struct partition_options){.is_cached = true};
     partition->is_replicated = state->is_replicated;
-    partition->is_metadata = flush_log_is_metadata(shard, state->name);
+    enum own_topic topic = dir_own_topic(shard->dir, state->name);
+    partition->holds_node_state = topic != OWN_TOPIC_NONE;
+    partition->is_metadata = own_topic_is_metadata(topic);
     partition->epoch = state->promised_epoch;
     partition->epoch_durable = state->promised_epoch;
     partition->entry_number = state->entry_number;
@@ -440,8 +442,8 @@ static bool dir_recreate(const struct log_load *load)
     }
     /* Do not recreate the only copy of the cluster metadata unless the WAL has all of it. The node
      * could serve nothing with a part of it, so let startup fail instead. */
-    if (strcmp(load->state.name, "__meta-0") == 0 && is_only_copy(load->shard, &load->state) &&
-        !wal_has_whole_log(load)) {
+    if (dir_own_topic(data_dir, load->state.name) == OWN_TOPIC_METADATA &&
+        is_only_copy(load->shard, &load->state) && !wal_has_whole_log(load)) {
         return false;
     }
     return io_create_dir(io, dir) == 0 && io_dir_sync(io, data_dir->path, NULL) == PYR_OK;
@@ -496,7 +498,9 @@ static enum pyr_err mirror_recover(struct partition *partition,
                                              .digest = state->digest},
                                      .tail = state->tail};
 
-    if (state->is_inline || !mirror_covers_log(state->name)) {
+    /* Go by the name alone. Version 0.4.0 also mirrored an embedded log with such a name, whose
+     * copies must not go stale. */
+    if (state->is_inline || own_topic_by_log_name(state->name) == OWN_TOPIC_NONE) {
         return PYR_OK;
     }
     dir_path(load->shard->dir, state->name, dir);
@@ -612,7 +616,7 @@ static enum pyr_err load_partition(struct log_load *load)
     /* Some logs keep a second copy of their segments on the local disk. Resume writing that copy
      * now, because a flush may run before the replica opens and decides whether the copy is still
      * needed. */
-    if (has_copies || (partition->offset_end == 0 && mirror_covers_log(state->name))) {
+    if (has_copies || (partition->offset_end == 0 && partition->holds_node_state)) {
         segment_mirror_resume(partition->segments);
     }
     partition->assignment_epoch =

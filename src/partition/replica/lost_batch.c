@@ -16,7 +16,7 @@ enum pyr_err lost_batch_append(struct replica *replica, struct pyr_error *reterr
     if (end.offset <= partition->offset_end) {
         return PYR_OK;
     }
-    if (partition_holds_node_state(partition)) {
+    if (partition->holds_node_state) {
         /* An internal topic gets no placeholder for its lost records. The cluster can keep running
          * on an older state of such a topic, but not on a log with unreadable offsets. */
         replica->counts.lost_ends++;

@@ -14,20 +14,6 @@ struct mirror_check {
     struct segment_mirror_job files;
 };
 
-bool mirror_covers_log(const char *name)
-{
-    static const char *const topics[] = {"__meta", "__offsets", "__schemas", "__transaction_state"};
-
-    const char *dash = name[0] == '_' ? strrchr(name, '-') : NULL;
-    for (size_t index = 0; dash && index < COUNT_OF(topics); index++) {
-        const struct bytes topic = {(const uint8_t *)name, (size_t)(dash - name)};
-        if (bytes_equal(topic, bytes_of_text(topics[index]))) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static void mirror_check_run(struct io_job *job)
 {
     struct mirror_check *check = job->ctx;
@@ -73,7 +59,7 @@ void mirror_step(struct replica *replica)
     struct partition *partition = replica->partition;
     struct replica_mirror *mirror = &replica->mirror;
 
-    if (mirror_covers_log(partition->name)) {
+    if (partition->holds_node_state) {
         segment_mirror_set(partition->segments, replica->consensus.set.member_count == 1);
     }
     if (replica_now_ns(replica) < mirror_due_ns(replica)) {

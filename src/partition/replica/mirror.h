@@ -26,10 +26,6 @@ struct replica_mirror {
     bool has_checked_damage;
 };
 
-/** Return whether the log @name belongs to an internal topic whose segments are stored twice while
- * it has only one voter. Thread-safe. */
-bool mirror_covers_log(const char *name);
-
 /** Keep a second local copy of the segments if the log is an internal one with a single voter, and
  * stop doing so otherwise. Also start the next check of the segment files, if one is due. */
 void mirror_step(struct replica *replica);

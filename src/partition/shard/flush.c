@@ -108,12 +108,6 @@ static void shard_flush_timer(struct shard *shard)
 
 /* -- Immediate flushes -- */
 
-bool flush_log_is_metadata(const struct shard *shard, const char *name)
-{
-    return shard->dir->is_node &&
-           (strcmp(name, "__meta-0") == 0 || strcmp(name, "__schemas-0") == 0);
-}
-
 static bool cannot_flush(const struct shard *shard)
 {
     return shard->is_disk_full || shard->flush.shortage_count > 0;

@@ -18,7 +18,7 @@ bool inline_is_allowed(const struct shard *shard,
 {
     uint32_t from = shard->options.inline_from;
     return options->is_replicated && from > 0 && shard->partition_count + 1 >= from &&
-           !flush_log_is_metadata(shard, name) &&
+           !own_topic_is_metadata(dir_own_topic(shard->dir, name)) &&
            shard->inline_logs.count + shard->creating_inline_count <
                shard->options.cache_bytes_max / CACHE_SHARE / BLOCK_BYTES;
 }

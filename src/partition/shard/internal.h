@@ -438,10 +438,6 @@ uint64_t shard_waiting_ns(const struct shard *shard);
 /** Add @partition to the shard's list of logs with unflushed data. */
 void shard_dirty(struct shard *shard, struct partition *partition);
 
-/** Return whether @name is the log of a node's cluster metadata (topics, users and ACLs) or of its
- * schemas. */
-bool flush_log_is_metadata(const struct shard *shard, const char *name);
-
 /** Return whether each committed batch of @partition is flushed and synced at once, so that it does
  * not depend on the WAL alone. */
 static inline bool flush_is_immediate(const struct partition *partition)
@@ -652,12 +648,6 @@ MUST_CHECK enum pyr_err flush_sync_now(struct shard *shard,
 /** During recovery, flush and sync all logs, and start the WAL over with a checkpoint of them
  * (wal_renew()). Blocks. */
 MUST_CHECK enum pyr_err checkpoint_renew_wal(struct shard *shard, struct pyr_error *reterr);
-
-/** Return whether @partition belongs to one of a node's internal topics. */
-static inline bool partition_holds_node_state(const struct partition *partition)
-{
-    return partition->shard->dir->is_node && strncmp(partition->name, "__", 2) == 0;
-}
 
 /** Fill in the fields of the WAL @entry that describe @partition, such as the log id and the log
  * end. This does not set the entry's number. */

@@ -364,9 +364,10 @@ struct partition {
     uint32_t assignment_epoch;
     struct partition_options options;
     struct segment_log *segments;
-    bool is_replicated; /* Consensus decides the commit offset. This is fixed at creation. */
-    bool is_metadata;   /* True for the log of the cluster metadata or of the schema registry. */
-    bool is_open;       /* A caller holds an open handle to this log. */
+    bool is_replicated;    /* Consensus decides the commit offset. This is fixed at creation. */
+    bool holds_node_state; /* The log belongs to one of a node's own topics (base/own_topics.h). */
+    bool is_metadata;      /* That topic is the cluster metadata or the schema registry. */
+    bool is_open;          /* A caller holds an open handle to this log. */
     /* The file partition.metadata was corrupt, and was rewritten when the log was opened. */
     bool is_metadata_repaired;
     bool has_lost_dir; /* The directory was missing, and startup recreated it. */

@@ -286,7 +286,7 @@ static void topic_fill(struct kafka_call *call,
 
     row->name = kafka_copy(call, view_kafka_name(topic->name));
     memcpy(row->topic_id.value, topic->topic.id.value, TOPIC_ID_BYTES);
-    row->is_internal = cluster_topic_follows_cluster(topic->name);
+    row->is_internal = topic_is_own(topic->name);
     if (((const struct lookup *)call->state)->with_operations) {
         row->topic_authorized_operations =
             (int32_t)session_operations(call->session, ACL_TOPIC, topic->name);
@@ -316,10 +316,9 @@ static int16_t missing_error(const struct metadata_view *view, const struct want
         return wanted->error;
     }
     /* Clients cannot create Kafka's internal topics, such as __share_group_state. But tools ask
-     * whether they exist, so report a missing "__" topic as unknown, not as an invalid name. */
-    bool is_reserved =
-        wanted->name.data && wanted->name.count >= 2 && memcmp(wanted->name.data, "__", 2) == 0;
-    if (wanted->name.data && !is_reserved && !is_creatable(wanted->name)) {
+     * whether they exist, so report a missing one as unknown, not as an invalid name. */
+    if (wanted->name.data && !cluster_topic_is_internal(wanted->name) &&
+        !is_creatable(wanted->name)) {
         return KAFKA_INVALID_TOPIC_EXCEPTION;
     }
     if (!view->is_current || wanted->is_new) {

@@ -704,6 +704,24 @@ TEST(loss, an_inline_log_does_not_vanish_with_the_wal)
     cluster_sim_destroy(fixture.cluster);
 }
 
+/* Debezium creates such topics. Only the node's own logs continue without a gap. */
+TEST(loss, a_users_topic_gets_a_gap_whatever_its_name)
+{
+    static const char *const topics[] = {"__x", "__offsets-1"};
+
+    for (size_t index = 0; index < COUNT_OF(topics); index++) {
+        struct fixture fixture;
+        fixture_start(&fixture, topics[index], (struct sim_settings){0});
+        fixture_produce(&fixture, 1);
+
+        fixture_lose_wal(&fixture);
+
+        CHECK(strstr(fixture.message, topics[index]));
+        CHECK(fixture_accept_loss(&fixture) > 0);
+        cluster_sim_destroy(fixture.cluster);
+    }
+}
+
 TEST(loss, a_lookup_by_time_does_not_pass_records_that_the_wal_has_lost)
 {
     struct fixture fixture;
