@@ -137,6 +137,9 @@ static const char *errno_advice(int errnum)
     if (errnum == EMFILE) {
         return "; raise the limit (ulimit -n, or LimitNOFILE in systemd)";
     }
+    if (errnum == ENODATA || errnum == EILSEQ) { /* Their texts do not suggest a disk. */
+        return "; the disk may have a bad sector";
+    }
     return errnum == ENFILE ? "; raise the limit (sysctl fs.file-max)" : "";
 }
 

@@ -198,5 +198,55 @@ int io_write_whole(struct io *io,
 
 bool io_error_is_damage(int error)
 {
-    return error == EIO || error == EBADMSG || error == EUCLEAN || error == ENODATA;
+    return error == EIO || error == ENODATA || error == EILSEQ || error == EBADMSG ||
+           error == EUCLEAN;
+}
+
+int io_read_around_damage(struct io_file *file,
+                          struct bytes_mut span,
+                          int64_t position,
+                          uint32_t bad_count_max,
+                          struct io_salvage *ret_salvage)
+{
+    ASSERT(position >= 0);
+
+    uint8_t *block = io_alloc(file->io, BLOCK_BYTES, BLOCK_BYTES);
+    if (!block) {
+        return ENOMEM;
+    }
+    struct io_salvage salvage = {0};
+    int result = 0;
+    memset(span.data, 0, span.count);
+    while (salvage.count < span.count) {
+        int64_t at = position + (int64_t)salvage.count;
+        size_t skipped = (size_t)(at % BLOCK_BYTES);
+        size_t wanted = MIN(BLOCK_BYTES - skipped, span.count - salvage.count);
+        size_t got = 0;
+
+        int error = io_read_whole(file->io, file, (struct bytes_mut){block, BLOCK_BYTES},
+                                  at - (int64_t)skipped, &got);
+        if (io_error_is_damage(error)) {
+            if (salvage.bad_count == bad_count_max) {
+                salvage.stop_error = error;
+                break;
+            }
+            salvage.bad_count++;
+            salvage.count += wanted;
+            continue;
+        }
+        if (error != 0) {
+            result = error;
+            goto done;
+        }
+        size_t count = got > skipped ? MIN(got - skipped, wanted) : 0;
+        memcpy(span.data + salvage.count, block + skipped, count);
+        salvage.count += count;
+        if (count < wanted) {
+            break; /* The file ends here. */
+        }
+    }
+    *ret_salvage = salvage;
+done:
+    io_free(file->io, block);
+    return result;
 }

@@ -50,7 +50,18 @@ void io_transfer_start(struct io_loop *loop, struct io_transfer *transfer);
 /** Perform @transfer on the calling thread, and set its results. Does not call `complete`. */
 void io_transfer_run(struct io_transfer *transfer);
 
-/** Return whether a read failed with @error because the disk or the file system is damaged. */
+/**
+ * Return whether an operation failed with @error because a block is damaged. Never compare an error
+ * with EIO instead, because Linux uses five:
+ *
+ *   ENODATA           a medium error, such as a bad sector
+ *   EILSEQ            the device's end-to-end checksum does not match
+ *   EBADMSG, EUCLEAN  the metadata of ext4 or XFS has a wrong checksum, or makes no sense
+ *   EIO               any other failure of the device, and a wrong checksum of data on Btrfs
+ *
+ * A buffered read turns them all into EIO. Direct I/O passes them on, and so can a buffered write
+ * that must first read the rest of its block.
+ */
 bool io_error_is_damage(int error);
 
 /** Read into all of @span at @position, blocking. *@ret_count is short only at the file's end.
@@ -66,6 +77,27 @@ MUST_CHECK int io_read_exact(struct io *io,
                              struct io_file *file,
                              struct bytes_mut span,
                              int64_t position);
+
+/* The result of io_read_around_damage(). */
+struct io_salvage {
+    size_t count; /* Bytes up to the end of the file, or to the block that stopped the read. */
+    uint32_t bad_count; /* Unreadable blocks that were passed. */
+    int stop_error;     /* The error of the block that stopped the read, or 0. */
+};
+
+/**
+ * Read @span at @position block by block, after a larger read has met damage. Pass up to
+ * @bad_count_max unreadable blocks, and stop at the next one. All of @span that was not read
+ * becomes zeros. Return 0, or an errno value that does not mean damage. Blocks.
+ *
+ * Neither @span nor @position has to be aligned. Open @file for direct I/O if possible, because the
+ * page cache fails all blocks of a folio together, which can be megabytes.
+ */
+MUST_CHECK int io_read_around_damage(struct io_file *file,
+                                     struct bytes_mut span,
+                                     int64_t position,
+                                     uint32_t bad_count_max,
+                                     struct io_salvage *ret_salvage);
 
 /* A range of a file that a read did not find in the page cache. */
 struct io_miss {

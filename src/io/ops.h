@@ -8,7 +8,8 @@
  *
  * Each function's comment gives its calling thread, whether it blocks, whether it is idempotent,
  * and its errors. "blocking" means: any thread, may block, never on the hot path, returns 0 or an
- * errno value, and leaves out-parameters untouched on failure.
+ * errno value, and leaves out-parameters untouched on failure. EIO stands for every error that
+ * io_error_is_damage() accepts.
  */
 #pragma once
 

@@ -78,7 +78,8 @@ static bool plan_write_back(struct data_writer *writer, struct io_transfer *tran
 /* Return whether `tail` can help with @errnum from a read or write of the block at @position. */
 static bool tail_may_help(const struct data_writer *writer, int64_t position, int errnum)
 {
-    return errnum == EIO && writer->tail && position == writer->tail_end && !writer->has_rewritten;
+    return io_error_is_damage(errnum) && writer->tail && position == writer->tail_end &&
+           !writer->has_rewritten;
 }
 
 /* Copy the next @count bytes to the buffer, complete their blocks, and describe the write. */

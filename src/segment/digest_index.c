@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "segment/digest_index.h"
 
-#include <errno.h>
-
 #include "base/assert.h"
 #include "io/full_io.h"
 
@@ -27,27 +25,6 @@ struct block {
     uint32_t count;
 };
 
-/* Fill @span from @position of the index, with zeros in place of unreadable blocks. */
-static int read_around_bad_sectors(const struct digest_index *points,
-                                   struct bytes_mut span,
-                                   int64_t position)
-{
-    for (size_t done = 0; done < span.count;) {
-        int64_t at = position + (int64_t)done;
-        size_t count = MIN((size_t)(BLOCK_BYTES - (at % BLOCK_BYTES)), span.count - done);
-        const struct bytes_mut part = {span.data + done, count};
-
-        int errnum = io_read_exact(points->io, points->digest, part, at);
-        if (io_error_is_damage(errnum)) {
-            memset(part.data, 0, part.count);
-        } else if (errnum != 0) {
-            return errnum;
-        }
-        done += count;
-    }
-    return 0;
-}
-
 static enum pyr_err read_block(const struct digest_index *points,
                                uint32_t first,
                                uint32_t count,
@@ -61,8 +38,9 @@ static enum pyr_err read_block(const struct digest_index *points,
     struct bytes_mut span = {block->data, (size_t)count * DIGEST_ENTRY_BYTES};
     int errnum = io_read_or_miss(points->io, points->digest, span, digest_entry_position(first),
                                  points->miss, &bytes);
-    if (errnum == EIO && points->is_irreparable) {
-        errnum = read_around_bad_sectors(points, span, digest_entry_position(first));
+    if (io_error_is_damage(errnum) && points->is_irreparable) {
+        errnum = io_read_around_damage(points->digest, span, digest_entry_position(first),
+                                       UINT32_MAX, &(struct io_salvage){0});
         bytes = span.count;
     }
     TRY(err_check_errno(reterr, errnum, "read %020lld.digest",

@@ -38,29 +38,6 @@ void direct_reader_close(struct direct_reader *reader, struct io *io)
     reader->file = NULL;
 }
 
-/* After a read of @span at @position has failed, read it block by block, and end the file before
- * the first block that fails. Returns EIO if none does. */
-static int read_until_bad_block(struct direct_reader *reader,
-                                struct io *io,
-                                struct bytes_mut span,
-                                int64_t position,
-                                size_t *ret_count)
-{
-    for (size_t done = 0; done < span.count; done += BLOCK_BYTES) {
-        const struct bytes_mut block = {span.data + done, BLOCK_BYTES};
-        size_t got = 0;
-        int errnum = io_read_whole(io, reader->file, block, position + (int64_t)done, &got);
-        if (errnum == EIO) {
-            reader->position_end = position + (int64_t)done;
-            reader->has_bad_block = true;
-            *ret_count = done;
-            return 0;
-        }
-        TRY_ERRNO(errnum);
-    }
-    return EIO;
-}
-
 /* Fill the buffer, starting at the block that contains @position. */
 static int fill_buffer(struct direct_reader *reader, struct io *io, int64_t position)
 {
@@ -71,8 +48,17 @@ static int fill_buffer(struct direct_reader *reader, struct io *io, int64_t posi
     size_t got = 0;
     reader->count = 0;
     int errnum = io_read_whole(io, reader->file, span, (int64_t)first, &got);
-    if (errnum == EIO) {
-        errnum = read_until_bad_block(reader, io, span, (int64_t)first, &got);
+    if (io_error_is_damage(errnum)) {
+        /* Let the file end before its first bad block. If the damage does not show again, the
+         * error stands, because the disk is not reliable. */
+        struct io_salvage salvage;
+        TRY_ERRNO(io_read_around_damage(reader->file, span, (int64_t)first, 0, &salvage));
+        if (salvage.stop_error != 0) {
+            got = salvage.count;
+            reader->position_end = (int64_t)(first + got);
+            reader->has_bad_block = true;
+            errnum = 0;
+        }
     }
     TRY_ERRNO(errnum);
     uint64_t true_bytes = (uint64_t)reader->position_end - first;

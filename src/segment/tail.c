@@ -119,8 +119,8 @@ bool segment_tail_rewrite(struct io *io, struct io_file *file, int64_t end, cons
     int64_t position = end - (int64_t)used;
     size_t count = 0;
 
-    if (used == 0 ||
-        io_read_whole(io, file, (struct bytes_mut){block, used}, position, &count) != EIO) {
+    if (used == 0 || !io_error_is_damage(io_read_whole(io, file, (struct bytes_mut){block, used},
+                                                       position, &count))) {
         return false; /* SEG-19 */
     }
     memcpy(block, tail, used);

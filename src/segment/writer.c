@@ -57,7 +57,7 @@ static bool rewrite_bad_tail(struct segment_writer *writer,
                              int errnum)
 {
     bool is_rewritten =
-        errnum == EIO && writer->tails &&
+        io_error_is_damage(errnum) && writer->tails &&
         segment_tail_rewrite(writer->io, writer->files[kind], end, writer->tails->blocks[kind]);
 
     writer->has_rewritten |= is_rewritten;

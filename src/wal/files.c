@@ -168,24 +168,28 @@ static void length_check(const struct wal_files *files, struct wal_file *file, u
     file->bytes = usable;
 }
 
-int wal_files_read_block(const struct wal_files *files,
-                         const struct wal_file *file,
-                         int64_t position,
-                         uint8_t block[BLOCK_BYTES],
-                         bool *ret_is_lost)
+int wal_files_salvage(const struct wal_files *files,
+                      const struct wal_file *file,
+                      int64_t position,
+                      struct bytes_mut span,
+                      bool *ret_is_lost)
 {
-    bool is_cut = file->bytes_cut > 0 && (uint64_t)position >= file->bytes - file->bytes_cut;
-    int error = EIO;
-    if (!is_cut) {
-        error =
-            io_read_exact(files->io, file->file, (struct bytes_mut){block, BLOCK_BYTES}, position);
+    struct bytes_mut present = span;
+    struct io_salvage salvage;
+
+    if (file->bytes_cut > 0) {
+        int64_t left = (int64_t)(file->bytes - file->bytes_cut) - position;
+        present.count = MIN((size_t)MAX(left, 0), span.count);
     }
-    *ret_is_lost = io_error_is_damage(error);
-    if (!*ret_is_lost) {
-        return error;
+    TRY_ERRNO(io_read_around_damage(file->file, present, position, WAL_BAD_BLOCKS_MAX, &salvage));
+    TRY_ERRNO(salvage.stop_error);
+    /* A block in which the file ends counts as lost too. */
+    size_t whole = (size_t)align_down(salvage.count, BLOCK_BYTES);
+    memset(span.data + whole, 0, span.count - whole);
+    *ret_is_lost = salvage.bad_count > 0 || whole < span.count;
+    if (*ret_is_lost) {
+        wal_files_mark_damaged(files, file);
     }
-    memset(block, 0, BLOCK_BYTES);
-    wal_files_mark_damaged(files, file);
     return 0;
 }
 
@@ -204,7 +208,8 @@ static enum pyr_err file_examine(struct wal_files *files,
     int64_t readable_count = 0;
     for (int64_t at = 0; at < EXAMINED_BYTES; at += BLOCK_BYTES) {
         bool is_lost = false;
-        error = wal_files_read_block(files, file, at, blocks + at, &is_lost);
+        error = wal_files_salvage(files, file, at, (struct bytes_mut){blocks + at, BLOCK_BYTES},
+                                  &is_lost);
         TRY(err_check_errno(reterr, error, "cannot read the headers of '%s'", path));
         readable_count += is_lost ? 0 : 1;
     }

@@ -109,13 +109,14 @@ MUST_CHECK enum pyr_err wal_files_open(struct wal_files *files,
 /** Close all files. Accepts a zeroed @files. */
 void wal_files_close(struct wal_files *files);
 
-/** Read the block at @position of @file. If it is unreadable or cut off, fill @block with zeros and
- * set *@ret_is_lost. Return 0 or an errno value. Blocks. */
-MUST_CHECK int wal_files_read_block(const struct wal_files *files,
-                                    const struct wal_file *file,
-                                    int64_t position,
-                                    uint8_t block[BLOCK_BYTES],
-                                    bool *ret_is_lost);
+/** Read @span at @position of @file, with zeros for the blocks that are unreadable or cut off.
+ * *@ret_is_lost says whether there are any. Return 0 or an errno value; more than
+ * WAL_BAD_BLOCKS_MAX unreadable blocks are an error. Blocks. */
+MUST_CHECK int wal_files_salvage(const struct wal_files *files,
+                                 const struct wal_file *file,
+                                 int64_t position,
+                                 struct bytes_mut span,
+                                 bool *ret_is_lost);
 
 /** Mark @file, which is a row of @files, as damaged. */
 static inline void wal_files_mark_damaged(const struct wal_files *files,

@@ -413,9 +413,10 @@ static enum pyr_err blocks_are_lost(struct wal_replay *replay,
     if (!block) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading '%s'", files->dir);
     }
-    int error = wal_files_read_block(files, file, position, block, ret_is_lost);
+    const struct bytes_mut span = {block, BLOCK_BYTES};
+    int error = wal_files_salvage(files, file, position, span, ret_is_lost);
     if (error == 0 && *ret_is_lost) {
-        error = wal_files_read_block(files, file, position + BLOCK_BYTES, block, ret_is_lost);
+        error = wal_files_salvage(files, file, position + BLOCK_BYTES, span, ret_is_lost);
     }
     io_free(files->io, block);
     return err_check_errno(reterr, error, "cannot read a WAL file in '%s'", files->dir);

@@ -283,25 +283,17 @@ void wal_window_allow_cache(struct wal_window *window)
 static int piece_salvage(const struct wal_files *files, const struct wal_piece *piece)
 {
     const struct wal_file *file = piece->file;
-    uint32_t bad_count = 0;
+    const struct bytes_mut block = {piece->span.data, BLOCK_BYTES};
     bool is_lost = true;
 
     /* If no header can be read either, the device has failed, and the data may still be intact. */
     for (int64_t at = 0; at <= WAL_FILE_DATA_POSITION && is_lost; at += BLOCK_BYTES) {
-        TRY_ERRNO(wal_files_read_block(files, file, at, piece->span.data, &is_lost));
+        TRY_ERRNO(wal_files_salvage(files, file, at, block, &is_lost));
     }
     if (is_lost) {
         return piece->error;
     }
-    for (size_t done = 0; done < piece->span.count; done += BLOCK_BYTES) {
-        int64_t at = piece->position + (int64_t)done;
-        TRY_ERRNO(wal_files_read_block(files, file, at, piece->span.data + done, &is_lost));
-        bad_count += is_lost && (uint64_t)at < file->bytes - file->bytes_cut ? 1 : 0;
-        if (bad_count > WAL_BAD_BLOCKS_MAX) {
-            return piece->error;
-        }
-    }
-    return 0;
+    return wal_files_salvage(files, file, piece->position, piece->span, &is_lost);
 }
 
 /* Keep the buffered data from @position on, and read until @bytes are available. */

@@ -32,7 +32,7 @@ static void work_tail_read(struct work *work)
     size_t count = 0;
     struct bytes_mut span = {work->tail, work->tail_bytes};
     work->tail_error = io_path_read(sync->io, path, span, position, &count);
-    if (work->tail_error == EIO && sync->count > 0) {
+    if (io_error_is_damage(work->tail_error) && sync->count > 0) {
         memcpy(work->tail, sync->tail, work->tail_bytes);
         work->is_tail_unreadable = true;
         work->tail_error = 0;

@@ -33,35 +33,6 @@ struct interval {
 
 /* -- Loading -- */
 
-/* Fill @span from @position of @file, whose blocks are read one by one. */
-static int read_each_block(struct io *io,
-                           struct io_file *file,
-                           struct bytes_mut span,
-                           int64_t position)
-{
-    uint8_t *block = io_alloc(io, BLOCK_BYTES, BLOCK_BYTES);
-    int errnum = block ? 0 : ENOMEM;
-
-    for (size_t done = 0; errnum == 0 && done < span.count;) {
-        int64_t at = position + (int64_t)done;
-        size_t skipped = (size_t)(at % BLOCK_BYTES);
-        size_t count = MIN(BLOCK_BYTES - skipped, span.count - done);
-        size_t got = 0;
-
-        errnum = io_read_whole(io, file, (struct bytes_mut){block, BLOCK_BYTES},
-                               at - (int64_t)skipped, &got);
-        if (errnum == EIO) {
-            errnum = 0;
-            got = 0;
-        }
-        memset(block + got, 0, BLOCK_BYTES - got);
-        memcpy(span.data + done, block + skipped, count);
-        done += count;
-    }
-    io_free(io, block);
-    return errnum;
-}
-
 /* Allocate *@ret_data, and fill it with the .log from @position to @position_end. What is missing
  * or unreadable becomes zeros. */
 static enum pyr_err load_range(const struct segment_view *view,
@@ -79,12 +50,12 @@ static enum pyr_err load_range(const struct segment_view *view,
     const struct bytes_mut data = {io_alloc(io, position_end - position, 1),
                                    position_end - position};
     int errnum = data.data ? io_read_whole(io, view->handle->log, data, position, &count) : ENOMEM;
-    if (errnum == EIO) {
-        /* The page cache fails all blocks of a folio together, which can be megabytes. */
+    if (io_error_is_damage(errnum)) {
         struct io_file *file = NULL;
         errnum = io_open(io, path, IO_OPEN_READ | IO_OPEN_DIRECT, &file);
         if (errnum == 0 || errnum == EINVAL) {
-            errnum = read_each_block(io, file ? file : view->handle->log, data, position);
+            errnum = io_read_around_damage(file ? file : view->handle->log, data, position,
+                                           UINT32_MAX, &(struct io_salvage){0});
         }
         io_close(io, file);
     }

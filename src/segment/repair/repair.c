@@ -30,8 +30,8 @@ static bool splits_bad_block(const struct segment_view *view, uint32_t position)
     size_t count = 0;
 
     return position % BLOCK_BYTES != 0 &&
-           io_read_whole(view->io, view->handle->log, (struct bytes_mut){&byte, 1}, position - 1,
-                         &count) == EIO;
+           io_error_is_damage(io_read_whole(view->io, view->handle->log,
+                                            (struct bytes_mut){&byte, 1}, position - 1, &count));
 }
 
 /* Move both ends of @repair out of unreadable blocks, but not past the segment's end. The steps

@@ -30,18 +30,12 @@ static int salvage_read_chunk(struct salvage *salvage,
     size_t got = 0;
 
     int errnum = io_read_whole(salvage->io, file, whole, position, &got);
-    if (errnum != EIO) {
+    if (!io_error_is_damage(errnum)) {
         return errnum;
     }
-    for (size_t done = 0; done < count; done += BLOCK_BYTES) {
-        const struct bytes_mut block = {salvage->chunk + done, BLOCK_BYTES};
-        errnum = io_read_whole(salvage->io, file, block, position + (int64_t)done, &got);
-        TRY_ERRNO(errnum == EIO ? 0 : errnum);
-        if (errnum == EIO) {
-            memset(block.data, 0, block.count);
-            salvage->bad_bytes += BLOCK_BYTES;
-        }
-    }
+    struct io_salvage found;
+    TRY_ERRNO(io_read_around_damage(file, whole, position, UINT32_MAX, &found));
+    salvage->bad_bytes += (int64_t)found.bad_count * BLOCK_BYTES;
     return 0;
 }
 

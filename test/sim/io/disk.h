@@ -87,8 +87,9 @@ bool sim_disk_poke(struct sim_disk *disk, const char *path, int64_t position, st
  * Put a bad sector into the block at byte @position of @path. Return false if there is no such
  * byte. A file has at most one bad sector, which survives crashes.
  *
- * Reading the block fails with EIO. So does writing a part of it or truncating the file within it,
- * because a file system reads the block first. Writing the whole block heals it, as on a disk that
+ * Reading the block fails. So does writing a part of it or truncating the file within it, because a
+ * file system reads the block first. A buffered read gets EIO, and the other operations get each of
+ * Linux's errors for a bad block in turn. Writing the whole block heals it, as on a disk that
  * remaps sectors. Mappings are not affected.
  */
 bool sim_disk_break_sector(struct sim_disk *disk, const char *path, int64_t position);

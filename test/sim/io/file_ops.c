@@ -131,6 +131,15 @@ size_t sim_short_count(struct sim *sim, size_t count)
     return count > 1 ? 1 + sim_random_below(&sim->fault_random, (uint32_t)count - 1) : count;
 }
 
+/* Return the error of an operation that meets a bad sector. A buffered read always gets EIO. The
+ * others get each error that Linux has for a bad block, in turn. */
+static int bad_sector_error(struct sim *sim, bool is_buffered_read)
+{
+    static const int errors[] = {ENODATA, EILSEQ, EBADMSG, EUCLEAN, EIO};
+
+    return is_buffered_read ? EIO : errors[sim->bad_sector_errors++ % COUNT_OF(errors)];
+}
+
 int sim_transfer_check(struct sim *sim,
                        struct sim_file *file,
                        bool is_write,
@@ -147,7 +156,7 @@ int sim_transfer_check(struct sim *sim,
         return EINVAL;
     }
     if (disk_reads_bad_sector(sim->disk, file->number, is_write, position, span.count)) {
-        return EIO;
+        return bad_sector_error(sim, !is_write && (file->flags & IO_OPEN_DIRECT) == 0);
     }
     *ret_count = span.count;
     if (is_write && span.count > 0) {
@@ -364,7 +373,7 @@ int sim_file_truncate(struct io *io, struct io_file *base, int64_t bytes)
 
     bool zeroes_rest = bytes % BLOCK_BYTES != 0 && bytes < disk_bytes(sim->disk, file->number);
     if (zeroes_rest && disk_reads_bad_sector(sim->disk, file->number, false, bytes, 1)) {
-        return EIO;
+        return bad_sector_error(sim, false);
     }
     disk_set_bytes(sim->disk, file->number, bytes);
     sim_mappings_refresh(sim, file->number, bytes, SIZE_MAX);

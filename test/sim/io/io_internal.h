@@ -52,6 +52,7 @@ struct sim {
     int64_t wall_step_ms;
     uint64_t slept_ns;
     uint64_t drop_count;
+    uint64_t bad_sector_errors; /* How many have been returned, other than to buffered reads. */
     bool is_cold;
     const char *stale_name; /* See sim_set_stale(). */
 

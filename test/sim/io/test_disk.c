@@ -469,11 +469,44 @@ TEST(sim_fault, only_a_write_of_the_whole_block_heals_a_bad_sector)
 
     CHECK_INT(io_read_exact(io, fixture.file, byte, BLOCK_BYTES - 1), 0);
     CHECK_INT(io_read_exact(io, fixture.file, byte, BLOCK_BYTES), EIO);
-    CHECK_INT(io_truncate(io, fixture.file, BLOCK_BYTES + 1), EIO);
+    CHECK_INT(io_truncate(io, fixture.file, BLOCK_BYTES + 1), ENODATA);
     const struct bytes block = {data, BLOCK_BYTES};
-    CHECK_INT(io_write_whole(io, fixture.file, block, BLOCK_BYTES - 1, false), EIO);
+    CHECK_INT(io_write_whole(io, fixture.file, block, BLOCK_BYTES - 1, false), EILSEQ);
     CHECK_INT(io_write_whole(io, fixture.file, block, BLOCK_BYTES, false), 0);
     CHECK_INT(io_read_exact(io, fixture.file, byte, BLOCK_BYTES), 0);
+    fixture_destroy(&fixture);
+}
+
+TEST(io_read_around_damage, passes_a_bad_block_with_any_error_or_stops_there)
+{
+    enum { FILE_BYTES = (3 * BLOCK_BYTES) + 100, START = 10, ERROR_KINDS = 5 };
+
+    static uint8_t data[4 * BLOCK_BYTES];
+    const struct bytes_mut span = {data, sizeof data};
+    struct fixture fixture = fixture_create();
+    struct io_file *direct = NULL;
+    struct io_salvage salvage;
+    memset(data, 'x', sizeof data);
+    CHECK_INT(io_write_whole(fixture.io, fixture.file, (struct bytes){data, FILE_BYTES}, 0, true),
+              0);
+    CHECK(sim_disk_break_sector(fixture.disk, "/a", BLOCK_BYTES));
+    CHECK_INT(io_open(fixture.io, "/a", IO_OPEN_READ | IO_OPEN_DIRECT, &direct), 0);
+
+    for (int round = 0; round < ERROR_KINDS; round++) {
+        memset(data, '?', sizeof data);
+        CHECK_INT(io_read_around_damage(direct, span, START, 1, &salvage), 0);
+
+        CHECK_INT(salvage.count, FILE_BYTES - START);
+        CHECK_INT(salvage.bad_count, 1);
+        for (size_t at = START; at < sizeof data + START; at++) {
+            bool is_readable = at < FILE_BYTES && at / BLOCK_BYTES != 1;
+            CHECK_INT(data[at - START], is_readable ? 'x' : 0);
+        }
+    }
+    CHECK_INT(io_read_around_damage(direct, span, START, 0, &salvage), 0);
+    CHECK_INT(salvage.count, BLOCK_BYTES - START);
+    CHECK_INT(salvage.stop_error, ENODATA);
+    io_close(fixture.io, direct);
     fixture_destroy(&fixture);
 }
 
