@@ -136,6 +136,7 @@ static enum pyr_err shard_start(struct shard *shard,
         segment_memory_update(at);
     }
     shard->files.recreates_files = shard->dir->is_node;
+    shard->files.has_old_clocks = dir_predates_expiry_clock(shard->dir);
     return wal_start(shard->wal, reterr);
 }
 

@@ -57,6 +57,7 @@ struct file_cache {
     uint64_t lent_max;    /* Further buffers are only as large as their appends. */
     bool recreates_files; /* The owner runs the jobs of segment/repair/recreate.h for its logs. */
     bool has_lost_files;  /* One of those logs has requested them. */
+    bool has_old_clocks;  /* Version 0.3.0 or earlier may have written some of the segments. */
 };
 
 struct segment_handle_options {

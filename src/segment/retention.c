@@ -30,19 +30,21 @@ static int64_t first_clock_ms(const struct segment_log *log)
     return INT64_MAX;
 }
 
-/* Return the time from which the age of a segment counts: normally @clock_ms, the log's clock when
- * it was written. But in an embedded store of version 0.3.0, that clock fell behind with each
- * downtime. Only the records' timestamps then show that they are young. Those after @now_ms are
- * ignored, so a producer cannot keep a segment for much more than twice the retention time. */
-static int64_t written_ms(struct io *io,
+/* Return the time from which the age of a segment counts, which is @clock_ms, the log's clock when
+ * it was written.
+ *
+ * The exception is an embedded store that version 0.3.0 or earlier has created. Its clock fell
+ * behind with each downtime, so only the records' timestamps show that they are young. Those after
+ * @now_ms are ignored. */
+static int64_t written_ms(const struct segment_log *log,
                           const struct segment_info *info,
                           int64_t clock_ms,
                           int64_t now_ms)
 {
-    if (info->end.timestamp_max <= clock_ms) {
+    if (!log->files->has_old_clocks || info->end.timestamp_max <= clock_ms) {
         return clock_ms;
     }
-    int64_t skew_ms = expiry_clock_skew_ms(io);
+    int64_t skew_ms = expiry_clock_skew_ms(log->io);
     int64_t newest_ms = info->end.timestamp_max - MAX(skew_ms, 0);
     bool was_behind = newest_ms > clock_ms && newest_ms - clock_ms > CLOCK_STEP_MS_MAX;
     return was_behind && newest_ms - CLOCK_STEP_MS_MAX <= now_ms ? newest_ms : clock_ms;
@@ -58,7 +60,7 @@ int64_t segment_retention_start(const struct segment_log *log,
     for (size_t index = 0; index + 1 < log->count; index++) {
         const struct segment_info *info = &log->rows[index]->info;
         clock_ms = MAX(info->end.clock_ms, clock_ms);
-        int64_t since_ms = written_ms(log->io, info, clock_ms, retention->clock_ms);
+        int64_t since_ms = written_ms(log, info, clock_ms, retention->clock_ms);
         bool is_old = retention->age_max_ms > 0 && retention->clock_ms > since_ms &&
                       retention->clock_ms - since_ms > retention->age_max_ms;
         bool is_above =
@@ -114,7 +116,7 @@ int64_t segment_retention_due_ms(const struct segment_log *log,
         const struct segment_info *info = &log->rows[index]->info;
         clock_ms = MAX(info->end.clock_ms, clock_ms);
         if (info->end.offset > offset_start) {
-            clock_ms = written_ms(log->io, info, clock_ms, now_ms);
+            clock_ms = written_ms(log, info, clock_ms, now_ms);
             return clock_ms < INT64_MAX - age_max_ms ? clock_ms + age_max_ms + 1 : INT64_MAX;
         }
     }

@@ -173,7 +173,7 @@ static int marker_print(const struct dir *dir, char *text)
                            "pyralog-store %d\nstorage %s\nshards %" PRIu32
                            "\nwal-generation %" PRIu32 "\nstate %s\ncreated-by %s\n",
                            FORMAT_VERSION, id, dir->shards, dir->wal_generation,
-                           dir->is_new ? STATE_NEW : STATE_READY, PYR_VERSION);
+                           dir->is_new ? STATE_NEW : STATE_READY, dir->created_by);
     ASSERT(written > 0);
     uint32_t crc = checksum_crc32c(0, (struct bytes){(const uint8_t *)text, (size_t)written});
     int check = snprintf(text + written, MARKER_BYTES_MAX - (size_t)written, "check %08x\n", crc);
@@ -309,8 +309,15 @@ static enum pyr_err marker_parse(void *ctx,
                        "directory '%s' has %" PRIu32 " shards; this program opens at most %d",
                        dir->path, shards, DIR_SHARDS_MAX);
     }
+    const char *created_by = line_value(&cursor, "created-by");
+    (void)snprintf(dir->created_by, sizeof dir->created_by, "%s", created_by ? created_by : "");
     dir->shards = shards;
     return PYR_OK;
+}
+
+bool dir_predates_expiry_clock(const struct dir *dir)
+{
+    return dir->created_by[0] != '\0' && strverscmp(dir->created_by, "0.4.0") < 0;
 }
 
 static enum pyr_err read_marker_file(struct dir *dir, bool is_read_only, struct pyr_error *reterr)
@@ -338,6 +345,7 @@ static enum pyr_err init_store(struct dir *dir, uint32_t shards, struct pyr_erro
     dir->shards = shards > 0 ? shards : 1;
     dir->wal_generation = 1;
     dir->is_new = true;
+    (void)snprintf(dir->created_by, sizeof dir->created_by, "%s", PYR_VERSION);
 
     return marker_write(dir, reterr);
 }

@@ -34,12 +34,13 @@
 #include "io/disk_scheduler.h"
 #include "io/io.h"
 
-#define DIR_STORAGE_ID_BYTES 16
-#define DIR_MARKER_NAME      "pyralog.store"
-#define DIR_LOCK_NAME        "lock"
-#define DIR_QUARANTINE_NAME  "quarantine"
-#define DIR_PEERS_NAME       "pyralog.peers"
-#define DIR_NODE_NAME        "pyralog.node"
+#define DIR_STORAGE_ID_BYTES  16
+#define DIR_VERSION_BYTES_MAX 32
+#define DIR_MARKER_NAME       "pyralog.store"
+#define DIR_LOCK_NAME         "lock"
+#define DIR_QUARANTINE_NAME   "quarantine"
+#define DIR_PEERS_NAME        "pyralog.peers"
+#define DIR_NODE_NAME         "pyralog.node"
 
 /* The oldest supported format version of the node's identity file, pyralog.node, and the maximum
  * size of that file. */
@@ -55,6 +56,7 @@ struct dir {
     uint32_t shards; /* Number of shards, each of which has its own WAL. */
     /* Number in the names of the current WAL directories; raised when the shard count changes. */
     uint32_t wal_generation;
+    char created_by[DIR_VERSION_BYTES_MAX]; /* The version of Pyralog that created the directory. */
     /* The data directory is new and not all of its WALs exist yet, so a missing WAL is not an
      * error. */
     bool is_new;
@@ -102,6 +104,10 @@ MUST_CHECK enum pyr_err dir_set_shards(struct dir *dir,
                                        uint32_t shards,
                                        uint32_t wal_generation,
                                        struct pyr_error *reterr);
+
+/** Return whether @dir was created before version 0.4.0, which introduced the expiry clock. Only an
+ * embedded store can be that old. */
+bool dir_predates_expiry_clock(const struct dir *dir);
 
 /** Write the path of @name inside @dir to @ret_path, which has PATH_BYTES_MAX bytes. */
 void dir_path(const struct dir *dir, const char *name, char *ret_path);

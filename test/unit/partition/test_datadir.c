@@ -282,3 +282,25 @@ TEST(dir_open, refuses_more_shards_than_it_can_open)
     CHECK(strstr(error.message, "has 1025 shards; this program opens at most 1024") != NULL);
     fixture_close(&fixture);
 }
+
+/* Retention treats the segments of old stores differently, so a new marker must keep the
+ * version. */
+TEST(dir_open, remembers_that_a_store_predates_the_expiry_clock)
+{
+    struct fixture fixture = fixture_open();
+    struct dir dir;
+    CHECK_INT(dir_try(&fixture, &dir, NULL), PYR_OK);
+    CHECK(!dir_predates_expiry_clock(&dir));
+    (void)snprintf(dir.created_by, sizeof dir.created_by, "0.3.0");
+    CHECK_INT(dir_set_ready(&dir, NULL), PYR_OK);
+    dir_close(&dir);
+
+    CHECK_INT(dir_try(&fixture, &dir, NULL), PYR_OK);
+    CHECK_INT(dir_set_shards(&dir, 2, 2, NULL), PYR_OK);
+    dir_close(&dir);
+
+    CHECK_INT(dir_try(&fixture, &dir, NULL), PYR_OK);
+    CHECK(dir_predates_expiry_clock(&dir));
+    dir_close(&dir);
+    fixture_close(&fixture);
+}

@@ -620,6 +620,29 @@ TEST(segment_retention, measures_age_on_the_log_clock)
     teardown(&fixture);
 }
 
+TEST(segment_retention, believes_later_timestamps_only_in_a_store_of_0_3_0)
+{
+    const int64_t day_ms = 86400000;
+    const int64_t written_ms = 20000 * day_ms;
+    struct fixture fixture;
+    setup(&fixture, 4096);
+    fixture.log.clock_ms = written_ms;
+    fixture.log.timestamp_ms = written_ms + (6 * day_ms);
+    CHECK_INT(log_case_append(&fixture.log, 100), PYR_OK);
+    struct segment_log *log = fixture.log.log;
+    struct segment_retention retention = {.clock_ms = written_ms + (8 * day_ms),
+                                          .age_max_ms = 7 * day_ms,
+                                          .offset_limit = INT64_MAX};
+
+    CHECK(segment_retention_start(log, &retention) > 0);
+
+    log->files->has_old_clocks = true;
+    CHECK_INT(segment_retention_start(log, &retention), 0);
+    retention.clock_ms = written_ms + (14 * day_ms);
+    CHECK(segment_retention_start(log, &retention) > 0);
+    teardown(&fixture);
+}
+
 /* Expiry and roll times must be exact to the millisecond. */
 TEST(segment_retention, computes_exact_due_times)
 {
