@@ -23,6 +23,10 @@ enum pyr_err store_check_fork(const struct pyr_store *store, struct pyr_error *r
 
 bool waiter_is_ready(const struct waiter *waiter)
 {
+    bool is_writer = waiter->kind != WAITER_PROGRESS && !waiter->is_passive;
+    if (is_writer && !shard_confirm_dir(waiter->log->partition->shard)) {
+        return false; /* FLD-5 */
+    }
     switch (waiter->kind) {
     case WAITER_COMMITTED:
         /* Stop waiting if the log was deleted; the caller's next call reports that. */
@@ -86,9 +90,9 @@ static struct waiter *waiters_complete_ready(struct pyr_store *store)
     struct waiter *to_wake = NULL;
     LIST_FOREACH (node, &store->waiters) {
         struct waiter *waiter = container_of(node, struct waiter, link);
-        enum pyr_err health = shard_health(waiter->shard, NULL);
         bool is_disk_full = waiter_hit_disk_full(waiter);
         bool is_ready = waiter_is_ready(waiter);
+        enum pyr_err health = shard_health(waiter->shard, NULL);
         if (is_ready || is_disk_full || health != PYR_OK) {
             enum pyr_err reason = health != PYR_OK ? health : PYR_ERR_DISK_FULL;
             to_wake = waiter_complete(waiter, is_ready ? PYR_OK : reason, to_wake);

@@ -252,6 +252,25 @@ static int file_posix_stat(struct io *io, const char *path, struct io_stat *ret_
     return 0;
 }
 
+static int file_posix_look_up(struct io *io, const char *path, struct io_file *file)
+{
+    (void)io;
+    struct stat named;
+    struct stat opened;
+
+    if (TEMP_FAILURE_RETRY(stat(path, &named)) != 0) {
+        return errno;
+    }
+    if (!file) {
+        return 0;
+    }
+    if (TEMP_FAILURE_RETRY(fstat(file_posix_fd(file), &opened)) != 0) {
+        return errno;
+    }
+    /* No other file can get the inode number of one that is still open. */
+    return named.st_dev == opened.st_dev && named.st_ino == opened.st_ino ? 0 : ESTALE;
+}
+
 static int file_posix_space(struct io *io, const char *path, struct io_space *ret_space)
 {
     (void)io;
@@ -273,5 +292,6 @@ void dir_posix_set_ops(struct io_ops *ops)
     ops->sync_dir = file_posix_sync_dir;
     ops->list = file_posix_list;
     ops->stat = file_posix_stat;
+    ops->look_up = file_posix_look_up;
     ops->space = file_posix_space;
 }

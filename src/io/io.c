@@ -51,6 +51,7 @@ void io_init(struct io *io, const struct io_ops *ops, uint64_t seed)
     (void)pthread_mutex_init(&io->usage.lock, NULL);
     budget_init(io);
     io->expiry_clock = (struct expiry_clock){0};
+    atomic_init(&io->guard.lock, NULL);
     atomic_init(&io->allocations_until_failure, 0);
     io->description[0] = 0;
 }
@@ -141,6 +142,7 @@ int io_open(struct io *io, const char *path, uint32_t flags, struct io_file **re
     }
 
     io_turn_count_blocking(__func__, path);
+    TRY_ERRNO(io_guard_check_path(io, path));
     int error = count_shortage(io, io->ops->open(io, path, flags, ret_file));
     if (error == 0) {
         (*ret_file)->kind = usage_file_of(path);
@@ -325,24 +327,28 @@ void io_drop_cached(struct io *io, struct io_file *file, int64_t position, size_
 int io_rename(struct io *io, const char *from, const char *to)
 {
     io_turn_count_blocking(__func__, from);
+    TRY_ERRNO(io_guard_check_path(io, to));
     return io->ops->rename(io, from, to);
 }
 
 int io_remove(struct io *io, const char *path)
 {
     io_turn_count_blocking(__func__, path);
+    TRY_ERRNO(io_guard_check_path(io, path));
     return io->ops->remove(io, path);
 }
 
 int io_create_dir(struct io *io, const char *path)
 {
     io_turn_count_blocking(__func__, path);
+    TRY_ERRNO(io_guard_check_path(io, path));
     return io->ops->create_dir(io, path);
 }
 
 int io_sync_dir(struct io *io, const char *path)
 {
     io_turn_count_blocking(__func__, path);
+    TRY_ERRNO(io_guard_check_path(io, path));
     uint64_t start_ns = io_now_mono_ns(io);
     int error = count_shortage(io, io->ops->sync_dir(io, path));
     return io_lacks_files(error) ? error : count_sync(io, USAGE_FILE_DIRECTORY, start_ns, error);

@@ -123,7 +123,8 @@ uint64_t io_random_seed(struct io *io);
 /* -- Files, blocking --
  *
  * Each returns 0 or an errno value. Any thread may call them, except for a serving shard's thread
- * (io/turn.h).
+ * (io/turn.h). In a data directory that is lost, those that take a path may fail with ESTALE
+ * (io/dir_guard.h).
  */
 
 enum io_open_flag {

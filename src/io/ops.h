@@ -16,6 +16,7 @@
 #include <stdatomic.h>
 
 #include "io/budget_internal.h"
+#include "io/dir_guard.h"
 #include "io/expiry_clock.h"
 #include "io/io.h"
 #include "io/usage.h"
@@ -130,6 +131,11 @@ struct io_ops {
     /* Return information about a path. Blocking, idempotent. Errors: ENOENT, EACCES, EIO. */
     int (*stat)(struct io *io, const char *path, struct io_stat *ret_stat);
 
+    /* Return 0 if the path exists and, unless @file is NULL, names that open file. Any thread,
+     * idempotent; waits for the disk only if the name is not cached. Errors: ESTALE (another file),
+     * and those of stat. */
+    int (*look_up)(struct io *io, const char *path, struct io_file *file);
+
     /* Return the free disk space. Blocking, idempotent. Errors: ENOENT, EIO. */
     int (*space)(struct io *io, const char *path, struct io_space *ret_space);
 
@@ -191,6 +197,7 @@ struct io {
     struct usage_state usage;
     struct budget budget;
     struct expiry_clock expiry_clock;
+    struct io_guard guard;
 };
 
 /* The part of an open file that all implementations share. */

@@ -191,7 +191,9 @@ enum pyr_err shard_open(struct io_loop *loop,
 
 void shard_step(struct shard *shard)
 {
-    pending_pop_durable(shard);
+    if (shard_confirm_dir(shard)) { /* FLD-5 */
+        pending_pop_durable(shard);
+    }
     struct pyr_error reason;
     if (wal_state(shard->wal, &reason) == WAL_STATE_FAILED) {
         shard_fail(shard, &reason);

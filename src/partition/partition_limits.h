@@ -285,6 +285,10 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
  * default rate. */
 #define SCRUB_FULL_TIME_BYTES_PER_S ((uint64_t)(40 * MIB))
 
+/* How long a shard relies on a check that the data directory is still its own. A check takes three
+ * system calls. */
+#define DIR_CHECK_NS UINT64_C(10000000)
+
 /* How often a node checks that the files of a WAL still exist, while it writes to that WAL. */
 #define WAL_CHECK_NS UINT64_C(1000000000)
 

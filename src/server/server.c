@@ -82,7 +82,9 @@ static void worker_failed(void *ctx, uint32_t index, const struct pyr_error *err
     struct server *server = ctx;
     LOG(server->options.logger, LOGGER_ERROR, "shard_failed", LOGGER_NUMBER("shard", index),
         LOGGER_STRING("reason", error->message),
-        LOGGER_STRING("action", "the node exits immediately; restart it to recover from disk"));
+        LOGGER_STRING(
+            "action",
+            "the node exits immediately; remove the cause, and restart it to recover from disk"));
     server->options.failed(server->options.ctx);
 }
 

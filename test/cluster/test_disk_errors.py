@@ -395,6 +395,69 @@ class DiskErrors(unittest.TestCase):
         self.assertEqual(cluster.type("consume", "orders").stdout, "first\n" + large + large + "last\n")
         harness.wait_for("health", lambda: cluster.type("why").returncode == 0)
 
+    def expect_exit_without_directory(self, cluster, node):
+        """Check that the next write gets no acknowledgement from @node, which creates nothing and exits with the reason."""
+        done = cluster.type("produce", "--timeout=1s" if len(cluster.nodes) == 1 else "--timeout=60s", "orders", lines="second\n")
+        self.assertEqual(done.returncode, 1 if len(cluster.nodes) == 1 else 0, done.stderr)
+        self.assertEqual(node.process.wait(harness.STOP_SECONDS_MAX), 1)
+        self.assertIn(f"data directory '{node.data}' was deleted, emptied, moved, replaced or unmounted", node.log_tail())
+        self.assertEqual(list(node.data.glob("*")), [])
+
+    def test_directory_emptied_or_moved(self):
+        """disk errors: a node whose directory is moved or emptied stops, and its advice works"""
+        cluster = harness.Cluster(1)
+        node = cluster.nodes[1]
+        self.start(cluster)
+
+        moved = node.data.rename(node.directory / "moved")
+        self.expect_exit_without_directory(cluster, node)
+        moved.rename(node.data)
+        cluster.start()
+        self.assertEqual(cluster.type("consume", "orders").stdout, "first\n")
+
+        cluster.type("backup", "create", cluster.directory / "backup").check_returncode()
+        cluster.pause(1)  # Until the markers are gone, a node may rightly replace the other files.
+        subprocess.run(["rm", "-rf", *node.data.iterdir()], check=True)
+        cluster.resume(1)
+        self.expect_exit_without_directory(cluster, node)
+        cluster.start()
+        cluster.type("backup", "restore", cluster.directory / "backup").check_returncode()
+        self.assertEqual(cluster.type("consume", "orders").stdout, "first\n")
+
+    def test_directory_of_a_leader_deleted(self):
+        """disk errors: if a leader's directory is deleted, the other nodes go on, and `why` leads back to health"""
+        cluster = harness.Cluster(3, with_proxy=False)
+        node = cluster.nodes[1]
+        self.start(cluster)
+        harness.wait_for("the transfer", lambda: cluster.type("cluster", "transfer", "--to=1", "orders-0").returncode == 0)
+
+        shutil.rmtree(node.data.rename(node.directory / "deleted"))
+
+        self.expect_exit_without_directory(cluster, node)
+        harness.wait_for("a finding", cluster.health.problems)
+        cluster.health.follow_advice()
+        self.assertEqual(cluster.type("consume", "orders").stdout, "first\nsecond\n")
+
+    def test_volume_unmounted(self):
+        """disk errors: after a lazy unmount a node stops, and writes nothing beneath the mount point"""
+        cluster = harness.Cluster(1)
+        node = cluster.nodes[1]
+        self.addCleanup(cluster.close)
+        try:
+            disk = cluster.disks[1] = harness.Disk(node.data, 128 << 20)
+        except (OSError, subprocess.CalledProcessError):
+            self.skipTest("a disk of its own needs root and a loop device")
+        cluster.start()
+        cluster.type("topic", "create", "orders").check_returncode()
+        cluster.type("produce", "orders", lines="first\n").check_returncode()
+
+        disk.close()
+
+        self.expect_exit_without_directory(cluster, node)
+        disk.mount()
+        cluster.start()
+        self.assertEqual(cluster.type("consume", "orders").stdout, "first\n")
+
     def test_damaged_metadata_of_one_node(self):
         """disk errors: a single node restores either copy of its metadata log, and keeps its topics"""
         cluster = harness.Cluster(1)

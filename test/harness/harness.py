@@ -149,8 +149,11 @@ class Disk:
         directory.mkdir()
         with open(self.image, "wb") as file:
             file.truncate(size_bytes)
-        for words in (["mkfs.ext4", "-q", "-F", self.image], ["mount", "-o", "loop,discard", self.image, directory]):
-            subprocess.run(words, check=True, capture_output=True)
+        subprocess.run(["mkfs.ext4", "-q", "-F", self.image], check=True, capture_output=True)
+        self.mount()
+
+    def mount(self):
+        subprocess.run(["mount", "-o", "loop,discard", self.image, self.place], check=True, capture_output=True)
 
     def fill(self):
         """Use up all free space."""
@@ -185,7 +188,7 @@ class Disk:
         wait_for(
             f"{self.place} is unmounted", lambda: subprocess.run(["umount", self.place], capture_output=True, check=False).returncode == 0
         )
-        subprocess.run(["mount", "-o", "loop,discard", self.image, self.place], check=True)
+        self.mount()
 
     def close(self):
         subprocess.run(["umount", "--lazy", self.place], check=False)

@@ -18,6 +18,7 @@
 #include "base/checksum.h"
 #include "base/endian.h"
 #include "io/by_path.h"
+#include "io/dir_guard.h"
 #include "io/expiry_clock.h"
 #include "io/full_io.h"
 #include "io/mirror.h"
@@ -445,6 +446,9 @@ enum pyr_err dir_open(struct io_loop *loop,
         dir_close(&dir);
         return err;
     }
+    if (!options->is_read_only) {
+        io_guard_start(dir.path, DIR_MARKER_NAME, DIR_LOCK_NAME, dir.lock);
+    }
     char path[PATH_BYTES_MAX];
     dir_path(&dir, DIR_QUARANTINE_NAME, path);
     dir.quarantined_before = io_dir_count(dir.io, path);
@@ -455,9 +459,24 @@ enum pyr_err dir_open(struct io_loop *loop,
 void dir_close(struct dir *dir)
 {
     if (dir->lock) {
+        io_guard_stop(dir->lock);
         io_close(dir->io, dir->lock);
     }
     dir->lock = NULL;
+}
+
+enum pyr_err dir_check_own(const struct dir *dir, uint64_t age_ns_max, struct pyr_error *reterr)
+{
+    if (!io_guard_is_lost(dir->io, age_ns_max)) {
+        return PYR_OK;
+    }
+    return err_set(
+        reterr, PYR_ERR_IO,
+        "data directory '%.150s' was deleted, emptied, moved, replaced or unmounted while "
+        "in use. Put it back or mount it again before the next start. If its data is "
+        "gone, start with an empty directory; unless other nodes have the data, then "
+        "restore a backup",
+        dir->path);
 }
 
 enum pyr_err dir_set_ready(struct dir *dir, struct pyr_error *reterr)

@@ -23,6 +23,8 @@
  *   FLD-2  at most one process holds the lock
  *   FLD-3  an unexpected file is moved to quarantine, never removed
  *   FLD-4  the marker file is durable before anything depends on it
+ *   FLD-5  a shard accepts no write, and reports none as durable, once it has found its directory
+ *          lost, which it does within DIR_CHECK_NS
  *   FLD-6  the directory of a node whose formats are too old is refused before anything is written
  *
  * Threads: the opening thread. See docs/reference/formats/datadir.md.
@@ -94,6 +96,12 @@ MUST_CHECK enum pyr_err dir_open(struct io_loop *loop,
 
 /** Release the lock. Accepts a zeroed @dir. */
 void dir_close(struct dir *dir);
+
+/** Fail with PYR_ERR_IO if the path of @dir no longer leads to this store (io/dir_guard.h). An
+ * earlier check counts for @age_ns_max. Does not block. Thread-safe. */
+MUST_CHECK enum pyr_err dir_check_own(const struct dir *dir,
+                                      uint64_t age_ns_max,
+                                      struct pyr_error *reterr);
 
 /** Record durably that all WALs exist. From then on a missing WAL counts as corruption. Blocks. */
 MUST_CHECK enum pyr_err dir_set_ready(struct dir *dir, struct pyr_error *reterr);

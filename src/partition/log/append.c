@@ -48,7 +48,7 @@ enum pyr_err partition_reserve(struct partition *partition,
     struct shard *shard = partition->shard;
     ASSERT(bytes > 0);
 
-    TRY(shard_health(shard, reterr));
+    TRY(shard_admit_write(shard, reterr));
     TRY(partition_check(partition, reterr));
     if (bytes > (size_t)BATCH_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,

@@ -197,7 +197,7 @@ enum pyr_err partition_append_follower(struct partition *partition,
 
     struct shard *shard = partition->shard;
     *ret_bytes = 0;
-    TRY(shard_health(shard, reterr));
+    TRY(shard_admit_write(shard, reterr));
     TRY(partition_check(partition, reterr));
     bool tries_run = true;
     while (*ret_bytes < batches.count) {

@@ -37,7 +37,7 @@ enum pyr_err partition_promise(struct partition *partition, int32_t epoch, struc
     ASSERT(partition->is_replicated);
     ASSERT(partition->epoch_durable <= partition->epoch);
 
-    TRY(shard_health(partition->shard, reterr));
+    TRY(shard_admit_write(partition->shard, reterr));
     TRY(partition_check(partition, reterr));
     if (epoch == partition->epoch) {
         return PYR_OK;

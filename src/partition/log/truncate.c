@@ -54,7 +54,7 @@ static enum pyr_err truncate_check(struct partition *partition,
     ASSERT(partition->offset_committed <= partition->offset_end);
     ASSERT(partition->offset_written <= partition->offset_end);
 
-    TRY(shard_health(partition->shard, reterr));
+    TRY(shard_admit_write(partition->shard, reterr));
     TRY(partition_check(partition, reterr));
     if (offset > partition->offset_end) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,

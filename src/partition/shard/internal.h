@@ -595,6 +595,10 @@ void checkpoint_set_relaxed_ack(struct partition *partition, bool is_wanted);
 /** Fail the shard permanently because of @error. */
 void shard_fail(struct shard *shard, const struct pyr_error *error);
 
+/** Like shard_health(), but first check the data directory. Writes to the WAL's open files would
+ * succeed without it. */
+MUST_CHECK enum pyr_err shard_admit_write(struct shard *shard, struct pyr_error *reterr);
+
 /** Enter the disk-full state because of @error: reject appends to unreplicated logs, keep the
  * cached data, and retry the writes later. */
 void shard_disk_full(struct shard *shard, const struct pyr_error *error);

@@ -223,6 +223,11 @@ void shard_fail(struct shard *shard, const struct pyr_error *error)
     if (shard->failure.code != PYR_OK) {
         return;
     }
+    /* Without its directory, any operation may be the first to fail. Report the cause. */
+    struct pyr_error lost;
+    if (dir_check_own(shard->dir, 0, &lost) != PYR_OK) {
+        error = &lost;
+    }
     shard->failure.code = PYR_ERR_FAILED;
     (void)snprintf(shard->failure.message, sizeof shard->failure.message,
                    "the log has failed and takes no appends: %s", error->message);
@@ -239,6 +244,23 @@ enum pyr_err shard_health(const struct shard *shard, struct pyr_error *reterr)
         return err_set(reterr, shard->failure.code, "%s", shard->failure.message);
     }
     return PYR_OK;
+}
+
+bool shard_confirm_dir(struct shard *shard)
+{
+    struct pyr_error error;
+
+    if (dir_check_own(shard->dir, DIR_CHECK_NS, &error) != PYR_OK) {
+        shard_fail(shard, &error);
+        return false;
+    }
+    return true;
+}
+
+enum pyr_err shard_admit_write(struct shard *shard, struct pyr_error *reterr)
+{
+    (void)!shard_confirm_dir(shard); /* FLD-5: a lost directory fails the shard. */
+    return shard_health(shard, reterr);
 }
 
 /* -- Accessors -- */

@@ -152,6 +152,10 @@ uint64_t shard_progress(const struct shard *shard);
 /** Return PYR_OK, or PYR_ERR_FAILED with the reason once a sync or a durable write failed. */
 enum pyr_err shard_health(const struct shard *shard, struct pyr_error *reterr);
 
+/** Return whether the data directory is still the shard's own, as of at most DIR_CHECK_NS ago. If
+ * not, the shard has failed, and the caller must acknowledge no write (FLD-5). */
+MUST_CHECK bool shard_confirm_dir(struct shard *shard);
+
 /** Return the number of logs. */
 uint32_t shard_partitions(const struct shard *shard);
 

@@ -168,7 +168,7 @@ int64_t ask_append(struct cluster_sim *cluster,
         }
         cluster_sim_run(cluster, response.error == PYR_OK ? 0 : 50 * NS_PER_MS);
     }
-    CHECK(response.error != PYR_OK || response.replicas_durable >= 2);
+    CHECK(response.error != PYR_OK || response.replicas_durable >= (nodes > 1 ? 2U : 1U));
     return response.offset;
 }
 

@@ -396,6 +396,15 @@ bool sim_file_is_last_reference(struct io *io, struct io_file *file)
     return !mapping && disk_is_open_once(sim_of(io)->disk, number);
 }
 
+/* The kernel has the names in memory, so this takes no time and meets no fault. */
+int sim_file_look_up(struct io *io, const char *path, struct io_file *file)
+{
+    uint32_t number = 0;
+
+    TRY_ERRNO(disk_find(sim_of(io)->disk, path, &number));
+    return !file || sim_file_of(file)->number == number ? 0 : ESTALE;
+}
+
 /* -- Mappings -- */
 
 int sim_file_map(struct io *io, struct io_file *base, size_t count, const uint8_t **ret_data)

@@ -294,6 +294,7 @@ static const struct io_ops sim_ops = {
     .bytes = sim_file_bytes,
     .map = sim_file_map,
     .unmap = sim_file_unmap,
+    .look_up = sim_file_look_up,
     .is_last_reference = sim_file_is_last_reference,
     .map_is_resident = sim_file_map_is_resident,
     .drop_cached = sim_drop_cached,

@@ -151,6 +151,7 @@ int sim_file_write_back(struct io *io, struct io_file *base, int64_t position, i
 int sim_file_allocate(struct io *io, struct io_file *base, int64_t bytes);
 int sim_file_truncate(struct io *io, struct io_file *base, int64_t bytes);
 bool sim_file_is_last_reference(struct io *io, struct io_file *file);
+int sim_file_look_up(struct io *io, const char *path, struct io_file *file);
 int sim_file_bytes(struct io *io, struct io_file *file, int64_t *ret_bytes);
 int sim_file_map(struct io *io, struct io_file *base, size_t count, const uint8_t **ret_data);
 void sim_file_unmap(struct io *io, const uint8_t *data, size_t count);

@@ -9,6 +9,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/macros.h"
 #include "embed_case.h"
 
 /* -- Creating and reopening -- */
@@ -27,6 +28,44 @@ TEST(open, creates_a_store_readable_only_by_its_owner)
     CHECK(pyr_log_store(log) != NULL);
     CHECK(strlen(pyr_store_describe(pyr_log_store(log))) > 0);
     pyr_log_close(log);
+}
+
+/* The store only appends to WAL files that it has open, and has been idle. */
+TEST(open, a_store_fails_once_its_directory_is_lost)
+{
+    static const char *const losses[] = {"rm -rf data/*", "rm -rf data", "mv data moved",
+                                         "mv data moved && cp -a moved data"};
+
+    static const enum pyr_sync policies[] = {PYR_SYNC_ALWAYS, PYR_SYNC_OS};
+
+    const char *parent = case_dir();
+    const char *dir = embed_path(parent, "data");
+    const struct pyr_record record = embed_record("lost");
+    char command[1024];
+
+    for (size_t index = 0; index < 2 * COUNT_OF(losses); index++) {
+        struct pyr_log_options options;
+        struct pyr_error error;
+        embed_log_options(&options, policies[index % 2]);
+        struct pyr_log *log = embed_open(dir, &options);
+        embed_append_numbered(log, 0, 3);
+        pyr_log_close(log);
+        log = embed_open(dir, &options);
+        (void)snprintf(command, sizeof command,
+                       "cd '%s' && %s && sleep 0.01 && find . -path './data*' -ls >before", parent,
+                       losses[index / 2]);
+        CHECK_INT(system(command), 0);
+
+        CHECK_ERR(pyr_log_append(log, &record, NULL, &error), PYR_ERR_FAILED, error);
+        CHECK(strstr(error.message, "was deleted, emptied, moved, replaced or unmounted"));
+        CHECK_ERR(pyr_log_sync(log, &error), PYR_ERR_FAILED, error);
+        pyr_log_close(log);
+
+        (void)snprintf(command, sizeof command,
+                       "cd '%s' && find . -path './data*' -ls | cmp - before && rm -rf data moved",
+                       parent);
+        CHECK_INT(system(command), 0);
+    }
 }
 
 TEST(open, keeps_a_lightly_used_store_small)
