@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A sample of test/sim/scenarios/node/test_damage_matrix.c on real nodes, whose kernel returns EIO for one sector.
+"""A sample of test/sim/scenarios/node/test_damage_matrix.c on real nodes, whose kernel cannot read one sector.
 
 Each case takes a few seconds, so only the nightly run has all of them.
 """
 
+import errno
 import itertools
+import mmap
 import os
 import random
 import subprocess
@@ -34,6 +36,18 @@ SAMPLE = [(1, "wal", "crashed"), (1, "checkpoint", "crashed"), (1, "run", "stopp
 
 def value_of(number):
     return f"record {number} ".ljust(RECORD_BYTES, "x")
+
+
+def direct_read_error(path, position):
+    """Return the errno value of a direct read of the block at @position of @path, or 0."""
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECT)
+    try:
+        os.preadv(descriptor, [mmap.mmap(-1, failing_disk.BLOCK_BYTES)], position - position % failing_disk.BLOCK_BYTES)
+    except OSError as error:
+        return error.errno
+    finally:
+        os.close(descriptor)
+    return 0
 
 
 class BadSectors(unittest.TestCase):
@@ -73,6 +87,8 @@ class BadSectors(unittest.TestCase):
         self.disk.break_sector(path, position)
         with self.assertRaisesRegex(OSError, "Input/output error"):
             path.read_bytes()
+        if not self.node.process:  # A running node would take some of the errors.
+            self.assertEqual({direct_read_error(path, position) for _ in range(3)}, {errno.ENODATA, errno.EILSEQ, errno.EIO})
 
     def check_service(self):
         self.produce(1)

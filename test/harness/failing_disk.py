@@ -1,14 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
 """An ext4 file system on a device that can have a bad sector. Requires root, a loop device and FUSE.
 
-The loop device's image is a FUSE file, which a child process serves. Reading the bad sector fails with EIO, and writing it heals
-it, as on a disk that remaps sectors. The structures below are those of <linux/fuse.h>.
+The loop device's image is a FUSE file, which a child process serves. Reading the bad sector fails, and writing it heals it, as on
+a disk that remaps sectors. The structures below are those of <linux/fuse.h>.
 """
 
 import contextlib
 import ctypes
 import errno
 import fcntl
+import itertools
 import mmap
 import os
 import stat
@@ -20,6 +21,8 @@ GETATTR, OPEN, READ, WRITE, RELEASE, FSYNC, FLUSH, INIT, INTERRUPT = 3, 14, 15, 
 REQUEST_HEADER_BYTES = WRITE_HEADER_BYTES = 40
 FUSE_BIG_WRITES, FOPEN_DIRECT_IO, FIBMAP = 1 << 5, 1, 1
 NO_SECTOR = -1
+# The errors that Linux's block layer has for a bad sector. Direct reads get each in turn, and the page cache turns them all into EIO.
+ERRORS = [errno.ENODATA, errno.EILSEQ, errno.EIO]
 
 
 @contextlib.contextmanager
@@ -39,6 +42,7 @@ class FailingDisk:
         self.place, self.size_bytes = directory, size_bytes
         self.bad_sector = ctypes.c_int64.from_buffer(mmap.mmap(-1, 8))  # Its position, shared with the child.
         self.bad_sector.value = NO_SECTOR
+        self.errors = itertools.cycle(ERRORS)
         image, device = directory.with_suffix(".image"), directory.with_suffix(".device")
         directory.mkdir()
         device.touch()
@@ -48,7 +52,12 @@ class FailingDisk:
         with contextlib.ExitStack() as stack:
             self.mount_device(image, device)
             stack.callback(subprocess.run, ["umount", "--lazy", device], check=False)
-            subprocess.run(["mount", "-o", "loop", device, directory], check=True, capture_output=True)
+            # Without direct I/O, a loop device reports every error as EIO.
+            loop = subprocess.check_output(["losetup", "--find", "--show", "--direct-io=on", device], text=True).strip()
+            try:
+                subprocess.run(["mount", loop, directory], check=True, capture_output=True)
+            finally:
+                subprocess.run(["losetup", "--detach", loop], check=False)  # This takes effect after the unmount.
             stack.callback(subprocess.run, ["umount", "--lazy", directory], check=False)
             self.close = stack.pop_all().close
 
@@ -81,7 +90,7 @@ class FailingDisk:
         position, count = struct.unpack_from("8xQI", body)
         is_bad = position <= self.bad_sector.value < position + count
         if kind == READ:
-            return (errno.EIO, b"") if is_bad else (0, os.pread(image, count, position))
+            return (next(self.errors), b"") if is_bad else (0, os.pread(image, count, position))
         if is_bad:
             self.bad_sector.value = NO_SECTOR
         return 0, struct.pack("I4x", os.pwrite(image, body[WRITE_HEADER_BYTES:], position))
