@@ -25,9 +25,10 @@
  * therefore not follow transactional batches that were copied from another replica (LOS-2).
  *
  * A placeholder for lost segment files (segment/repair/reconstruct.h) may stand for many segments,
- * so its replacement is split where the source's segments end. Batches that every replica lacks are
- * replaced with a placeholder batch. loss.c then has to handle only the damage that all replicas
- * share.
+ * so its replacement is split where the source's segments end.
+ *
+ * A repair puts a lost batch in the place of the batches that every replica lacks, and keeps their
+ * damaged bytes in quarantine/. loss.c then has to handle only the damage that all replicas share.
  *
  * Invariants:
  *   CMP-2  a replica neither acknowledges nor votes with copied segments before they are durable
@@ -40,6 +41,7 @@
 #include "io/by_path.h"
 #include "partition/log/internal.h"
 #include "partition/replica/internal.h"
+#include "segment/repair/gap.h"
 #include "segment/repair/install.h"
 #include "segment/state_file.h"
 
@@ -99,6 +101,7 @@ struct replica_install {
     /* If no replica has the next batches, the background job writes a placeholder for them instead
      * of `input`. This is the placeholder's first offset, or -1. */
     int64_t gap_offset;
+    struct segment_view damaged; /* While that job runs: the local segment with those batches. */
     bool has_gaps;
     uint32_t source;   /* A counter that selects the replica to copy from; see source_of(). */
     uint32_t failures; /* Requests in a row that brought no batches. */
@@ -125,12 +128,29 @@ static enum pyr_err remove_table_snapshot(const struct replica_install *install)
     return err_check_errno(NULL, errnum == ENOENT ? 0 : errnum, "remove '%s'", path);
 }
 
+static enum pyr_err write_gap(struct replica_install *install)
+{
+    struct segment_gap_file saved = {0};
+    struct segment_gap gap;
+
+    enum pyr_err err = segment_gap_find(&install->damaged, install->gap_offset, &gap, NULL);
+    if (err == PYR_OK) {
+        err = segment_gap_save(&install->damaged, &gap, &saved, NULL);
+    }
+    if (err == PYR_OK) {
+        err = segment_gap_sync(&install->damaged, &saved, NULL);
+    }
+    io_close(install->io, saved.file);
+    TRY(err);
+    return segment_install_write_gap(&install->files, install->gap_offset, &install->gap_end);
+}
+
 static enum pyr_err run_state(struct replica_install *install)
 {
     const struct bytes input = {install->input.data, install->input.count};
 
     if (install->state == INSTALL_WRITING && install->gap_offset >= 0) {
-        return segment_install_write_gap(&install->files, install->gap_offset, &install->gap_end);
+        return write_gap(install);
     }
     if (install->state == INSTALL_WRITING) {
         return segment_install_write(&install->files, input, install->internal_count,
@@ -174,6 +194,10 @@ static void install_job_done(struct io_job *job)
 
     install->is_running = false;
     install->replica->reads--;
+    if (install->damaged.segment) {
+        segment_log_view_release(install->replica->partition->segments, &install->damaged);
+        install->damaged = (struct segment_view){0};
+    }
     /* Delay any retry of a failed job by one election timeout. */
     install->due_ns = replica_now_ns(install->replica) + install->replica->consensus.timeout_ns;
     replica_schedule(install->replica);
@@ -433,7 +457,7 @@ static bool repairs_lost_segment(const struct replica_install *install, int64_t 
 {
     const struct segment_log *segments = install->replica->partition->segments;
 
-    return install->is_repair && offset >= 0 &&
+    return install->is_repair &&
            (segment_log_boundary(segments, offset).kind & DIGEST_ENTRY_LOST) != 0;
 }
 
@@ -463,7 +487,9 @@ static void install_on_missing(struct replica_install *install, const struct pee
         }
     }
     bool is_shared = __builtin_popcount(install->lacking) == replica->consensus.peer_count;
-    if (!is_shared || !repairs_lost_segment(install, replica->damage)) {
+    if (!is_shared || !install->is_repair ||
+        segment_log_view_retained(replica->partition->segments, install->offset, &install->damaged,
+                                  NULL) != PYR_OK) {
         request_retry(install);
         return;
     }

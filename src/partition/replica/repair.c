@@ -27,8 +27,10 @@
  *
  * A peer that lacks a batch says so. The range is then put together from all replicas, including
  * this one. If they all lack the same batch, the repair goes through the whole segment to repair
- * what it can, and leaves the rest to loss.c. From then on it only checks whether the first gap is
- * still there. A replica that is silent may have the batch, so it prevents that conclusion.
+ * what it can. Other damage between the same two index entries can never reproduce their digest, so
+ * whole segments are replaced if a peer has any of it. The repair leaves the rest to loss.c. From
+ * then on it only checks whether the first gap is still there. A replica that is silent may have
+ * the batch, so it prevents that conclusion.
  *
  * A replica repairs one range at a time. If no peer supplies the range, it retries later. If all
  * peers have deleted the range, the replica waits until its own log start offset passes the range.
@@ -60,11 +62,15 @@ static enum pyr_err find_damaged_range(struct replica_repair *repair)
 {
     struct segment_gap gap;
 
-    if (!repair_lacks_hashes(repair)) {
+    if (!repair_is_probe(repair)) {
         return segment_repair_find(&repair->view, repair->offset, repair->end, &repair->place,
                                    &repair->error);
     }
-    TRY(segment_gap_find(&repair->view, repair->offset, &gap, &repair->error));
+    if (repair->is_beside_gap) {
+        TRY(segment_gap_find_next(&repair->view, repair->offset, &gap, &repair->error));
+    } else {
+        TRY(segment_gap_find(&repair->view, repair->offset, &gap, &repair->error));
+    }
     repair->place =
         (struct segment_repair){.before.offset = gap.offset, .after.offset = gap.offset_end};
     return PYR_OK;
@@ -141,9 +147,10 @@ void repair_give_up(struct replica *replica)
     loss_free(replica); /* Stop treating the records as lost: a peer may have them after all. */
     bool is_replaced = repair->must_replace && !replica->is_config_unknown &&
                        install_start_repair(replica, repair->compacted_peer);
-    replica->has_repair_failed = !is_replaced && repair->state != REPAIR_FINDING;
     if (is_replaced) {
         replica->damage = repair->offset;
+    } else {
+        replica->has_repair_failed = repair->state != REPAIR_FINDING;
     }
     repair_release_buffers(replica);
     replica->repair_ns = replica_now_ns(replica) + REPAIR_RETRY_NS;
@@ -204,17 +211,22 @@ static void repair_finish(struct replica *replica)
 
 /* -- Scanning and writing -- */
 
-static void repair_release_range(struct replica *replica)
+static void repair_forget_responses(struct replica_repair *repair)
 {
-    struct replica_repair *repair = replica->repair;
-    struct partition *partition = replica->partition;
-
-    segment_log_view_release(partition->segments, &repair->view);
-    io_free(partition->shard->io, repair->space.data);
-    repair->view = (struct segment_view){0};
+    io_free(repair->replica->partition->shard->io, repair->space.data);
     repair->space = (struct bytes_mut){0};
     repair->requests = 0;
     repair->refusals = 0;
+}
+
+static void repair_release_range(struct replica *replica)
+{
+    struct replica_repair *repair = replica->repair;
+
+    repair_forget_responses(repair);
+    segment_log_view_release(replica->partition->segments, &repair->view);
+    repair->view = (struct segment_view){0};
+    repair->is_beside_gap = false;
 }
 
 /* Scan for damage from @offset onward. */
@@ -255,20 +267,40 @@ static void repair_check_segment(struct replica *replica)
     repair_seek(replica, base);
 }
 
+/* Go on with the check of a segment, after a range of which every replica lacks a batch. */
+static void check_beyond_gap(struct replica *replica)
+{
+    struct replica_repair *repair = replica->repair;
+    int64_t next = repair_is_probe(repair) ? repair->place.after.offset : repair->offset;
+
+    if (repair->gap_offset < 0) {
+        repair->gap_offset = repair->offset;
+    }
+    /* A range with hashes is a whole interval, which may have more damage than the shared batch. */
+    bool may_hide_damage = !repair_lacks_hashes(repair) && next < repair->view.info.end.offset;
+    if (may_hide_damage && !replica->is_config_unknown) {
+        repair_forget_responses(repair);
+        repair->is_beside_gap = true;
+        repair->must_replace = true;
+        repair->offset = next;
+        repair_start_job(repair, REPAIR_FINDING);
+    } else {
+        repair_release_range(replica);
+        repair_seek(replica, repair->place.after.offset);
+    }
+}
+
 void repair_pass_gap(struct replica *replica)
 {
     struct replica_repair *repair = replica->repair;
 
-    repair_release_range(replica);
     repair->repaired_end = 0;
     if (repair->check_end > 0) {
-        if (repair->gap_offset < 0) {
-            repair->gap_offset = repair->offset;
-        }
-        repair_seek(replica, repair->place.after.offset);
+        check_beyond_gap(replica);
     } else if (loss_is_measured(replica, repair->offset)) {
         repair_leave_damage(replica, repair->offset);
     } else {
+        repair_release_range(replica);
         replica->damage = repair->offset;
         repair_check_segment(replica);
     }
@@ -397,8 +429,12 @@ static void repair_on_find_done(struct replica *replica)
     struct replica_repair *repair = replica->repair;
 
     size_t bytes = repair->place.after.position - repair->place.before.position;
-    /* Without index hashes, no data can be verified, so only ask whether any replica has it. */
-    bool is_probe = repair->err == PYR_OK && repair_lacks_hashes(repair);
+    bool is_probe = repair->err == PYR_OK && repair_is_probe(repair);
+    if (is_probe && repair->place.before.offset == repair->place.after.offset) {
+        repair_release_range(replica); /* The interval has no further gap. */
+        repair_seek(replica, repair->place.after.offset);
+        return;
+    }
     int64_t start = replica->partition->offset_start;
     if (is_probe && start < repair->place.after.offset) { /* Skip what peers may have deleted. */
         repair->place.before.offset = MAX(repair->place.before.offset, start);

@@ -221,8 +221,8 @@ static void repair_on_missing(struct replica *replica, const struct peer_msg *ms
         repair_request(replica);
     } else if (wants_snapshot) {
         repair_forgo_snapshot(replica);
-    } else if (has_more && segment_is_reconstructed(&repair->view.info)) {
-        /* No replica has this batch, but a peer may have a later part of the lost segment. */
+    } else if (has_more && repair_is_probe(repair)) {
+        /* No replica has this batch, but a peer may have a later part of the range. */
         repair->place.before.offset = repair->lacking_end;
         repair->requests = 0;
         repair->refusals = 0;
@@ -269,7 +269,7 @@ static void on_range_response(struct replica *replica, const struct peer_msg *ms
     bool wants_batches = repair->next < repair->place.after.offset;
     if (response->is_missing) {
         repair_on_missing(replica, msg);
-    } else if (wants_batches && repair_lacks_hashes(repair)) {
+    } else if (wants_batches && repair_is_probe(repair)) {
         repair_give_up(replica); /* The sender has the data, so copy whole segments. */
     } else if (response->is_compacted) {
         repair->compacted_peer = consensus_find_member(&replica->consensus, &msg->envelope.from);

@@ -20,6 +20,8 @@ struct replica_repair {
     bool is_done;      /* The repair's current background job has finished. */
     bool is_rewound;   /* The scan for corruption starts before the offset that was reported. */
     bool must_replace; /* The damage cannot be repaired in place. */
+    /* Every replica lacks a batch between the same two index entries as the range. */
+    bool is_beside_gap;
     /* The segment's end offset if the repair checks all of it; otherwise 0. */
     int64_t check_end;
     int64_t gap_offset; /* The first damage in that segment which no replica can repair, or -1. */
@@ -45,11 +47,17 @@ struct replica_repair {
     struct pyr_error error;
 };
 
-/** Return whether the corrupt segment's index lacks the hashes needed to verify a peer's
- * batches. */
+/** Return whether the segment of @repair lacks the hashes that would verify a peer's batches. */
 static inline bool repair_lacks_hashes(const struct replica_repair *repair)
 {
     return repair->view.info.is_cleaned || segment_is_reconstructed(&repair->view.info);
+}
+
+/** Return whether @repair cannot verify its range, and therefore only asks whether any replica has
+ * a part of it. If one does, whole segments are copied. */
+static inline bool repair_is_probe(const struct replica_repair *repair)
+{
+    return repair_lacks_hashes(repair) || repair->is_beside_gap;
 }
 
 /* -- repair.c -- */

@@ -466,9 +466,8 @@ enum pyr_err segment_gap_read(struct segment_view *view,
 
 /* -- Gaps -- */
 
-static enum pyr_err find_in_interval(struct interval *interval,
-                                     int64_t offset,
-                                     struct pyr_error *reterr)
+/* Load the interval that holds @offset, and find its first gap that ends after @offset. */
+static enum pyr_err seek_gap(struct interval *interval, int64_t offset, struct pyr_error *reterr)
 {
     TRY(interval_seek(interval, SEGMENT_KEY_OFFSET, offset, reterr));
     if (!interval_is_last(interval)) {
@@ -478,6 +477,14 @@ static enum pyr_err find_in_interval(struct interval *interval,
            interval->gap_end.position < interval->after.position) {
         find_next_gap(interval);
     }
+    return PYR_OK;
+}
+
+static enum pyr_err find_in_interval(struct interval *interval,
+                                     int64_t offset,
+                                     struct pyr_error *reterr)
+{
+    TRY(seek_gap(interval, offset, reterr));
     if (offset < interval->gap_start.offset || offset >= interval->gap_end.offset) {
         return err_set(reterr, PYR_ERR_BUSY,
                        "offset %" PRId64 " of '%s' could not be read at first, but is intact",
@@ -496,6 +503,25 @@ enum pyr_err segment_gap_find(struct segment_view *view,
     enum pyr_err err = find_in_interval(&interval, offset, reterr);
     if (err == PYR_OK) {
         *ret_gap = interval_gap(&interval);
+    }
+    io_free(view->io, interval.data.data);
+    return err;
+}
+
+enum pyr_err segment_gap_find_next(struct segment_view *view,
+                                   int64_t offset,
+                                   struct segment_gap *ret_gap,
+                                   struct pyr_error *reterr)
+{
+    struct interval interval = {.view = view};
+    ASSERT(offset < view->info.end.offset);
+
+    enum pyr_err err = seek_gap(&interval, offset, reterr);
+    if (err == PYR_OK && offset < interval.gap_end.offset) {
+        *ret_gap = interval_gap(&interval);
+    } else if (err == PYR_OK) {
+        *ret_gap = (struct segment_gap){.offset = interval.after.offset,
+                                        .offset_end = interval.after.offset};
     }
     io_free(view->io, interval.data.data);
     return err;
@@ -565,16 +591,28 @@ static int create_gap_file(const struct segment_view *view,
     return io_open(view->io, path, IO_OPEN_WRITE | IO_OPEN_CREATE, ret_file);
 }
 
+/* Return whether @data has anything but zeros and lost batches. */
+static bool is_worth_keeping(struct bytes data)
+{
+    struct batch_header header;
+
+    while (batch_read_verified(data, &header, NULL) == PYR_OK && batch_is_lost(&header)) {
+        data = bytes_after(data, header.bytes);
+    }
+    for (size_t index = 0; index < data.count; index++) {
+        if (data.data[index] != 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static int append_gap_bytes(const struct segment_view *view,
                             const struct segment_gap *gap,
                             struct bytes data,
                             struct segment_gap_file *saved)
 {
-    size_t zero_count = 0;
-    while (zero_count < data.count && data.data[zero_count] == 0) {
-        zero_count++;
-    }
-    if (zero_count == data.count) {
+    if (!is_worth_keeping(data)) {
         return 0;
     }
     if (!saved->file) {

@@ -81,6 +81,13 @@ MUST_CHECK enum pyr_err segment_gap_find(struct segment_view *view,
                                          struct segment_gap *ret_gap,
                                          struct pyr_error *reterr);
 
+/** Find the first gap that ends after the raw @offset, in the index interval that holds @offset. If
+ * there is none, get an empty gap at the end of that interval. */
+MUST_CHECK enum pyr_err segment_gap_find_next(struct segment_view *view,
+                                              int64_t offset,
+                                              struct segment_gap *ret_gap,
+                                              struct pyr_error *reterr);
+
 /* Returns another copy of the batch that starts at the raw @offset, or no bytes. The batch stays
  * valid until the next call. */
 typedef struct bytes (*segment_source_fn)(void *ctx, int64_t offset);
@@ -101,8 +108,8 @@ struct segment_gap_file {
     int64_t bytes;
 };
 
-/** Add @gap to @saved. Unreadable blocks become zeros, and a gap that has only zeros is left
- * out. */
+/** Add @gap to @saved. Unreadable blocks become zeros, and a gap that has only zeros and lost
+ * batches is left out. */
 MUST_CHECK enum pyr_err segment_gap_save(struct segment_view *view,
                                          const struct segment_gap *gap,
                                          struct segment_gap_file *saved,
