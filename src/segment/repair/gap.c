@@ -267,6 +267,9 @@ static uint32_t count_aborts(const struct interval *interval,
 
     while (point.position < position_end) {
         const struct bytes batch = step_batch(interval, &point);
+        if (batch.count == 0) {
+            break;
+        }
         if (segment_batch_verify(batch, NULL) == PYR_OK && aborted_offset_first(batch) >= 0) {
             count++;
         }
@@ -517,7 +520,9 @@ enum pyr_err segment_gap_find_next(struct segment_view *view,
     ASSERT(offset < view->info.end.offset);
 
     enum pyr_err err = seek_gap(&interval, offset, reterr);
-    if (err == PYR_OK && offset < interval.gap_end.offset) {
+    bool is_found =
+        interval.gap_start.position < interval.gap_end.position && offset < interval.gap_end.offset;
+    if (err == PYR_OK && is_found) {
         *ret_gap = interval_gap(&interval);
     } else if (err == PYR_OK) {
         *ret_gap = (struct segment_gap){.offset = interval.after.offset,
