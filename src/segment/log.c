@@ -215,6 +215,9 @@ void segment_log_on_new_files(struct segment_log *log,
                               const struct segment_info *info)
 {
     ASSERT(segment->info.identity.offset_base == info->identity.offset_base);
+    ASSERT(segment->info.history_digest == info->history_digest);         /* SEG-20 */
+    ASSERT(segment->info.end.offset == info->end.offset);                 /* SEG-21 */
+    ASSERT(segment->info.end.internal_count == info->end.internal_count); /* SEG-21 */
 
     file_cache_evict(log->files, segment);
     segment->serial = ++log->serial_last; /* No reader may cache a handle of the old files. */

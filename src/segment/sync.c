@@ -123,7 +123,7 @@ static enum pyr_err start_one(struct segment_sync *job, uint32_t index)
         .offset_base = job->infos[index].identity.offset_base,
         .is_writable = true,
     };
-    if (job->checks_files) { /* SEG-22 */
+    if (job->checks_files && !MUTANT(sync_ignores_deleted_file)) { /* SEG-22 */
         TRY(segment_check_files(job->io, job->dir, &job->infos[index], 0, &job->error));
     }
     if (job->is_mirrored) {
@@ -230,6 +230,7 @@ enum pyr_err segment_sync_apply(struct segment_log *log,
         segment_mirror_request_check(log, job->infos[0].identity.offset_base, INT64_MAX);
     }
     if (job->err == PYR_OK) {
+        ASSERT(job->checks_files == log->files->recreates_files); /* SEG-22 */
         mark_sealed(log, job);
         ASSERT(job->end.offset >= log->synced.offset);
         log->synced = job->end;

@@ -299,6 +299,33 @@ TEST(bypass, a_node_writes_the_blocks_of_a_deleted_or_truncated_segment_again)
     }
 }
 
+/* SEG-22: no append follows the deletion, so only the sync can notice it. */
+TEST(bypass, a_checkpoint_does_not_rely_on_a_deleted_file)
+{
+    static struct rig rig;
+    struct sim_disk *disk = sim_disk_create();
+    rig_prepare(&rig, disk, true);
+    rig.fixture.shard->files.recreates_files = true;
+    append(&rig, LARGE, 1);
+    CHECK_INT(shard_case_settle(&rig.fixture), PYR_OK);
+    commit(&rig, rig.log->offset_end);
+    CHECK_INT(flush_now(rig.fixture.shard, rig.log, NULL), PYR_OK);
+    CHECK(rig.log->offset_synced < rig.log->offset_written);
+    char dir[PATH_BYTES_MAX];
+    char path[PATH_BYTES_MAX];
+    dir_path(rig.fixture.shard->dir, rig.log->name, dir);
+    segment_path(path, dir, 0, SEGMENT_KIND_DIGEST, SEGMENT_SUFFIX_NONE);
+
+    CHECK_INT(io_remove(rig.fixture.io, path), 0);
+    save(&rig);
+
+    CHECK_INT(io_stat(rig.fixture.io, path, &(struct io_stat){0}), 0);
+    int64_t floor = rig.log->offset_end;
+    shard_case_crash(&rig.fixture);
+    sim_disk_destroy(check_image(disk, true, &floor, 0));
+    sim_disk_destroy(disk);
+}
+
 /* PAR-12: until a checkpoint covers a new segment, recovery may discard its file. */
 TEST(bypass, new_segment_waits_for_a_checkpoint)
 {

@@ -43,7 +43,7 @@ void install_snapshot_send(struct replica *replica,
     bool is_boundary = has_segments ? position == segment_log_cleaned_end(partition->segments)
                                     : position == base.offset;
     struct bytes_mut snapshot = {0};
-    if (replica->state.is_known && is_boundary && !is_copying) {
+    if (replica_may_snapshot(replica) && is_boundary && !is_copying) {
         snapshot.data = replica_snapshot_encode(replica, true, &snapshot.count);
     }
     struct bytes_mut payload = snapshot;

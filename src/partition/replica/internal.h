@@ -825,8 +825,11 @@ bool replica_state_build(struct replica *replica);
 /** Cancel a replica_state_build() that is in progress, if any. Waits for its current disk read. */
 void replica_state_cancel_build(struct replica *replica);
 
+/** Return whether the state of @replica is certain enough to be saved or sent to a peer (LOS-3). */
+bool replica_may_snapshot(const struct replica *replica);
+
 /** Encode a snapshot of the state that @replica derives from its log; see partition_state_encode().
- * The state must be loaded (state.is_known). */
+ * Requires replica_may_snapshot(). */
 uint8_t *replica_snapshot_encode(const struct replica *replica,
                                  bool is_for_peer,
                                  size_t *ret_count);

@@ -32,8 +32,8 @@
  *   LOS-1  a segment is rewritten only if that drops no more records than were accepted
  *   LOS-2  the marker of an aborted transaction is never dropped while its batches remain
  *   LOS-3  while a transaction may have ended in a gap, its producer appends nothing, because the
- *          next transaction would merge with it. No snapshot is saved, because it would record the
- *          transaction as certainly open.
+ *          next transaction would merge with it. No snapshot is saved or sent, because it would
+ *          record the transaction as certainly open.
  *   LOS-4  batches from a backup are restored to a compacted segment only if they were compacted as
  *          far as the log is. The sender compacts them, because only its backup may still have the
  *          tombstones that the log has purged.
@@ -174,6 +174,10 @@ void loss_on_damage(struct replica *replica, int64_t offset)
  * records. */
 static void accept_records(struct replica_loss *loss, int64_t record_count)
 {
+    ASSERT(loss->state == LOSS_MEASURING || loss->state == LOSS_FOUND);
+    ASSERT(loss->state == LOSS_FOUND || record_count == 0); /* LOS-1: the loss has been reported. */
+    ASSERT(record_count <= loss->scan.found.record_count);
+
     loss->drop =
         (struct loss_drop){.permission = {.offset = loss->offset,
                                           .start = loss->scan.start,
@@ -384,7 +388,8 @@ static enum pyr_err check_fill_part(const struct replica *replica,
                        "backup cannot bring back; accept the loss, which aborts that transaction",
                        partition->name);
     }
-    bool is_outdated = part->compacted_end.value != compacted_end.value; /* LOS-4 */
+    bool is_outdated = part->compacted_end.value != compacted_end.value &&
+                       !MUTANT(fill_ignores_compaction); /* LOS-4 */
     if (is_outdated || part->position < 0 || part->position > loss->stored_bytes) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "the leader or the damage of log '%s' has changed during the fill; run the "
@@ -409,6 +414,7 @@ enum pyr_err replica_fill_loss(struct replica *replica,
                        partition->name);
     }
     TRY(check_fill_part(replica, part, reterr));
+    ASSERT(part->compacted_end.value == replica_loss_compacted_end(replica).value); /* LOS-4 */
     if (batches.count > 0) {
         uint8_t *data = io_alloc_raw(io, batches.count, 1);
         if (!data) {
@@ -456,7 +462,8 @@ enum pyr_err loss_check_producer(const struct replica *replica,
         return PYR_OK;
     }
     const struct producer_row row = producers_find(producers, producer_id);
-    if (producers_may_lack_marker(producers, &row)) { /* LOS-3 */
+    if (producers_may_lack_marker(producers, &row) &&
+        !MUTANT(append_after_lost_marker)) { /* LOS-3 */
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "log '%s': the outcome of the transaction of producer %" PRId64
                        " at offset %" PRId64 " may be among the damaged records; run 'pyralog why'",
@@ -593,6 +600,7 @@ static void finish_drop(struct replica *replica)
         repair_record_failure(replica);
         return;
     }
+    ASSERT(report->lost.record_count <= loss->drop.permission.accepted.record_count); /* LOS-1 */
     if (report->lost.record_count > 0) {
         segment_aborts_add(&replica->unreported_aborts, report->aborts.count, report->aborts.first);
         replica->counts.losses++;
@@ -676,6 +684,7 @@ void loss_step(struct replica *replica)
         return;
     }
     if (loss->state == LOSS_ACCEPTED && replica_may_drop_loss(replica) && prepare_drop(replica)) {
+        ASSERT(loss->markers_end > 0 || !loss->drop.permission.settles_transactions); /* LOS-2 */
         loss->state = LOSS_DROPPING;
         loss_request_drop(partition, &loss->drop);
     }

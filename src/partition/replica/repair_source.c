@@ -49,8 +49,7 @@ static bool send_snapshot_for_config(struct replica *replica,
 {
     bool is_asked = request->config_end == QUORUM_END_UNKNOWN && !request->as.repair.is_copy &&
                     !replica_is_self(replica, to);
-    if (!is_asked || !replica->state.is_known || MUTANT(unknown_config_waits_forever) ||
-        producers_may_lack_markers(&replica->state.producers)) { /* LOS-3 */
+    if (!is_asked || !replica_may_snapshot(replica) || MUTANT(unknown_config_waits_forever)) {
         return false;
     }
     size_t count = 0;

@@ -421,9 +421,17 @@ static bool has_reached_snapshot(const struct replica *replica)
 
 /* -- Saving -- */
 
+bool replica_may_snapshot(const struct replica *replica)
+{
+    return replica->state.is_known && (!producers_may_lack_markers(&replica->state.producers) ||
+                                       MUTANT(snapshot_of_unknown_outcome));
+}
+
 uint8_t *replica_snapshot_encode(const struct replica *replica, bool is_for_peer, size_t *ret_count)
 {
     const struct snapshot_options options = {.is_for_peer = is_for_peer};
+    ASSERT(replica->state.is_known);
+    ASSERT(!producers_may_lack_markers(&replica->state.producers)); /* LOS-3 */
 
     return partition_state_encode(&replica->state, &replica->partition->id,
                                   &replica->consensus.epochs, options, ret_count);
@@ -556,9 +564,8 @@ static bool save_is_due(const struct replica *replica, uint64_t bytes)
                       replica->failure.code == PYR_OK && !partition->is_deleting;
     bool is_durable =
         partition->offset_durable >= partition->offset_committed || MUTANT(snapshot_ahead_of_log);
-    return is_healthy && is_durable && replica->state.is_known && !replica->saving &&
-           !partition->is_inline &&
-           !producers_may_lack_markers(&replica->state.producers); /* LOS-3 */
+    return is_healthy && is_durable && replica_may_snapshot(replica) && !replica->saving &&
+           !partition->is_inline;
 }
 
 static uint64_t save_bytes(const struct replica *replica)
@@ -640,7 +647,7 @@ bool replica_snapshot_covers(struct replica *replica, int64_t offset)
     bool may_save = partition_require_dir(replica->partition, NULL) == PYR_OK && !replica->saving &&
                     partition->shard->failure.code == PYR_OK && !partition->is_deleting &&
                     partition->offset_durable >= partition->offset_committed;
-    if (may_save && !producers_may_lack_markers(&replica->state.producers)) { /* LOS-3 */
+    if (may_save && replica_may_snapshot(replica)) {
         save_start(replica);
     }
     return false;

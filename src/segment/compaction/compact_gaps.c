@@ -1,13 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Writes what takes the place of a gap, when a compaction removes the damage from a segment.
+ *
+ * A gap has raw offsets of two kinds: records and internal entries. Their numbers are known, but
+ * not their order, so the records are written first. Each becomes a copy from a backup if there is
+ * one, and otherwise a part of an empty batch. The next write pads the internal entries.
+ *
+ * The functions work through a gap from its start, and shorten it as they go.
  */
 #include <errno.h>
 
 #include "base/assert.h"
+#include "base/mutant.h"
 #include "io/by_path.h"
+#include "record/marker.h"
 #include "segment/compaction/compact_internal.h"
 #include "segment/repair/fill_file.h"
+
+/* -- Transactions whose markers are lost -- */
 
 enum pyr_err compact_settle_batch(struct segment_compact *compact,
                                   struct bytes batch,
@@ -22,12 +32,30 @@ enum pyr_err compact_settle_batch(struct segment_compact *compact,
         return PYR_OK;
     }
     compact->rewrite.batches_settled++;
-    if (txn->may_be_aborted) {
+    ASSERT(compact->drop.settles_transactions);
+    if (txn->may_be_aborted && !MUTANT(lost_abort_commits)) { /* LOS-2 */
         *ret_kept = (struct bytes){0};
         return PYR_OK;
     }
     return segment_rewrite_as_committed(&compact->rewrite, batch, ret_kept);
 }
+
+enum pyr_err compact_drop_unmarked_batch(struct segment_compact *compact,
+                                         struct bytes batch,
+                                         int64_t internal_count)
+{
+    struct group *group = &compact->group;
+    const struct batch_header header = batch_header_of(batch);
+    int64_t offset = header.base_offset;
+
+    TRY(segment_gap_save_batch(&group->views[0], batch, record_offset_of(offset, internal_count),
+                               &compact->gap_file, &compact->error));
+    TRY(segment_writer_pad(&group->writer, offset, internal_count, &compact->error));
+    return segment_writer_add_empty(&group->writer, offset, batch_offset_end(&header) - offset,
+                                    header.epoch, &compact->error);
+}
+
+/* -- Gaps -- */
 
 bool compact_has_accepted_gaps(const struct segment_compact *compact)
 {
@@ -51,19 +79,51 @@ static int32_t original_epoch(const struct segment_compact *compact, int64_t off
     return epoch;
 }
 
-enum pyr_err compact_drop_unmarked_batch(struct segment_compact *compact,
-                                         struct bytes batch,
-                                         int64_t internal_count)
+static int64_t gap_record_count(const struct segment_gap *gap)
 {
-    struct group *group = &compact->group;
-    const struct batch_header header = batch_header_of(batch);
-    int64_t offset = header.base_offset;
+    return gap->record_end.value - gap->record_offset.value;
+}
 
-    TRY(segment_gap_save_batch(&group->views[0], batch, record_offset_of(offset, internal_count),
-                               &compact->gap_file, &compact->error));
-    TRY(segment_writer_pad(&group->writer, offset, internal_count, &compact->error));
-    return segment_writer_add_empty(&group->writer, offset, batch_offset_end(&header) - offset,
-                                    header.epoch, &compact->error);
+/* Return where the @record of @gap is written. */
+static struct offset_pair gap_place_of(const struct segment_gap *gap, struct record_offset record)
+{
+    return (struct offset_pair){.raw = gap->offset + (record.value - gap->record_offset.value),
+                                .record = record};
+}
+
+static void gap_start_at(struct segment_gap *gap, struct offset_pair start)
+{
+    ASSERT(start.raw >= gap->offset);
+    ASSERT(start.record.value >= gap->record_offset.value);
+    ASSERT(start.record.value <= gap->record_end.value);
+
+    gap->offset = start.raw;
+    gap->record_offset = start.record;
+}
+
+/* Remove the part before @end from @gap, and return that part. The first part that has records
+ * takes all lost abort markers, so that they are counted once. */
+static struct segment_gap gap_split(struct segment_gap *gap, struct offset_pair end)
+{
+    struct segment_gap part = *gap;
+
+    part.offset_end = end.raw;
+    part.record_end = end.record;
+    gap_start_at(gap, end);
+    if (gap_record_count(&part) > 0) {
+        gap->abort_count = 0;
+        gap->margin_count -= MIN(gap->margin_count, gap_record_count(&part));
+    }
+    return part;
+}
+
+static bool is_loss_accepted(const struct segment_compact *compact)
+{
+    const struct segment_loss *lost = &compact->report.lost;
+    const struct segment_loss *accepted = &compact->drop.accepted;
+
+    return lost->record_count <= accepted->record_count &&
+           lost->abort_count <= accepted->abort_count;
 }
 
 /* Put an empty batch in the place of the records of @gap before @end, and remove them from @gap. */
@@ -71,37 +131,29 @@ static enum pyr_err drop_records(struct segment_compact *compact,
                                  struct segment_gap *gap,
                                  struct record_offset end)
 {
-    const struct segment_loss *accepted = &compact->drop.accepted;
-    struct segment_loss *lost = &compact->report.lost;
-    struct segment_gap part = *gap;
-    int64_t count = end.value - gap->record_offset.value;
-    if (count == 0) {
+    const struct segment_gap part = gap_split(gap, gap_place_of(gap, end));
+    if (gap_record_count(&part) == 0) {
         return PYR_OK;
     }
 
-    part.record_end = end;
-    segment_loss_add(lost, &part, compact->drop.start);
-    if (lost->record_count > accepted->record_count ||
-        lost->abort_count > accepted->abort_count) { /* LOS-1 */
+    segment_loss_add(&compact->report.lost, &part, compact->drop.start);
+    if (!is_loss_accepted(compact) && !MUTANT(drop_exceeds_acceptance)) { /* LOS-1 */
         return err_set(&compact->error, PYR_ERR_CORRUPT,
                        "more records of '%s' are damaged than were accepted", compact->dir);
     }
-    gap->offset += count;
-    gap->record_offset = end;
-    gap->abort_count = 0;
-    gap->margin_count -= MIN(gap->margin_count, count);
-    return segment_writer_add_empty(&compact->group.writer, part.offset, count,
+    return segment_writer_add_empty(&compact->group.writer, part.offset, gap_record_count(&part),
                                     original_epoch(compact, part.offset), &compact->error);
 }
 
-/* Write the copy at which @iter stands as the first records of @gap, and remove them from @gap. */
+/* Write the copy at which @iter stands as the first records of @gap, and remove them from @gap. A
+ * copy has record offsets in its header, and gets raw ones here. */
 static enum pyr_err write_copy(struct segment_compact *compact,
                                struct segment_gap *gap,
                                const struct batch_iter *iter)
 {
     struct segment_writer *writer = &compact->group.writer;
     const struct bytes_mut data = {compact->next_copies.data, iter->data.count};
-    int64_t count = batch_offset_end(&iter->header) - iter->header.base_offset;
+    const struct record_offset end = {batch_offset_end(&iter->header)};
     struct segment_batch batch;
     const char *why = NULL;
     ASSERT(iter->header.base_offset == gap->record_offset.value);
@@ -118,9 +170,8 @@ static enum pyr_err write_copy(struct segment_compact *compact,
     if (why) {
         return err_set(&compact->error, err, "cannot fill a gap of '%s': %s", compact->dir, why);
     }
-    gap->offset += count;
-    gap->record_offset.value += count;
-    compact->report.filled_count += count;
+    compact->report.filled_count += end.value - gap->record_offset.value;
+    gap_start_at(gap, gap_place_of(gap, end));
     return err;
 }
 
@@ -145,25 +196,31 @@ static enum pyr_err load_copies(struct segment_compact *compact)
     return PYR_OK;
 }
 
-/* Write the records of @gap. Its internal entries are padded after them. */
+/* Write the records of @gap, which lies within one epoch. */
 static enum pyr_err write_gap_records(struct segment_compact *compact, struct segment_gap gap)
 {
     struct bytes_mut *copies = &compact->next_copies;
+    if (gap_record_count(&gap) == 0) {
+        return PYR_OK;
+    }
 
-    TRY(segment_writer_pad(&compact->group.writer, gap.offset, gap.offset - gap.record_offset.value,
-                           &compact->error));
+    int64_t internal_count = gap.offset - gap.record_offset.value;
+    TRY(segment_writer_pad(&compact->group.writer, gap.offset, internal_count, &compact->error));
     for (;;) {
         TRY(load_copies(compact));
         struct batch_iter iter = {.rest = {copies->data, copies->count}};
         if (!batch_iter_next(&iter) || batch_offset_end(&iter.header) > gap.record_end.value) {
-            return drop_records(compact, &gap, gap.record_end);
+            break; /* The next copy, if any, is for a later gap. */
         }
-        if (iter.header.base_offset >= gap.record_offset.value) {
-            TRY(drop_records(compact, &gap, (struct record_offset){iter.header.base_offset}));
+        /* A copy that starts before the gap is of records that are intact. */
+        const struct record_offset first = {iter.header.base_offset};
+        if (first.value >= gap.record_offset.value) {
+            TRY(drop_records(compact, &gap, first));
             TRY(write_copy(compact, &gap, &iter));
         }
         *copies = (struct bytes_mut){copies->data + iter.data.count, iter.rest.count};
     }
+    return drop_records(compact, &gap, gap.record_end);
 }
 
 /* Write @gap in one part for each epoch. A consumer that got offsets from beyond the end of a
@@ -172,27 +229,15 @@ static enum pyr_err write_gap_by_epoch(struct segment_compact *compact, struct s
 {
     for (size_t index = 0; index < compact->history_count; index++) {
         const struct digest_entry *entry = &compact->history[index];
-        const struct record_offset start = {digest_entry_record_offset(entry)};
-        bool is_inside = entry->offset > gap.offset && start.value >= gap.record_offset.value &&
-                         start.value < gap.record_end.value;
-        if (!(entry->kind & DIGEST_ENTRY_EPOCH) || !is_inside) {
-            continue;
+        const struct offset_pair start = {entry->offset, {digest_entry_record_offset(entry)}};
+
+        bool is_inside = start.raw > gap.offset && start.record.value >= gap.record_offset.value &&
+                         start.record.value < gap.record_end.value;
+        if ((entry->kind & DIGEST_ENTRY_EPOCH) && is_inside) {
+            TRY(write_gap_records(compact, gap_split(&gap, start)));
         }
-        if (start.value > gap.record_offset.value) {
-            struct segment_gap part = gap;
-            part.offset_end = entry->offset;
-            part.record_end = start;
-            TRY(write_gap_records(compact, part));
-            gap.abort_count = 0;
-            gap.margin_count -= MIN(gap.margin_count, start.value - gap.record_offset.value);
-        }
-        gap.offset = entry->offset;
-        gap.record_offset = start;
     }
-    if (gap.record_end.value > gap.record_offset.value) {
-        TRY(write_gap_records(compact, gap));
-    }
-    return PYR_OK;
+    return write_gap_records(compact, gap);
 }
 
 enum pyr_err compact_drop_gap(struct segment_compact *compact, struct segment_view *view)
@@ -209,6 +254,7 @@ enum pyr_err compact_drop_gap(struct segment_compact *compact, struct segment_vi
 enum pyr_err compact_prepare_to_drop_gaps(struct segment_compact *compact)
 {
     char path[PATH_BYTES_MAX];
+    ASSERT(is_loss_accepted(compact)); /* LOS-1 */
 
     if (compact_has_accepted_gaps(compact)) {
         fill_file_remove(compact->io, compact->dir);

@@ -3,8 +3,10 @@
 
 #include <errno.h>
 
+#include "base/assert.h"
 #include "base/checksum.h"
 #include "base/limits.h"
+#include "base/mutant.h"
 #include "io/full_io.h"
 #include "record/batch.h"
 #include "segment/chain.h"
@@ -289,7 +291,7 @@ enum pyr_err mirror_file_stage(const struct mirror_file *file,
     segment_path(path, file->dir, file->info->identity.offset_base, file->kind,
                  SEGMENT_SUFFIX_COPY_NEW);
     enum pyr_err err = mirror_write_copy(file, from, path, reterr);
-    if (err == PYR_OK) {
+    if (err == PYR_OK && !MUTANT(mirror_copy_unverified)) {
         err = mirror_file_verify(file, SEGMENT_SUFFIX_COPY_NEW, reterr); /* SEG-20 */
     }
     if (err != PYR_OK) {
@@ -306,6 +308,7 @@ enum pyr_err mirror_file_replace(const struct mirror_file *file,
     int64_t base = file->info->identity.offset_base;
     char path_new[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
+    ASSERT(from != to);
 
     TRY(mirror_file_stage(file, from, reterr));
     segment_path(path_new, file->dir, base, file->kind, SEGMENT_SUFFIX_COPY_NEW);

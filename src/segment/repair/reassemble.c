@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
+#include "base/mutant.h"
 #include "io/by_path.h"
 #include "record/batch.h"
 #include "segment/internal.h"
@@ -28,6 +29,8 @@ enum pyr_err segment_remains_find(const struct segment_log *log,
                                         .epochs = point->epochs,
                                         .epoch_count = point->epoch_count};
     outline->end.timestamp_max = point->timestamp_max;
+
+    /* The outline ends at the first later segment whose start is known, or else with the log. */
     for (; count < remains->base_count && remains->bases[count] < point->offset_end; count++) {
         if (remains->bases[count] == outline->start.offset) {
             continue;
@@ -44,8 +47,9 @@ enum pyr_err segment_remains_find(const struct segment_log *log,
     remains->compacted_end = MAX(point->boundaries[BOUNDARY_UNCOMPACTED].offset, point->cleaned_to);
     remains->clock_ms = point->clock_ms;
     for (size_t index = 0; index < log->count; index++) {
-        const struct segment_info *earlier = &log->rows[index]->info;
-        remains->follows_a_loss |= (earlier->start.kind & DIGEST_ENTRY_LOST) != 0;
+        if (segment_is_reconstructed(&log->rows[index]->info)) {
+            remains->follows_a_loss = true;
+        }
     }
     return PYR_OK;
 }
@@ -77,14 +81,15 @@ enum pyr_err segment_check_last_interval(const struct segment_log *log,
 
 /* -- Merging the sources -- */
 
+/* Yields the batches of the .log files and of the copies, in order and each offset at most once. */
 struct batch_merge {
     const struct segment_remains *remains;
     int64_t offset; /* The end of the previous batch. */
     size_t file_index;
     struct intact_scan scan;
     struct intact_batch original; /* The next batch of the .log files. */
-    struct intact_batch copy;
-    bool has_no_copies;
+    struct intact_batch copy;     /* The next batch of remains->copies. */
+    bool has_no_copies;           /* The copies are used up. */
 };
 
 static enum pyr_err merge_load_original(struct batch_merge *merge, struct pyr_error *reterr)
@@ -112,6 +117,7 @@ static enum pyr_err merge_load_original(struct batch_merge *merge, struct pyr_er
     return PYR_OK;
 }
 
+/* Return whether merge->copy is a batch of the outline that is still needed. */
 static bool merge_has_copy(const struct batch_merge *merge)
 {
     const struct segment_remains *remains = merge->remains;
@@ -143,9 +149,12 @@ static enum pyr_err merge_next(struct batch_merge *merge,
     if (merge->original.data.count > 0) {
         *ret_batch = merge->original;
     }
+    /* At the same offset, the copy is better, because it has its count of internal entries. */
     if (!merge->has_no_copies && merge->copy.offset <= ret_batch->offset) {
         *ret_batch = merge->copy;
     }
+    ASSERT(ret_batch->offset >= merge->offset);
+    ASSERT(ret_batch->offset_end <= end);
     merge->offset = ret_batch->offset_end;
     return PYR_OK;
 }
@@ -169,7 +178,7 @@ struct assembly {
     /* What the gaps that are not written yet hold: all offsets, and those of internal entries. */
     int64_t missing_offsets;
     int64_t missing_internal;
-    bool is_compacted;
+    bool is_compacted; /* A batch has offsets without records. */
 };
 
 static enum pyr_err report_mismatch(const struct segment_outline *outline, struct pyr_error *reterr)
@@ -179,6 +188,7 @@ static enum pyr_err report_mismatch(const struct segment_outline *outline, struc
                    outline->start.offset);
 }
 
+/* Count what all gaps hold together: the outline, less the batches that are left. */
 static enum pyr_err count_missing(struct assembly *assembly, struct pyr_error *reterr)
 {
     const struct segment_outline *outline = &assembly->remains->outline;
@@ -214,12 +224,14 @@ static enum pyr_err assemble_batch(struct assembly *assembly,
     struct digest_entry entry;
     const char *why = NULL;
 
-    if (!batch_is_lost(&header)) {
-        assembly->is_compacted |=
-            batch_offset_end(&header) - info->end.offset != header.record_count;
-    } else if (assembly->result.offset_lost < 0) {
+    bool is_lost = batch_is_lost(&header);
+    if (is_lost && assembly->result.offset_lost < 0) {
         assembly->result.offset_lost = header.base_offset;
     }
+    if (!is_lost && batch_offset_end(&header) - info->end.offset != header.record_count) {
+        assembly->is_compacted = true;
+    }
+
     enum pyr_err err;
     if (assembly->writer) {
         err = segment_writer_add(assembly->writer, data, clock_ms, &batch, &why, reterr);
@@ -237,6 +249,7 @@ static enum pyr_err assemble_lost_batch(struct assembly *assembly,
     const struct segment_outline *outline = &assembly->remains->outline;
     int64_t offset = assembly->result.info.end.offset;
     uint8_t data[BATCH_HEADER_BYTES];
+    ASSERT(count >= 0);
 
     if (count == 0) {
         return PYR_OK;
@@ -255,6 +268,7 @@ static enum pyr_err assemble_lost_batch(struct assembly *assembly,
     if (is_internal) {
         assembly->missing_internal -= count;
     } else {
+        /* A lookup by time must not pass the lost records. */
         lost.timestamp_max = MAX(outline->end.clock_ms, outline->end.timestamp_max);
     }
     batch_build_lost(&lost, data);
@@ -268,16 +282,19 @@ static enum pyr_err assemble_gap(struct assembly *assembly,
                                  struct pyr_error *reterr)
 {
     const struct segment_outline *outline = &assembly->remains->outline;
-    const struct digest_entry *end = &assembly->result.info.end;
+    const struct digest_entry *end = &assembly->result.info.end; /* Each part advances this. */
+    ASSERT(internal_count >= 0);
+    ASSERT(internal_count <= offset_end - end->offset);
 
     for (size_t row = 0; row < outline->epoch_count && end->offset < offset_end; row++) {
         const struct segment_epoch *next = &outline->epochs[row];
+        int64_t record_count = offset_end - end->offset - internal_count;
         int64_t part_internal = next->internal_count - end->internal_count;
         int64_t part_records = next->offset_start - end->offset - part_internal;
-        bool is_inside = part_internal >= 0 && part_internal <= internal_count &&
-                         part_records >= 0 &&
-                         part_records <= offset_end - end->offset - internal_count;
-        if (is_inside) {
+
+        bool starts_in_gap = part_internal >= 0 && part_internal <= internal_count &&
+                             part_records >= 0 && part_records <= record_count;
+        if (starts_in_gap) {
             TRY(assemble_lost_batch(assembly, part_internal, true, reterr));
             TRY(assemble_lost_batch(assembly, part_records, false, reterr));
             internal_count -= part_internal;
@@ -287,29 +304,53 @@ static enum pyr_err assemble_gap(struct assembly *assembly,
     return assemble_lost_batch(assembly, offset_end - end->offset, false, reterr);
 }
 
+/* Get the low 16 bits of the number of internal entries that the log has before @batch. Returns
+ * false if neither the WAL nor the start of an epoch tells them. */
+static bool find_internal_bits(const struct segment_remains *remains,
+                               const struct intact_batch *batch,
+                               uint16_t *ret_bits)
+{
+    const struct segment_outline *outline = &remains->outline;
+
+    /* In a compacted range, the batch may have begun later than it seems to. */
+    bool has_exact_start = batch->offset >= remains->compacted_end;
+    for (size_t row = 0; has_exact_start && row < outline->epoch_count; row++) {
+        if (outline->epochs[row].offset_start == batch->offset) {
+            *ret_bits = (uint16_t)outline->epochs[row].internal_count;
+            return true;
+        }
+    }
+    *ret_bits = batch->internal_bits;
+    return batch->has_internal_bits;
+}
+
 /* Return the number of internal entries in the gap before @batch, or -1 if that is uncertain. */
 static int64_t count_internal_before(const struct assembly *assembly, struct intact_batch batch)
 {
-    const struct segment_outline *outline = &assembly->remains->outline;
     const struct digest_entry *end = &assembly->result.info.end;
     int64_t gap_offsets = batch.offset - end->offset;
     int64_t later_offsets = assembly->missing_offsets - gap_offsets;
+    uint16_t bits = 0;
+
+    /* This gap has at least the internal entries that do not fit into the later gaps. */
     int64_t count_min = MAX(assembly->missing_internal - later_offsets, 0);
     int64_t count_max = MIN(assembly->missing_internal, gap_offsets);
-
     if (count_min == count_max) {
         return count_min;
     }
-    for (size_t row = 0; row < outline->epoch_count; row++) {
-        if (outline->epochs[row].offset_start == batch.offset &&
-            batch.offset >= assembly->remains->compacted_end) {
-            batch.has_internal_bits = true;
-            batch.internal_bits = (uint16_t)outline->epochs[row].internal_count;
-        }
+    if (MUTANT(reassembly_guesses_offsets)) {
+        return count_min;
     }
-    int64_t count = count_min + (uint16_t)(batch.internal_bits - end->internal_count - count_min);
-    bool is_only_match = count <= count_max && count_max - count <= UINT16_MAX;
-    return batch.has_internal_bits && is_only_match ? count : -1;
+    if (!find_internal_bits(assembly->remains, &batch, &bits)) {
+        return -1;
+    }
+
+    /* The bits fit one count in every 2^16. Take the lowest, unless the next one is possible
+     * too. */
+    uint16_t excess = (uint16_t)(bits - (end->internal_count + count_min));
+    int64_t count = count_min + excess;
+    int64_t next_count = count + UINT16_MAX + 1;
+    return count <= count_max && next_count > count_max ? count : -1;
 }
 
 /* Return whether a .log other than the segment's own starts at @offset. */
@@ -344,7 +385,9 @@ static enum pyr_err assemble_batches(struct assembly *assembly, struct pyr_error
         struct intact_batch batch;
         TRY(merge_next(assembly->merge, &batch, reterr));
         int64_t internal_count = count_internal_before(assembly, batch);
-        if (internal_count < 0 && batch.data.count == 0) { /* The disk has returned other data. */
+        if (internal_count < 0 && batch.data.count == 0) {
+            /* The last gap is always certain, unless the disk returned other data when it was
+             * counted. */
             return report_mismatch(&assembly->remains->outline, reterr);
         }
         if (internal_count < 0) { /* SEG-21: the batch becomes a part of the gap. */
@@ -378,18 +421,24 @@ static enum pyr_err plan_assembly(struct assembly *assembly,
     dry_run.result.info.is_cleaned = true; /* This allows holes in the offsets. */
     TRY(assemble_batches(&dry_run, reterr));
     if (end->offset < outline->end.offset) {
+        /* The segment ends at a later .log, where the original hash is unknown. */
         outline->end = *end;
         outline->end.epoch = segment_outline_epochs(outline, end->offset - 1).max;
     }
+
     bool has_same_hash = end->digest == outline->end.digest;
-    bool may_differ =
-        dry_run.is_compacted || dry_run.result.offset_lost >= 0 || remains->follows_a_loss;
+    bool has_gaps = dry_run.result.offset_lost >= 0;
+    bool may_differ = dry_run.is_compacted || has_gaps || remains->follows_a_loss;
     if (!has_same_hash && !may_differ) {
         return report_mismatch(outline, reterr); /* The batches are those of another log. */
     }
+
+    /* Only the compacted format can end with another hash than its batches have. */
     if (!has_same_hash || dry_run.is_compacted) {
         segment_outline_reserve_history(outline, &assembly->result.info);
     }
+    /* Mark the segment as reconstructed, because its hashes may not be the original ones. A
+     * compacted segment has none of those anyway, and the mark would hide that it is compacted. */
     if (!dry_run.is_compacted) {
         assembly->result.info.start.kind |= DIGEST_ENTRY_LOST;
     }
@@ -402,6 +451,7 @@ static enum pyr_err write_assembly(struct assembly *assembly,
 {
     struct segment_writer *writer = assembly->writer;
     struct segment_info *info = &assembly->result.info;
+    ASSERT(info->end.offset == outline->start.offset);
 
     TRY(segment_writer_open(writer, outline->io, outline->dir, SEGMENT_SUFFIX_CLEANED, info,
                             reterr));
@@ -468,6 +518,7 @@ enum pyr_err segment_reassemble(const struct segment_remains *remains,
                                     SEGMENT_SUFFIX_CLEANED, NULL);
         return err;
     }
+    ASSERT(assembly.result.info.end.offset <= remains->outline.end.offset); /* SEG-21 */
     if (swap_assembly(remains, outline.end.offset, reterr) != PYR_OK) {
         return err_recode(reterr, PYR_ERR_IO); /* The caller must not go on with these files. */
     }

@@ -394,6 +394,7 @@ TEST(loss, a_transaction_whose_last_marker_is_lost_does_not_merge_with_the_next)
 
         write_record(&load, writer);
         CHECK(writer->has_failed);
+        CHECK_INT(txn_client_call(&load.client, &writer->request), KAFKA_KAFKA_STORAGE_ERROR);
         fixture_run_s(&load.fixture, 20);
         CHECK(strstr(load.fixture.message, "also aborts any transaction"));
         if (is_transient) {
