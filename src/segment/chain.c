@@ -202,7 +202,7 @@ enum pyr_err segment_info_add_batch(struct segment_info *info,
     info->is_stride_due =
         next.offset / SEGMENT_STRIDE_OFFSETS > info->end.offset / SEGMENT_STRIDE_OFFSETS;
     next.clock_ms = clock_ms;
-    next.abort_count += aborted_is_counted(data);
+    next.abort_count += aborted_is_counted((struct bytes){data.data, batch.bytes});
     info->end = next;
     if (!info->is_cleaned) {
         info->history_digest = next.digest;
