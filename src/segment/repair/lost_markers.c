@@ -38,7 +38,30 @@ static void end_txn(struct lost_markers *search, size_t index, int64_t marked_fr
     }
 }
 
-static void on_marker(struct lost_markers *search, const struct marker *marker)
+static enum pyr_err add_txn(struct lost_markers *search, struct unmarked_txn txn)
+{
+    if (!IO_RESERVE(search->io, &search->rows, &search->capacity, search->count + 1)) {
+        return err_set(&search->error, PYR_ERR_NO_MEMORY,
+                       "out of memory for a list of %zu open transactions", search->count);
+    }
+    search->rows[search->count++] = txn;
+    return PYR_OK;
+}
+
+/* The batches of the row at @index that lie before @stable have ended in a gap, and its later ones
+ * are the producer's next transaction. Give each part a row. */
+static enum pyr_err split_txn(struct lost_markers *search, size_t index, struct offset_pair stable)
+{
+    struct unmarked_txn later = search->rows[index];
+    ASSERT(later.meets_gap && later.raw_first < stable.raw && stable.raw < later.raw_end);
+
+    later.raw_first = stable.raw;
+    later.first = stable.record;
+    end_txn(search, index, stable.raw);
+    return add_txn(search, later);
+}
+
+static enum pyr_err on_marker(struct lost_markers *search, const struct marker *marker)
 {
     search->is_start_confirmed |= marker->stable.raw >= search->start;
 
@@ -51,8 +74,11 @@ static void on_marker(struct lost_markers *search, const struct marker *marker)
             end_txn(search, index, marker->first.raw >= 0 ? marker->first.raw : INT64_MAX);
         } else if (txn->raw_end <= marker->stable.raw) {
             end_txn(search, index, INT64_MAX);
+        } else if (txn->meets_gap && txn->raw_first < marker->stable.raw) {
+            TRY(split_txn(search, index, marker->stable));
         }
     }
+    return PYR_OK;
 }
 
 static enum pyr_err on_transactional_batch(struct lost_markers *search,
@@ -66,16 +92,11 @@ static enum pyr_err on_transactional_batch(struct lost_markers *search,
             return PYR_OK;
         }
     }
-    if (!IO_RESERVE(search->io, &search->rows, &search->capacity, search->count + 1)) {
-        return err_set(&search->error, PYR_ERR_NO_MEMORY,
-                       "out of memory for a list of %zu open transactions", search->count);
-    }
-    search->rows[search->count++] =
-        (struct unmarked_txn){.producer_id = header->producer_id,
-                              .raw_first = header->base_offset,
-                              .raw_end = batch_offset_end(header),
-                              .first = record_offset_of(header->base_offset, internal_count)};
-    return PYR_OK;
+    return add_txn(search, (struct unmarked_txn){
+                               .producer_id = header->producer_id,
+                               .raw_first = header->base_offset,
+                               .raw_end = batch_offset_end(header),
+                               .first = record_offset_of(header->base_offset, internal_count)});
 }
 
 /* -- Reading -- */
@@ -87,7 +108,7 @@ static enum pyr_err on_batches(struct lost_markers *search, const struct segment
     for (struct batch_iter iter = {.rest = run->data}; batch_iter_next(&iter);) {
         struct marker marker;
         if (marker_read(iter.data, &iter.header, &marker)) {
-            on_marker(search, &marker);
+            TRY(on_marker(search, &marker));
         } else if (batch_is_transactional(&iter.header) &&
                    iter.header.base_offset < search->damaged_end) {
             TRY(on_transactional_batch(search, &iter.header, internal_count));

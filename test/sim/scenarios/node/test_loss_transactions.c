@@ -407,6 +407,36 @@ TEST(loss, a_transaction_whose_last_marker_is_lost_does_not_merge_with_the_next)
     }
 }
 
+/* LOS-2: the new abort marker covers both transactions, but no search gets as far as that. */
+TEST(loss, a_transaction_that_ended_in_a_gap_stays_aborted_if_the_next_began_there)
+{
+    static struct workload load;
+    struct writer *writer = &load.writers[0];
+    char path[PATH_BYTES_MAX];
+
+    workload_start(&load, 1);
+    int64_t marker = write_abort(&load, path);
+    write_record(&load, writer);
+    write_record(&load, writer);
+    write_record(&load, &load.writers[1]);
+    end_transaction(&load, &load.writers[1], false);
+    load.fixture.end += 4;
+    fixture_produce(&load.fixture, BLOCK_RECORDS);
+    fixture_stop(&load.fixture);
+    lose_snapshot(&load.fixture, path);
+    fixture_inflict(&load.fixture, path, DAMAGE_BIT, marker);
+    fixture_inflict(&load.fixture, path, DAMAGE_BIT, marker + 200); /* The next batch of records. */
+    fixture_resume(&load.fixture);
+
+    CHECK_INT(fixture_accept_loss(&load.fixture), 2);
+    fixture_stop(&load.fixture);
+    fixture_resume(&load.fixture);
+
+    CHECK_INT(read_committed(&load, 0, 1), -1);
+    txn_client_deinit(&load.client);
+    cluster_sim_destroy(load.fixture.cluster);
+}
+
 TEST(loss, records_before_a_transaction_without_an_outcome_can_be_read)
 {
     static struct workload load;
