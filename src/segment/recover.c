@@ -590,7 +590,8 @@ static enum pyr_err recover_with_gaps(struct recovery *recovery)
         }
         recovery->next++;
         enum pyr_err err = recover_one_segment(recovery, base);
-        if (err == PYR_ERR_CORRUPT) {
+        bool ends_inside_batch = err == PYR_ERR_INVALID; /* The index is that of another .log. */
+        if (err == PYR_ERR_CORRUPT || ends_inside_batch) {
             recovery->next--;
             bool is_needed = base == offset && MAX(base, point->offset_start) < point->offset_end;
             err =

@@ -390,7 +390,12 @@ static enum pyr_err reconstruct_scanned(const struct segment_log *log,
     int64_t offset_next = outline->end.offset;
     struct segment_info info;
 
-    if (found->offset < offset_next && !outline->is_compacted) {
+    /* Compaction can remove the last batches of a segment and leave no other trace. A segment that
+     * was only rewritten without its gaps still has them, and an empty file may be a deleted
+     * one. */
+    bool may_end_early = outline->is_compacted && found->position > 0 &&
+                         point->cleaned_to > outline->start.offset + 1;
+    if (found->offset < offset_next && !may_end_early) {
         outline->end.offset = found->offset; /* The records up to the next segment are missing. */
         return PYR_OK;
     }
@@ -444,7 +449,6 @@ enum pyr_err segment_reconstruct_sealed(const struct segment_log *log,
     if (err != PYR_OK) {
         return err == PYR_ERR_CORRUPT ? PYR_OK : err;
     }
-    /* Compaction can remove the last batches of a segment and leave no other trace. */
     bool ends_early = scan.info.end.offset < *offset_end &&
                       start->offset < point->boundaries[BOUNDARY_UNCOMPACTED].offset;
     outline.is_compacted = segment_is_compacted(&seen) || scan.has_holes || ends_early;
