@@ -218,7 +218,7 @@ static enum pyr_err open_group(struct segment_compact *compact)
     for (uint32_t index = 0; index < group->count; index++) {
         struct segment_view *view = &group->views[index];
         enum pyr_err err = open_input(compact, view);
-        if (segment_error_is_damage(err)) {
+        if (segment_error_is_damage(err) || err == PYR_ERR_IO) {
             compact->report.offset_damaged = view->info.end.offset - 1;
         }
         TRY(err);
