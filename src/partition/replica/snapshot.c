@@ -26,6 +26,7 @@
 #include "partition/log/reader.h"
 #include "partition/replica/internal.h"
 #include "segment/repair/reconstruct.h"
+#include "segment/repair/recreate.h"
 #include "segment/state_file.h"
 
 struct snapshot_write {
@@ -191,8 +192,16 @@ static enum pyr_err apply_batches(struct partition_state *state, struct bytes ru
     ASSERT(state->is_known);
 
     for (struct batch_iter iter = {.rest = run}; state->is_known && batch_iter_next(&iter);) {
-        if (iter.header.base_offset >= state->conditions.offset_end) {
+        int64_t base = iter.header.base_offset;
+        int64_t end = batch_offset_end(&iter.header);
+        /* A state that has no snapshot can begin inside a batch, or meet compacted segments. */
+        if (base > state->conditions.offset_end) {
+            partition_state_skip(state, base, state->conditions.internal_count);
+        }
+        if (base == state->conditions.offset_end) {
             partition_state_append(state, iter.data, &iter.header);
+        } else if (end > state->conditions.offset_end) {
+            partition_state_skip(state, end, state->conditions.internal_count);
         }
     }
     return state->is_known ? PYR_OK : PYR_ERR_NO_MEMORY;
@@ -255,6 +264,8 @@ static enum pyr_err apply_log(struct replica *replica, int64_t offset)
     }
     ASSERT(offset < partition->offset_written); /* PAR-9 */
     TRY(segment_log_view(partition->segments, offset, &build->view, NULL));
+    /* Only an open replica rebuilds its indexes, so the only copy must open with a bad one. */
+    build->view.has_gaps = build->view.passes_gaps;
     build->want = (struct segment_read){.offset = offset,
                                         .offset_end = partition->offset_written,
                                         .bytes_max = STATE_READ_BYTES};
@@ -293,7 +304,11 @@ static enum pyr_err build_continue(struct replica *replica)
         TRY(snapshot_load(replica, snapshot));
         return apply_log(replica, replica->state.conditions.offset_end);
     }
-    if (err == PYR_ERR_CORRUPT || (err == PYR_ERR_IO && replica->config.rules.voter_count > 1)) {
+    if (err == PYR_ERR_NOT_FOUND) {
+        segment_recreate_request(replica->partition->segments);
+    }
+    bool has_peers = replica->config.rules.voter_count > 1;
+    if (segment_error_is_damage(err) || (err == PYR_ERR_IO && has_peers)) {
         damage_queue_add(replica, build->want.offset);
         return snapshot_await(replica, snapshot);
     }
