@@ -825,11 +825,11 @@ static void flush_finish(struct shard *shard, struct work *work)
     struct partition *partition = work->partition;
     /* A finished job may be followed by an fsync or a preallocation for the same log. Nothing
      * follows a scrub job, which only reads data. Nothing follows a preallocation either, because a
-     * failed one would then be retried in a loop. The same loop would occur while memory or file
-     * descriptors are lacking. */
+     * failed one would then be retried in a loop. The same loop would occur while disk space,
+     * memory or file descriptors are lacking. */
     bool is_followed = work->kind != WORK_PREPARE && work->kind != WORK_SCRUB;
     flush_apply(work);
-    if (is_followed && shard->failure.code == PYR_OK && shard->flush.shortage_count == 0) {
+    if (is_followed && shard->failure.code == PYR_OK && !cannot_flush(shard)) {
         flush_start_follow_up(shard, partition);
     }
 }
