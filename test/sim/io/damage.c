@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fnmatch.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 enum { WRITES_MAX = 8 }; /* The bad write is among this many. */
@@ -63,6 +64,20 @@ int64_t sim_damage_used_bytes(struct sim_disk *disk, const char *path)
         return position + (int64_t)count;
     }
     return 0;
+}
+
+struct bytes_mut sim_damage_read(struct sim_disk *disk, const char *path)
+{
+    struct bytes_mut contents = {0};
+    uint32_t number = 0;
+
+    if (disk_find(disk, path, &number) == 0) {
+        contents.count = (size_t)disk_bytes(disk, number);
+        contents.data = malloc(contents.count + 1);
+        ASSERT(contents.data);
+        (void)disk_read(disk, number, 0, contents);
+    }
+    return contents;
 }
 
 void sim_damage_delete(struct sim_disk *disk, const char *path)

@@ -32,6 +32,9 @@ void sim_damage_delete_wal(struct sim_disk *disk);
 /** Return the size of @path without its trailing zeros, which may be unused. */
 int64_t sim_damage_used_bytes(struct sim_disk *disk, const char *path);
 
+/** Return the contents of @path, or no data if it does not exist. The caller must free() them. */
+struct bytes_mut sim_damage_read(struct sim_disk *disk, const char *path);
+
 /** Delete the file or empty directory @path durably, if it exists. */
 void sim_damage_delete(struct sim_disk *disk, const char *path);
 

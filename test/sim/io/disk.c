@@ -685,6 +685,15 @@ bool sim_disk_break_sector(struct sim_disk *disk, const char *path, int64_t posi
     return true;
 }
 
+void sim_disk_heal_sector(struct sim_disk *disk, const char *path)
+{
+    uint32_t number = 0;
+    int errnum = disk_find(disk, path, &number);
+    ASSERT(errnum == 0);
+
+    node_own(disk, number)->bad_block_end = 0;
+}
+
 bool sim_disk_truncate(struct sim_disk *disk, const char *path, int64_t bytes)
 {
     uint32_t number = 0;

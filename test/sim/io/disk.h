@@ -94,6 +94,9 @@ bool sim_disk_poke(struct sim_disk *disk, const char *path, int64_t position, st
  */
 bool sim_disk_break_sector(struct sim_disk *disk, const char *path, int64_t position);
 
+/** Make the bad sector of @path, which must exist, readable again. */
+void sim_disk_heal_sector(struct sim_disk *disk, const char *path);
+
 /** Return whether @path has changes that a crash may lose. */
 bool sim_disk_is_dirty(const struct sim_disk *disk, const char *path);
 

@@ -8,7 +8,7 @@ scenarios = {
   'data_dir': ['node/test_lost_dir.c'],
   'large_batches': ['node/test_large_batches.c'],
   'healing': ['node/test_healing.c'],
-  'loss': ['node/loss_fixture.c', 'node/test_loss.c', 'node/test_loss_transactions.c'],
+  'loss': ['node/loss_fixture.c', 'node/test_loss.c', 'node/test_loss_transactions.c', 'node/test_repeated_damage.c'],
   'damage_matrix': ['node/damage_fixture.c', 'node/test_damage_matrix.c', 'node/test_lost_wal.c', 'node/test_mirror.c',
     'node/test_shared_loss.c'],
   'many_partitions': ['node/test_many_partitions.c'],
