@@ -19,21 +19,6 @@
 /* Maximum concurrent creations of directories, so that other jobs can use the thread pool too. */
 enum { CREATIONS_MAX = 2 };
 
-/* A valid name is a Kafka topic name followed by "-<partition>". */
-static bool name_is_valid(const char *name)
-{
-    static const char legal[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-";
-    size_t bytes = strlen(name);
-    const char *dash = strrchr(name, '-');
-    if (bytes >= LOG_NAME_BYTES_MAX || strspn(name, legal) != bytes || !dash || dash == name) {
-        return false;
-    }
-    if (dash[1] == '\0' || strspn(dash + 1, "0123456789") != strlen(dash + 1)) {
-        return false;
-    }
-    return dash - name > 2 || strspn(name, ".") != (size_t)(dash - name); /* Not "." or "..". */
-}
-
 /* Return the checkpoint entry of a new, empty log. */
 static struct log_state log_state_of(struct shard *shard,
                                      const char *name,
@@ -123,7 +108,7 @@ enum pyr_err shard_create_log_start(struct shard *shard,
     ASSERT(!logs_find_by_name(shard, name));
 
     TRY(shard_health(shard, reterr));
-    if (!name_is_valid(name)) {
+    if (!dir_is_log_name(name)) {
         return err_set(reterr, PYR_ERR_INVALID, "invalid log name '%s'", name);
     }
     const struct log_state state = log_state_of(shard, name, options);
@@ -249,7 +234,7 @@ enum pyr_err shard_partition_open(struct shard *shard,
                                   struct pyr_error *reterr)
 {
     TRY(shard_health(shard, reterr));
-    if (!name_is_valid(name)) {
+    if (!dir_is_log_name(name)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "invalid log name '%s': use a-z, A-Z, digits, '.', '_' and '-', followed by "
                        "'-' and a number",

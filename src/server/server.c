@@ -380,6 +380,16 @@ static void log_recovery(const struct server *server, uint64_t start_ns)
         LOGGER_NUMBER("bytes_truncated", all.bytes_truncated),
         LOGGER_NUMBER("ms", (io_now_mono_ns(server->io) - start_ns) / NS_PER_MS),
         LOGGER_STRING("backend", io_describe(server->io)));
+
+    uint64_t quarantined = server->dir.quarantined_before + server->dir.quarantined;
+    if (quarantined > 0) {
+        char path[PATH_BYTES_MAX];
+        dir_path(&server->dir, DIR_QUARANTINE_NAME, path);
+        LOG(server->options.logger, LOGGER_WARNING, "quarantined", LOGGER_STRING("directory", path),
+            LOGGER_NUMBER("files", quarantined),
+            LOGGER_STRING("action", "these files were unexpected in the data directory; inspect "
+                                    "them, and then delete them"));
+    }
 }
 
 /* Return whether all shard threads reach their requested state by @deadline_ns. */

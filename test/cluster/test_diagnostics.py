@@ -217,6 +217,7 @@ class Diagnostics(unittest.TestCase):
             [harness.program(), "cluster", "status", self.server], capture_output=True, text=True, check=False, timeout=SECONDS_MAX
         ).stdout
         self.assertIn("  node 2: 1 file in quarantine/\n  node 2: 1 file in orders-1/quarantine/\n", shown)
+        self.assertRegex(self.cluster.nodes[2].log.read_text(), r"quarantined.*/quarantine\b(.|\n)*'orders-1' has 1 file in its quarantine")
 
         for name in "late", "orders":  # These topics would block the removal of a node.
             self.run_one("topic", "delete", name)

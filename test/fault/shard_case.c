@@ -601,6 +601,10 @@ enum sim_crash shard_case_crash_of(uint64_t seed)
 
 bool shard_case_check_acked(struct shard_fixture *fixture, const int64_t *acked)
 {
+    if (fixture->report.quarantined > 0) {
+        (void)err_set(&fixture->error, PYR_ERR_CORRUPT, "a crash has left files in quarantine");
+        return false;
+    }
     for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
         if (fixture->logs[index]->offset_committed < acked[index]) {
             (void)err_set(&fixture->error, PYR_ERR_CORRUPT,

@@ -137,7 +137,8 @@ void shard_case_save_acked(const struct shard_fixture *fixture, int64_t *acked);
 /** Return the kind of crash for @seed: first each extreme, and then random ones. */
 enum sim_crash shard_case_crash_of(uint64_t seed);
 
-/** Verify every log like shard_case_check, and that it reaches its offset in @acked. */
+/** Verify every log like shard_case_check, that it reaches its offset in @acked, and that the crash
+ * has left nothing in quarantine. */
 bool shard_case_check_acked(struct shard_fixture *fixture, const int64_t *acked);
 
 /** Open or create the replicated log "replica-0". */

@@ -152,8 +152,7 @@ static bool check_wals(struct shard_fixture *fixture)
 /* Verify all logs, and that they reach the @acked offsets. */
 static bool check_logs(struct shard_fixture *fixture, const int64_t *acked)
 {
-    return shard_case_check_acked(fixture, acked) && fixture->report.quarantined == 0 &&
-           check_wals(fixture);
+    return shard_case_check_acked(fixture, acked) && check_wals(fixture);
 }
 
 /* Append to each log, and read that back. */

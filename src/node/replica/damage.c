@@ -293,6 +293,20 @@ static void report_dropped(struct hosted_partition *hosted, struct logged_events
     }
 }
 
+/* Log the files in quarantine at each start, and whenever there are more. */
+static void report_quarantine(struct hosted_partition *hosted, struct logged_events *logged)
+{
+    uint64_t count = replica_quarantined_files(hosted->replica);
+
+    if (count > logged->quarantined) {
+        broker_log_warning(hosted->broker, "quarantined",
+                           "log '%s' has %s in its quarantine directory, which Pyralog never "
+                           "deletes; inspect the contents, and then delete them",
+                           hosted->name, plural(count, "file").text);
+    }
+    logged->quarantined = count;
+}
+
 void damage_report(struct hosted_partition *hosted, struct logged_events *logged)
 {
     const struct replica_counts *counts = replica_counts(hosted->replica);
@@ -312,6 +326,7 @@ void damage_report(struct hosted_partition *hosted, struct logged_events *logged
         logged->losses = counts->losses;
     }
     report_dropped(hosted, logged);
+    report_quarantine(hosted, logged);
     if (counts->installs > logged->installs) {
         logged->installs = counts->installs;
         broker_log(hosted->broker, "segments_installed",

@@ -22,6 +22,7 @@ struct logged_events {
     bool was_leader; /* The replica was the leader at the last call of damage_report(). */
     /* How many times the replica has replaced its segment files with copies from other replicas. */
     uint64_t installs;
+    uint64_t quarantined; /* Files in the log's quarantine directory. */
 };
 
 /** Open this node's replica of the log @name, whose initial replica set is @config (NOD-4). Blocks

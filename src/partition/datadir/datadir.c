@@ -48,6 +48,20 @@ void dir_wal_path(const struct dir *dir, uint32_t wal_generation, uint32_t index
     dir_path(dir, name, ret_path);
 }
 
+bool dir_is_log_name(const char *name)
+{
+    static const char legal[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-";
+    size_t bytes = strlen(name);
+    const char *dash = strrchr(name, '-');
+    if (bytes >= LOG_NAME_BYTES_MAX || strspn(name, legal) != bytes || !dash || dash == name) {
+        return false;
+    }
+    if (dash[1] == '\0' || strspn(dash + 1, "0123456789") != strlen(dash + 1)) {
+        return false;
+    }
+    return dash - name > 2 || strspn(name, ".") != (size_t)(dash - name); /* Not "." or "..". */
+}
+
 enum own_topic dir_own_topic(const struct dir *dir, const char *name)
 {
     return dir->is_node ? own_topic_by_log_name(name) : OWN_TOPIC_NONE;

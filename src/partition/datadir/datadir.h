@@ -124,6 +124,9 @@ void dir_path(const struct dir *dir, const char *name, char *ret_path);
  * is a number in the directory's name that is raised whenever the shard count changes. */
 void dir_wal_path(const struct dir *dir, uint32_t wal_generation, uint32_t index, char *ret_path);
 
+/** Return whether @name is valid for a log: a Kafka topic name followed by "-<partition>". */
+bool dir_is_log_name(const char *name);
+
 /** Return which of a node's own topics the log @name in @dir belongs to. */
 enum own_topic dir_own_topic(const struct dir *dir, const char *name);
 

@@ -5,6 +5,7 @@
  * Creating a log writes its directory and metadata, then a WAL entry, and later a checkpoint entry.
  * A crash in between leaves an orphan, which is handled as follows:
  *
+ *   has no file yet         the crash came before its metadata was in place: removed
  *   has deleted.state       it was being restored (partition/delete.c): opened from that file
  *   has no segments         it is new, or entirely in the WAL: opened empty
  *   appears in the WAL      opened at its first entry and rebuilt by replay
@@ -66,6 +67,33 @@ static enum pyr_err dir_has_state(struct io *io,
     return is_missing_or_invalid(err) ? PYR_OK : err;
 }
 
+/* Remove the directory @path of the log @name if it has nothing but an unfinished metadata file. */
+static enum pyr_err remove_if_unfinished(struct io *io,
+                                         const char *name,
+                                         const char *path,
+                                         bool *ret_is_removed,
+                                         struct pyr_error *reterr)
+{
+    static const char unfinished[] = SEGMENT_METADATA_FILE_NAME SEGMENT_NEW_SUFFIX;
+    struct io_entries entries;
+
+    TRY(io_dir_list(io, path, &entries, reterr));
+    bool is_empty = entries.count == 0;
+    bool has_only_unfinished = entries.count == 1 && strcmp(entries.rows[0].name, unfinished) == 0;
+    io_entries_free(io, &entries);
+    if (!dir_is_log_name(name) || (!is_empty && !has_only_unfinished)) {
+        return PYR_OK; /* FLD-3 */
+    }
+    if (has_only_unfinished) {
+        char file[PATH_BYTES_MAX];
+        segment_path_join(file, path, unfinished);
+        TRY(err_check_errno(reterr, io_remove(io, file), "cannot remove '%s'", file));
+    }
+    TRY(err_check_errno(reterr, io_remove(io, path), "cannot remove '%s'", path));
+    *ret_is_removed = true;
+    return PYR_OK;
+}
+
 /* Inspect a log directory that the checkpoint does not list, and return whether to open it now.
  * Runs on the thread pool. Returns true only for an empty log: opening a log can truncate its
  * segments, which must not happen if the directory is a user's backup copy. */
@@ -81,7 +109,10 @@ static bool orphan_inspect(struct log_load *load)
     struct segment_metadata metadata;
     enum pyr_err err = segment_log_identify(io, path, &metadata, error);
     if (is_missing_or_invalid(err)) {
-        orphan->is_invalid = true;
+        bool is_removed = false;
+        load->err = remove_if_unfinished(io, orphan->name, path, &is_removed, error);
+        orphan->is_known = is_removed;
+        orphan->is_invalid = !is_removed;
         return false;
     }
     if (err == PYR_OK) {
@@ -106,7 +137,9 @@ static enum pyr_err orphan_on_loaded(struct log_load *load,
 {
     struct shard_orphan *orphan = load->ctx;
     struct shard *shard = load->shard;
-    ASSERT(!orphan->is_known);
+    if (orphan->is_known) {
+        return PYR_OK; /* The directory was removed. */
+    }
     struct partition *partition = load->partition;
     bool is_copy = partition && logs_find(shard, &orphan->id); /* PAR-6 */
     orphan->is_known = orphan->is_invalid || partition;

@@ -69,6 +69,11 @@ struct replica_storage replica_storage(const struct replica *replica)
                                     partition->cached.bytes_unwritten, partition->quarantined};
 }
 
+uint64_t replica_quarantined_files(const struct replica *replica)
+{
+    return replica->partition->quarantined;
+}
+
 int64_t replica_compacted_end(const struct replica *replica)
 {
     return segment_log_cleaned_end(replica->partition->segments);

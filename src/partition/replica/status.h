@@ -122,6 +122,9 @@ struct replica_peer replica_peer(const struct replica *replica, int32_t index);
 /** Return whether peer @index of @replica has said that it has damaged data to repair. */
 bool replica_peer_is_damaged(const struct replica *replica, int32_t index);
 
+/** Return replica_storage().quarantined, but more cheaply. */
+uint64_t replica_quarantined_files(const struct replica *replica);
+
 /** Return whether @replica has damaged data that is not yet repaired. */
 bool replica_is_damaged(const struct replica *replica);
 

@@ -26,7 +26,7 @@ enum shard_checkpoint_state {
 /* A log directory that the checkpoint does not list; see partition/recovery/orphans.c. */
 struct shard_orphan {
     struct log_id id;
-    /* Recovery has already opened this log, or moved it to the quarantine directory. */
+    /* Recovery has already opened this log, removed its directory, or moved it to quarantine. */
     bool is_known;
     bool is_invalid; /* Not a valid log directory. */
     bool has_state;  /* Has a deleted.state file: the log was deleted and then restored. */
