@@ -273,7 +273,13 @@ static enum pyr_err seek_offset(struct reader *reader)
     if (reader->want->drops_behind) {
         drop_behind_probe(reader->view, reader->point.position, reader->want->bytes_max);
     }
-    while (reader->point.position < info->end.position) {
+    for (;;) {
+        if (digest_entry_record_offset(&reader->point) <= reader->want->offset) {
+            reader->run->internal_count_wanted = reader->point.internal_count;
+        }
+        if (reader->point.position >= info->end.position) {
+            return PYR_OK;
+        }
         const uint8_t *header = NULL;
         TRY(current_header(reader, &header));
         struct digest_entry before = reader->point;
@@ -284,7 +290,6 @@ static enum pyr_err seek_offset(struct reader *reader)
             return PYR_OK;
         }
     }
-    return PYR_OK;
 }
 
 /* -- Collect batches -- */

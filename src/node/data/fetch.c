@@ -391,7 +391,13 @@ static enum pyr_err outcomes_start(struct hosted_partition *hosted, struct log_r
 
 static void on_segment_read(struct hosted_partition *hosted, struct log_read *read)
 {
-    const struct fetch_op *fetch = read->ctx;
+    struct fetch_op *fetch = read->ctx;
+
+    if (read->err == PYR_OK) {
+        int64_t raw = fetch->offset.value + read->reader.run.internal_count_wanted;
+        read->err = partition_check_purged(hosted->partition, fetch->marks, raw, &fetch->cleaned_to,
+                                           &read->error);
+    }
     bool needs_outcomes = read->err == PYR_OK && read->reader.run.has_transactions &&
                           fetch->isolation != ISOLATION_UNCOMMITTED;
 
@@ -453,6 +459,8 @@ static void fetch_segment(struct hosted_partition *hosted,
                                            .offset_end = view->offset_end,
                                            .bytes_max = fetch->bytes_granted}};
     fetch->purged_to = replica_status(hosted->replica).cleaned->purged_to;
+    fetch->marks = partition_compaction_marks(hosted->partition, &view->segment);
+    fetch->marks.purged_to -= fetch->marks.marker_span; /* A consumer needs no markers. */
     fetch_memory_promise(hosted->broker, fetch, read_charge(fetch));
     if (hosted_read(hosted, &read, on_segment_read, &error) != PYR_OK) {
         fetch_memory_promise(hosted->broker, fetch, -read_charge(fetch));
@@ -504,7 +512,12 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
      * the client sent. An earlier attempt at this fetch may have changed it without returning any
      * records. */
     fetch->cleaned_to = fetch->cleaned_to_given;
-    return partition_view_consume(partition, *ret_raw, &fetch->cleaned_to, ret_view, reterr);
+    TRY(partition_view_acquire(partition, *ret_raw, &(struct cache_cursor){0}, ret_view, reterr));
+    if (ret_view->kind != PARTITION_VIEW_CACHE) {
+        return PYR_OK; /* In a segment, only the read finds the exact raw offset for the check. */
+    }
+    return partition_check_purged(partition, (struct compaction_marks){0}, *ret_raw,
+                                  &fetch->cleaned_to, reterr);
 }
 
 /* Return the offset of the first transactional batch among the cached batches in @view, or the end

@@ -224,6 +224,9 @@ struct fetch_op {
     /* The offset below which compaction had purged tombstones and transaction markers when the
      * segment read began. If that offset changes during the read, the fetch reads again. */
     int64_t purged_to;
+    /* How far the segment was compacted when its read began, with `purged_to` for tombstones
+     * only. */
+    struct compaction_marks marks;
     /* The fetch's size limit, lowered to what is left of `budget` (a limit shared by several
      * fetches) and of the shard's memory for fetches. */
     size_t bytes_granted;

@@ -275,12 +275,12 @@ MUST_CHECK enum pyr_err partition_view_continue(struct partition *partition,
                                                 struct partition_view *ret_view,
                                                 struct pyr_error *reterr);
 
-/** Like partition_view_continue(), for a consumer. It fails only if the reader may have missed a
- * tombstone, and not if compaction has removed only transaction markers. */
-MUST_CHECK enum pyr_err partition_view_consume(struct partition *partition,
+/** Like compaction_marks_accept(), but return PYR_ERR_OUT_OF_RANGE with a message. @offset is a raw
+ * offset, and must be exact: a lower one would refuse a reader that has just read a tombstone. */
+MUST_CHECK enum pyr_err partition_check_purged(const struct partition *partition,
+                                               struct compaction_marks marks,
                                                int64_t offset,
                                                int64_t *cleaned_to,
-                                               struct partition_view *ret_view,
                                                struct pyr_error *reterr);
 
 /** Allow compaction to drop transaction markers, but not tombstones, below @offset. */

@@ -147,29 +147,15 @@ bool compaction_marks_accept(struct compaction_marks marks, int64_t offset, int6
     return true;
 }
 
-/* Check that the reader of @view cannot have missed a tombstone that compaction has removed, nor a
- * transaction marker if @needs_markers. Otherwise release @view and return PYR_ERR_OUT_OF_RANGE. */
-static enum pyr_err view_check_purged(struct partition *partition,
-                                      struct partition_view *view,
-                                      int64_t offset,
-                                      bool needs_markers,
-                                      int64_t *cleaned_to,
-                                      struct pyr_error *reterr)
+enum pyr_err partition_check_purged(const struct partition *partition,
+                                    struct compaction_marks marks,
+                                    int64_t offset,
+                                    int64_t *cleaned_to,
+                                    struct pyr_error *reterr)
 {
-    if (view->kind == PARTITION_VIEW_NONE) {
-        return PYR_OK;
-    }
-    struct compaction_marks marks = {0}; /* Cached batches are never compacted. */
-    if (view->kind == PARTITION_VIEW_SEGMENT) {
-        marks = partition_compaction_marks(partition, &view->segment);
-        if (!needs_markers) {
-            marks.purged_to -= marks.marker_span;
-        }
-    }
     if (compaction_marks_accept(marks, offset, cleaned_to) || MUTANT(reader_ignores_purge)) {
         return PYR_OK;
     }
-    partition_view_release(partition, view);
     return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
                    "log '%s': compaction has purged tombstones that follow the reader's position, "
                    "so it may miss deletions; restart from the log start",
@@ -185,15 +171,16 @@ enum pyr_err partition_view_continue(struct partition *partition,
 {
     struct cache_cursor unused = {0};
     TRY(partition_view_acquire(partition, offset, cursor ? cursor : &unused, ret_view, reterr));
-    return view_check_purged(partition, ret_view, offset, true, cleaned_to, reterr);
-}
-
-enum pyr_err partition_view_consume(struct partition *partition,
-                                    int64_t offset,
-                                    int64_t *cleaned_to,
-                                    struct partition_view *ret_view,
-                                    struct pyr_error *reterr)
-{
-    TRY(partition_view_acquire(partition, offset, &(struct cache_cursor){0}, ret_view, reterr));
-    return view_check_purged(partition, ret_view, offset, false, cleaned_to, reterr);
+    if (ret_view->kind == PARTITION_VIEW_NONE) {
+        return PYR_OK;
+    }
+    struct compaction_marks marks = {0}; /* Cached batches are never compacted. */
+    if (ret_view->kind == PARTITION_VIEW_SEGMENT) {
+        marks = partition_compaction_marks(partition, &ret_view->segment);
+    }
+    enum pyr_err err = partition_check_purged(partition, marks, offset, cleaned_to, reterr);
+    if (err != PYR_OK) {
+        partition_view_release(partition, ret_view);
+    }
+    return err;
 }

@@ -463,6 +463,7 @@ enum pyr_err segment_gap_read(struct segment_view *view,
         run->offset_next = point->offset;
     }
     run->record_next = run->offset_next - point->internal_count;
+    run->internal_count_wanted = view->info.start.internal_count;
     *ret_run = *run;
     return PYR_OK;
 }
