@@ -269,26 +269,35 @@ class DiskErrors(unittest.TestCase):
         harness.wait_for("health", lambda: cluster.type("why").returncode == 0)
 
     def test_fill_after_restore(self):
-        """disk errors: `backup fill` needs a backup that was made after the restore, and says so"""
+        """disk errors: `backup fill` takes the backup that a topic was restored from, but not one with other records"""
         cluster = harness.Cluster(1, SMALL)
         self.start(cluster)
-        old, new = cluster.directory / "old", cluster.directory / "new"
+        source, other = cluster.directory / "source", cluster.directory / "other"
+
+        def produce_and_back_up(line, backup):
+            for value in line, "last\n":
+                cluster.type("produce", "--compression=none", "orders", lines=value).check_returncode()
+            cluster.type("backup", "create", backup).check_returncode()
+            cluster.type("topic", "delete", "orders").check_returncode()
+
+        cluster.type("backup", "create", cluster.directory / "first").check_returncode()
+        produce_and_back_up("y" * 40000 + "\n", other)
+        cluster.type("backup", "restore", "--topic=orders", cluster.directory / "first").check_returncode()
         line = "x" * 40000 + "\n"
-        cluster.type("produce", "--compression=none", "orders", lines=line).check_returncode()
-        cluster.type("backup", "create", old).check_returncode()
-        cluster.type("topic", "delete", "orders").check_returncode()
-        cluster.type("backup", "restore", "--topic=orders", old).check_returncode()
-        cluster.type("backup", "create", new).check_returncode()
+        produce_and_back_up(line, source)
+        cluster.type("backup", "restore", "--topic=orders", source).check_returncode()
+        cluster.type("produce", "orders", lines="newer\n").check_returncode()
         cluster.stop()
         cluster.nodes[1].forget_wal()
         for path in cluster.nodes[1].data.glob("orders-0/*.log"):
             path.write_bytes(path.read_bytes().replace(b"x" * 4096, bytes(4096), 1))
         cluster.start()
 
-        self.assertRegex(cluster.type("backup", "fill", old).stderr, "before this topic was restored.*--topic=orders --as=COPY")
-        self.assertRegex(cluster.type("backup", "fill", new).stdout, r"orders: filled in \d+ record")
+        # This backup has the same records before the gap, and the same value after it.
+        self.assertRegex(cluster.type("backup", "fill", other).stderr, "is of another topic.*--topic=orders --as=COPY")
+        self.assertRegex(cluster.type("backup", "fill", source).stdout, r"orders: filled in \d+ record")
 
-        self.assertTrue(cluster.type("consume", "orders").stdout == "first\n" + line)
+        self.assertTrue(cluster.type("consume", "orders").stdout == "first\n" + line + "last\nnewer\n")
 
     def test_fill_large_gap(self):
         """disk errors: `backup fill` finds and replaces more damaged records than fit into a request"""

@@ -51,7 +51,7 @@ class FillCompacted(unittest.TestCase):
 
         harness.wait_for("the compaction", is_compacted, 120)
 
-    def start(self, count, *options):
+    def start(self, count, *options, ends_with_tombstone=False):
         """Make the backups `stale`, which lacks tombstones, and `recent`, which lacks only later values."""
         self.cluster = self.enterContext(harness.Cluster(count, with_proxy=False))
         self.cluster.start()
@@ -61,8 +61,10 @@ class FillCompacted(unittest.TestCase):
         self.write(KEYS[:40], "first-" + "1" * 100)
         self.write(KEYS[40:] + UPDATED, "second", compression="lz4")
         self.succeed("backup", "create", self.stale)
-        self.write(DELETED, "")
+        self.write(DELETED[:-1] if ends_with_tombstone else DELETED, "")
         self.write(UPDATED, "third")
+        if ends_with_tombstone:
+            self.write(DELETED[-1:], "")
         shutil.copytree(self.stale, self.recent)
         self.succeed("backup", "create", self.recent)
         self.write(UPDATED_LATER, "fourth")
@@ -99,6 +101,32 @@ class FillCompacted(unittest.TestCase):
         """fill: a compacted topic gets back exactly the records that it had, and no deleted key"""
         self.start(1, "--compact")
         self.check_fill()
+
+    def test_backup_ends_with_a_tombstone(self):
+        """fill: a backup that ends with a tombstone is enough, even after that tombstone was purged"""
+        self.start(1, "--compact", ends_with_tombstone=True)
+        self.check_fill()
+
+    def test_restored_topic(self):
+        """fill: a compacted topic takes its records from the backup that it was restored from"""
+        self.cluster = self.enterContext(harness.Cluster(1, with_proxy=False))
+        self.cluster.start()
+        backup = self.cluster.directory / "backup"
+        self.succeed("topic", "create", "--compact", *COMPACT_SOON, "users")
+        self.write(KEYS[:40], "first-" + "1" * 100)
+        self.write(KEYS[40:], "second-" + "2" * 60)
+        self.write(["last"], "3" * 70000)
+        self.succeed("backup", "create", backup)
+        self.succeed("topic", "delete", "users")
+        self.succeed("backup", "restore", "--topic=users", backup)
+        self.write(DELETED, "")
+        self.compact_until(lambda data: data.count(b"first-") == 30)
+        before = self.records()
+        self.damage()
+
+        self.assertRegex(self.succeed("backup", "fill", backup), r"users: filled in [\d,]+ records")
+
+        self.assertEqual(self.records(), before)
 
     def test_accept_loss_setting(self):
         """fill: its search for damage does not make storage.accept_loss drop the records"""

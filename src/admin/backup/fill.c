@@ -13,11 +13,15 @@
  * deleted. The copies are then compacted here (LOS-4). The keys of the damaged records go into an
  * offset map, and all later records in the compacted part of the log update it. Those come from the
  * backup, which still has the tombstones that the log has purged, and then from the leader.
+ *
+ * A restored topic has a new id, and nothing records its source. But a restore copies a partition
+ * from its start. So if the log has one of the backup's batches, it had all earlier ones too.
  */
 #include <inttypes.h>
 #include <string.h>
 
 #include "admin/backup/internal.h"
+#include "admin/import/import.h"
 #include "io/grow.h"
 #include "metadata/records.h"
 #include "segment/compaction/compact_filter.h"
@@ -33,6 +37,7 @@ struct fill {
     const cJSON *partition; /* The partition's entry in the manifest. */
     struct client_route route;
     bool has_requested_check;
+    bool is_restored; /* The topic has another id than the backup's. */
 
     /* The fields below track the repair of one corrupt segment. This one is the size of the
      * backup's batches that were sent to the leader so far. */
@@ -46,6 +51,8 @@ struct fill {
      * is compacted, `rewrite` compacts the backup's batches in the same way. */
     const struct wire_fill_loss_response *damage;
     struct segment_rewrite rewrite;
+    int64_t compared_offset; /* The offset of the batch that compare_batch_at() looks for. */
+    bool has_same_batch;     /* The log has a batch that was compared. */
 };
 
 /* A callback for the current batch of @iter, whose checksum has been verified. */
@@ -100,9 +107,10 @@ static enum pyr_err visit_verified(struct fill *fill,
     return PYR_OK;
 }
 
-/* Call @visit for the batches of the backup's data files that overlap the range from the first
- * corrupt offset being repaired up to @end. */
+/* Call @visit for the batches of the backup's data files that overlap the range from @first
+ * up to @end. */
 static enum pyr_err visit_backup(struct fill *fill,
+                                 int64_t first,
                                  int64_t end,
                                  fill_batch_fn *visit,
                                  struct pyr_error *reterr)
@@ -112,7 +120,7 @@ static enum pyr_err visit_backup(struct fill *fill,
     for (const cJSON *file = manifest_first(fill->partition, "files"); file; file = file->next) {
         bool has_end = manifest_get(file, "end") != NULL;
         int64_t file_end = has_end ? manifest_number(file, "end") : INT64_MAX;
-        if (file_first < end && file_end > fill->damage->ranges[0].first) {
+        if (file_first < end && file_end > first) {
             struct bytes_mut data = {0};
             TRY(backup_file_read(fill->backup, file, &data, reterr));
             enum pyr_err err =
@@ -138,10 +146,12 @@ static enum pyr_err visit_log(struct fill *fill,
     struct client *client = fill->backup->client;
     uint64_t deadline_ns = client_deadline_ns(client, 0);
     struct wire_fetch fetch = {.offset = manifest_number(fill->partition, "end"),
-                               .epoch = (int32_t)manifest_number(fill->partition, "epoch"),
-                               .cleaned_to = manifest_number(fill->partition, "cleaned_to"),
                                .bytes_max = FILL_PART_BYTES};
 
+    if (!fill->is_restored) { /* These values describe the log from which the backup was made. */
+        fetch.epoch = (int32_t)manifest_number(fill->partition, "epoch");
+        fetch.cleaned_to = manifest_number(fill->partition, "cleaned_to");
+    }
     while (fetch.offset < end) {
         struct client_call call;
         enum pyr_err err = backup_fetch(fill->backup, fill->route.partition, fetch, &call, reterr);
@@ -229,6 +239,9 @@ static enum pyr_err collect_copy(struct fill *fill,
         return fill_no_memory(reterr);
     }
     memcpy(fill->copies + fill->copies_bytes, batch.data, batch.count);
+    if (fill->is_restored) {
+        import_strip_producer((struct bytes_mut){fill->copies + fill->copies_bytes, batch.count});
+    }
     fill->copies_bytes += batch.count;
     return PYR_OK;
 }
@@ -240,25 +253,91 @@ static int64_t damage_end(const struct fill *fill)
     return fill->damage->ranges[fill->damage->range_count - 1].end;
 }
 
-/* A restored topic has a new id, and is refused too. Nothing records which backup it came from or
- * where the restore ended, so its offsets may hold other records than the backup's. */
-static enum pyr_err check_topic_id(const struct fill *fill, struct pyr_error *reterr)
+static int64_t damage_first(const struct fill *fill)
+{
+    return fill->damage->ranges[0].first;
+}
+
+/* Return the end of the backup's records that decide what is filled in. */
+static int64_t used_end(const struct fill *fill)
+{
+    int64_t compacted_end =
+        MIN(fill->damage->compacted_end, manifest_number(fill->partition, "end"));
+
+    return MAX(damage_end(fill), compacted_end);
+}
+
+static bool has_topic_id(const struct fill *fill)
 {
     const struct log_id log = client_partition_log(fill->backup->client, fill->route.partition);
     const struct topic_id topic = cluster_log_topic(&log, &(int32_t){0});
     struct wire_uuid id;
 
     memcpy(id.value, topic.value, sizeof id.value);
-    if (!manifest_has_id(fill->topic, "id", id)) {
-        return err_set(
-            reterr, PYR_ERR_FOREIGN,
-            "the backup is from another cluster, or from before this topic was restored "
-            "or created again, so its records may differ; use a backup of this cluster "
-            "that was made since then, or run 'pyralog topic accept-loss' and read the "
-            "backup's records from a copy: 'pyralog backup restore --topic=%s --as=COPY DIR'",
-            fill->topic->string);
+    return manifest_has_id(fill->topic, "id", id);
+}
+
+static enum pyr_err refuse_restored(const struct fill *fill,
+                                    const char *reason,
+                                    struct pyr_error *reterr)
+{
+    return err_set(reterr, PYR_ERR_FOREIGN,
+                   "the backup is of another topic with this name, and %s; use a backup of this "
+                   "topic, or run 'pyralog topic accept-loss' and read the backup's records from a "
+                   "copy: 'pyralog backup restore --topic=%s --as=COPY DIR'",
+                   reason, fill->topic->string);
+}
+
+/* A restore leaves out the transactions that it has only in part (cut.h). */
+static enum pyr_err refuse_transaction(struct fill *fill,
+                                       const struct batch_iter *iter,
+                                       struct pyr_error *reterr)
+{
+    bool is_used = batch_offset_end(&iter->header) > damage_first(fill) &&
+                   iter->header.base_offset < used_end(fill);
+    if (is_used && batch_is_transactional(&iter->header)) {
+        return refuse_restored(fill, "a restore may have left out its transactions", reterr);
     }
     return PYR_OK;
+}
+
+static enum pyr_err compare_batch_at(struct fill *fill,
+                                     const struct batch_iter *iter,
+                                     struct pyr_error *reterr)
+{
+    bool is_wanted = iter->header.base_offset <= fill->compared_offset &&
+                     fill->compared_offset < batch_offset_end(&iter->header);
+    if (!is_wanted || iter->header.record_count == 0 || count_copied(fill, &iter->header) > 0) {
+        return PYR_OK;
+    }
+    enum pyr_err err =
+        import_compare_batch(fill->backup->client, fill->route.partition, iter->data, reterr);
+    fill->has_same_batch = err == PYR_OK;
+    bool is_absent =
+        err == PYR_ERR_FOREIGN || err == PYR_ERR_OUT_OF_RANGE || err == PYR_ERR_CORRUPT;
+    return is_absent ? PYR_OK : err;
+}
+
+/* Check that the topic was restored from this backup, at least up to used_end(). Compare the batch
+ * at that offset, and then the backup's last one, in case the former is damaged or compacted. */
+static enum pyr_err check_restored(struct fill *fill, struct pyr_error *reterr)
+{
+    const int64_t offsets[] = {used_end(fill), manifest_number(fill->partition, "end") - 1};
+
+    TRY(visit_backup(fill, damage_first(fill), used_end(fill), refuse_transaction, reterr));
+    fill->has_same_batch = false;
+    for (size_t index = 0; index < COUNT_OF(offsets); index++) {
+        int64_t offset = offsets[index];
+        fill->compared_offset = offset;
+        if (offset + 1 >= used_end(fill)) {
+            TRY(visit_backup(fill, offset, offset + 1, compare_batch_at, reterr));
+        }
+        if (fill->has_same_batch) {
+            return PYR_OK;
+        }
+    }
+    return refuse_restored(
+        fill, "no batch after the damage shows that this one was restored from it", reterr);
 }
 
 static enum pyr_err count_copy(struct fill *fill,
@@ -274,10 +353,10 @@ static enum pyr_err count_copy(struct fill *fill,
  * has none, or if it lacks some and --accept-loss was not given. */
 static enum pyr_err check_coverage(struct fill *fill, struct pyr_error *reterr)
 {
-    int64_t first = fill->damage->ranges[0].first;
+    int64_t first = damage_first(fill);
     int64_t end = damage_end(fill);
 
-    TRY(visit_backup(fill, end, count_copy, reterr));
+    TRY(visit_backup(fill, first, end, count_copy, reterr));
     fill->lost_count = count_damaged(fill->damage, first, end) - fill->copied_count;
     if (fill->copied_count == 0) {
         return err_set(reterr, PYR_ERR_NOT_FOUND,
@@ -336,7 +415,7 @@ static enum pyr_err map_damaged_keys(struct fill *fill, struct pyr_error *reterr
     }
     enum pyr_err err = PYR_ERR_OUT_OF_RANGE;
     if (backup_end >= damage_end(fill)) {
-        TRY(visit_backup(fill, compacted_end, map_batch, reterr));
+        TRY(visit_backup(fill, damage_first(fill), compacted_end, map_batch, reterr));
         err = visit_log(fill, compacted_end, map_batch, reterr);
     }
     if (err == PYR_ERR_OUT_OF_RANGE || err == PYR_ERR_CORRUPT) {
@@ -376,13 +455,16 @@ static enum pyr_err fill_segment(struct fill *fill, struct pyr_error *reterr)
     fill->copied_count = 0;
     fill->lost_count = 0;
     fill->sent_bytes = 0;
-    TRY(check_topic_id(fill, reterr));
+    fill->is_restored = !has_topic_id(fill);
+    if (fill->is_restored) {
+        TRY(check_restored(fill, reterr));
+    }
     if (fill->damage->compacted_end > 0) {
         TRY(map_damaged_keys(fill, reterr));
     } else {
         TRY(check_coverage(fill, reterr));
     }
-    TRY(visit_backup(fill, damage_end(fill), collect_copy, reterr));
+    TRY(visit_backup(fill, damage_first(fill), damage_end(fill), collect_copy, reterr));
     TRY(send_copies(fill, false, reterr));
     count_copies(fill);
     return PYR_OK;

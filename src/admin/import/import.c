@@ -228,10 +228,8 @@ static enum pyr_err fail_foreign(int64_t end, struct pyr_error *reterr)
                    end);
 }
 
-/* Check that the partition @part already holds the same records as @batch, and return
- * PYR_ERR_FOREIGN if not. A batch below the log start offset cannot be checked, and passes. */
-static enum pyr_err compare_batch(struct client *client,
-                                  const struct import_partition *part,
+enum pyr_err import_compare_batch(struct client *client,
+                                  struct client_partition *log,
                                   struct bytes batch,
                                   struct pyr_error *reterr)
 {
@@ -245,7 +243,7 @@ static enum pyr_err compare_batch(struct client *client,
     struct client_call call;
 
     enum pyr_err err =
-        client_run(client, &(struct client_route){.partition = part->log}, &message, &call, reterr);
+        client_run(client, &(struct client_route){.partition = log}, &message, &call, reterr);
     struct bytes data = call.response.payload;
     bool is_same = err == PYR_OK && batch_header_read(data, &found, NULL) == PYR_OK &&
                    found.base_offset == own.base_offset &&
@@ -255,7 +253,18 @@ static enum pyr_err compare_batch(struct client *client,
         err = fail_foreign(batch_offset_end(&own), reterr);
     }
     client_call_release(client, &call);
-    return err == PYR_ERR_OUT_OF_RANGE ? PYR_OK : err;
+    return err;
+}
+
+void import_strip_producer(struct bytes_mut batch)
+{
+    struct batch_header header = batch_header_of((struct bytes){batch.data, batch.count});
+
+    header.producer_id = BATCH_PRODUCER_NONE;
+    header.producer_epoch = -1;
+    header.base_sequence = -1;
+    header.attributes &= BATCH_ATTRIBUTE_CODEC_MASK | BATCH_ATTRIBUTE_APPEND_TIME;
+    batch_seal(batch, &header);
 }
 
 /* Queue @batch, which starts at part->end, for appending. Skip it if the partition already has it
@@ -265,14 +274,18 @@ static enum pyr_err add_next_batch(struct importer *importer,
                                    struct bytes batch,
                                    struct pyr_error *reterr)
 {
-    struct batch_header header = batch_header_of(batch);
+    const struct batch_header header = batch_header_of(batch);
     ASSERT(header.base_offset == part->end);
 
     part->end = batch_offset_end(&header);
     if (part->end <= part->found) {
         count_batch(importer, part, &header);
-        return part->end == part->found ? compare_batch(importer->client, part, batch, reterr)
-                                        : PYR_OK;
+        if (part->end < part->found) {
+            return PYR_OK;
+        }
+        /* A batch below the log start offset cannot be compared, and passes. */
+        enum pyr_err err = import_compare_batch(importer->client, part->log, batch, reterr);
+        return err == PYR_ERR_OUT_OF_RANGE ? PYR_OK : err;
     }
     if (header.base_offset < part->found) {
         return fail_foreign(part->found, reterr);
@@ -280,12 +293,7 @@ static enum pyr_err add_next_batch(struct importer *importer,
     TRY(seal_batch(importer, reterr));
     const struct bytes_mut copy = {window_space(importer).data, header.bytes};
     memcpy(copy.data, batch.data, copy.count);
-    /* Remove the producer id, because this cluster may give the same id to another producer. */
-    header.producer_id = BATCH_PRODUCER_NONE;
-    header.producer_epoch = -1;
-    header.base_sequence = -1;
-    header.attributes &= BATCH_ATTRIBUTE_CODEC_MASK | BATCH_ATTRIBUTE_APPEND_TIME;
-    batch_seal(copy, &header);
+    import_strip_producer(copy);
     return window_add(importer, part, copy.count, reterr);
 }
 

@@ -119,3 +119,16 @@ MUST_CHECK enum pyr_err import_flush(struct importer *importer, struct pyr_error
  * extended beyond them, which shows that it has records from elsewhere. */
 MUST_CHECK enum pyr_err import_check_end(const struct import_partition *part,
                                          struct pyr_error *reterr);
+
+/* -- Single batches -- */
+
+/** Remove the producer id from @batch, as an import does, because this cluster may give the same id
+ * to another producer. */
+void import_strip_producer(struct bytes_mut batch);
+
+/** Check that @log has @batch, with the same offsets, timestamps and records. Returns
+ * PYR_ERR_FOREIGN if it has something else there, or the error of the fetch. */
+MUST_CHECK enum pyr_err import_compare_batch(struct client *client,
+                                             struct client_partition *log,
+                                             struct bytes batch,
+                                             struct pyr_error *reterr);
