@@ -30,11 +30,13 @@ TEST(open, creates_a_store_readable_only_by_its_owner)
     pyr_log_close(log);
 }
 
-/* The store only appends to WAL files that it has open, and has been idle. */
+/* The store only appends to WAL files that it has open. The markers are deleted first, because the
+ * store may be preparing another WAL file, and would otherwise report that this has failed. */
 TEST(open, a_store_fails_once_its_directory_is_lost)
 {
-    static const char *const losses[] = {"rm -rf data/*", "rm -rf data", "mv data moved",
-                                         "mv data moved && cp -a moved data"};
+    static const char *const losses[] = {"rm data/pyralog.store* && sleep 0.05 && rm -rf data/*",
+                                         "rm data/pyralog.store* && sleep 0.05 && rm -rf data",
+                                         "mv data moved", "mv data moved && cp -a moved data"};
 
     static const enum pyr_sync policies[] = {PYR_SYNC_ALWAYS, PYR_SYNC_OS};
 
