@@ -229,11 +229,14 @@ static enum pyr_err write_gap_by_epoch(struct segment_compact *compact, struct s
 {
     for (size_t index = 0; index < compact->history_count; index++) {
         const struct digest_entry *entry = &compact->history[index];
-        const struct offset_pair start = {entry->offset, {digest_entry_record_offset(entry)}};
+        struct offset_pair start = {entry->offset, {digest_entry_record_offset(entry)}};
 
         bool is_inside = start.raw > gap.offset && start.record.value >= gap.record_offset.value &&
                          start.record.value < gap.record_end.value;
         if ((entry->kind & DIGEST_ENTRY_EPOCH) && is_inside) {
+            /* A copied lost batch follows all of its internal entries, even those of later
+             * epochs. */
+            start.raw = MAX(start.raw, gap_place_of(&gap, start.record).raw);
             TRY(write_gap_records(compact, gap_split(&gap, start)));
         }
     }
