@@ -351,20 +351,21 @@ static enum pyr_err batch_write(struct segment_install *install,
         *internal_count += batch_internal_count(data.data);
         return PYR_OK;
     }
-    if (!epoch_range_has(segment_manifest_epochs(manifest, batch.offset_base), batch.epoch)) {
-        return PYR_ERR_CORRUPT;
-    }
     TRY(seal_below(install, batch.offset_base));
     TRY(segment_begin(install));
+    const struct digest_entry end = boundary_get(manifest, install->sealed_count + 1);
+    bool has_right_epoch =
+        epoch_range_has(segment_manifest_epochs(manifest, batch.offset_base), batch.epoch) &&
+        batch.epoch >= install->writer.info->end.epoch && batch.epoch <= end.epoch;
+    int64_t later_internal = end.internal_count - *internal_count;
+    bool fits = *internal_count >= install->writer.info->end.internal_count &&
+                later_internal >= 0 && later_internal <= end.offset - batch.offset_end;
+    if (!has_right_epoch || !fits) {
+        /* The empty batch for a gap can span two local segments, and its source had to guess its
+         * epoch and the order of the gap's internal entries. Readers do not need it. */
+        return header.record_count == 0 && !batch_is_lost(&header) ? PYR_OK : PYR_ERR_CORRUPT;
+    }
     TRY(segment_writer_pad(&install->writer, batch.offset_base, *internal_count, NULL));
-    struct digest_entry end = boundary_get(manifest, install->sealed_count + 1);
-    if (batch.offset_end > end.offset) {
-        /* The empty batch for a gap can span two local segments. Readers do not need it. */
-        return header.record_count == 0 ? PYR_OK : PYR_ERR_CORRUPT;
-    }
-    if (batch.epoch > end.epoch) {
-        return PYR_ERR_CORRUPT;
-    }
     return segment_writer_add(&install->writer, data, end.clock_ms, &batch, &why, NULL);
 }
 
