@@ -72,7 +72,7 @@ static enum pyr_err find_damaged_range(struct replica_repair *repair)
         TRY(segment_gap_find(&repair->view, repair->offset, &gap, &repair->error));
     }
     repair->place =
-        (struct segment_repair){.before.offset = gap.offset, .after.offset = gap.offset_end};
+        (struct segment_repair){.before.offset = gap.batch_offset, .after.offset = gap.offset_end};
     return PYR_OK;
 }
 

@@ -296,6 +296,21 @@ static int64_t count_margin(const struct interval *interval)
     return count;
 }
 
+/* Return where the first batch of the gap in @interval begins, as far as that is known. */
+static int64_t first_batch_offset(const struct interval *interval)
+{
+    struct digest_entry point = interval->gap_start;
+
+    if (!interval->has_intact_headers || point.position == interval->gap_end.position) {
+        return point.offset;
+    }
+    const struct bytes data = step_batch(interval, &point);
+    struct segment_batch batch;
+    const char *why = segment_batch_peek(data.data, (int64_t)data.count, &batch);
+    ASSERT(!why);
+    return batch.offset_base;
+}
+
 static struct segment_gap interval_gap(const struct interval *interval)
 {
     const struct digest_entry *start = &interval->gap_start;
@@ -307,6 +322,7 @@ static struct segment_gap interval_gap(const struct interval *interval)
     return (struct segment_gap){
         .offset = start->offset,
         .offset_end = end->offset,
+        .batch_offset = first_batch_offset(interval),
         .record_offset = record_offset_of(start->offset, start->internal_count),
         .record_end = record_offset_of(end->offset, end->internal_count),
         .position = start->position,
@@ -527,7 +543,8 @@ enum pyr_err segment_gap_find_next(struct segment_view *view,
         *ret_gap = interval_gap(&interval);
     } else if (err == PYR_OK) {
         *ret_gap = (struct segment_gap){.offset = interval.after.offset,
-                                        .offset_end = interval.after.offset};
+                                        .offset_end = interval.after.offset,
+                                        .batch_offset = interval.after.offset};
     }
     io_free(view->io, interval.data.data);
     return err;

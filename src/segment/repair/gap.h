@@ -25,6 +25,7 @@
 struct segment_gap {
     int64_t offset;
     int64_t offset_end;
+    int64_t batch_offset; /* Compaction had already removed the offsets from `offset` to here. */
     struct record_offset record_offset;
     struct record_offset record_end; /* Equals `record_offset` if only internal entries are lost. */
     uint32_t position;
