@@ -41,6 +41,7 @@
 #include "io/by_path.h"
 #include "partition/log/internal.h"
 #include "partition/replica/internal.h"
+#include "record/marker.h"
 #include "segment/repair/gap.h"
 #include "segment/repair/install.h"
 #include "segment/state_file.h"
@@ -90,10 +91,11 @@ struct replica_install {
     int64_t internal_count;
     int64_t offset; /* The next offset to request. */
     struct replica_id leader;
-    /* The first node that has supplied uncompacted transactional batches, or 0. `has_mixed_txns` is
-     * set once a second node has supplied some too. */
+    /* The first node that has supplied batches of transactions that may still be open, or 0.
+     * `has_mixed_txns` is set once a second node has supplied some too. */
     struct node_id txn_source;
     bool has_mixed_txns;
+    int64_t txn_end;  /* The end of the last such batch. */
     uint32_t lacking; /* A bit mask of the replicas that lack the batch at `offset`. */
     /* Each replica in `lacking` has reported where its corrupt range ends. This is the lowest of
      * those ends, from which the copy can continue. */
@@ -133,6 +135,7 @@ static enum pyr_err write_gap(struct replica_install *install)
     struct segment_gap_file saved = {0};
     struct segment_gap gap;
 
+    install->damaged.has_gaps = true; /* Its index may be unreadable too. */
     enum pyr_err err = segment_gap_find(&install->damaged, install->gap_offset, &gap, NULL);
     if (err == PYR_OK) {
         err = segment_gap_save(&install->damaged, &gap, &saved, NULL);
@@ -424,25 +427,52 @@ static void request_retry(struct replica_install *install)
     }
 }
 
+/* Return whether the batches in @msg cover all offsets of its range, so that it lacks no marker. */
+static bool is_dense(const struct peer_msg *msg)
+{
+    int64_t next = msg->message.as.repair.offset;
+
+    for (struct batch_iter iter = {.rest = msg->batches}; batch_iter_try_next(&iter);) {
+        bool is_empty = iter.header.record_count == 0 && !batch_is_control(&iter.header);
+        if (iter.header.base_offset > next || is_empty) {
+            return false;
+        }
+        next = batch_offset_end(&iter.header);
+    }
+    return next >= msg->message.as.repair.offset_end;
+}
+
 /* Return whether accepting the compacted batches in @msg could leave a transaction without its
  * marker. The sender's compaction may have removed a marker, although this replica has already
  * copied that transaction's batches from a different replica. */
 static bool may_lack_staged_marker(const struct replica_install *install,
                                    const struct peer_msg *msg)
 {
-    if (!msg->message.as.repair.is_compacted || install->txn_source.value == 0) {
+    if (!msg->message.as.repair.is_compacted || install->txn_source.value == 0 || is_dense(msg)) {
         return false;
     }
-    return install->has_mixed_txns || !node_id_equal(install->txn_source, msg->envelope.from.node);
+    /* A sender that lacked this range a moment ago has replaced its segments since. */
+    int32_t peer = consensus_find_member(&install->replica->consensus, &msg->envelope.from);
+    bool has_changed = peer != QUORUM_NO_MEMBER && (install->lacking >> peer & 1) != 0;
+    bool is_same_source = node_id_equal(install->txn_source, msg->envelope.from.node);
+    return install->has_mixed_txns || !is_same_source || has_changed;
 }
 
 static void note_txn_source(struct replica_install *install, const struct peer_msg *msg)
 {
     for (struct batch_iter iter = {.rest = msg->batches}; batch_iter_try_next(&iter);) {
-        bool is_uncompacted = batch_offset_end(&iter.header) > msg->message.as.repair.cleaned_to;
-        if (!is_uncompacted || !batch_is_transactional(&iter.header)) {
+        struct marker marker;
+        if (marker_read(iter.data, &iter.header, &marker)) {
+            if (marker.stable.raw >= install->txn_end) { /* All copied transactions have ended. */
+                install->txn_source = (struct node_id){0};
+                install->has_mixed_txns = false;
+            }
             continue;
         }
+        if (!batch_is_transactional(&iter.header)) { /* Compaction removes the flag. */
+            continue;
+        }
+        install->txn_end = batch_offset_end(&iter.header);
         if (install->txn_source.value == 0) {
             install->txn_source = msg->envelope.from.node;
         } else if (!node_id_equal(install->txn_source, msg->envelope.from.node)) {

@@ -222,6 +222,13 @@ static void repair_send_response(struct replica *replica, const struct peer_read
     repair_respond(replica, &read->to, &msg.message, msg.batches);
 }
 
+/* Let reads of @view return the intact batches, even if parts of the index are unreadable too. */
+static void pass_damage(struct segment_view *view)
+{
+    view->passes_gaps = true;
+    view->has_gaps = true;
+}
+
 /* Return whether the batches that @read fetched for a peer's repair request may be sent now. */
 static bool source_is_ready(struct replica *replica, struct peer_read *read)
 {
@@ -234,7 +241,7 @@ static bool source_is_ready(struct replica *replica, struct peer_read *read)
             /* Read again, skipping the damage, because the first batches may be intact. Such a read
              * cannot verify the segment's running hash, but the requester verifies the batches
              * against its own index. */
-            read->log.view.passes_gaps = true;
+            pass_damage(&read->log.view);
             read->is_done = false;
             peer_read_start(read);
         }
@@ -248,7 +255,7 @@ static bool source_is_ready(struct replica *replica, struct peer_read *read)
         /* Batches next to damage cannot be verified against the segment's running hash, so allow
          * reading them only as a last resort. */
         if (replica->has_repair_failed || segment_is_reconstructed(&read->log.view.info)) {
-            read->log.view.passes_gaps = true;
+            pass_damage(&read->log.view);
         }
         read->is_done = false;
         peer_read_start(read);
