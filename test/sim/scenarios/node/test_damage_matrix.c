@@ -83,6 +83,7 @@ static const struct file_kind kinds[] = {
     {"notes", "wal/*/notes", KIND_IS_OPTIONAL},
     {"pyralog.store", "pyralog.store*", 0},
     {"pyralog.node", "pyralog.node*", 0},
+    {"pyralog.clock", "pyralog.clock*", 0},
     {"pyralog.peers", "pyralog.peers*", KIND_IS_OPTIONAL},
     {"lock", "lock", KIND_IS_OPTIONAL},
     {"disk-history", "disk-history", KIND_IS_OPTIONAL},
