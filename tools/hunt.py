@@ -228,7 +228,7 @@ def build_trials():
         if build.suites_of(test) & RANDOM_SUITES and test["name"] != "regressions"
     ]
     return {
-        "simulators": [SimulatorTrial("replica"), SimulatorTrial("cluster"), SimulatorTrial("cluster")],
+        "simulators": list(map(SimulatorTrial, ["replica", "cluster", "cluster", "repair"])),
         "randomized tests": list(map(TestTrial, tests)),
         "fuzzers": list(map(FuzzTrial, fuzzers)),
     }

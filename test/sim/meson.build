@@ -23,6 +23,7 @@ endif
 subdir('replica')
 subdir('cluster')
 subdir('cluster_fuzz')
+subdir('cluster_repair')
 if dep_cmocka.found()
   subdir('scenarios')
   subdir('year')

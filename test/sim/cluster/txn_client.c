@@ -122,16 +122,17 @@ static int16_t protocol_version(struct txn_client *client, int16_t v2)
 static void send_batch(struct txn_client *client, uint32_t first, uint32_t count)
 {
     const struct sim_txn_request *request = &client->request;
-    uint8_t memory[(SIM_TXN_PRODUCED_MAX + 1) * VALUE_BYTES];
+    static uint8_t value[VALUE_BYTES + SIM_TXN_PADDING_MAX];
+    uint8_t memory[((SIM_TXN_PRODUCED_MAX + 1) * VALUE_BYTES) + SIM_TXN_PADDING_MAX];
     struct builder builder;
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
     for (uint32_t index = first; index < first + count; index++) {
         const struct sim_txn_record *one = &request->records[index];
         uint8_t key = (uint8_t)('a' + one->key);
-        uint8_t value[VALUE_BYTES] = {0};
+        size_t value_bytes = VALUE_BYTES + (index == 0 ? request->padding_bytes : 0);
         put_le32(value, one->number);
         struct record record = {.timestamp = one->number, .key = {&key, 1}};
-        record.value = one->is_tombstone ? (struct bytes){0} : (struct bytes){value, sizeof value};
+        record.value = one->is_tombstone ? (struct bytes){0} : (struct bytes){value, value_bytes};
         enum pyr_err err = builder_add(&builder, &record, NULL);
         ASSERT(err == PYR_OK);
     }

@@ -17,6 +17,7 @@ enum sim_txn_log { SIM_TXN_LEFT, SIM_TXN_RIGHT, SIM_TXN_COMPACTED, SIM_TXN_TABLE
 enum {
     SIM_TXN_KEYS = 12,
     SIM_TXN_PRODUCED_MAX = 3,
+    SIM_TXN_PADDING_MAX = 6000,
     SIM_TXN_NO_RESPONSE = 13, /* Kafka's NETWORK_EXCEPTION. */
 };
 
@@ -40,7 +41,8 @@ struct sim_txn_request {
     bool is_earliest;     /* ListOffsets asks for the log start offset. */
     int32_t bytes_max;
     int32_t sequence;
-    bool is_pipelined; /* Each record gets its own Produce request. */
+    bool is_pipelined;      /* Each record gets its own Produce request. */
+    uint32_t padding_bytes; /* Added to the first value; at most SIM_TXN_PADDING_MAX. */
     uint32_t record_count;
     struct sim_txn_record records[SIM_TXN_PRODUCED_MAX];
 };

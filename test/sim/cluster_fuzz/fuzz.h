@@ -142,6 +142,25 @@ enum fuzz_fault {
     X(memory_episodes) /* Times that a node's memory for state was filled. */                   \
     X(memory_shrinks)  /* Restarts with too small a budget. */                                  \
     X(memory_refusals)                                                                          \
+    X(damage_flips) /* From here to known_defects: only in test/sim/cluster_repair. */          \
+    X(damage_zeros)                                                                             \
+    X(damage_bad_sectors)                                                                       \
+    X(damage_stale_files)                                                                       \
+    X(damage_truncations)                                                                       \
+    X(damage_deleted_files)                                                                     \
+    X(damage_deleted_segments)                                                                  \
+    X(damage_deleted_directories)                                                               \
+    X(crashes_in_recovery)                                                                      \
+    X(crashes_in_repair)                                                                        \
+    X(wal_repairs)                                                                              \
+    X(segment_installs)                                                                         \
+    X(reads_at_gaps)                                                                            \
+    X(losses_accepted) /* By the operator's command. */                                         \
+    X(losses_dropped)  /* Segments that were rewritten without their lost records. */           \
+    X(txn_losses)                                                                               \
+    X(records_lost)                                                                             \
+    X(disk_rescues)                                                                             \
+    X(known_defects) /* Runs that have ended early. */                                          \
     X(leader_transfers)                                                                         \
     X(reassignments)                                                                            \
     X(decommissions) /* Requested or canceled. */                                               \

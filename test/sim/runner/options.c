@@ -18,8 +18,10 @@ enum { JOBS_MAX = 256, WEIGHT_MAX = 1000000, NAME_BYTES = 32 };
 
 #define FIELD(name) .field = offsetof(struct sim_options, name)
 
-static const char *const simulator_names[] =
-    {[SIM_BOTH] = "both", [SIM_REPLICA] = "replica", [SIM_CLUSTER] = "cluster"};
+static const char *const simulator_names[] = {[SIM_BOTH] = "both",
+                                              [SIM_REPLICA] = "replica",
+                                              [SIM_CLUSTER] = "cluster",
+                                              [SIM_REPAIR] = "repair"};
 
 /* The options that are not generated from the simulator's tables. */
 static const struct args_option own_table[] = {
@@ -30,8 +32,10 @@ static const struct args_option own_table[] = {
      "run seeds for this long; without --seeds, choose seeds that no earlier run has used",
      ARGS_DURATION, FIELD(duration_ns), .range = {1000000, 1000 * HOUR_NS}},
     {"simulator", "NAME", "both",
-     "replica, cluster, or both: every third seed runs the cluster simulator", ARGS_CHOICE,
-     FIELD(simulator), .names = simulator_names,
+     "replica, cluster, repair (the cluster simulator with heavy disk damage), or both: every "
+     "third "
+     "seed runs the cluster simulator",
+     ARGS_CHOICE, FIELD(simulator), .names = simulator_names,
      .name_count = sizeof simulator_names / sizeof *simulator_names},
     {"config", "FILE", NULL, "read N, W, R and unclean_election from this node configuration file",
      ARGS_TEXT, FIELD(config)},
@@ -335,18 +339,24 @@ static enum pyr_err simulator_choose(struct sim_options *options, struct pyr_err
     for (int fault = 0; fault < WORLD_FAULT_END; fault++) {
         has_override |= options->weights[fault] != SIM_UNSET;
     }
-    if (has_override && options->simulator == SIM_CLUSTER) {
+    if (has_override && options->simulator >= SIM_CLUSTER) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "--simulator=cluster draws all its settings from the seed: omit --config, "
-                       "--messages and the options of the replica simulator");
+                       "--simulator=%s draws all its settings from the seed: omit --config, "
+                       "--messages and the options of the replica simulator",
+                       sim_options_simulator_name(options));
     }
     options->simulator = has_override ? SIM_REPLICA : options->simulator;
     return PYR_OK;
 }
 
+const char *sim_options_simulator_name(const struct sim_options *options)
+{
+    return simulator_names[options->simulator];
+}
+
 bool sim_options_is_cluster(const struct sim_options *options, uint64_t seed)
 {
-    return options->simulator == SIM_CLUSTER ||
+    return options->simulator >= SIM_CLUSTER ||
            (options->simulator == SIM_BOTH && seed % SIM_CLUSTER_EVERY == 0);
 }
 

@@ -30,7 +30,7 @@ enum sim_number {
 };
 
 /* The values of --simulator. */
-enum sim_simulator { SIM_BOTH, SIM_REPLICA, SIM_CLUSTER };
+enum sim_simulator { SIM_BOTH, SIM_REPLICA, SIM_CLUSTER, SIM_REPAIR };
 
 /* With both simulators, one seed in this many runs the cluster simulator. */
 enum { SIM_CLUSTER_EVERY = 3 };
@@ -76,5 +76,9 @@ struct sim_options sim_options_unset(void);
 /** Validate @options and fill in the derived fields. */
 MUST_CHECK enum pyr_err sim_options_validate(struct sim_options *options, struct pyr_error *reterr);
 
-/** Return whether @seed runs the cluster simulator under the validated @options. */
+/** Return the value of --simulator in @options. */
+const char *sim_options_simulator_name(const struct sim_options *options);
+
+/** Return whether @seed runs the cluster simulator, in any profile, under the validated
+ * @options. */
 bool sim_options_is_cluster(const struct sim_options *options, uint64_t seed);

@@ -287,8 +287,7 @@ void sim_set_put_overrides(const struct args_command *command,
                            struct strbuf *text)
 {
     if (options->simulator != SIM_BOTH) {
-        strbuf_format(text, " --simulator=%s",
-                      options->simulator == SIM_CLUSTER ? "cluster" : "replica");
+        strbuf_format(text, " --simulator=%s", sim_options_simulator_name(options));
     }
     for (int number = 0; number < SIM_NUMBER_END; number++) {
         if (options->numbers[number] != SIM_UNSET) {

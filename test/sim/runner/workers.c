@@ -17,6 +17,7 @@
 #include "base/assert.h"
 #include "base/strbuf.h"
 #include "base/time_units.h"
+#include "sim/cluster_repair/profile.h"
 #include "sim/runner/seed_options.h"
 
 /* Pipe writes of up to PIPE_BUF bytes are atomic. */
@@ -59,11 +60,15 @@ void sim_workers_run_once(const struct sim_options *options,
         world_run(&world, result);
         return;
     }
-    struct fuzz_options fuzz;
-    const struct fuzz_result *cluster = &ret_outcome->cluster;
-    fuzz_options_draw(seed, &fuzz);
-    fuzz.history = history;
-    fuzz_run(&fuzz, &ret_outcome->cluster);
+    struct fuzz_result *cluster = &ret_outcome->cluster;
+    if (options->simulator == SIM_REPAIR) {
+        repair_profile_run(seed, history, cluster);
+    } else {
+        struct fuzz_options fuzz;
+        fuzz_options_draw(seed, &fuzz);
+        fuzz.history = history;
+        fuzz_run(&fuzz, cluster);
+    }
     *result = (struct world_result){.verdict = cluster->is_violated ? WORLD_VIOLATED : WORLD_GOOD,
                                     .hash = cluster->hash,
                                     .virtual_ns = cluster->virtual_ns,

@@ -1,0 +1,404 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Decides which records may be lost, from the bytes on the disks and from the damage that was done.
+ * It asks the nodes nothing.
+ *
+ * A damaged copy counts as gone until the episode ends, even if it is repaired. So does an intact
+ * copy that docs/guides/recovery.md gives up along with damaged ones. Each such rule is marked
+ * "The guide".
+ */
+#include <fnmatch.h>
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "record/iterator.h"
+#include "record/marker.h"
+#include "sim/cluster_repair/internal.h"
+#include "sim/io/damage.h"
+
+enum sim_txn_log copies_log_of(const char *path)
+{
+    enum sim_txn_log log = 0;
+
+    while (log < SIM_TXN_LOGS && !strstr(path, txn_client_topic(log))) {
+        log++;
+    }
+    return log;
+}
+
+static bool is_wal(const char *path)
+{
+    return fnmatch("*.wal", path, 0) == 0;
+}
+
+static bool is_user_segment(const char *path)
+{
+    return fnmatch("/data/topic_*/*.log", path, FNM_PATHNAME) == 0;
+}
+
+/* -- Batches in a file -- */
+
+/* A walk over the batches of a file that have a valid CRC, wherever they are. */
+struct file_scan {
+    struct bytes_mut file;
+    int64_t position;
+    int64_t position_end;
+    struct batch_header header;
+    /* The copies of the current batch's records, or of the marker that it is. */
+    struct copies *found[SIM_TXN_PRODUCED_MAX];
+    uint32_t found_count;
+};
+
+static struct file_scan scan_begin(struct run *run, int32_t number, const char *path)
+{
+    return (struct file_scan){.file =
+                                  sim_damage_read(cluster_sim_disk(run->cluster, number), path)};
+}
+
+static void identify_batch(struct run *run, struct file_scan *scan, struct bytes batch)
+{
+    struct marker marker;
+    struct record_iter iter;
+    struct record_view record;
+
+    scan->found_count = 0;
+    if (batch_kind(&scan->header) == BATCH_MARKER && marker_read(batch, &scan->header, &marker)) {
+        for (uint32_t index = 0; index < run->txn_count && scan->found_count == 0; index++) {
+            struct run_txn *txn = &run->txns[index];
+            if (txn->producer == marker.producer_id && txn->epoch + 1 == marker.producer_epoch) {
+                scan->found[scan->found_count++] = &txn->marker;
+            }
+        }
+    } else if (batch_kind(&scan->header) == BATCH_DATA) {
+        record_iter_init(&iter, &scan->header, batch_records(batch, &scan->header));
+        while (record_iter_next(&iter, &record)) {
+            if (record.key.count == 1 && (uint64_t)record.timestamp < run->record_count) {
+                scan->found[scan->found_count++] = &run->records[record.timestamp].copies;
+            }
+        }
+    }
+}
+
+/* Advance to the next batch. At the end, free @scan and return false. */
+static bool scan_next(struct run *run, struct file_scan *scan)
+{
+    const struct bytes file = {scan->file.data, scan->file.count};
+
+    for (size_t at = (size_t)scan->position_end; at + BATCH_HEADER_BYTES <= file.count; at++) {
+        const uint8_t *magic = memchr(file.data + at + BATCH_MAGIC_POSITION, BATCH_MAGIC,
+                                      file.count - at - BATCH_MAGIC_POSITION);
+        if (!magic) {
+            break;
+        }
+        at = (size_t)(magic - file.data) - BATCH_MAGIC_POSITION;
+        if (batch_read_verified(bytes_after(file, at), &scan->header, NULL) == PYR_OK) {
+            scan->position = (int64_t)at;
+            scan->position_end = scan->position + scan->header.bytes;
+            identify_batch(run, scan, (struct bytes){file.data + at, scan->header.bytes});
+            return true;
+        }
+    }
+    free(scan->file.data);
+    return false;
+}
+
+static bool is_touched(const struct file_scan *scan, const struct wound *wound)
+{
+    return scan->position < wound->position_end && scan->position_end > wound->position;
+}
+
+/* -- Wounds -- */
+
+bool copies_has_wound(const struct run *run, int32_t number, const char *path)
+{
+    for (uint32_t index = 0; index < run->wound_count; index++) {
+        if (run->wounds[index].node == number && strcmp(run->wounds[index].path, path) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void replace_suffix(char path[PATH_BYTES_MAX], const char *suffix)
+{
+    char *dot = strrchr(path, '.');
+
+    (void)snprintf(dot, PATH_BYTES_MAX - (size_t)(dot - path), "%s", suffix);
+}
+
+/* Return whether the segment with the .digest of @index has the format of a compacted one. The flag
+ * is in the header: see docs/reference/formats/segment.md. */
+static bool is_rewritten(struct run *run, const struct wound *index)
+{
+    enum { FLAGS_POSITION = 10 };
+    struct bytes_mut file =
+        sim_damage_read(cluster_sim_disk(run->cluster, index->node), index->path);
+
+    bool has_flag = file.count > FLAGS_POSITION && file.data[FLAGS_POSITION] != 0;
+    free(file.data);
+    return has_flag;
+}
+
+/* Extend @wound, which is in a .log, over the intact batches that it may cost. */
+static void widen_wound(struct run *run, struct wound *wound)
+{
+    for (struct file_scan scan = scan_begin(run, wound->node, wound->path);
+         scan_next(run, &scan);) {
+        if (is_touched(&scan, wound)) {
+            wound->position = MIN(wound->position, scan.position);
+            wound->position_end = MAX(wound->position_end, scan.position_end);
+        }
+    }
+    const struct wound original = *wound;
+    struct wound index = *wound;
+
+    /* The guide: a segment and its .digest are damaged. Our segments are smaller than 270 KiB. */
+    replace_suffix(index.path, ".digest");
+    if (copies_has_wound(run, index.node, index.path)) {
+        wound->position = 0;
+        wound->position_end = INT32_MAX;
+    }
+    /* The guide: damage in a segment that was rewritten can cost its whole interval. */
+    if (is_rewritten(run, &index)) {
+        wound->position -= RUN_INTERVAL_BYTES;
+        wound->position_end += RUN_INTERVAL_BYTES;
+    }
+    /* The guide: two places of one interval are damaged, which costs the batches between them. */
+    for (const struct wound *other = run->wounds; other < run->wounds + run->wound_count; other++) {
+        if (other->node == wound->node && strcmp(other->path, wound->path) == 0 &&
+            other->position < original.position_end + RUN_INTERVAL_BYTES &&
+            original.position < other->position_end + RUN_INTERVAL_BYTES) {
+            wound->position = MIN(wound->position, other->position);
+            wound->position_end = MAX(wound->position_end, other->position_end);
+        }
+    }
+}
+
+static void wound_segment(struct run *run, struct wound *wound)
+{
+    wound->log = copies_log_of(wound->path);
+    wound->raw = INT64_MAX;
+    widen_wound(run, wound);
+    for (struct file_scan scan = scan_begin(run, wound->node, wound->path);
+         scan_next(run, &scan);) {
+        if (!is_touched(&scan, wound)) {
+            continue;
+        }
+        wound->raw = MIN(wound->raw, scan.header.base_offset);
+        wound->raw_end = batch_offset_end(&scan.header);
+        /* The WAL may be recycled before the damage is found, unless replay needs it. */
+        if (scan.header.base_offset >= run->states[wound->node].replay_start[wound->log]) {
+            continue;
+        }
+        for (uint32_t index = 0; index < scan.found_count; index++) {
+            scan.found[index]->wal_damaged |= NODE_BIT(wound->node);
+        }
+    }
+    run_trace(run, "  this may cost the raw offsets %" PRId64 " to before %" PRId64, wound->raw,
+              wound->raw_end);
+}
+
+static void wound_wal(struct run *run, struct wound wound)
+{
+    /* The guide: a replica with peers keeps nothing after a hole, and neither does a node whose WAL
+     * has lost its end. */
+    if (run->nodes > 1 || wound.position_end == INT32_MAX) {
+        run->states[wound.node].is_wal_broken = true;
+    }
+    wound.position_end += BATCH_HEADER_BYTES; /* The header of an entry precedes its batch. */
+    for (struct file_scan scan = scan_begin(run, wound.node, wound.path); scan_next(run, &scan);) {
+        for (uint32_t index = 0; index < scan.found_count && is_touched(&scan, &wound); index++) {
+            scan.found[index]->wal_damaged |= NODE_BIT(wound.node);
+        }
+    }
+}
+
+static void add_wound(struct run *run, struct wound wound)
+{
+    ASSERT(run->wound_count < RUN_WOUNDS_MAX);
+    if (is_user_segment(wound.path)) {
+        wound_segment(run, &wound);
+    } else if (is_wal(wound.path)) {
+        wound_wal(run, wound);
+    }
+    run->wounds[run->wound_count++] = wound;
+}
+
+void copies_note_wound(struct run *run, struct wound wound)
+{
+    add_wound(run, wound);
+    if (fnmatch("*.digest", wound.path, 0) == 0) {
+        /* The guide: a replica with peers gives up a rewritten segment whose index is damaged. */
+        bool costs_segment = run->nodes > 1 && is_rewritten(run, &wound);
+        replace_suffix(wound.path, ".log");
+        if (costs_segment || copies_has_wound(run, wound.node, wound.path)) {
+            add_wound(run, wound);
+        }
+    }
+}
+
+int32_t copies_count_damaged_nodes(const struct run *run, enum sim_txn_log log)
+{
+    uint32_t nodes = 0;
+
+    for (const struct wound *wound = run->wounds; wound < run->wounds + run->wound_count; wound++) {
+        if (is_user_segment(wound->path) && wound->log == log) {
+            nodes |= NODE_BIT(wound->node);
+        }
+    }
+    return __builtin_popcount(nodes);
+}
+
+int64_t copies_count_wal_blocks(const struct run *run)
+{
+    int64_t count = 0;
+
+    for (const struct wound *wound = run->wounds; wound < run->wounds + run->wound_count; wound++) {
+        if (is_wal(wound->path)) {
+            count +=
+                ((wound->position_end - 1) / BLOCK_BYTES) - (wound->position / BLOCK_BYTES) + 1;
+        }
+    }
+    return count;
+}
+
+int64_t copies_proven_end(struct run *run, int32_t number, const char *path)
+{
+    int64_t last_end = 0;
+    int64_t proven_end = 0;
+    const struct copies *newest = NULL;
+
+    /* The clients wait for each response, so two of their batches are in different flushes. The
+     * file may have been recycled, so its newest batches need not be its last. */
+    for (struct file_scan scan = scan_begin(run, number, path); scan_next(run, &scan);) {
+        bool is_record = scan.found_count > 0 && batch_kind(&scan.header) == BATCH_DATA;
+        if (is_record && (!newest || scan.found[0] > newest)) {
+            newest = scan.found[0];
+            if (scan.position / BLOCK_BYTES > last_end / BLOCK_BYTES) {
+                proven_end = last_end;
+            }
+            last_end = scan.position_end;
+        }
+    }
+    return proven_end;
+}
+
+/* -- The audit -- */
+
+/* Return the nodes whose segments may have lost the @raw offset of @log. */
+static uint32_t wounded_nodes(const struct run *run, enum sim_txn_log log, int64_t raw)
+{
+    uint32_t nodes = 0;
+
+    for (const struct wound *wound = run->wounds; wound < run->wounds + run->wound_count; wound++) {
+        if (wound->log == log && wound->raw <= raw && raw < wound->raw_end) {
+            nodes |= NODE_BIT(wound->node);
+        }
+    }
+    return nodes;
+}
+
+static bool has_copy(const struct run *run, enum sim_txn_log log, const struct copies *copies)
+{
+    uint32_t wounded = wounded_nodes(run, log, copies->raw);
+    uint32_t nodes = (copies->in_segment & ~wounded) | (copies->in_wal & ~copies->wal_damaged);
+
+    return nodes != 0;
+}
+
+static void audit_file(struct run *run, int32_t number, const char *path)
+{
+    for (struct file_scan scan = scan_begin(run, number, path); scan_next(run, &scan);) {
+        for (uint32_t index = 0; index < scan.found_count; index++) {
+            struct copies *copies = scan.found[index];
+            if (copies->raw == 0) { /* Later, the offset may be damaged: no CRC covers it. */
+                copies->raw = scan.header.base_offset;
+            }
+            if (!is_wal(path)) {
+                copies->in_segment |= NODE_BIT(number);
+            } else if (!run->states[number].is_wal_broken) {
+                copies->in_wal |= NODE_BIT(number);
+            }
+        }
+    }
+}
+
+void copies_audit(struct run *run)
+{
+    char path[PATH_BYTES_MAX];
+
+    for (struct run_record *record = run->records; record < run->records + run->record_count;
+         record++) {
+        record->copies.in_segment = record->copies.in_wal = 0;
+        record->txn->marker.in_segment = record->txn->marker.in_wal = 0;
+    }
+    for (int32_t number = 0; number < run->nodes; number++) {
+        const struct sim_disk *disk = cluster_sim_disk(run->cluster, number);
+        for (size_t index = sim_disk_file_count(disk); index-- > 0;) {
+            (void)sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
+            if (is_wal(path) || is_user_segment(path)) {
+                audit_file(run, number, path);
+            }
+        }
+    }
+    for (struct run_record *record = run->records; record < run->records + run->record_count;
+         record++) {
+        struct run_txn *txn = record->txn;
+        record->copies.may_be_lost |= !has_copy(run, record->log, &record->copies);
+        record->copies.was_in_every_gap |=
+            wounded_nodes(run, record->log, record->copies.raw) == NODE_BIT(run->nodes) - 1;
+        txn->marker.may_be_lost |= txn->producer >= 0 && !has_copy(run, record->log, &txn->marker);
+    }
+}
+
+static void trace_file(struct run *run, int32_t number, const char *path)
+{
+    run_trace(run, "node %d has in %s:", number + 1, path);
+    for (struct file_scan scan = scan_begin(run, number, path); scan_next(run, &scan);) {
+        const struct batch_header *header = &scan.header;
+        const struct bytes batch = {scan.file.data + scan.position, header->bytes};
+        struct marker marker;
+        if (marker_read(batch, header, &marker)) {
+            run_trace(run,
+                      "  %" PRId64 ": producer %" PRId64 " %s from %" PRId64 ", stable %" PRId64,
+                      header->base_offset, marker.producer_id,
+                      marker.is_commit ? "commits" : "aborts", marker.first.raw, marker.stable.raw);
+        } else {
+            run_trace(run,
+                      "  %" PRId64 " to before %" PRId64 ": %d records, producer %" PRId64 "%s%s",
+                      header->base_offset, batch_offset_end(header), header->record_count,
+                      header->producer_id, batch_kind(header) == BATCH_INTERNAL ? ", internal" : "",
+                      batch_is_lost(header) ? ", lost" : "");
+        }
+    }
+}
+
+void copies_trace_log(struct run *run, enum sim_txn_log log)
+{
+    char path[PATH_BYTES_MAX];
+
+    for (int32_t number = 0; number < run->nodes; number++) {
+        const struct sim_disk *disk = cluster_sim_disk(run->cluster, number);
+        for (size_t index = 0; index < sim_disk_file_count(disk); index++) {
+            (void)sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
+            if (is_user_segment(path) && copies_log_of(path) == log) {
+                trace_file(run, number, path);
+            }
+        }
+    }
+}
+
+void copies_forget_damage(struct run *run)
+{
+    for (struct run_record *record = run->records; record < run->records + run->record_count;
+         record++) {
+        if (record->last_fetch > 0 && !record->is_lost && !record->is_reported) {
+            record->copies.may_be_lost = false;
+        }
+    }
+    for (enum sim_txn_log log = 0; log < SIM_TXN_LOGS; log++) {
+        run->logs[log].may_abort = false;
+    }
+    run->wound_count = 0;
+    run->has_unreadable_txns = false;
+}

@@ -1,0 +1,84 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Recognizes the defects that docs/roadmap.md lists, so that a search can go on to unknown ones. A
+ * run that meets one is counted, and test_repair.c limits their share. Delete a rule with its
+ * defect.
+ */
+#include <stdio.h>
+
+#include "partition/replica/internal.h"
+#include "sim/cluster_repair/internal.h"
+#include "sim/io/damage.h"
+
+static void end_at_defect(struct run *run, const char *defect)
+{
+    if (!run->is_over) {
+        run_trace(run, "KNOWN DEFECT: %s", defect);
+        RUN_COUNT(run, known_defects);
+        run->is_over = true;
+    }
+}
+
+/* Return whether the file @name of a single node's @log is missing or was damaged. */
+static bool lacks_file(struct run *run, enum sim_txn_log log, const char *name)
+{
+    char path[PATH_BYTES_MAX];
+
+    (void)snprintf(path, sizeof path, "/data/%s-0/%s", txn_client_topic(log), name);
+    return sim_damage_used_bytes(cluster_sim_disk(run->cluster, 0), path) == 0 ||
+           copies_has_wound(run, 0, path);
+}
+
+static void check_single_node(struct run *run, enum sim_txn_log log)
+{
+    /* The WAL has the node's own records in two blocks, so that takes damage to several. */
+    if (run->has_unreadable_txns && copies_count_wal_blocks(run) > 1) {
+        end_at_defect(run, "a long hole in the WAL has destroyed the state of transactions");
+    }
+    bool is_closed =
+        log < SIM_TXN_LOGS && cluster_sim_is_up(run->cluster, 0) && !run_replica(run, 0, log);
+    if (is_closed && lacks_file(run, log, "replica.state") &&
+        lacks_file(run, log, "replica.state.copy")) {
+        end_at_defect(run, "the only replica has lost both copies of its snapshot");
+    }
+}
+
+static void check_replicas(struct run *run, enum sim_txn_log log)
+{
+    int64_t committed_min = INT64_MAX;
+    int64_t written_max = 0;
+    bool abandons_copies = false;
+
+    for (int32_t number = 0; number < run->nodes; number++) {
+        const struct replica *replica = run_replica(run, number, log);
+        if (!replica) {
+            return;
+        }
+        committed_min = MIN(replica->partition->offset_committed, committed_min);
+        written_max = MAX(replica->partition->offset_written, written_max);
+        abandons_copies |= log >= SIM_TXN_COMPACTED && replica->counts.installs_abandoned > 0;
+    }
+    if (committed_min < written_max && copies_count_damaged_nodes(run, log) >= run->nodes - 1) {
+        end_at_defect(run, "a follower cannot catch up past damage that the other replicas share");
+    }
+    if (abandons_copies && copies_count_damaged_nodes(run, log) == run->nodes) {
+        end_at_defect(run, "a copy needs an open transaction from one replica, and a compacted "
+                           "range from another");
+    }
+}
+
+void defects_check_stall(struct run *run, enum sim_txn_log log)
+{
+    if (run->nodes == 1) {
+        check_single_node(run, log);
+    } else if (log < SIM_TXN_LOGS) {
+        check_replicas(run, log);
+    }
+}
+
+void defects_check_aborted_record(struct run *run, const struct run_record *record)
+{
+    if (run->nodes > 1 && record->copies.was_in_every_gap) {
+        end_at_defect(run, "the producer state was built around a gap that was filled later");
+    }
+}
