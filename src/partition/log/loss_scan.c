@@ -60,6 +60,7 @@ static enum pyr_err pass_gap(struct scan_job *job, struct pyr_error *reterr)
             return err;
         }
         if (err == PYR_OK && pass_batches(job, NULL) == PYR_OK) {
+            scan->has_restored = true;
             return PYR_OK;
         }
         scan->wal_offset = job->cursor.is_at_end ? INT64_MAX : job->cursor.append.offset;

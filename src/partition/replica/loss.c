@@ -218,6 +218,11 @@ static void measure_step(struct replica *replica)
 {
     struct replica_loss *loss = replica->loss;
 
+    if (loss->scan.has_restored) {
+        /* A state that was built around the gap lacks any transaction that began there. */
+        loss->scan.has_restored = false;
+        replica->has_closed_gap = true;
+    }
     if (loss->error.code == PYR_OK && !loss_scan_is_done(&loss->scan)) {
         loss_start_job(loss, measure_run);
         return;

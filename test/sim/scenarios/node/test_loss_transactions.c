@@ -355,6 +355,29 @@ TEST(loss, an_abort_covers_a_first_batch_that_was_unreadable_at_startup)
     }
 }
 
+TEST(loss, a_transaction_stays_open_if_its_first_batch_comes_back_from_the_wal)
+{
+    static struct workload load;
+    char path[PATH_BYTES_MAX];
+
+    workload_start(&load, 1);
+    write_record(&load, &load.writers[0]);
+    load.fixture.end++;
+    int64_t position = find_batch(&load, BATCH_DATA, path);
+    fixture_produce(&load.fixture,
+                    BLOCK_RECORDS); /* The checkpoint has a copy of the last block. */
+    fixture_shut_down(&load.fixture);
+    lose_snapshot(&load.fixture, path);
+    fixture_inflict(&load.fixture, path, DAMAGE_BIT, position);
+
+    fixture_resume(&load.fixture);
+
+    CHECK_INT(read_committed(&load, 0, MIB), -1);
+    CHECK_INT(load.client.response.stable, 0);
+    workload_finish(&load, 0);
+    CHECK(load.records[1].offset >= 0);
+}
+
 TEST(loss, a_transaction_stays_committed_if_the_last_marker_is_lost)
 {
     static struct workload load;
