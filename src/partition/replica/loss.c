@@ -591,9 +591,12 @@ static void finish_drop(struct replica *replica)
     const struct segment_compact_report *report = &loss->drop.report;
     int64_t base = segment_log_segment_of(partition->segments, loss->offset);
 
-    if (report->offset_damaged >= 0 && report->offset_damaged < base) {
-        /* A transaction in this segment began in an earlier segment that is corrupt too. No
-         * operator has given up that segment's lost records yet, so handle it first. */
+    /* A transaction in this segment may have begun in an earlier one whose loss is not accepted
+     * yet, or ended in a later one that no repair has examined. Handle that segment first. */
+    bool is_earlier = report->offset_damaged >= 0 && report->offset_damaged < base;
+    bool is_unexamined = report->offset_damaged >= loss->scan.offset_end &&
+                         !segment_damage_has_gaps(partition->segments, report->offset_damaged);
+    if (is_earlier || is_unexamined) {
         turn_to_damage(replica, report->offset_damaged);
         return;
     }

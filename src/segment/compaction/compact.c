@@ -550,6 +550,9 @@ static bool next_markers(struct segment_compact *compact)
     compact->phase = PHASE_FREE; /* Continue by claiming the first segment. */
     compact->error = search->error;
     compact->err = search->error.code;
+    if (segment_error_is_damage(compact->err) || compact->err == PYR_ERR_IO) {
+        compact->report.offset_damaged = search->offset;
+    }
     for (size_t index = 0; index < search->count; index++) {
         const struct unmarked_txn *txn = &search->rows[index];
         compact->group_next = MIN(compact->group_next, txn->raw_first);

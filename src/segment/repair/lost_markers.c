@@ -160,7 +160,7 @@ static enum pyr_err read_next(struct lost_markers *search, uint64_t *bytes)
         segment_handle_release(run.handle);
         return err;
     }
-    if (err != PYR_ERR_CORRUPT) {
+    if (err != PYR_ERR_CORRUPT || !search->view.passes_gaps) { /* A peer may have the batches. */
         return err;
     }
     TRY(segment_gap_find(&search->view, search->offset, &gap, &search->error));

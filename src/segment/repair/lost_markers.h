@@ -39,7 +39,8 @@ struct unmarked_txn {
 struct lost_markers {
     struct unmarked_txn *rows; /* When the search has ended, these are all lost. */
     size_t count;
-    struct pyr_error error; /* If set, the search has failed. */
+    struct pyr_error error; /* If set, the search has failed at `offset`. */
+    int64_t offset;
 
     /* Private. */
     struct io *io;
@@ -48,7 +49,6 @@ struct lost_markers {
     int64_t damaged_end;
     int64_t log_start;
     int64_t start;
-    int64_t offset;
     bool is_start_confirmed;
     struct segment_view view;
     struct bytes_mut buffer;
