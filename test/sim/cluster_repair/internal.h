@@ -28,9 +28,9 @@ struct copies {
     int64_t raw;         /* The raw offset of its batch; 0 until it has been seen on a disk. */
     uint32_t in_segment; /* The nodes that had it in a segment at the last audit. */
     uint32_t in_wal;
-    uint32_t wal_damaged;  /* The nodes whose WAL may no longer supply it. */
-    bool may_be_lost;      /* At some time in this episode, no intact copy existed. */
-    bool was_in_every_gap; /* At some time, all segments that had it were damaged there. */
+    uint32_t wal_damaged; /* The nodes whose WAL may no longer supply it. */
+    bool may_be_lost;     /* At some time in this episode, no intact copy existed. */
+    bool was_in_gap;      /* A segment was damaged there while no replica had an intact log. */
 };
 
 enum outcome { OUTCOME_OPEN, OUTCOME_UNKNOWN, OUTCOME_COMMITTED };
