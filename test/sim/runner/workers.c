@@ -17,6 +17,7 @@
 #include "base/assert.h"
 #include "base/strbuf.h"
 #include "base/time_units.h"
+#include "lib/child_exit.h"
 #include "sim/cluster_repair/profile.h"
 #include "sim/runner/seed_options.h"
 
@@ -116,7 +117,7 @@ static _Noreturn void worker_loop(const struct sim_options *options, int seed_fd
             _exit(1);
         }
     }
-    _exit(0);
+    child_exit(0);
 }
 
 /* -- Starting and stopping -- */
