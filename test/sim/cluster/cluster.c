@@ -418,6 +418,9 @@ enum pyr_err cluster_sim_try_start(struct cluster_sim *cluster,
         ASSERT(errnum == 0);
     }
     charge_ballast(node, node->ballast_bytes);
+    if (cluster->options.on_start) {
+        cluster->options.on_start(cluster->options.ctx, node->sim);
+    }
     enum pyr_err err = node_begin(node, reterr);
     for (uint32_t index = 0; index < node->broker_count && err == PYR_OK; index++) {
         err = broker_begin(&node->brokers[index], reterr);

@@ -79,6 +79,8 @@ struct cluster_sim_options {
     /** Receives each frame that a node sends to another, except for handshakes. Returns false to
      * drop the frame. May be NULL. Must not run the simulation. */
     bool (*on_peer_frame)(void *ctx, int32_t from, int32_t to, struct bytes frame);
+    /** Called before a node opens its data directory, with its new environment. May be NULL. */
+    void (*on_start)(void *ctx, struct sim *sim);
     /** Called between events, every 10 ms of virtual time. May be NULL. */
     void (*on_tick)(void *ctx);
     void *ctx;

@@ -8,6 +8,7 @@
 
 #include "base/limits.h"
 #include "fault/shard_case.h"
+#include "io/testing.h"
 #include "lib/case.h"
 #include "partition/cleanup/trash.h"
 #include "partition/shard/internal.h"
@@ -285,6 +286,36 @@ TEST(partition_restore, refuses_a_name_in_use)
     shard_case_destroy(&life);
 }
 
+/* A restore that cannot open the log puts its directory back, so that it can be repeated. */
+TEST(partition_restore, is_undone_by_any_failed_allocation)
+{
+    enum pyr_err err = PYR_ERR_NO_MEMORY;
+
+    for (uint64_t nth = 1; err != PYR_OK; nth++) {
+        struct sim_disk *disk = sim_disk_create();
+        struct shard_fixture life;
+        open_store(&life, disk);
+        fill(&life, LOG, 30);
+        CHECK_INT(delete_log(&life), PYR_OK);
+        release_log(&life);
+        shard_case_run(&life, 50);
+
+        io_testing_fail_allocation(life.io, nth);
+        err = restore_log(&life, NULL);
+        io_testing_fail_allocation(life.io, 0);
+
+        if (err != PYR_OK) {
+            CHECK_INT(err, PYR_ERR_NO_MEMORY);
+            CHECK_INT(restore_log(&life, NULL), PYR_OK);
+        }
+        CHECK(err != PYR_OK || nth > 1);
+        open_log(&life);
+        CHECK_INT(life.logs[LOG]->offset_end, 30);
+        CHECK(shard_case_check(&life, LOG, false));
+        shard_case_destroy(&life);
+    }
+}
+
 static void long_init(struct shard_fixture *life, struct sim_disk *disk, uint32_t shards)
 {
     shard_case_init(life, disk, 5);
@@ -393,6 +424,11 @@ TEST(deleted, is_removed_after_the_grace_period)
     CHECK_INT(shard_case_open(&life), PYR_OK);
     fill(&life, LOG, RECORDS);
     struct log_id id = life.logs[LOG]->id;
+    char path[PATH_BYTES_MAX];
+    (void)snprintf(path, sizeof path, "/data/%s/quarantine", shard_case_name(LOG));
+    CHECK_INT(disk_make(disk, path, true, &(uint32_t){0}), 0);
+    (void)snprintf(path, sizeof path, "/data/%s/quarantine/odd", shard_case_name(LOG));
+    CHECK_INT(disk_make(disk, path, false, &(uint32_t){0}), 0);
     CHECK_INT(delete_log(&life), PYR_OK);
     release_log(&life);
 

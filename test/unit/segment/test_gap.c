@@ -3,9 +3,13 @@
  * Tests that damage in a log without another copy costs only the damaged batches. Covers
  * segment/repair/gap.c, and what recovery and compaction do with gaps.
  */
+#include "base/checksum.h"
+#include "base/endian.h"
+#include "io/testing.h"
 #include "lib/case.h"
 #include "log_case.h"
 #include "segment/compaction/compact.h"
+#include "segment/compaction/offset_map.h"
 #include "segment/repair/install.h"
 #include "sim/io/io.h"
 
@@ -312,5 +316,140 @@ TEST(segment_gap, a_copy_replaces_the_lost_segments_of_a_long_gap_together)
     CHECK_INT(manifest.segment_count, 3 + 1);
     CHECK_INT(manifest.end.internal_count, end.internal_count);
     io_free(fixture.log.io, data.data);
+    teardown(&fixture);
+}
+
+static enum pyr_err read_limited(struct fixture *fixture,
+                                 struct segment_read want,
+                                 struct segment_run *ret_run)
+{
+    struct segment_view view;
+
+    CHECK_INT(segment_log_view(fixture->log.log, want.offset, &view, NULL), PYR_OK);
+    enum pyr_err err = segment_view_read(&view, &want, ret_run, NULL);
+    segment_log_view_release(fixture->log.log, &view);
+    return err;
+}
+
+/* The second batch has a damaged header, so every read of its interval passes through gap.c. */
+TEST(segment_gap, a_read_next_to_a_gap_keeps_to_its_limits)
+{
+    static uint8_t memory[SEGMENT_BYTES];
+    const int64_t after_gap = 2 * BATCH_RECORDS;
+    struct segment_read want = {.offset_end = INT64_MAX, .buffer = {memory, sizeof memory}};
+    struct segment_run run;
+    struct fixture fixture;
+    setup(&fixture);
+    CHECK_INT(read_limited(&fixture, want, &run), PYR_OK);
+    size_t batch_bytes = run.data.count;
+    CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, 0), (int64_t)batch_bytes + 9, 7));
+
+    want.offset = want.offset_end = BATCH_RECORDS;
+    CHECK_INT(read_limited(&fixture, want, &run), PYR_OK);
+    CHECK_INT(run.batches, 0);
+    CHECK_INT(run.offset_next, BATCH_RECORDS);
+
+    want.offset = after_gap;
+    want.offset_end = after_gap + 1;
+    CHECK_INT(read_limited(&fixture, want, &run), PYR_OK);
+    CHECK_INT(run.batches, 0);
+    CHECK_INT(run.offset_next, after_gap);
+
+    want.offset_end = INT64_MAX;
+    want.buffer.count = batch_bytes - 1;
+    CHECK_INT(read_limited(&fixture, want, &run), PYR_ERR_TOO_LARGE);
+    want.buffer.count = run.bytes_needed;
+    CHECK_INT(read_limited(&fixture, want, &run), PYR_OK);
+    CHECK_INT(run.offset_next, after_gap + BATCH_RECORDS);
+    teardown(&fixture);
+}
+
+/* A manifest comes from a peer, which may have computed its checksum over nonsense. */
+TEST(segment_manifest, is_refused_unless_its_parts_agree)
+{
+    enum { START = 56, BOUNDARY = 36, END = START + (3 * BOUNDARY), EPOCH = END + BOUNDARY };
+
+    enum { CLOCK = 16, LAST_EPOCH = 24, INTERNAL = 28, EPOCH_START = 4, EPOCH_INTERNAL = 12 };
+
+    /* Each row sets one byte. The last byte of a number makes it negative, or huge. */
+    static const struct {
+        size_t position;
+        uint8_t value;
+    } changes[] = {
+        {0, 'X'},
+        {4, 2},
+        {8, 4},
+        {15, 0x7f},
+        {23, 0x80},
+        {23, 0x7f},
+        {55, 0x80},
+        {START + 7, 0x80},
+        {START, 1},
+        {START + CLOCK + 7, 0x80},
+        {START + LAST_EPOCH + 3, 0x80},
+        {START + INTERNAL + 7, 0x80},
+        {START + INTERNAL, 1},
+        {START + BOUNDARY + 7, 0x80},
+        {END + CLOCK + 7, 0x80},
+        {END + LAST_EPOCH, 1},
+        {END + LAST_EPOCH, 3},
+        {END + INTERNAL + 7, 0x80},
+        {END + INTERNAL + 7, 0x7f},
+        {EPOCH + 3, 0x80},
+        {EPOCH + EPOCH_START + 7, 0x80},
+        {EPOCH + EPOCH_START + 7, 0x7f},
+        {EPOCH + EPOCH_INTERNAL + 7, 0x80},
+        {EPOCH + EPOCH_INTERNAL, 1},
+    };
+    struct segment_manifest manifest;
+    struct fixture fixture;
+    setup(&fixture);
+    const struct bytes_mut data = segment_manifest_encode(
+        fixture.log.log, 0, (struct record_offset){0}, RECORDS, (struct bytes){0});
+    const struct bytes encoded = {data.data, data.count};
+    const struct bytes checked = {data.data, data.count - 4};
+
+    for (size_t count = 0; count <= data.count; count++) {
+        CHECK_INT(segment_manifest_decode((struct bytes){data.data, count}, &manifest),
+                  count == data.count);
+    }
+    for (size_t index = 0; index < COUNT_OF(changes); index++) {
+        uint8_t *byte = &data.data[changes[index].position];
+        uint8_t original = *byte;
+        *byte = changes[index].value;
+        CHECK(!segment_manifest_decode(encoded, &manifest));
+        put_le32(data.data + checked.count, checksum_crc32c(0, checked));
+        if (segment_manifest_decode(encoded, &manifest)) {
+            fail_msg("the change of byte %zu was accepted", changes[index].position);
+        }
+        *byte = original;
+        put_le32(data.data + checked.count, checksum_crc32c(0, checked));
+    }
+    io_free(fixture.log.io, data.data);
+    teardown(&fixture);
+}
+
+TEST(offset_map, keeps_its_keys_when_it_grows_or_cannot)
+{
+    struct offset_map map;
+    struct fixture fixture;
+    setup(&fixture);
+    CHECK_INT(offset_map_init(&map, fixture.log.io, 0, 1), PYR_OK);
+    int64_t count = 3 * (int64_t)offset_map_space(&map);
+
+    for (int64_t key = 0; key < count; key++) {
+        if (offset_map_space(&map) == 0) {
+            io_testing_fail_allocation(fixture.log.io, 1);
+            CHECK_INT(offset_map_grow(&map), PYR_ERR_NO_MEMORY);
+            CHECK_INT(offset_map_grow(&map), PYR_OK);
+        }
+        offset_map_put(&map, OFFSET_MAP_RECORD, (struct bytes){(uint8_t *)&key, sizeof key}, key);
+    }
+
+    for (int64_t key = 0; key < count; key++) {
+        const struct bytes bytes = {(uint8_t *)&key, sizeof key};
+        CHECK_INT(offset_map_get(&map, OFFSET_MAP_RECORD, bytes), key);
+    }
+    offset_map_deinit(&map);
     teardown(&fixture);
 }

@@ -486,6 +486,15 @@ static void on_log(void *ctx, int32_t number, const char *event, const char *tex
     }
 }
 
+static void on_start_of_node(void *ctx, struct sim *sim)
+{
+    const struct damage_fixture *fixture = ctx;
+
+    if (fixture->on_start) {
+        fixture->on_start(sim);
+    }
+}
+
 static void on_exit_of_node(void *ctx, int32_t number, const struct pyr_error *error)
 {
     (void)printf("# node %d has exited: %s\n", (int)number + 1, error->message);
@@ -600,6 +609,7 @@ void damage_fixture_start_with_epochs(struct damage_fixture *fixture,
                                                 .is_verbose = getenv("PYRALOG_SIM_VERBOSE") != NULL,
                                                 .on_log = on_log,
                                                 .on_exit = on_exit_of_node,
+                                                .on_start = on_start_of_node,
                                                 .ctx = fixture};
 
     *fixture = (struct damage_fixture){.cluster = cluster_sim_create(&options),

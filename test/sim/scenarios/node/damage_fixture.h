@@ -29,6 +29,7 @@ struct damage_fixture {
     uint32_t repair_count; /* Repairs that the nodes have logged. */
     uint32_t damage_count; /* Times that they have logged damage which they cannot repair. */
     bool spares_table;     /* Writes leave out the table. */
+    void (*on_start)(struct sim *sim); /* See struct cluster_sim_options. May be NULL. */
 
     /* What clients must find. */
     uint32_t table_round;  /* The last round that has written to the table. */

@@ -9,11 +9,16 @@
  * fails the test. Each cell runs in a forked copy of the cluster. PYRALOG_CELLS=PATTERN runs all
  * cells whose name matches, such as '1 own .log *', and prints each result.
  *
+ * In one more matrix, the start that repairs the damage runs short of descriptors or disk
+ * space, at each of its steps in turn.
+ *
  * Covers segment/repair/reconstruct.c, segment/repair/mirror.c, segment/repair/mirror_file.c,
  * segment/state_file.c, segment/repair/recreate.c, partition/cleanup/lost_files.c and
  * partition/replica/mirror.c.
  */
+#include <errno.h>
 #include <fnmatch.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/wait.h>
@@ -21,6 +26,7 @@
 
 #include "base/time_units.h"
 #include "lib/case.h"
+#include "lib/child_exit.h"
 #include "node/internal.h"
 #include "partition/replica/internal.h"
 #include "sim/io/damage.h"
@@ -31,6 +37,7 @@ enum {
     FILES_MAX = 128, /* Of one kind. */
     SCRUB_S = 6,     /* Enough for a pass of the scrub. */
     HEALING_S_MAX = 60,
+    START_STEPS_MAX = 500,
     SAMPLE_STEP = 97, /* The default suite runs one in this many cells. */
 };
 
@@ -112,7 +119,18 @@ enum moment { RUNNING_BEFORE, CRASHED_BEFORE, RUNNING_AFTER, CRASHED_AFTER, STOP
 static const char *const moment_names[MOMENTS] = {"running-before", "crashed-before",
                                                   "running-after", "crashed-after", "stopped"};
 
+/* What the first starts after the damage lack. */
+struct shortage {
+    const char *name;
+    enum sim_kind kind; /* These operations fail in the damaged file's directory. */
+    int error;
+};
+
+static const struct shortage shortages[] = {{"descriptors", SIM_OPEN, EMFILE},
+                                            {"space", SIM_WRITE, ENOSPC}};
+
 struct cell {
+    const struct shortage *shortage; /* May be NULL. */
     const struct file_kind *kind;
     enum damage damage;
     enum moment moment;
@@ -221,6 +239,66 @@ static const char *start_victim(const struct cell *cell)
                                                                                   : error.message;
 }
 
+/* The failure of the next start. */
+static struct {
+    struct sim_fault fault;
+    struct sim *sim;
+} injection;
+
+static void inject_shortage(struct sim *sim)
+{
+    injection.sim = sim;
+    sim_fault_add(sim, &injection.fault);
+}
+
+static bool has_succeeded(pid_t child)
+{
+    int status = 0;
+
+    CHECK(child > 0);
+    CHECK_INT(waitpid(child, &status, 0), child);
+    return WIFEXITED(status) && WEXITSTATUS(status) == EXIT_SUCCESS;
+}
+
+/* Start the victim with a shortage at its first step, then at its second, and so on. After a start
+ * that fails, the next one continues on the same disk. If a start succeeds despite the shortage, a
+ * child process finishes the cell from there. */
+static const char *start_with_shortages(const struct cell *cell)
+{
+    static char dir[PATH_BYTES_MAX];
+    static struct pyr_error error;
+
+    (void)snprintf(dir, sizeof dir, "%.*s", (int)(strrchr(cell->path, '/') - cell->path),
+                   cell->path);
+    for (uint64_t nth = 1;; nth++) {
+        injection.fault = (struct sim_fault){.kind = cell->shortage->kind,
+                                             .name = dir,
+                                             .nth = nth,
+                                             .error = cell->shortage->error};
+        struct sim_disk *before = sim_disk_copy(cluster_sim_disk(fixture.cluster, cell->victim));
+        fixture.on_start = inject_shortage;
+        enum pyr_err err = cluster_sim_try_start(fixture.cluster, cell->victim, &error);
+        fixture.on_start = NULL;
+        if (err != PYR_OK && nth == START_STEPS_MAX) {
+            return error.message;
+        }
+        if (err == PYR_OK) {
+            sim_faults_clear(injection.sim);
+            pid_t child = sim_fault_count(injection.sim) > 0 ? fork() : 0;
+            if (child == 0) {
+                return NULL;
+            }
+            if (!has_succeeded(child)) {
+                (void)printf("# the shortage came at step %" PRIu64 "\n", nth);
+                return "a start that has survived the shortage has done harm";
+            }
+            cluster_sim_crash(fixture.cluster, cell->victim);
+            cluster_sim_disk_restore(fixture.cluster, cell->victim, before);
+        }
+        sim_disk_destroy(before);
+    }
+}
+
 /* Return whether all replicas of the victim work, and with @is_strict also know of no damage. */
 static bool is_healed(const struct cell *cell, bool is_strict)
 {
@@ -309,6 +387,7 @@ static const char *strike(struct cell *cell, bool may_lose)
         cluster_sim_run(fixture.cluster, SCRUB_S * NS_PER_S);
         fixture.exit_count = 0;
     }
+    TRY_TEXT(cell->shortage ? start_with_shortages(cell) : NULL);
     TRY_TEXT(cluster_sim_is_up(fixture.cluster, cell->victim) ? NULL : start_victim(cell));
     /* In one of the two moments of a running node, writes meet the damage before the scrub does. */
     int seconds = cell->moment == RUNNING_AFTER ? SCRUB_S : 1;
@@ -393,8 +472,10 @@ static const char *run_cell(struct cell *cell)
     TRY_TEXT(strike(cell, may_lose));
     TRY_TEXT(damage_fixture_check(&fixture, may_lose));
     TRY_TEXT(may_lose ? NULL : await_health());
-    /* Before the checkpoint, WAL replay or a compaction may replace the file without reading it. */
-    if (is_paired && fixture.repair_count == 0 && cell->moment >= RUNNING_AFTER) {
+    /* Before the checkpoint, WAL replay or a compaction may replace the file without reading it.
+     * A start that has failed logs nothing. */
+    bool must_log = is_paired && cell->moment >= RUNNING_AFTER && !cell->shortage;
+    if (must_log && fixture.repair_count == 0) {
         return "no repair was logged";
     }
     TRY_TEXT(crash_after_repair(cell, is_paired, may_lose));
@@ -409,11 +490,8 @@ static const char *run_cell(struct cell *cell)
 /* Run @cell in a child process, and return whether it has passed. */
 static bool cell_passes(struct cell *cell, bool is_verbose)
 {
-    int status = 0;
-
     (void)fflush(stdout);
     pid_t child = fork();
-    CHECK(child >= 0);
     if (child == 0) {
         (void)setenv("CMOCKA_TEST_ABORT", "1", 1); /* A failed check must end this process. */
         const char *failure = run_cell(cell);
@@ -421,10 +499,9 @@ static bool cell_passes(struct cell *cell, bool is_verbose)
             (void)printf("# %s: %s: %s\n", cell->name, cell->path, failure);
         }
         (void)fflush(stdout);
-        _exit(failure ? EXIT_FAILURE : EXIT_SUCCESS);
+        child_exit(failure ? EXIT_FAILURE : EXIT_SUCCESS);
     }
-    CHECK_INT(waitpid(child, &status, 0), child);
-    bool has_passed = WIFEXITED(status) && WEXITSTATUS(status) == EXIT_SUCCESS;
+    bool has_passed = has_succeeded(child);
     if (!has_passed || is_verbose) {
         (void)printf("# %s: %s\n", cell->name, has_passed ? "passed" : "failed");
     }
@@ -435,6 +512,11 @@ static bool cell_passes(struct cell *cell, bool is_verbose)
 
 static bool is_applicable(const struct cell *cell)
 {
+    bool is_segment_file =
+        fnmatch("@(own|trimmed|compacted) .@(log|digest)", cell->kind->name, FNM_EXTMATCH) == 0;
+    if (cell->shortage && !is_segment_file) {
+        return false;
+    }
     if (cell->damage < SEGMENT_LOSS) {
         return true;
     }
@@ -452,7 +534,7 @@ static bool is_applicable(const struct cell *cell)
 }
 
 /* Run the cells of @moment, or a sample of them. Return how many have failed. */
-static uint32_t run_moment(enum moment moment)
+static uint32_t run_moment(enum moment moment, const struct shortage *shortage)
 {
     const char *pattern = getenv("PYRALOG_CELLS");
     size_t count = COUNT_OF(kinds) * DAMAGES;
@@ -460,12 +542,14 @@ static uint32_t run_moment(enum moment moment)
     uint32_t failures = 0;
 
     for (size_t index = 0; index < count; index++) {
-        struct cell cell = {.kind = &kinds[index / DAMAGES],
+        struct cell cell = {.shortage = shortage,
+                            .kind = &kinds[index / DAMAGES],
                             .damage = (enum damage)(index % DAMAGES),
                             .moment = moment,
                             .victim = (int32_t)(index % DAMAGES + moment) % fixture.nodes};
-        (void)snprintf(cell.name, sizeof cell.name, "%d %s %s %s", (int)fixture.nodes,
-                       cell.kind->name, damage_names[cell.damage], moment_names[moment]);
+        (void)snprintf(cell.name, sizeof cell.name, "%d %s %s %s%s%s", (int)fixture.nodes,
+                       cell.kind->name, damage_names[cell.damage], moment_names[moment],
+                       shortage ? " " : "", shortage ? shortage->name : "");
         if (!is_applicable(&cell)) {
             continue;
         }
@@ -490,7 +574,7 @@ static void run_matrix(int32_t nodes, uint32_t epochs_max)
         if (moment == RUNNING_AFTER) {
             damage_fixture_checkpoint(&fixture);
         }
-        failures += run_moment(moment);
+        failures += run_moment(moment, NULL);
     }
     damage_fixture_stop(&fixture);
     CHECK_INT(failures, 0);
@@ -500,6 +584,21 @@ static void run_matrix(int32_t nodes, uint32_t epochs_max)
 TEST(damage_matrix, one_node)
 {
     run_matrix(1, 0);
+}
+
+SLOW_TEST(damage_matrix, one_node_that_runs_short_during_the_repair)
+{
+    uint32_t failures = 0;
+
+    damage_fixture_start(&fixture, 1);
+    CHECK(!damage_fixture_write(&fixture));
+    cluster_sim_run(fixture.cluster, 1500 * NS_PER_MS);
+    damage_fixture_checkpoint(&fixture);
+    for (size_t index = 0; index < COUNT_OF(shortages); index++) {
+        failures += run_moment(STOPPED, &shortages[index]);
+    }
+    damage_fixture_stop(&fixture);
+    CHECK_INT(failures, 0);
 }
 
 TEST(damage_matrix, three_nodes)

@@ -15,6 +15,7 @@
 #include "node/service/access_ops.h"
 #include "node/shard/hosted_partition.h"
 #include "partition/replica/internal.h"
+#include "segment/repair/fill_file.h"
 #include "sim/io/damage.h"
 #include "sim/scenarios/node/loss_fixture.h"
 
@@ -255,6 +256,54 @@ TEST(loss, copies_from_a_backup_fill_a_gap)
     copies.data[copies.positions[range.first] + 100] ^= 1;
     CHECK_INT(fill_loss(&fixture, &copies, (struct wire_damaged_range){0, RECORDS}, 0), PYR_OK);
 
+    check_loss(&fixture, 0);
+    cluster_sim_destroy(fixture.cluster);
+}
+
+/* Send the copy of the record at @offset, as a part of the fill of @range. */
+static struct wire_fill_loss_response send_part(struct fixture *fixture,
+                                                const struct copies *copies,
+                                                struct wire_damaged_range range,
+                                                int64_t offset)
+{
+    size_t position = copies->positions[offset];
+    const struct wire_message request = {
+        .kind = WIRE_FILL_LOSS,
+        .as.fill_loss = {
+            .log = fixture->log,
+            .batches = {copies->data + position, copies->positions[offset + 1] - position},
+            .position = (int64_t)(position - copies->positions[range.first]),
+            .has_more = offset + 1 < range.end}};
+    const struct wire_fill_loss_response response =
+        fixture_ask(fixture, request).as.fill_loss_response;
+
+    fixture_run_s(fixture, 1);
+    return response;
+}
+
+/* The node keeps all parts but the last in a file. */
+TEST(loss, copies_arrive_in_parts_and_are_not_used_if_their_file_is_damaged)
+{
+    static struct copies copies;
+    struct fixture fixture;
+    const struct wire_damaged_range range = start_with_copies(&fixture, &copies);
+
+    CHECK_INT(send_part(&fixture, &copies, range, range.first + 1).error, PYR_ERR_INVALID);
+    for (int64_t offset = range.first; offset < range.end - 1; offset++) {
+        CHECK(send_part(&fixture, &copies, range, offset).has_taken_batches);
+    }
+    CHECK(sim_disk_flip(cluster_sim_disk(fixture.cluster, 0),
+                        "/data/" ASK_TOPIC "-0/" SEGMENT_FILL_FILE_NAME,
+                        (int64_t)copies.positions[1] + 100, 0));
+    CHECK(send_part(&fixture, &copies, range, range.end - 1).has_taken_batches);
+    fixture_run_s(&fixture, 20);
+    CHECK_INT(survey(&fixture).failed_count, range.end - range.first);
+
+    fixture_run_s(&fixture, 60);
+    for (int64_t offset = range.first; offset < range.end; offset++) {
+        CHECK(send_part(&fixture, &copies, range, offset).has_taken_batches);
+    }
+    fixture_run_s(&fixture, 20);
     check_loss(&fixture, 0);
     cluster_sim_destroy(fixture.cluster);
 }
