@@ -2,13 +2,15 @@
 # SPDX-License-Identifier: Apache-2.0
 """Measure the line and branch coverage of each module in src/ with gcov. Prints TAP.
 
-    tools/coverage.py [--setup NAME] [--show PATH]... [--no-tests]
+    tools/coverage.py [--show PATH]... [--no-tests]
 
-Builds build/coverage and runs the default tests, or those of another meson setup. --show lists the
-lines and branches under PATH that no test reached. --no-tests reuses the counters of the last run.
+Builds build/coverage, and runs all unit and simulator tests and the default tests on real nodes.
+--show lists the lines and branches under PATH that no test reached. --no-tests reuses the counters
+of the last run.
 
 Branches of ASSERT and MUTANT are not counted, because one side is never taken. The run fails if a
-test fails or if the line coverage of src/ is below LINES_MIN.
+test fails, if the line coverage of src/ is below LINES_MIN, or if the branch coverage of one of the
+CORE_MODULES is below BRANCHES_MIN.
 """
 
 import argparse
@@ -24,7 +26,14 @@ import meson_test
 
 ROOT = Path(__file__).resolve().parent.parent
 BUILD = ROOT / "build" / "coverage"
-LINES_MIN = 85  # Percent.
+LINES_MIN = BRANCHES_MIN = 85  # Percent.
+CORE_MODULES = ["partition", "replication", "segment", "wal"]
+# The arguments of `meson test` for each setup. Only `full` runs more than 1% of the damage matrix.
+RUNS = {
+    "sampled": meson_test.select_suites("sampled", ["unit", "fault", "fuzz", "sim"]),
+    "full": ["damage_matrix", "--test-args=damage_matrix_one_node"],
+    "default": meson_test.select_suites("default", ["cluster"]),
+}
 NOT_COUNTED = re.compile(r"\b(ASSERT(_SLOW)?|MUTANT)\(")
 
 
@@ -112,19 +121,34 @@ def table(rows):
     return lines
 
 
-def run_tests(setup):
+def shortfalls(rows):
+    """Return a message for each figure in @rows that is below its minimum."""
+    totals = dict(rows)
+    figures = [("line coverage", *totals["all"][:2], LINES_MIN)]
+    figures += [(f"branch coverage of {module}", *totals[module][2:], BRANCHES_MIN) for module in CORE_MODULES]
+    return [
+        f"{name} is {percent(part, total)} ({part} of {total}), below {minimum}%; tools/coverage.py --no-tests --show PATH lists the rest"
+        for name, part, total, minimum in figures
+        if total == 0 or 100 * part < minimum * total
+    ]
+
+
+def run_tests():
     """Build, reset the counters and run the tests. Return the Tally."""
     build.configure("coverage")
     for counters in BUILD.glob("**/*.gcda"):
         counters.unlink()
-    return meson_test.run("coverage", setup)
+    tally = meson_test.Tally()
+    for setup, arguments in RUNS.items():
+        tally.add(meson_test.run("coverage", setup, arguments))
+    return tally
 
 
 def measure(options):
     """Return the Tally of the tests and of the minimum coverage check."""
     if not shutil.which("gcov"):
         raise build.Unavailable("gcov is not installed")
-    tally = meson_test.Tally() if options.no_tests else run_tests(options.setup)
+    tally = meson_test.Tally() if options.no_tests else run_tests()
     files = read_counters()
     rows = rows_of(files)
     print("\n".join("# " + line for line in table(rows)))
@@ -132,16 +156,13 @@ def measure(options):
         for path, file in sorted(files.items()):
             if path.is_relative_to((ROOT / name).resolve()):
                 file.show()
-    run, total, _, _ = rows[-1][1]
-    if 100 * run < LINES_MIN * total:
-        tally.failed.append((f"line coverage {percent(run, total)} is below {LINES_MIN}%", ""))
+    tally.failed += [(message, "") for message in shortfalls(rows)]
     tally.passed += 1
     return tally
 
 
 def main():
     parser = argparse.ArgumentParser(prog="tools/coverage.py")
-    parser.add_argument("--setup", default="default")
     parser.add_argument("--show", action="append", default=[], metavar="PATH")
     parser.add_argument("--no-tests", action="store_true")
     options = parser.parse_args()

@@ -32,6 +32,8 @@ if get_option('mutants')
   test('mutants', python, args: files('mutants.py'), depends: program_sim, protocol: 'tap', suite: 'mutants')
 endif
 
+test('coverage', python, args: files('coverage.py'), protocol: 'tap', suite: 'coverage', is_parallel: false)
+
 platform_test = {'depends': programs, 'is_parallel': false}
 foreach name : ['filesystems', 'foreign']
   test(name, python, args: files(name + '.py'), protocol: 'tap', suite: name, kwargs: platform_test)

@@ -50,6 +50,7 @@ MODES = {
         "soak": Part("release", "full", "soak", "all features together on three small nodes"),
         "asan": Part("asan", "sampled", "unit fault fuzz sim", "all unit and simulator tests under ASan and UBSan"),
         "mutants": Part("asan", "sampled", "mutants", "the check that the tests detect each deliberate bug"),
+        "coverage": Part("release", "full", "coverage", "the check that the tests reach 85% of the storage engine's branches"),
         "tsan": Part("tsan", "sampled", "threads", "the tests with threads under ThreadSanitizer"),
         "fuzzers": Part("fuzz", "full", "fuzzers", "every libFuzzer target"),
         "manual": Part("release", "full", "manual", "the documentation site, its links and its search"),

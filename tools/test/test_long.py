@@ -102,6 +102,13 @@ class Coverage(TempDirCase):
         path.write_text("    ASSERT(a &&\n           b); /* X-1 */\n    if (c) {\n    if (MUTANT(d)) {\n        e();\n")
         self.assertEqual(coverage.uncounted_lines(path), {1, 2, 4})
 
+    def test_minimums(self):
+        """each core module must reach the minimum of branches by itself"""
+        rows = {name: (100, 100, 85, 100) for name in [*coverage.CORE_MODULES, "all"]} | {"cli": (0, 100, 0, 100)}
+        self.assertEqual(coverage.shortfalls(rows), [])
+        (message,) = coverage.shortfalls(rows | {"wal": (100, 100, 849, 1000)})
+        self.assertIn("branch coverage of wal is 84.9%", message)
+
     def test_totals(self):
         """a header's counters are summed over all object files"""
         path = self.directory / "a.h"
