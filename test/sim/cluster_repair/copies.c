@@ -102,6 +102,15 @@ static bool scan_next(struct run *run, struct file_scan *scan)
     return false;
 }
 
+/* Return whether the current batch has records that were written after @newest, which may be
+ * NULL. */
+static bool has_newer_record(const struct file_scan *scan, const struct copies *newest)
+{
+    bool is_record = scan->found_count > 0 && batch_kind(&scan->header) == BATCH_DATA;
+
+    return is_record && (!newest || scan->found[0] > newest);
+}
+
 static bool is_touched(const struct file_scan *scan, const struct wound *wound)
 {
     return scan->position < wound->position_end && scan->position_end > wound->position;
@@ -262,6 +271,27 @@ int64_t copies_count_wal_blocks(const struct run *run)
     return count;
 }
 
+bool copies_find_newest_wal(struct run *run, int32_t number, char ret_path[PATH_BYTES_MAX])
+{
+    const struct sim_disk *disk = cluster_sim_disk(run->cluster, number);
+    const struct copies *newest = NULL;
+    char path[PATH_BYTES_MAX];
+
+    for (size_t index = sim_disk_file_count(disk); index-- > 0;) {
+        (void)sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
+        if (!is_wal(path)) {
+            continue;
+        }
+        for (struct file_scan scan = scan_begin(run, number, path); scan_next(run, &scan);) {
+            if (has_newer_record(&scan, newest)) {
+                newest = scan.found[0];
+                memcpy(ret_path, path, sizeof path);
+            }
+        }
+    }
+    return newest != NULL;
+}
+
 int64_t copies_proven_end(struct run *run, int32_t number, const char *path)
 {
     int64_t last_end = 0;
@@ -271,8 +301,7 @@ int64_t copies_proven_end(struct run *run, int32_t number, const char *path)
     /* The clients wait for each response, so two of their batches are in different flushes. The
      * file may have been recycled, so its newest batches need not be its last. */
     for (struct file_scan scan = scan_begin(run, number, path); scan_next(run, &scan);) {
-        bool is_record = scan.found_count > 0 && batch_kind(&scan.header) == BATCH_DATA;
-        if (is_record && (!newest || scan.found[0] > newest)) {
+        if (has_newer_record(&scan, newest)) {
             newest = scan.found[0];
             if (scan.position / BLOCK_BYTES > last_end / BLOCK_BYTES) {
                 proven_end = last_end;

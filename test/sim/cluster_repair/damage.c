@@ -309,6 +309,23 @@ static void try_strike(struct run *run, const struct strike *strike)
     apply_harm(run, strike, bytes);
 }
 
+void damage_cut_wal(struct run *run, int32_t number)
+{
+    struct sim_disk *disk = cluster_sim_disk(run->cluster, number);
+    struct strike strike = {.harm = DELETION, .wound = {.node = number, .position_end = INT32_MAX}};
+
+    if (!copies_find_newest_wal(run, number, strike.wound.path)) {
+        return;
+    }
+    if (run_chance(run, 50)) {
+        strike.harm = TRUNCATION;
+        strike.wound.position = (int64_t)prng_below(
+            &run->prng, (uint64_t)sim_damage_used_bytes(disk, strike.wound.path));
+    }
+    try_strike(run, &strike);
+    copies_audit(run);
+}
+
 void damage_inflict(struct run *run, int32_t number)
 {
     struct strike strike = {.wound.node = number};

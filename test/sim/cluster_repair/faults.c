@@ -116,6 +116,10 @@ static void restart_nodes(struct run *run)
     for (int32_t turn = 0; turn < count; turn++) {
         faults_take_down(run, (first + turn) % run->nodes, is_crash);
     }
+    /* Only this can make a node forget offsets that it has used. */
+    if (run->cuts_wal && is_crash && run_chance(run, 20)) {
+        damage_cut_wal(run, first);
+    }
     while (run_chance(run, 55)) {
         damage_inflict(run, first);
     }

@@ -97,6 +97,7 @@ struct run {
     bool is_over;             /* The run has met a violation or a known defect. */
     bool has_unreadable_txns; /* A node has said so in this episode. */
     uint64_t scrub_ns;
+    bool cuts_wal;       /* The WAL of the single node often loses its end in a crash. */
     bool accepts_losses; /* storage.accept_loss is set. */
     struct run_node states[RUN_NODES_MAX];
 
@@ -188,6 +189,9 @@ void faults_crash_in_repair(struct run *run);
 /** Damage a random file of node @number, and perhaps the same place on other nodes. */
 void damage_inflict(struct run *run, int32_t number);
 
+/** Delete or truncate the WAL file of node @number that has the newest record. */
+void damage_cut_wal(struct run *run, int32_t number);
+
 /** Copy the nodes' disks. A file that becomes stale returns to that version. */
 void damage_remember_files(struct run *run);
 
@@ -214,6 +218,9 @@ bool copies_has_wound(const struct run *run, int32_t number, const char *path);
 
 /** Return on how many nodes this episode has damaged a .log of @log. */
 int32_t copies_count_damaged_nodes(const struct run *run, enum sim_txn_log log);
+
+/** Get the WAL file of node @number that has the newest record. Returns false if none has any. */
+bool copies_find_newest_wal(struct run *run, int32_t number, char ret_path[PATH_BYTES_MAX]);
 
 /** Return how many blocks of WAL files this episode has damaged. */
 int64_t copies_count_wal_blocks(const struct run *run);

@@ -148,6 +148,7 @@ void repair_profile_run(uint64_t seed, FILE *history, struct fuzz_result *ret_re
     *ret_result = (struct fuzz_result){.is_violated = false};
     run->prng = prng_of(seed, 1);
     run->nodes = seed % 2 == 1 ? 1 : RUN_NODES_MAX;
+    run->cuts_wal = seed % 4 == 3;
     run->history = history;
     run->result = ret_result;
     run_begin(run);
