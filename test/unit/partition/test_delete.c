@@ -289,9 +289,7 @@ TEST(partition_restore, refuses_a_name_in_use)
 /* A restore that cannot open the log puts its directory back, so that it can be repeated. */
 TEST(partition_restore, is_undone_by_any_failed_allocation)
 {
-    enum pyr_err err = PYR_ERR_NO_MEMORY;
-
-    for (uint64_t nth = 1; err != PYR_OK; nth++) {
+    for (uint64_t nth = 1, count = 1; nth <= count; nth++) {
         struct sim_disk *disk = sim_disk_create();
         struct shard_fixture life;
         open_store(&life, disk);
@@ -300,15 +298,16 @@ TEST(partition_restore, is_undone_by_any_failed_allocation)
         release_log(&life);
         shard_case_run(&life, 50);
 
+        uint64_t before = io_testing_allocations(life.io);
         io_testing_fail_allocation(life.io, nth);
-        err = restore_log(&life, NULL);
+        enum pyr_err err = restore_log(&life, NULL);
+        count = io_testing_allocations(life.io) - before + (err == PYR_OK ? 0 : 1);
         io_testing_fail_allocation(life.io, 0);
 
         if (err != PYR_OK) {
             CHECK_INT(err, PYR_ERR_NO_MEMORY);
             CHECK_INT(restore_log(&life, NULL), PYR_OK);
         }
-        CHECK(err != PYR_OK || nth > 1);
         open_log(&life);
         CHECK_INT(life.logs[LOG]->offset_end, 30);
         CHECK(shard_case_check(&life, LOG, false));

@@ -3,6 +3,9 @@
  * Tests that damage in a log without another copy costs only the damaged batches. Covers
  * segment/repair/gap.c, and what recovery and compaction do with gaps.
  */
+#include <stdio.h>
+#include <stdlib.h>
+
 #include "base/checksum.h"
 #include "base/endian.h"
 #include "io/testing.h"
@@ -11,6 +14,7 @@
 #include "segment/compaction/compact.h"
 #include "segment/compaction/offset_map.h"
 #include "segment/repair/install.h"
+#include "segment/repair/mirror.h"
 #include "sim/io/io.h"
 
 enum { BATCHES = 60, BATCH_RECORDS = 3, RECORDS = BATCHES * BATCH_RECORDS, SEGMENT_BYTES = 10000 };
@@ -361,6 +365,38 @@ TEST(segment_gap, a_read_next_to_a_gap_keeps_to_its_limits)
     want.buffer.count = run.bytes_needed;
     CHECK_INT(read_limited(&fixture, want, &run), PYR_OK);
     CHECK_INT(run.offset_next, after_gap + BATCH_RECORDS);
+    teardown(&fixture);
+}
+
+/* The checkpoint has the last block, and only the second copy has the one before it. */
+TEST(segment_mirror, restores_a_file_from_a_copy_whose_last_block_is_torn)
+{
+    char copy[PATH_BYTES_MAX];
+    size_t count = 0;
+    struct fixture fixture;
+    setup(&fixture);
+    struct io *io = fixture.log.io;
+    const struct segment_end end = fixture.log.recovery_point;
+    struct mirror_startup startup = {.io = io, .dir = "/log", .end = end};
+    struct segment_metadata metadata;
+    CHECK_INT(segment_log_identify(io, "/log", &metadata, NULL), PYR_OK);
+    startup.log = metadata.log;
+    log_case_close(&fixture.log);
+    uint8_t *original = log_case_load(io, path_of(&fixture, end.segment), &count);
+    size_t tail_start = (size_t)end.bytes - ((size_t)end.bytes % BLOCK_BYTES);
+    CHECK(tail_start > 0);
+    startup.tail = (struct bytes){original + tail_start, (size_t)end.bytes - tail_start};
+    (void)snprintf(copy, sizeof copy, "%s.copy", path_of(&fixture, end.segment));
+    log_case_poke(io, copy, 0, (struct bytes){original, count});
+    CHECK(sim_disk_flip(fixture.disk, copy, end.bytes - 1, 0));
+    CHECK(sim_disk_flip(fixture.disk, path_of(&fixture, end.segment), 100, 0));
+
+    CHECK_INT(segment_mirror_restore(&startup, NULL), PYR_OK);
+
+    uint8_t *restored = log_case_load(io, path_of(&fixture, end.segment), &count);
+    CHECK_BYTES(restored, original, (size_t)end.bytes);
+    free(restored);
+    free(original);
     teardown(&fixture);
 }
 

@@ -3,13 +3,11 @@
  * Tests the second copy of a single node's own logs where it meets compaction. Single kinds of
  * damage are in test_damage_matrix.c.
  */
-#include <fnmatch.h>
 #include <stdlib.h>
 
 #include "base/time_units.h"
 #include "lib/case.h"
 #include "segment/repair/mirror.h"
-#include "sim/io/damage.h"
 #include "sim/scenarios/node/damage_fixture.h"
 
 #define FIRST_SEGMENT   "00000000000000000000"
@@ -97,32 +95,6 @@ TEST(mirror, never_restores_an_outdated_copy)
                       read_file(disk, SCHEMAS_SEGMENT ".log.copy")));
     CHECK(!damage_fixture_check(&fixture, false));
     sim_disk_destroy(old);
-    damage_fixture_stop(&fixture);
-}
-
-TEST(mirror, restores_a_lost_file_from_a_copy_whose_last_block_is_torn)
-{
-    damage_fixture_start(&fixture, 1);
-    damage_fixture_shut_down(&fixture, 0);
-    struct sim_disk *disk = cluster_sim_disk(fixture.cluster, 0);
-    char last_copy[PATH_BYTES_MAX] = "";
-    char path[PATH_BYTES_MAX];
-    for (size_t index = 0; index < sim_disk_file_count(disk); index++) {
-        (void)sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
-        if (fnmatch("/data/__meta-0/*.log.copy", path, 0) == 0 && strcmp(path, last_copy) > 0) {
-            memcpy(last_copy, path, sizeof path);
-        }
-    }
-    (void)snprintf(path, sizeof path, "%.*s", (int)(strlen(last_copy) - strlen(".copy")),
-                   last_copy);
-    sim_damage_delete_wal(disk);
-    CHECK(sim_disk_flip(disk, last_copy, sim_damage_used_bytes(disk, last_copy) - 1, 0));
-    sim_damage_delete(disk, path);
-
-    cluster_sim_start(fixture.cluster, 0);
-
-    const char *failure = damage_fixture_check(&fixture, false);
-    CHECK_TEXT(failure ? failure : "", "");
     damage_fixture_stop(&fixture);
 }
 
