@@ -182,7 +182,10 @@ static void update_account(struct budget *budget,
                            enum memory_use use,
                            int64_t bytes)
 {
+    struct io *io = container_of(budget, struct io, budget);
+
     if (!*link && bytes > 0 && (*link = calloc(1, sizeof **link))) {
+        io_block_add(io, (struct bytes_mut){(uint8_t *)*link, sizeof **link});
         (*link)->held.id = id;
         budget->bytes += (int64_t)sizeof **link;
         if (id < COUNT_OF(internal_account_names)) {
@@ -200,7 +203,7 @@ static void update_account(struct budget *budget,
     if (account->held.bytes == 0) {
         *link = account->next;
         budget->bytes -= (int64_t)sizeof *account;
-        free(account);
+        io_block_free(io, account);
     }
 }
 

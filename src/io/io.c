@@ -53,6 +53,7 @@ void io_init(struct io *io, const struct io_ops *ops, uint64_t seed)
     io->expiry_clock = (struct expiry_clock){0};
     atomic_init(&io->guard.lock, NULL);
     atomic_init(&io->allocations_until_failure, 0);
+    io->block_watch = NULL;
     io->description[0] = 0;
 }
 
@@ -66,7 +67,7 @@ void io_deinit(struct io *io)
         sampler->destroy(sampler);
     }
     for (size_t core = 0; core < io->usage.core_count; core++) {
-        free(io->usage.cores[core]);
+        io_block_free(io, io->usage.cores[core]);
     }
 }
 

@@ -103,6 +103,22 @@ static bool must_fail(struct io *io, size_t count)
     return false;
 }
 
+void io_block_add(struct io *io, struct bytes_mut memory)
+{
+    if (io->block_watch) {
+        io->block_watch->on_alloc(io->block_watch, memory);
+    }
+}
+
+void io_block_free(struct io *io, void *memory)
+{
+    if (io->block_watch && memory) {
+        io->block_watch->on_free(io->block_watch, memory);
+    } else {
+        free(memory);
+    }
+}
+
 /* Tag the new block @memory as @counted bytes of the subsystem of @file, and count it. */
 static void tag_block(struct io *io, void *memory, size_t counted, const char *file, void *frame)
 {
@@ -111,6 +127,8 @@ static void tag_block(struct io *io, void *memory, size_t counted, const char *f
     *tag = (struct tag){.bytes = counted, .subsystem = subsystem_of(&io->usage, file)};
     count_allocation(io, tag, frame);
     ASAN_POISON_MEMORY_REGION(tag, sizeof *tag);
+    io_block_add(io,
+                 (struct bytes_mut){memory, (size_t)((uint8_t *)(tag + 1) - (uint8_t *)memory)});
 }
 
 void *io_alloc_scratch(struct io *io, size_t count)
@@ -167,7 +185,7 @@ void io_free(struct io *io, void *memory)
     if (tag->stack) {
         tag->stack[1] -= sample_weight(tag->bytes);
     }
-    free(memory);
+    io_block_free(io, memory);
     /* Only now, so that a large block is never resident without being counted. */
     budget_count(&io->budget, &local->unpublished_bytes, -footprint);
 }
@@ -204,6 +222,13 @@ uint64_t io_freed_bytes(struct io *io)
 void io_testing_fail_allocation(struct io *io, uint64_t nth)
 {
     io->allocations_until_failure = (int64_t)nth;
+}
+
+void io_testing_watch_blocks(struct io *io, struct io_block_watch *watch)
+{
+    ASSERT(io_testing_allocations_live(io) == 0);
+
+    io->block_watch = watch;
 }
 
 uint64_t io_testing_allocations(struct io *io)

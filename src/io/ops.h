@@ -192,6 +192,7 @@ struct io {
     _Atomic uint64_t file_shortages; /* See io_file_shortages(). */
     /* The io_alloc call that counts this down to 0 fails. See io/testing.h. */
     _Atomic int64_t allocations_until_failure;
+    struct io_block_watch *block_watch; /* NULL except in tests; see io/testing.h. */
     uint32_t job_threads; /* The size of each loop's job pool; 0 if loops have none. */
     char description[IO_DESCRIPTION_BYTES_MAX];
     struct usage_state usage;
@@ -213,3 +214,9 @@ void io_init(struct io *io, const struct io_ops *ops, uint64_t seed);
 
 /** Assert that all memory was freed. A backend's destroy function calls this last. */
 void io_deinit(struct io *io);
+
+/** Report @memory, which the C library has allocated for @io, to a test that watches its blocks. */
+void io_block_add(struct io *io, struct bytes_mut memory);
+
+/** Free @memory, which was passed to io_block_add(). Accepts NULL. */
+void io_block_free(struct io *io, void *memory);

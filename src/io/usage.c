@@ -30,10 +30,11 @@ struct usage *usage_local(struct io *io)
         return &state->shared;
     }
     memset(local, 0, sizeof *local);
+    io_block_add(io, (struct bytes_mut){(uint8_t *)local, sizeof *local});
     usage_raise(&state->core_count, core + 1);
     struct usage *none = NULL;
     if (!atomic_compare_exchange_strong(&state->cores[core], &none, local)) {
-        free(local);
+        io_block_free(io, local);
     }
     return state->cores[core];
 }

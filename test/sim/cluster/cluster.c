@@ -124,7 +124,9 @@ static enum pyr_err check_address(const char *address, struct pyr_error *reterr)
 
 static void frame_release(void *ctx, void *handle)
 {
-    (void)ctx;
+    const struct cluster_sim_broker *broker = ctx;
+
+    broker->node->held_frame_count--;
     links_frame_free(handle);
 }
 
@@ -405,6 +407,10 @@ enum pyr_err cluster_sim_try_start(struct cluster_sim *cluster,
     node->sim = sim_create(&(struct sim_options){.disk = node->disk,
                                                  .seed = prng_next(&cluster->prng),
                                                  .now_ns = cluster->now_ns});
+    if (cluster->options.takes_snapshots) {
+        node->memory = node->memory ? node->memory : sim_memory_create();
+        sim_memory_attach(node->memory, node->sim);
+    }
     sim_step_wall(node->sim, node->wall_ms);
     uint64_t memory_bytes = cluster->options.memory_bytes[number];
     budget_configure(sim_io(node->sim),
@@ -436,12 +442,7 @@ enum pyr_err cluster_sim_try_start(struct cluster_sim *cluster,
     node->is_stopping = false;
     node->is_crashed = false;
     node->is_stale = true;
-    for (int32_t other = 0; other < cluster->options.nodes; other++) {
-        if (!cluster->is_cut[number][other]) {
-            links_handshake(cluster, other, number);
-            links_handshake(cluster, number, other);
-        }
-    }
+    links_greet_all(cluster, number);
     return PYR_OK;
 }
 
@@ -568,6 +569,8 @@ void cluster_sim_destroy(struct cluster_sim *cluster)
             node_abort(&cluster->nodes[number]);
         }
         sim_disk_destroy(cluster->nodes[number].disk);
+        sim_memory_destroy(cluster->nodes[number].memory);
+        free(cluster->nodes[number].saved);
     }
     links_deinit(cluster);
     connections_free(cluster);

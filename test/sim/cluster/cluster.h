@@ -63,6 +63,7 @@ struct cluster_sim_options {
     /* Like a real shard, a shard handles all peer frames that have arrived before it runs a step.
      * Otherwise it runs one after each frame. */
     bool reads_bursts;
+    bool takes_snapshots;       /* Allow cluster_sim_snapshot(), which makes allocations slower. */
     bool can_grow;              /* See struct broker_node. */
     struct remote_options tier; /* Likewise; see sim/io/object_store.h. */
     /* If this is set, the nodes take their timeouts, sizes and defaults from it, as real ones do,
@@ -115,6 +116,15 @@ struct sim_disk *cluster_sim_disk(struct cluster_sim *cluster, int32_t number);
 void cluster_sim_disk_restore(struct cluster_sim *cluster,
                               int32_t number,
                               const struct sim_disk *backup);
+
+/** Take a snapshot of the running node @number with its memory, in place of any earlier one. This
+ * needs the option `takes_snapshots`. It closes the node's client connections, and runs the
+ * simulation until the node is idle. Returns false if it does not become idle within a second. */
+bool cluster_sim_snapshot(struct cluster_sim *cluster, int32_t number);
+
+/** Revert node @number, which is down, to its snapshot. It continues to run from there, on new
+ * connections. The snapshot is used up. */
+void cluster_sim_revert(struct cluster_sim *cluster, int32_t number);
 
 /** Swap the disks of nodes @left and @right, which are down. */
 void cluster_sim_disk_swap(struct cluster_sim *cluster, int32_t left, int32_t right);

@@ -14,6 +14,7 @@
 #include "node/shard/referrals.h"
 #include "node/shard/shard_msg.h"
 #include "sim/cluster/cluster.h"
+#include "sim/io/image.h"
 
 enum { CLUSTER_SIM_CLIENT = -1, CLUSTER_SIM_FRAMES_MAX = 1 << 19 };
 
@@ -77,9 +78,12 @@ struct cluster_sim_node {
     bool is_paused;  /* Not scheduled; incoming frames are held. */
     struct sim_disk *disk;
     struct sim *sim;
-    uint8_t versions_behind; /* Peer protocol versions behind the newest. */
-    int64_t wall_ms;         /* Wall clock offset. */
-    int64_t ballast_bytes;   /* See cluster_sim_fill_state(). */
+    uint32_t held_frame_count;      /* Frames from peers that the brokers have not released. */
+    struct sim_memory *memory;      /* NULL without the option `takes_snapshots`. */
+    struct cluster_sim_node *saved; /* This struct in the node's snapshot, or NULL. */
+    uint8_t versions_behind;        /* Peer protocol versions behind the newest. */
+    int64_t wall_ms;                /* Wall clock offset. */
+    int64_t ballast_bytes;          /* See cluster_sim_fill_state(). */
     struct dir dir;
     struct identity identity;
     struct view_publisher views;
@@ -163,6 +167,10 @@ void connection_deliver(struct cluster_sim_frame *frame);
 
 /** Pass the unread frames of @broker to their sessions, unless the shard is overloaded. */
 void connections_read(struct cluster_sim_broker *broker);
+
+/** Send handshakes between node @number, which has just come up, and the nodes that it can
+ * reach. */
+void links_greet_all(struct cluster_sim *cluster, int32_t number);
 
 /** Close all connections to @node. */
 void connections_close(struct cluster_sim_node *node);

@@ -200,6 +200,16 @@ void links_handshake(struct cluster_sim *cluster, int32_t from, int32_t to)
     links_send(cluster, from, to, data, count);
 }
 
+void links_greet_all(struct cluster_sim *cluster, int32_t number)
+{
+    for (int32_t other = 0; other < cluster->options.nodes; other++) {
+        if (!cluster->is_cut[number][other]) {
+            links_handshake(cluster, other, number);
+            links_handshake(cluster, number, other);
+        }
+    }
+}
+
 void cluster_sim_cut(struct cluster_sim *cluster, int32_t left, int32_t right, bool is_cut)
 {
     if (left == right || cluster->is_cut[left][right] == is_cut) {
@@ -275,6 +285,7 @@ static void deliver_to_shard(struct cluster_sim_node *node,
         links_frame_free(frame);
         return;
     }
+    node->held_frame_count++;
     cluster_sim_begin_turn(&node->brokers[index]);
     broker_on_peer_frame(node->brokers[index].broker, &taken);
     if (node->cluster->options.reads_bursts) {

@@ -254,7 +254,7 @@ static void sim_io_destroy(struct io *io)
     }
     io_deinit(io);
     free(sim->events);
-    free(sim);
+    io_block_free(io, sim);
 }
 
 void sim_destroy(struct sim *sim)
