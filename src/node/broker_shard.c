@@ -273,6 +273,7 @@ enum pyr_err broker_health(const struct broker_shard *broker, struct pyr_error *
     if (broker->manager) {
         TRY(bootstrap_check_alone(broker, reterr));
     }
+    TRY(heartbeat_check_reverted(broker, reterr));
     TRY(health_check_state(broker, reterr));
     return shard_health(broker->shard, reterr);
 }

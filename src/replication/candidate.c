@@ -166,6 +166,15 @@ static void schedule_fast_retry(struct consensus *consensus, uint64_t now_ns)
     }
 }
 
+/* Return whether the local log certainly has another batch, or none, just before @position. */
+static bool lacks_position(const struct consensus *consensus, struct quorum_position position)
+{
+    bool is_comparable = position.epoch != EPOCH_NONE && position.end > consensus->log_start.end &&
+                         !epochs_is_forgotten(&consensus->epochs, position.end);
+
+    return is_comparable && !epochs_contain(&consensus->epochs, position);
+}
+
 void candidate_on_response(struct consensus *consensus,
                            const struct consensus_event *event,
                            int32_t member)
@@ -186,8 +195,8 @@ void candidate_on_response(struct consensus *consensus,
         consensus_become(consensus, CONSENSUS_FOLLOWER, event->now_ns);
         return;
     }
-    enum quorum_response response =
-        vote->is_granted ? QUORUM_RESPONSE_GRANTED : QUORUM_RESPONSE_REFUSED;
+    bool is_granted = vote->is_granted && !lacks_position(consensus, vote->committed); /* RPL-14 */
+    enum quorum_response response = is_granted ? QUORUM_RESPONSE_GRANTED : QUORUM_RESPONSE_REFUSED;
     (void)quorum_record_response(&consensus->set, consensus->campaign.responses, member, response);
     quorum_loss_on_vote(consensus, vote->gap_end);
     if (is_prevote && !vote->is_granted) {

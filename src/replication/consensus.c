@@ -117,8 +117,7 @@ void consensus_stop_rolled_back(struct consensus *consensus,
                                 int32_t member,
                                 struct quorum_position reported)
 {
-    ASSERT(consensus->rollback.is_checking);
-    ASSERT(reported.epoch >= consensus->rollback.state_at_start.epoch); /* RPL-11 */
+    ASSERT(reported.epoch >= consensus->promised_epoch); /* RPL-11 */
 
     struct replica_effect *effect = effect_add(consensus, CONSENSUS_EFFECT_ROLLBACK_DETECTED);
     effect->member = member;
@@ -127,14 +126,12 @@ void consensus_stop_rolled_back(struct consensus *consensus,
     consensus->role = CONSENSUS_STOPPED;
 }
 
-void consensus_stop(struct consensus *consensus, int32_t epoch, int64_t offset)
+void consensus_stop(struct consensus *consensus, int64_t offset)
 {
-    ASSERT(offset < consensus->committed); /* RPL-4 */
     ASSERT(consensus->role != CONSENSUS_STOPPED);
 
-    struct replica_effect *effect = effect_add(consensus, CONSENSUS_EFFECT_STOP);
-    effect->epoch = epoch;
-    effect->offset = offset;
+    effect_add(consensus, CONSENSUS_EFFECT_STOP)->offset =
+        MIN(offset, consensus->epochs.offset_end);
     consensus->role = CONSENSUS_STOPPED;
 }
 
@@ -260,6 +257,9 @@ static void on_message(struct consensus *consensus, const struct consensus_event
     progress_record_report(consensus, message, member);
     if (message->kind == CONSENSUS_GET_LOG_END_RESPONSE) {
         recovering_on_response(consensus, message, member);
+    }
+    if (rollback_check_stops(consensus, message, member)) {
+        return;
     }
     if (consensus->rollback.is_checking) {
         rollback_check_on_message(consensus, event, member);
@@ -414,6 +414,7 @@ static void on_config(struct consensus *consensus, const struct consensus_event 
     struct replica_id leader = peer_or_none(consensus, consensus->leader);
     struct replica_id candidate = peer_or_none(consensus, consensus->vote.candidate);
     peers_change(consensus, event);
+    rollback_check_on_renumbering(consensus);
     consensus->is_removed = false;
     if (consensus->leader != QUORUM_NO_MEMBER) {
         /* A removed leader keeps leading until its removal is committed. */
@@ -463,7 +464,7 @@ static void update_deadline(struct consensus *consensus, bool is_time_event, uin
 
 void consensus_step_general(struct consensus *consensus, const struct consensus_event *event)
 {
-    ASSERT(event->kind <= CONSENSUS_EVENT_TRANSFER_LEADERSHIP);
+    ASSERT(event->kind <= CONSENSUS_EVENT_DIVERGED);
     ASSERT(consensus->role != CONSENSUS_STOPPED);
 
     switch (event->kind) {
@@ -498,6 +499,9 @@ void consensus_step_general(struct consensus *consensus, const struct consensus_
         break;
     case CONSENSUS_EVENT_TRANSFER_LEADERSHIP:
         leader_transfer_leadership(consensus, event);
+        break;
+    case CONSENSUS_EVENT_DIVERGED:
+        divergence_on_found(consensus, event);
         break;
     }
     update_deadline(consensus, event->kind == CONSENSUS_EVENT_TIME, event->now_ns);

@@ -17,8 +17,8 @@
  *     CANDIDATE  runs a pre-vote and a vote; becomes leader once an election quorum votes for it,
  *                or follower on seeing a higher epoch
  *     LEADER     steps down on seeing a higher epoch, losing its quorum or transferring leadership
- *     STOPPED    was asked to truncate committed data, or found that its disk has lost synced data
- *                (was rolled back); ignores all further events
+ *     STOPPED    has records that a quorum lacks, or found that it has lost synced data (was rolled
+ *                back); ignores all further events
  *
  * The promised epoch (Raft's currentTerm) is the highest epoch that the replica has accepted.
  * README.md lists the source files.
@@ -54,6 +54,11 @@
  *           acknowledges again.
  *   RPL-12  A record acknowledged before fsync is in the log of every later leader, unless every
  *           replica that held it has lost it.
+ *   RPL-13  An acknowledgement counts toward a commit only if the follower has the same batches as
+ *           the leader. The driver drops those whose running hash shows otherwise.
+ *   RPL-14  A vote does not count for a candidate that lacks the voter's commit position, unless
+ *   the
+ *           topic has unclean elections.
  *
  * Threads: one owner.   Memory: provided by the caller; nothing is allocated. A node has thousands
  * of replicas, mostly followers, so the large parts live outside the struct: the effects array,
@@ -170,6 +175,8 @@ enum consensus_event_kind {
     CONSENSUS_EVENT_CONFIG,
     /* An operator or the leader balancer wants `member` to become leader. */
     CONSENSUS_EVENT_TRANSFER_LEADERSHIP,
+    /* Follower `member` has other batches than the leader of `epoch`, from `offset_end` on. */
+    CONSENSUS_EVENT_DIVERGED,
 };
 
 struct consensus_event {
@@ -230,8 +237,8 @@ enum consensus_effect_kind {
      * deliver an APPENDED and a CONFIG event. */
     CONSENSUS_EFFECT_CONFIG,
     CONSENSUS_EFFECT_ROLE, /* The role has changed. */
-    /* The leader of `epoch` asked to truncate at `offset`, below the commit offset. An operator
-     * must intervene. */
+    /* The other replicas lack this one's records from `offset` on, which may be committed. It
+     * stops, and an operator must intervene. */
     CONSENSUS_EFFECT_STOP,
     /* The local disk lost synced data: peer `member` once saw this replica with the promised epoch
      * `epoch` and the log up to `offset`, and it now has less. The replica stops. */
@@ -261,6 +268,7 @@ struct consensus_progress {
     int64_t next;          /* The next offset to send. */
     bool is_probing;       /* Still checking whether the follower has the batch before `next`. */
     bool has_sent_request; /* A probe has been sent and awaits a response. */
+    bool has_responded;
     /* Batches for this follower are being read; a SENT event will report the result. */
     bool is_reading;
     uint64_t last_activity_ns; /* Time of the last request or response. */
@@ -278,12 +286,13 @@ struct consensus_progress {
      * reported as durable in that epoch. Kept across leader changes, to detect a peer whose
      * disk has lost data; see rollback_check.c. */
     struct quorum_position reported;
+    struct consensus_divergence divergence; /* Between the follower and the leader. */
     uint32_t inflight_first;
     uint32_t inflight_count;
     struct consensus_inflight inflight[REPLICA_IN_FLIGHT_MAX];
 };
 
-/* The rollback check, which runs at startup; see rollback_check.c. */
+/* The rollback check; see rollback_check.c. */
 struct consensus_rollback {
     bool is_checking;                        /* The replica neither votes nor acknowledges. */
     struct quorum_position state_at_start;   /* The promised epoch and log end offset at startup. */
@@ -298,6 +307,7 @@ struct consensus_rollback {
     bool has_peer_response;
     bool has_leader_response;
     bool has_stale_config; /* A peer with a newer configuration has responded. */
+    uint32_t agreeing;     /* Bitmask of the peers that have sent a message without objecting. */
     int32_t append_sender; /* The peer that has sent batches during the check. */
     enum quorum_response responses[QUORUM_MEMBERS_MAX];
 };
@@ -438,6 +448,9 @@ struct consensus {
     struct consensus_recovery recovery;       /* Owner: recovering.c. */
     struct consensus_loss loss;               /* Owner: quorum_loss.c. */
     struct consensus_forced forced;           /* Owner: force_reconfigure.c. */
+
+    /* Owner: divergence.c. The log end when a follower was last found to differ. */
+    int64_t disputed_end;
 
     /* Owner: epoch_cache.c, here for its contents and in partition/replica for its memory. */
     struct epoch_table epochs; /* The leader epoch cache, which also holds the log end offset. */

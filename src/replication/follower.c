@@ -119,8 +119,8 @@ static bool truncate_log(struct consensus *consensus, int64_t offset)
     ASSERT(offset < consensus->epochs.offset_end);
     ASSERT(offset >= 0);
 
-    if (offset < consensus->committed) {
-        consensus_stop(consensus, consensus->promised_epoch, offset);
+    if (offset < consensus->committed) { /* RPL-4 */
+        consensus_stop(consensus, offset);
         return false;
     }
     effect_add(consensus, CONSENSUS_EFFECT_TRUNCATE)->offset = offset;
@@ -204,8 +204,13 @@ void follower_on_append(struct consensus *consensus,
     consensus_follow(consensus, message->epoch, member, event->now_ns);
     consensus->follower.prev_offset = batches->before.end;
     consensus->follower.prev_epoch = batches->before.epoch;
+    if (batches->divergence.is_found &&
+        message->recipient == consensus_tag_of(&consensus->self.from)) {
+        consensus_stop(consensus, batches->divergence.offset);
+        return;
+    }
     if (conflicts_with_old_batches(consensus, batches)) {
-        consensus_stop(consensus, message->epoch, consensus->follower.prev_offset);
+        consensus_stop(consensus, consensus->follower.prev_offset);
         return;
     }
     if (log_has_position(consensus, batches->before)) {
@@ -281,7 +286,7 @@ void follower_on_install_snapshot(struct consensus *consensus,
         consensus->follower.matched = MAX(consensus->follower.matched, snapshot->position.end);
         consensus->follower.is_ack_pending |= consensus->durable >= snapshot->position.end;
     } else if (snapshot->position.end <= consensus->committed) {
-        consensus_stop(consensus, message->epoch, snapshot->position.end - 1);
+        consensus_stop(consensus, snapshot->position.end - 1);
         return;
     } else {
         consensus_reset_log(consensus, message);

@@ -104,11 +104,13 @@ static inline struct consensus_message *effect_send(struct consensus *consensus,
 
     struct replica_effect *effect = effect_add(consensus, CONSENSUS_EFFECT_SEND);
     effect->member = member;
-    effect->message =
-        (struct consensus_message){.kind = kind,
-                                   .epoch = epoch,
-                                   .promised_epoch = consensus->promised_epoch_durable,
-                                   .config_end = consensus->config_end};
+    effect->message = (struct consensus_message){
+        .kind = kind,
+        .epoch = epoch,
+        .promised_epoch = consensus->promised_epoch_durable,
+        .config_end = consensus->config_end,
+        .reported = consensus_peer_reported(consensus, member),
+        .recipient = consensus_tag_of(consensus_peer(consensus, member))};
     return &effect->message;
 }
 
@@ -186,16 +188,44 @@ static inline bool consensus_has_durable_batch_in_epoch(const struct consensus *
 /** Process any @event on the general path; step.c has the fast path. */
 void consensus_step_general(struct consensus *consensus, const struct consensus_event *event);
 
-/** Stop the replica permanently, because the leader of @epoch asked to truncate at @offset, below
- * the commit offset. */
-void consensus_stop(struct consensus *consensus, int32_t epoch, int64_t offset);
+/** Stop the replica permanently, because the others lack its records from @offset on. */
+void consensus_stop(struct consensus *consensus, int64_t offset);
 
 /** Stop the replica permanently, because its log has less than it had @reported to @member. */
 void consensus_stop_rolled_back(struct consensus *consensus,
                                 int32_t member,
                                 struct quorum_position reported);
 
+/* -- divergence.c -- */
+
+/** Handle a DIVERGED @event. */
+void divergence_on_found(struct consensus *consensus, const struct consensus_event *event);
+
+/** Return the `divergence` field for the leader's next probe of @member. */
+struct consensus_divergence divergence_verdict(const struct consensus *consensus, int32_t member);
+
 /* -- rollback_check.c -- */
+
+/** Return whether this replica has all that it has reported to the sender of @message. */
+static inline bool rollback_check_has_reported(const struct consensus *consensus,
+                                               const struct consensus_message *message)
+{
+    const struct quorum_position state = {consensus->promised_epoch, consensus->epochs.offset_end};
+    return quorum_position_compare(message->reported, state) <= 0 ||
+           message->recipient != consensus_tag_of(&consensus->self.from);
+}
+
+/** Stop this running replica, and return true, if @message from @member shows that it was rolled
+ * back. */
+bool rollback_check_stops(struct consensus *consensus,
+                          const struct consensus_message *message,
+                          int32_t member);
+
+/** Record that @member has sent a message for which rollback_check_has_reported() holds. */
+void rollback_check_note_agreement(struct consensus *consensus, int32_t member);
+
+/** Call when a configuration has changed the peer indexes. */
+void rollback_check_on_renumbering(struct consensus *consensus);
 
 /** Start the rollback check. */
 void rollback_check_start(struct consensus *consensus, uint64_t now_ns);
@@ -428,6 +458,9 @@ void progress_on_confirmed(struct consensus *consensus, int32_t member, uint64_t
 /** Reset the replication progress of follower @peer, which restarted with less data than it had
  * acknowledged. The record of what it once reported as durable is kept. */
 void progress_reset_peer(struct consensus *consensus, int32_t peer, uint64_t now_ns);
+
+/** Ignore the responses of @peer from now on, because its batches from @offset on differ. */
+void progress_set_differing(struct consensus *consensus, int32_t peer, int64_t offset);
 
 /** Record the batches that were sent to followers, and send more. */
 void progress_on_sent(struct consensus *consensus, const struct consensus_event *event);

@@ -2,6 +2,7 @@
 replication_lib = static_library('replication',
   'force_reconfigure.c',
   'candidate.c',
+  'divergence.c',
   'epoch_cache.c',
   'follower.c',
   'leader.c',

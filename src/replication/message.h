@@ -25,6 +25,7 @@
  */
 #pragma once
 
+#include "base/checksum.h"
 #include "base/log_id.h"
 #include "quorum/config.h"
 #include "quorum/log_position.h"
@@ -52,6 +53,18 @@ struct consensus_lost_end {
     bool is_margin; /* The true end is unknown, so `offset` includes a safety margin. */
 };
 
+/* The running hash (segment/chain.h) of all batches of a log below `end`. */
+struct consensus_hash {
+    int64_t end; /* 0 if no hash is given. */
+    uint64_t value;
+};
+
+/* Two logs have different batches at equal epochs and offsets; see divergence.c. */
+struct consensus_divergence {
+    bool is_found;
+    int64_t offset; /* The logs are equal below this. */
+};
+
 /* The body of PREVOTE and VOTE. */
 struct consensus_vote_request {
     struct quorum_position log; /* The end of the candidate's log. */
@@ -64,6 +77,7 @@ struct consensus_vote_response {
     bool is_granted;
     bool is_removed;                   /* A committed configuration has removed the candidate. */
     struct consensus_lost_end gap_end; /* The winner must not use the offsets below this again. */
+    struct quorum_position committed; /* The vote counts only if the candidate has this position. */
 };
 
 /* APPEND: describes consecutive batches of one epoch. Without batches it is a probe that asks
@@ -75,6 +89,8 @@ struct consensus_batches {
     int64_t offset_end; /* End offset of the batches; equals before.end in a probe. */
     int64_t committed;  /* The leader's commit offset. */
     int64_t durable;    /* The leader's own durable offset. */
+    /* If it is found, the follower has other records than a write quorum, and must stop. */
+    struct consensus_divergence divergence;
 };
 
 /* INSTALL_SNAPSHOT: the position from which the leader can send appends. Everything below it was
@@ -113,6 +129,8 @@ struct consensus_append_response {
      * request, and the offset at which that epoch ends. */
     struct quorum_position epoch_end;
     int64_t committed; /* If the logs diverge: the follower's commit offset. */
+    /* If the logs match: a hash that covers all that is acknowledged. The driver fills it in. */
+    struct consensus_hash hash;
 };
 
 /* Marks a GET_LOG_END request as part of a rollback check, not of a quorum read. */
@@ -177,6 +195,12 @@ struct consensus_message {
     /* End offset of the sender's newest configuration batch, or QUORUM_END_UNKNOWN if the sender
      * cannot read that batch. */
     int64_t config_end;
+    /* The highest pair of promised epoch and durable offset that the recipient has reported to the
+     * sender (rollback_check.c). Zero in an APPEND with batches, and in REPAIR messages. */
+    struct quorum_position reported;
+    /* The replica that `reported` and `divergence` are about, as consensus_tag_of() gives it. A
+     * message to a lost disk reaches its replacement. */
+    uint32_t recipient;
 
     union {
         struct consensus_vote_request vote_request;
@@ -188,6 +212,13 @@ struct consensus_message {
         struct consensus_repair repair;
     } as;
 };
+
+/** Return a short form of the storage id of @replica. */
+static inline uint32_t consensus_tag_of(const struct replica_id *replica)
+{
+    return checksum_crc32c(0,
+                           (struct bytes){replica->storage.value, sizeof replica->storage.value});
+}
 
 /* Identifies the sender and the log. It is the same for all messages of a replica until its process
  * restarts. */

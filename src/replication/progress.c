@@ -120,6 +120,8 @@ static void send_batches(struct consensus *consensus, int32_t member, int64_t of
     effect->message.epoch = consensus->promised_epoch;
     effect->message.promised_epoch = consensus->promised_epoch_durable;
     effect->message.config_end = consensus->config_end;
+    effect->message.reported = (struct quorum_position){0};
+    effect->message.recipient = 0;
     describe_batches(consensus, next, offset_end, &effect->message);
 }
 
@@ -182,6 +184,7 @@ static void send_probe(struct consensus *consensus, int32_t member)
         struct consensus_message *probe =
             effect_send(consensus, member, CONSENSUS_APPEND, consensus->promised_epoch);
         describe_batches(consensus, progress->next, progress->next, probe);
+        probe->as.batches.divergence = divergence_verdict(consensus, member);
     } else if (progress->next < consensus->compacted_end.end) {
         /* The batch whose epoch the probe needs may be gone. */
         send_install_snapshot(consensus, member, progress->last_activity_ns);
@@ -229,6 +232,13 @@ void progress_reset_peer(struct consensus *consensus, int32_t peer, uint64_t now
     consensus->progress[peer].reported = consensus_peer_reported(consensus, peer);
     consensus->matches[peer] = QUORUM_END_UNKNOWN;
     progress_init_peer(consensus, peer, now_ns);
+}
+
+void progress_set_differing(struct consensus *consensus, int32_t peer, int64_t offset)
+{
+    ASSERT(consensus->matches[peer] == QUORUM_END_UNKNOWN); /* RPL-13 */
+
+    consensus->progress[peer].divergence = (struct consensus_divergence){true, offset};
 }
 
 void progress_send(struct consensus *consensus)
@@ -413,10 +423,14 @@ void progress_on_response(struct consensus *consensus,
 
     bool is_ours = consensus->role == CONSENSUS_LEADER &&
                    message->epoch == consensus->promised_epoch && member < consensus->peer_count;
-    if (!is_ours || response->durable > consensus->epochs.offset_end ||
+    if (!is_ours || consensus->progress[member].divergence.is_found) {
+        return;
+    }
+    if (response->durable > consensus->epochs.offset_end ||
         response->buffered > consensus->epochs.offset_end) {
         return;
     }
+    consensus->progress[member].has_responded = true;
     if (response->outcome == CONSENSUS_OUTCOME_MATCHED) {
         on_matched(consensus, response, member, event->now_ns);
     } else if (response->outcome == CONSENSUS_OUTCOME_DIVERGED) {
@@ -446,8 +460,14 @@ void progress_tick(struct consensus *consensus, uint64_t now_ns)
         if (member == consensus->peer || !has_timed_out) {
             continue;
         }
-        int64_t matched = consensus->matches[member];
-        probe_from(progress, matched > QUORUM_END_UNKNOWN ? matched : progress->next, now_ns);
+        int64_t next = consensus->matches[member];
+        if (!progress->has_responded) {
+            /* Find the highest common position, so that the follower's hash covers all of it. */
+            next = consensus->epochs.offset_end;
+        } else if (next == QUORUM_END_UNKNOWN) {
+            next = progress->next;
+        }
+        probe_from(progress, next, now_ns);
         send_to_peer(consensus, member);
     }
 }

@@ -10,7 +10,7 @@
 #include "replication/message.h"
 
 /* The offsets that stand for the subjects which have no range. */
-enum { REPAIR_OFFSET_OF_PROGRESS = -1, REPAIR_OFFSET_OF_NOTICE = -2 };
+enum { REPAIR_OFFSET_OF_PROGRESS = -1, REPAIR_OFFSET_OF_NOTICE = -2, REPAIR_OFFSET_OF_HASH = -3 };
 
 enum repair_subject {
     REPAIR_SUBJECT_INVALID, /* No correct replica sends this. The receiver ignores it. */
@@ -25,6 +25,9 @@ enum repair_subject {
     REPAIR_SUBJECT_PROGRESS,
     /* The sender's log is damaged. This has no response. */
     REPAIR_SUBJECT_NOTICE,
+    /* The running hash after the last batch that ends at or before `offset_end`. The response has
+     * it in `boundary`, unless it says `is_missing`. */
+    REPAIR_SUBJECT_HASH,
 };
 
 /** Return the subject of @body, which is untrusted. */
@@ -35,6 +38,9 @@ static inline enum repair_subject repair_subject(const struct consensus_repair *
     }
     if (body->offset == REPAIR_OFFSET_OF_NOTICE) {
         return REPAIR_SUBJECT_NOTICE;
+    }
+    if (body->offset == REPAIR_OFFSET_OF_HASH && body->offset_end >= 0) {
+        return REPAIR_SUBJECT_HASH;
     }
     if (body->offset < 0 || body->offset_end < body->offset) {
         return REPAIR_SUBJECT_INVALID;

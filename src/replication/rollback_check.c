@@ -28,9 +28,9 @@
  * pair. But the rest of the write quorum still has the records, so responses also carry the peer's
  * log end. For LONGEST_LOG_WAIT_TIMEOUTS election timeouts after startup, the replica rejects
  * candidates that are behind the highest such log end. This lets a peer with the records become
- * leader and restore them; after the wait, that peer is presumed lost. The replica also reports the
- * highest log end to quorum reads. Learners and removed replicas cannot become leader, so they
- * respond with their commit offset instead of their log end.
+ * leader and restore them; after the wait, or once a new epoch is committed, that peer is presumed
+ * lost. The replica also reports the highest log end to quorum reads. Learners and removed replicas
+ * cannot become leader, so they respond with their commit offset instead of their log end.
  *
  * During the check, the replica accepts no batches and writes nothing to the WAL. Otherwise another
  * crash could leave a current promised epoch with an old log, which would pass the check. The check
@@ -67,6 +67,12 @@
  * its previous one. If some of its voters may have been removed, it also accepts a leader that is
  * still sending after ANY_PEER_WAIT_TIMEOUTS timeouts, and so has a quorum without it.
  * If the other logs have lost the record too, quorum_loss.c finds the gap.
+ *
+ * A node can also be rolled back with its memory, as a virtual machine is, and then does not start
+ * again. So every later message but an APPEND with batches repeats the pair that its sender has
+ * recorded, and a replica that has less stops. There is one exception. If rolled-back replicas have
+ * already elected a leader and committed records by the time that an intact peer returns, stopping
+ * them would give up those records too. They go on, and that peer stops (divergence.c, RPL-4).
  *
  * No protocol can detect the loss of data that none of the responding peers knew about.
  */
@@ -249,6 +255,13 @@ struct quorum_position rollback_check_read_position(const struct consensus *cons
     return quorum_position_max(consensus->rollback.previous_log_end, log);
 }
 
+/* Return whether a leader that was elected after this replica started has committed its epoch. */
+static bool has_committed_new_epoch(const struct consensus *consensus)
+{
+    return epochs_before(&consensus->epochs, consensus->committed) >
+           consensus->rollback.state_at_start.epoch;
+}
+
 bool rollback_check_blocks_election(const struct consensus *consensus,
                                     struct quorum_position log,
                                     uint64_t now_ns)
@@ -260,7 +273,7 @@ bool rollback_check_blocks_election(const struct consensus *consensus,
         consensus->rollback.started_ns > 0 &&
         now_ns - consensus->rollback.started_ns <
             LONGEST_LOG_WAIT_TIMEOUTS * (consensus->timeout_ns + consensus->rollback.grace_ns);
-    bool is_behind = has_just_started &&
+    bool is_behind = has_just_started && !has_committed_new_epoch(consensus) &&
                      quorum_position_compare(consensus->rollback.highest_peer_log, log) > 0 &&
                      !MUTANT(elects_without_furthest);
     bool is_missing = quorum_position_compare(consensus->rollback.previous_log_end, log) > 0 &&
@@ -438,4 +451,62 @@ void rollback_check_on_message(struct consensus *consensus,
         quorum_loss_record(consensus, member, log_end->lost_end);
     }
     finish_if_possible(consensus, event->now_ns, false);
+}
+
+/* -- A running replica -- */
+
+void rollback_check_note_agreement(struct consensus *consensus, int32_t member)
+{
+    if (member < consensus->peer_count) {
+        consensus->rollback.agreeing |= UINT32_C(1) << member;
+    }
+}
+
+void rollback_check_on_renumbering(struct consensus *consensus)
+{
+    consensus->rollback.agreeing = 0;
+}
+
+/* Return whether this replica already knows that it has lost records, and is still fetching
+ * them. */
+static bool is_making_up_loss(const struct consensus *consensus)
+{
+    const struct consensus_rollback *rollback = &consensus->rollback;
+    bool has_loss = rollback->has_unknown_loss || rollback->previous_log_end.end > 0;
+
+    return has_loss && !consensus_has_made_up_loss(consensus);
+}
+
+/* Return whether this replica has committed a new epoch since it started, all without @member. */
+static bool has_gone_on_without(const struct consensus *consensus, int32_t member)
+{
+    bool has_met =
+        member < consensus->peer_count && (consensus->rollback.agreeing >> member & 1) != 0;
+
+    return !has_met && has_committed_new_epoch(consensus);
+}
+
+bool rollback_check_stops(struct consensus *consensus,
+                          const struct consensus_message *message,
+                          int32_t member)
+{
+    bool is_repair =
+        message->kind == CONSENSUS_REPAIR || message->kind == CONSENSUS_REPAIR_RESPONSE;
+    if (is_repair || MUTANT(rollback_unnoticed_while_running)) {
+        return false;
+    }
+    if (rollback_check_has_reported(consensus, message)) {
+        rollback_check_note_agreement(consensus, member);
+        return false;
+    }
+    if (consensus->rollback.is_checking || is_making_up_loss(consensus)) {
+        return false;
+    }
+    bool is_from_leader =
+        message->kind == CONSENSUS_APPEND && message->epoch >= consensus->promised_epoch;
+    if (!is_from_leader && has_gone_on_without(consensus, member)) {
+        return false;
+    }
+    consensus_stop_rolled_back(consensus, member, message->reported);
+    return true;
 }

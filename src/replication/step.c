@@ -28,15 +28,17 @@ static bool try_fast_message(struct consensus *consensus, const struct consensus
         return false;
     }
     int32_t member = quorum_set_find(&consensus->set, &event->from->from);
-    if (member == QUORUM_NO_MEMBER) {
+    if (member == QUORUM_NO_MEMBER || !rollback_check_has_reported(consensus, message)) {
         return false;
     }
     if (message->kind == CONSENSUS_APPEND_RESPONSE && member != consensus->peer) {
         progress_on_response(consensus, event, member);
-        return true;
+    } else if (message->kind != CONSENSUS_APPEND || member != consensus->leader ||
+               !follower_try_fast_append(consensus, event)) {
+        return false;
     }
-    return message->kind == CONSENSUS_APPEND && member == consensus->leader &&
-           follower_try_fast_append(consensus, event);
+    rollback_check_note_agreement(consensus, member);
+    return true;
 }
 
 /* Return whether a DURABLE event (a completed fsync) only needs to advance offsets. That is so on a

@@ -3,8 +3,9 @@
  * Granting votes and pre-votes.
  *
  * A request is granted if its epoch is above the voter's promised epoch (Raft's current term), the
- * candidate's log is at least as up to date, and no live leader is known. The last condition is
- * waived for a vote that the current leader initiated by transferring leadership.
+ * candidate's log is at least as up to date and reaches the voter's commit offset, and no live
+ * leader is known. The last condition is waived for a vote that the current leader initiated by
+ * transferring leadership.
  *
  * A pre-vote gets an immediate response. Granting a real vote promises to reject all lower epochs,
  * and that promise must be durable before the response is sent (RPL-2). Otherwise, after a crash,
@@ -28,6 +29,17 @@ static bool is_bound_by_lease(const struct consensus *consensus, uint64_t now_ns
             now_ns < consensus->leader_contact_ns + consensus->timeout_ns);
 }
 
+/* Return the position that a candidate must have, or zeros if any log may win. A log that is more
+ * up to date lacks it only if replicas were rolled back. */
+static struct quorum_position required_position(const struct consensus *consensus)
+{
+    if (quorum_set_may_lose(&consensus->set) || MUTANT(vote_ignores_commit)) {
+        return (struct quorum_position){0};
+    }
+    return (struct quorum_position){epochs_before(&consensus->epochs, consensus->committed),
+                                    consensus->committed};
+}
+
 static bool would_grant(const struct consensus *consensus,
                         const struct consensus_message *message,
                         uint64_t now_ns)
@@ -45,7 +57,9 @@ static bool would_grant(const struct consensus *consensus,
     bool is_up_to_date =
         quorum_candidate_is_up_to_date(request->log, epochs_position(&consensus->epochs)) ||
         MUTANT(vote_without_log);
-    return may_vote && is_up_to_date && message->epoch > consensus->promised_epoch &&
+    bool lacks_committed = request->log.end < required_position(consensus).end; /* RPL-14 */
+    return may_vote && is_up_to_date && !lacks_committed &&
+           message->epoch > consensus->promised_epoch &&
            !rollback_check_blocks_election(consensus, request->log, now_ns);
 }
 
@@ -61,6 +75,7 @@ static void send_vote_response(struct consensus *consensus,
     struct consensus_message *response = effect_send(consensus, member, kind, epoch);
     response->as.vote_response = vote;
     response->as.vote_response.gap_end = quorum_loss_gap_end(consensus);
+    response->as.vote_response.committed = required_position(consensus);
 }
 
 void voter_on_prevote(struct consensus *consensus,

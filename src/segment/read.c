@@ -460,6 +460,7 @@ static enum pyr_err read_run(struct reader *reader)
     struct digest_entry after = reader->point;
     run->internal_count = after.internal_count;
     run->epoch_before = after.epoch;
+    run->digest_before = after.digest;
     run->position = after.position;
     if (reader->point.position < info->end.position) {
         struct bytes data = {0};

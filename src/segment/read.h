@@ -55,9 +55,10 @@ struct segment_run {
     /* For a read by record offset: the internal entries before that offset, or a lower bound. It is
      * less than `internal_count` if compaction has removed the record. */
     int64_t internal_count_wanted;
-    int64_t record_next;  /* The record offset to read next. */
-    int32_t epoch_before; /* The epoch of the batch before `data`, or -1. */
-    uint32_t position;    /* Where `data` starts in the .log file. */
+    int64_t record_next;    /* The record offset to read next. */
+    int32_t epoch_before;   /* The epoch of the batch before `data`, or -1. */
+    uint64_t digest_before; /* The running hash before `data`, unless the view passes gaps. */
+    uint32_t position;      /* Where `data` starts in the .log file. */
     uint32_t batches;
     uint32_t records;      /* Record count, according to the batch headers. */
     bool has_transactions; /* Some batch may be transactional, or a marker. */

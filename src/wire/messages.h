@@ -60,7 +60,7 @@ enum { WIRE_CHANGE_PUT, WIRE_CHANGE_DELETE, WIRE_CHANGE_ADD, WIRE_CHANGE_EVENT }
 
 /* The protocol versions that a handshake can agree on. */
 #define WIRE_VERSION_MIN 11
-#define WIRE_VERSION     11
+#define WIRE_VERSION     12
 
 /* Until the cluster is formed, nodes reject requests with PYR_ERR_BUSY and a message that starts
  * with this text. */

@@ -112,8 +112,8 @@ class Disk(unittest.TestCase):
             for problem in self.cluster.health.problems() or []
         ]
 
-    def roll_back_majority(self):
-        """Write two rounds, and stop all nodes. Nodes 2 and 3 are then restored to a snapshot that has only the first."""
+    def roll_back(self, *numbers, leader=1):
+        """Write two rounds, the second through @leader, and stop all nodes. Restore @numbers to a snapshot of the first round."""
         self.assertEqual(self.run_one("topic", "create", "orders").returncode, 0)
         self.produce(0)
         harness.wait_for("all nodes are in sync", self.is_healthy, SECONDS_MAX)
@@ -122,19 +122,32 @@ class Disk(unittest.TestCase):
             node.configure({number: one.peer for number, one in self.cluster.nodes.items()}, {"replication.balance_leaders": False})
         snapshots = {number: shutil.copytree(node.data, node.directory / "older") for number, node in self.cluster.nodes.items()}
         self.cluster.start()
-        # Node 1 then knows what the others have acknowledged, and they cannot use the second round's epoch again.
-        harness.wait_for("node 1 leads", lambda: self.run_one("cluster", "transfer", "--to=1", "orders-0").returncode == 0)
+        self.transfer_to(leader)
         self.produce(RECORDS)
         harness.wait_for("all nodes are in sync", self.is_healthy, SECONDS_MAX)
         self.check_rounds(2)
         self.cluster.stop()
-        for number in 2, 3:
+        for number in numbers:
             shutil.rmtree(self.cluster.nodes[number].data)
             snapshots[number].rename(self.cluster.nodes[number].data)
 
+    def transfer_to(self, number):
+        harness.wait_for(f"node {number} leads", lambda: self.run_one("cluster", "transfer", f"--to={number}", "orders-0").returncode == 0)
+
+    def test_whole_cluster_returns(self):
+        """disk: a stopped cluster returns to its snapshots, although its nodes start far apart"""
+        self.roll_back(1, 2, 3)
+        self.cluster.launch(3, 2)
+        self.cluster.wait_ready(3, 2)
+        self.produce(RECORDS)
+        self.cluster.launch(1)
+
+        harness.wait_for("all nodes are in sync", self.is_healthy, SECONDS_MAX)
+        self.check_rounds(2)
+
     def test_rolled_back_majority(self):
         """disk: after two of three disks are rolled back, the advice of `why` keeps all records of the third"""
-        self.roll_back_majority()
+        self.roll_back(2, 3)
         self.cluster.launch(1, 2)
         harness.wait_for("node 2 is found out", lambda: ("disk_rolled_back", 2) in self.blamed())
         self.cluster.launch(3)
@@ -146,18 +159,30 @@ class Disk(unittest.TestCase):
         self.cluster.health.follow_advice()
         self.check_rounds(2)
 
-    def test_intact_replica_returns(self):
-        """disk: `why` does not blame an intact replica that returns to two rolled-back ones, and has its records saved"""
-        self.roll_back_majority()
+    def check_intact_replica_returns(self, leader):
+        self.roll_back(2, 3, leader=leader)
         self.cluster.launch(2, 3)
         self.cluster.wait_ready(2, 3)
-        self.assertEqual(self.run_one("produce", "orders", lines="-1\n").returncode, 0)
+        self.transfer_to(2)
+        self.assertEqual(self.run_one("produce", "orders", lines="-1\n" * 2 * RECORDS).returncode, 0)
         self.cluster.launch(1)
 
-        harness.wait_for("why names the records that only node 1 has", lambda: ("records_lost", 1) in self.blamed())
+        named = f"from offset {RECORDS} up to {2 * RECORDS}"
+        harness.wait_for("why names the records that only node 1 has", lambda: named in self.run_one("why", "orders").stdout)
 
-        self.assertEqual([kind for kind, number in self.blamed() if number == 1], ["records_lost"])
+        self.assertIn(("records_lost", 1), self.blamed())
+        self.assertEqual({number for _, number in self.blamed()}, {1})
+        self.assertFalse(self.is_healthy())
+        self.assertEqual(self.run_one("produce", "orders", lines="-2\n").returncode, 0)
         self.assertIn(str(2 * RECORDS - 1), self.cluster.health.follow_advice())
+
+    def test_intact_replica_returns(self):
+        """disk: `why` names the records of an intact replica that returns to two rolled-back ones, and has them saved"""
+        self.check_intact_replica_returns(leader=1)
+
+    def test_intact_replica_returns_to_the_same_leader(self):
+        """disk: the same, if a rolled-back node had led before, and so may use its epoch again"""
+        self.check_intact_replica_returns(leader=2)
 
     def holders(self):
         """Return the nodes that host the partition."""

@@ -170,8 +170,6 @@ TEST(replica, truncates_unreported_clock_record)
     CHECK_INT(replica_counts(node->replica)->truncations, 1);
     CHECK_INT(node->log->offset_end, offset_end + 1);
     CHECK_INT(node->log->epoch_last, msg.message.epoch);
-    trio_await_sync();
-    trio_check_equal();
     trio_deinit();
 }
 

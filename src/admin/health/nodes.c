@@ -378,11 +378,8 @@ static bool is_missing(const struct diagnosis *diagnosis, const struct view_repl
 
 /* Return whether @replica holds committed records that are missing from most other replicas of its
  * partition. */
-static bool has_lost_records(const struct diagnosis *diagnosis, const struct view_replica *replica)
+static bool has_lost_records(const struct view_replica *replica)
 {
-    const struct snapshot_partition *then = partition_before(diagnosis, replica->partition);
-    const struct view_replica *before = then ? view_replica(then, replica->node) : NULL;
-    const struct view_replica *leader = view_find_leader(replica->partition);
     bool has_stopped = replica->status.cause == CAUSE_LEADER_LACKS_DATA;
 
     /* Most voters have stopped, because a leader was elected that lacks their committed records.
@@ -391,13 +388,7 @@ static bool has_lost_records(const struct diagnosis *diagnosis, const struct vie
     if (partition_majority_has_diverged(replica->partition)) {
         return !has_stopped && replica->status.is_written && !replica->status.is_learner;
     }
-    /* If the other replicas have lost records and then reused this replica's last epoch, it does
-     * not notice that their logs differ. The sign is then that its commit offset is past the
-     * leader's log end. */
-    bool is_past_leader =
-        before && leader && leader->status.epoch >= before->status.epoch &&
-        MIN(before->status.committed, replica->status.committed) > leader->status.end;
-    return has_stopped || is_past_leader;
+    return has_stopped;
 }
 
 /* The replicas on one node that have the same problem. */
@@ -448,7 +439,7 @@ static bool report_lost_writes(const struct diagnosis *diagnosis, const struct v
         }
         if (replica->status.cause == CAUSE_ROLLED_BACK) {
             affected_add(&rolled_back, partition);
-        } else if (has_lost_records(diagnosis, replica)) {
+        } else if (has_lost_records(replica)) {
             affected_add(&ahead, partition);
         }
     }

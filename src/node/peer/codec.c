@@ -36,12 +36,17 @@ static const struct field vote_response[] = {
     FIELD(vote_response.is_removed, vote_response.is_removed),
     FIELD(vote_response.gap_end.offset, vote_response.gap_end),
     FIELD(vote_response.gap_end.is_margin, vote_response.is_margin),
+    POSITION(vote_response.committed, vote_response.committed),
 };
 
 static const struct field append[] = {
-    POSITION(batches.before, append.before),      FIELD(batches.epoch, append.batches_epoch),
-    FIELD(batches.offset_end, append.offset_end), FIELD(batches.committed, append.committed),
+    POSITION(batches.before, append.before),
+    FIELD(batches.epoch, append.batches_epoch),
+    FIELD(batches.offset_end, append.offset_end),
+    FIELD(batches.committed, append.committed),
     FIELD(batches.durable, append.durable),
+    FIELD(batches.divergence.is_found, append.is_diverged),
+    FIELD(batches.divergence.offset, append.diverged_at),
 };
 
 static const struct field append_response[] = {
@@ -50,6 +55,8 @@ static const struct field append_response[] = {
     FIELD(response.buffered, append_response.held),
     POSITION(response.epoch_end, append_response.divergence),
     FIELD(response.committed, append_response.committed),
+    FIELD(response.hash.end, append_response.hash_end),
+    FIELD(response.hash.value, append_response.hash),
 };
 
 static const struct field log_end[] = {
@@ -159,7 +166,9 @@ void peer_msg_to_wire(const struct peer_msg *msg, struct wire_message *ret_messa
     const struct wire_replica replica = {.log = msg->envelope.log,
                                          .epoch = message->epoch,
                                          .promised_epoch = message->promised_epoch,
-                                         .config_end = message->config_end};
+                                         .config_end = message->config_end,
+                                         .seen = {message->reported.epoch, message->reported.end},
+                                         .recipient = message->recipient};
     ASSERT(message->kind > CONSENSUS_MESSAGE_NONE);
     ASSERT(message->kind < CONSENSUS_MESSAGE_KINDS);
     ASSERT(msg->batches.count == 0 || message->kind == CONSENSUS_APPEND ||
@@ -197,6 +206,8 @@ bool peer_msg_from_wire(const struct wire_message *message, struct peer_msg *ret
     inner.epoch = replica->epoch;
     inner.promised_epoch = replica->promised_epoch;
     inner.config_end = replica->config_end;
+    inner.recipient = replica->recipient;
+    inner.reported = (struct quorum_position){replica->seen.epoch, replica->seen.end};
     *ret_msg = (struct peer_msg){
         .envelope = {.log = replica->log,
                      .from = {.node = message->sender.node, .storage = message->sender.storage},

@@ -632,6 +632,19 @@ static uint32_t next_exceptions(uint32_t *cursor, uint32_t count)
     return end;
 }
 
+/* Tell @peer, whose heartbeat was old, which is the newest that has arrived (BEA-4). */
+static void send_turn_seen(struct broker_shard *broker,
+                           const struct peer *peer,
+                           const struct heartbeat_pair *pair)
+{
+    struct wire_message reply = {.kind = WIRE_HEARTBEAT_RESPONSE,
+                                 .shard = pair->shard,
+                                 .correlation = broker->index,
+                                 .as.heartbeat_response.turn_seen = pair->in.sequence};
+
+    send_to_peer(broker, peer, &reply, false);
+}
+
 /* Handle @heartbeat from the peer shard of @pair. @message is the message that arrived: either the
  * heartbeat itself or a renewal, its short form. */
 static void receive_heartbeat(struct broker_shard *broker,
@@ -655,6 +668,7 @@ static void receive_heartbeat(struct broker_shard *broker,
                            error.message);
     }
     if (!is_new) {
+        send_turn_seen(broker, peer, pair);
         return;
     }
     wake_unled_replicas(broker, heartbeat);
@@ -686,6 +700,10 @@ static void receive_response(struct broker_shard *broker,
                              const struct wire_message *message,
                              const struct wire_heartbeat_response *response)
 {
+    if (response->turn_seen > pair->out.sequence && !MUTANT(reverted_process_goes_on)) { /* BEA-4 */
+        broker->heartbeats.revert_witness = message->sender.node;
+        return;
+    }
     if (!heartbeats_out_on_response(&pair->out, response)) {
         return;
     }
@@ -720,6 +738,20 @@ static void receive_response(struct broker_shard *broker,
                                       response->exceptions[row].promised_epoch);
         replica_step(hosted->replica);
     }
+}
+
+enum pyr_err heartbeat_check_reverted(const struct broker_shard *broker, struct pyr_error *reterr)
+{
+    struct node_id witness = broker->heartbeats.revert_witness;
+
+    if (witness.value == 0) {
+        return PYR_OK;
+    }
+    return err_set(
+        reterr, PYR_ERR_FAILED,
+        "this machine was reverted to a snapshot: node %d has seen a later state of this "
+        "process; start the node again, and run 'pyralog why'",
+        witness.value);
 }
 
 void heartbeat_on_request(struct broker_shard *broker, const struct wire_message *message)

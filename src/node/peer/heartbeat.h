@@ -91,6 +91,7 @@ struct shard_heartbeats {
     /* The last commit offset of the metadata log for which this node, as controller, has scheduled
      * an extra heartbeat. The controller sends one as soon as that offset advances. */
     int64_t metadata_committed;
+    struct node_id revert_witness; /* A peer that has seen a later state of this process, or 0. */
 };
 
 /** Start tracking a new or restarted peer. If memory is short, the peer counts as down until
@@ -143,3 +144,8 @@ bool heartbeats_are_watched(void *ctx);
 /** Return whether heartbeats have stopped arriving from the peer shard that hosts @member, a
  * replica of the hosted partition @ctx. Implements replica_options.is_down. */
 bool heartbeats_have_stopped(void *ctx, const struct replica_id *member);
+
+/** Fail if this process was reverted to a snapshot (BEA-4). Nothing in its memory can be trusted
+ * then, such as the producer ids that it has handed out. Its next start checks each log. */
+MUST_CHECK enum pyr_err heartbeat_check_reverted(const struct broker_shard *broker,
+                                                 struct pyr_error *reterr);

@@ -24,6 +24,7 @@
 #include <inttypes.h>
 
 #include "partition/log/internal.h"
+#include "partition/log/offsets.h"
 #include "partition/replica/internal.h"
 #include "partition/replica/lost_batch.h"
 #include "record/batch.h"
@@ -104,27 +105,66 @@ static enum pyr_err rollback_error(const struct replica *replica,
     const char *name = replica->partition->name;
     ASSERT(consensus->role == CONSENSUS_STOPPED);
 
-    if (effect->epoch > consensus->rollback.state_at_start.epoch) {
+    if (effect->epoch > consensus->promised_epoch) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "log '%s': this disk has lost acknowledged writes: node %" PRId32
                        " saw this replica in epoch %" PRId32 ", but the disk has epoch %" PRId32,
-                       name, node, effect->epoch, consensus->rollback.state_at_start.epoch);
+                       name, node, effect->epoch, consensus->promised_epoch);
     }
     return err_set(reterr, PYR_ERR_CORRUPT,
                    "log '%s': this disk has lost acknowledged writes: node %" PRId32
                    " saw it acknowledge offset %" PRId64 ", but its log ends at %" PRId64,
-                   name, node, effect->offset, consensus->rollback.state_at_start.end);
+                   name, node, effect->offset, consensus->epochs.offset_end);
+}
+
+/* Return the record offset at the raw @offset, or a lower one if that would need a read. */
+static struct record_offset record_offset_floor(const struct replica *replica, int64_t offset)
+{
+    const struct partition *partition = replica->partition;
+    const struct epoch_table *epochs = &replica->consensus.epochs;
+    const struct record_bounds bounds = partition_record_bounds(partition);
+
+    if (offset <= partition->offset_start) {
+        return bounds.start;
+    }
+    bool starts_epoch = epochs_before(epochs, offset) != epochs_before(epochs, offset + 1);
+    if (starts_epoch || offset >= partition->offset_written) {
+        return partition_record_offset(partition, offset);
+    }
+    const struct record_offset lowest = {bounds.end.value - (partition->offset_end - offset)};
+    return record_offset_max(lowest, bounds.start);
+}
+
+/* Describe the records from the raw @offset on, which the other replicas lack. */
+static enum pyr_err lost_records_error(const struct replica *replica,
+                                       int64_t offset,
+                                       struct pyr_error *reterr)
+{
+    const struct partition *partition = replica->partition;
+
+    return err_set(
+        reterr, PYR_ERR_FAILED,
+        "log '%s': the other replicas have gone on without this one's records from offset %" PRId64
+        " up to %" PRId64,
+        partition->name, record_offset_floor(replica, offset).value,
+        partition_record_bounds(partition).end.value);
 }
 
 static void run_send(struct replica *replica, const struct replica_effect *effect)
 {
     const struct replica_id *to = consensus_peer(&replica->consensus, effect->member);
-    if (effect->message.kind == CONSENSUS_INSTALL_SNAPSHOT) {
-        install_snapshot_send(replica, to, replica->streams[effect->member].copy_ns,
-                              &effect->message);
-    } else {
-        replica_send_to(replica, to, &effect->message, (struct bytes){0});
+    struct consensus_message message = effect->message;
+
+    if (message.kind == CONSENSUS_INSTALL_SNAPSHOT) {
+        install_snapshot_send(replica, to, replica->streams[effect->member].copy_ns, &message);
+        return;
     }
+    struct consensus_append_response *response = &message.as.response;
+    if (message.kind == CONSENSUS_APPEND_RESPONSE &&
+        response->outcome == CONSENSUS_OUTCOME_MATCHED) {
+        response->hash = log_hash_for_ack(replica, effect->member, response);
+    }
+    replica_send_to(replica, to, &message, (struct bytes){0});
 }
 
 static enum pyr_err effect_run(struct replica *replica,
@@ -183,10 +223,7 @@ static enum pyr_err effect_run(struct replica *replica,
         partition->shard->progress++; /* Wake blocked appenders. */
         break;
     case CONSENSUS_EFFECT_STOP:
-        err = err_set(reterr, PYR_ERR_FAILED,
-                      "log '%s' is committed up to %" PRId64 ", and the leader of epoch %" PRId32
-                      " wants it truncated to %" PRId64 ": that leader lacks committed records",
-                      partition->name, partition->offset_committed, effect->epoch, effect->offset);
+        err = lost_records_error(replica, effect->offset, reterr);
         break;
     case CONSENSUS_EFFECT_ROLLBACK_DETECTED:
         err = rollback_error(replica, effect, reterr);

@@ -57,6 +57,30 @@ struct follower_stream {
      * it has left unanswered in a row. Followers track this too, not only the leader. */
     int64_t cleaned_to;
     uint32_t unanswered_count;
+    /* The last hash that was sent to this peer or compared with its own, and the promised epoch at
+     * that time (log_hash.c). */
+    int32_t hash_epoch;
+    struct consensus_hash hash;
+    struct consensus_hash unchecked; /* The follower's hash, until a read can check it. */
+};
+
+/* A leader's search for the first offset at which a follower differs; see log_hash.c. */
+struct hash_search {
+    bool is_running;
+    int32_t epoch;
+    struct replica_id follower;
+    int64_t low;       /* The next query is at or above this offset, */
+    int64_t high;      /* and below this one. */
+    int64_t equal_end; /* The logs are known to be equal below this offset. */
+    int64_t offset;    /* That of the current query, or -1. */
+    uint64_t asked_ns;
+
+    /* The responses of the leader and of the follower. */
+    struct hash_response {
+        bool has_arrived;
+        bool is_missing;
+        struct consensus_hash hash;
+    } responses[2];
 };
 
 /* The externally visible status of a replica. */
@@ -216,6 +240,8 @@ struct replica {
     /* A range of unreadable batches has been repaired or removed since the last rebuild of `state`
      * began. If that rebuild skipped the range, it must be repeated. */
     bool has_closed_gap;
+    struct cache_cursor hash_cursor; /* Where log_hash.c last read the write cache. */
+    struct hash_search hash_search;
     struct damage_queue damage_queue;
     struct replica_mirror mirror; /* Owner: mirror.c. Checks the segment files. */
     struct replica_repair *repair;
@@ -580,6 +606,38 @@ void replica_expire_producers(struct replica *replica);
 /** Return when replica_expire_producers() must run next, as a time of partition_now_ms(), or
  * INT64_MAX if it need not run. */
 int64_t replica_producers_due_ms(const struct replica *replica);
+
+/* -- log_hash.c -- */
+
+/** Return the hash that this follower sends to the peer @leader with @ack. */
+struct consensus_hash log_hash_for_ack(struct replica *replica,
+                                       int32_t leader,
+                                       const struct consensus_append_response *ack);
+
+/** Return false if the APPEND_RESPONSE @msg must be dropped, because its hash is not the
+ * leader's. */
+bool log_hash_admits_ack(struct replica *replica, const struct peer_msg *msg);
+
+/** Return whether the batches from @offset for @peer must come from the segments, so that
+ * log_hash_admits_read() can check the follower's hash. */
+bool log_hash_needs_read(const struct replica *replica, int32_t peer, int64_t offset);
+
+/** Return false if the batches of @read must not be sent to @peer, because they show that its last
+ * hash was not the leader's. */
+bool log_hash_admits_read(struct replica *replica, int32_t peer, const struct peer_read *read);
+
+/** Return the hash after the last batch that ends at or before @offset, which must be at or past
+ * the end of the segments. */
+struct consensus_hash log_hash_in_cache(struct replica *replica, int64_t offset);
+
+/** Get the hash before the batches of the finished @read. Returns false if it is not known. */
+bool log_hash_before_read(const struct peer_read *read, struct consensus_hash *ret_hash);
+
+/** Handle @msg, a response to a request for a hash. */
+void log_hash_on_response(struct replica *replica, const struct peer_msg *msg);
+
+/** Advance the running search for a divergence. Returns whether it has dispatched an event. */
+bool log_hash_search_step(struct replica *replica);
 
 /* -- log_start.c -- */
 

@@ -117,6 +117,9 @@ static enum pyr_err msg_dispatch(struct replica *replica,
         observer_on_response(replica, msg);
         return PYR_OK;
     }
+    if (msg->message.kind == CONSENSUS_APPEND_RESPONSE && !log_hash_admits_ack(replica, msg)) {
+        return PYR_OK; /* RPL-13 */
+    }
     /* Once the consensus state machine has accepted batches, the replica must be able to keep a
      * copy until the cache has space for them. The leader sends a dropped message again. */
     if (msg->batches.count > 0 &&

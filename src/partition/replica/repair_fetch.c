@@ -297,6 +297,9 @@ void repair_on_response(struct replica *replica, const struct peer_msg *msg)
     case REPAIR_SUBJECT_PROGRESS:
         compaction_on_progress(replica, msg);
         break;
+    case REPAIR_SUBJECT_HASH:
+        log_hash_on_response(replica, msg);
+        break;
     case REPAIR_SUBJECT_NOTICE:
     case REPAIR_SUBJECT_INVALID:
         break;

@@ -146,6 +146,41 @@ static void serve_request(struct replica *replica, const struct peer_msg *msg)
     start_or_delay_read(replica, read);
 }
 
+/* Respond to the @request of @to with @hash, or with `is_missing` if that is NULL. */
+static void send_hash(struct replica *replica,
+                      const struct replica_id *to,
+                      const struct consensus_message *request,
+                      const struct consensus_hash *hash)
+{
+    struct consensus_message response = repair_response_to(replica, request);
+
+    response.as.repair.is_missing = !hash;
+    if (hash) {
+        response.as.repair.boundary =
+            (struct consensus_boundary){.offset = hash->end, .digest = hash->value};
+    }
+    repair_respond(replica, to, &response, (struct bytes){0});
+}
+
+static void serve_hash(struct replica *replica, const struct peer_msg *msg)
+{
+    const struct replica_id *from = &msg->envelope.from;
+    int64_t offset = msg->message.as.repair.offset_end;
+
+    if (offset >= replica->partition->offset_written) {
+        const struct consensus_hash hash = log_hash_in_cache(replica, offset);
+        send_hash(replica, from, &msg->message, &hash);
+        return;
+    }
+    struct peer_read *read = repair_source_add(replica, from, &msg->message, offset, INT64_MAX);
+    if (read) {
+        read->log.want.bytes_max = 1; /* The batch that holds the offset is enough. */
+        peer_read_start(read);
+    } else {
+        send_hash(replica, from, &msg->message, NULL);
+    }
+}
+
 static void note_peer_is_damaged(struct replica *replica, const struct replica_id *from)
 {
     int32_t peer = consensus_find_member(&replica->consensus, from);
@@ -165,6 +200,9 @@ void repair_on_request(struct replica *replica, const struct peer_msg *msg)
     case REPAIR_SUBJECT_COPY:
     case REPAIR_SUBJECT_SNAPSHOT:
         serve_request(replica, msg);
+        break;
+    case REPAIR_SUBJECT_HASH:
+        serve_hash(replica, msg);
         break;
     case REPAIR_SUBJECT_PROGRESS:
         compaction_on_progress(replica, msg);
@@ -232,7 +270,8 @@ static void pass_damage(struct segment_view *view)
 /* Return whether the batches that @read fetched for a peer's repair request may be sent now. */
 static bool source_is_ready(struct replica *replica, struct peer_read *read)
 {
-    if (read->message.kind != CONSENSUS_REPAIR) {
+    if (read->message.kind != CONSENSUS_REPAIR ||
+        repair_is_about(&read->message, REPAIR_SUBJECT_HASH)) {
         return true;
     }
     bool is_damaged = read->log.err == PYR_ERR_CORRUPT || read->log.err == PYR_ERR_IO;
@@ -277,7 +316,11 @@ void repair_source_step(struct replica *replica)
             continue;
         }
         *link = read->next;
-        if (read->message.kind == CONSENSUS_REPAIR) {
+        struct consensus_hash hash;
+        if (repair_is_about(&read->message, REPAIR_SUBJECT_HASH)) {
+            send_hash(replica, &read->to, &read->message,
+                      log_hash_before_read(read, &hash) ? &hash : NULL);
+        } else if (read->message.kind == CONSENSUS_REPAIR) {
             repair_send_response(replica, read);
         } else {
             observer_on_read(replica, read);

@@ -590,6 +590,9 @@ static bool report_next(struct replica *replica)
     if (relaxed_ack_report(replica)) {
         return true;
     }
+    if (replica->hash_search.is_running && log_hash_search_step(replica)) {
+        return true;
+    }
     if (replica->streams_busy != 0 && replicator_send(replica)) {
         return true;
     }

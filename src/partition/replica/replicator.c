@@ -266,10 +266,11 @@ static void send_or_read(struct replica *replica, int32_t number)
         message.as.batches.offset_end = consensus->epochs.offset_end;
     }
     bool has_epochs = message.as.batches.epoch != EPOCH_NONE;
-    if (has_epochs && send_from_cache(replica, number, &message)) {
+    int64_t offset = message.as.batches.before.end;
+    if (has_epochs && !log_hash_needs_read(replica, number, offset) &&
+        send_from_cache(replica, number, &message)) {
         return;
     }
-    int64_t offset = message.as.batches.before.end;
     /* An empty APPEND only probes where the logs match, so read just one batch header. */
     if (message.as.batches.offset_end == offset) {
         stream->read = peer_read_create(replica, &message, offset, INT64_MAX, BATCH_HEADER_BYTES);
@@ -307,6 +308,8 @@ static void send_read_result(struct replica *replica, int32_t number)
     struct bytes batches;
     if (!peer_read_finish_append(read, &batches)) {
         replica->counts.segment_read_errors++;
+        record_sent(replica, number, message, place, 0);
+    } else if (!log_hash_admits_read(replica, number, read)) {
         record_sent(replica, number, message, place, 0);
     } else if (batches.count == 0) {
         replica_send_to(replica, consensus_peer(consensus, number), message, (struct bytes){0});

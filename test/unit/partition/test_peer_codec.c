@@ -14,10 +14,10 @@ static const struct consensus_message messages[KINDS] = {
     [CONSENSUS_PREVOTE] = {.as.vote_request = {.log = {11, 12}, .transfer_epoch = 13}},
     [CONSENSUS_PREVOTE_RESPONSE] = {.as.vote_response = {.is_granted = false, .is_removed = true}},
     [CONSENSUS_VOTE] = {.as.vote_request = {.log = {14, 15}, .transfer_epoch = 16}},
-    [CONSENSUS_VOTE_RESPONSE] = {.as.vote_response = {.is_granted = true, .is_removed = false}},
-    [CONSENSUS_APPEND] = {.as.batches = {{17, 18}, 19, 20, 21, 38}},
+    [CONSENSUS_VOTE_RESPONSE] = {.as.vote_response = {.is_granted = true, .committed = {65, 66}}},
+    [CONSENSUS_APPEND] = {.as.batches = {{17, 18}, 19, 20, 21, 38, {true, 67}}},
     [CONSENSUS_APPEND_RESPONSE] =
-        {.as.response = {CONSENSUS_OUTCOME_DIVERGED, 22, 23, 49, {24, 25}, 63}},
+        {.as.response = {CONSENSUS_OUTCOME_DIVERGED, 22, 23, 49, {24, 25}, 63, {68, 69}}},
     [CONSENSUS_GET_LOG_END] =
         {.as.log_end = {26, 27, {28, 29}, {39, 40}, 47, {50, 51}, {0, false}}},
     [CONSENSUS_GET_LOG_END_RESPONSE] =
@@ -72,18 +72,24 @@ static bool is_same(const struct consensus_message *left, const struct consensus
     case CONSENSUS_PREVOTE_RESPONSE:
     case CONSENSUS_VOTE_RESPONSE:
         return left->as.vote_response.is_granted == right->as.vote_response.is_granted &&
-               left->as.vote_response.is_removed == right->as.vote_response.is_removed;
+               left->as.vote_response.is_removed == right->as.vote_response.is_removed &&
+               is_same_position(left->as.vote_response.committed,
+                                right->as.vote_response.committed);
     case CONSENSUS_APPEND:
         return is_same_position(batches[0]->before, batches[1]->before) &&
                batches[0]->epoch == batches[1]->epoch &&
                batches[0]->offset_end == batches[1]->offset_end &&
                batches[0]->committed == batches[1]->committed &&
-               batches[0]->durable == batches[1]->durable;
+               batches[0]->durable == batches[1]->durable &&
+               batches[0]->divergence.is_found == batches[1]->divergence.is_found &&
+               batches[0]->divergence.offset == batches[1]->divergence.offset;
     case CONSENSUS_APPEND_RESPONSE:
         return responses[0]->outcome == responses[1]->outcome &&
                responses[0]->position == responses[1]->position &&
                responses[0]->durable == responses[1]->durable &&
                responses[0]->committed == responses[1]->committed &&
+               responses[0]->hash.end == responses[1]->hash.end &&
+               responses[0]->hash.value == responses[1]->hash.value &&
                is_same_position(responses[0]->epoch_end, responses[1]->epoch_end);
     case CONSENSUS_GET_LOG_END:
     case CONSENSUS_GET_LOG_END_RESPONSE:
@@ -123,6 +129,8 @@ TEST(msg, round_trips)
         msg.message.epoch = 8;
         msg.message.promised_epoch = 9;
         msg.message.config_end = 10;
+        msg.message.reported = (struct quorum_position){70, 71};
+        msg.message.recipient = 72;
         bool has_batches = kind == CONSENSUS_APPEND || kind == CONSENSUS_INSTALL_SNAPSHOT ||
                            kind == CONSENSUS_REPAIR_RESPONSE;
         msg.batches = bytes_of_text(has_batches ? "batches" : "");
@@ -132,6 +140,8 @@ TEST(msg, round_trips)
         CHECK_INT(found.message.kind, kind);
         CHECK_INT(found.message.epoch, 8);
         CHECK_INT(found.message.promised_epoch, 9);
+        CHECK(is_same_position(found.message.reported, msg.message.reported));
+        CHECK_INT(found.message.recipient, 72);
         CHECK_INT(found.message.config_end, 10);
         CHECK(is_same(&found.message, &msg.message));
         CHECK(bytes_equal(found.batches, msg.batches));

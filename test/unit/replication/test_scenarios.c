@@ -844,7 +844,7 @@ TEST(scenario, has_no_lease_before_its_epoch_start_commits)
                                 "beat A             .            .        .\n"
                                 "A>B, B>A           .            .        .\n"
                                 "wait 6, look A     .            .        .\n"
-                                "talk               L+1A:1Ao|    F1A:|1Ao F1A:|1Ao\n";
+                                "talk               L+1A:1Ao|    F1A:|1Ao F1A:1Ao|\n";
     scripted_play(3, 2, table);
 }
 

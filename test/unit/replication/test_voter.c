@@ -295,3 +295,45 @@ TEST(candidate, limits_retries_of_rejected_prevotes)
     CHECK(early_count >= 5);
     CHECK(prevotes <= 14);
 }
+
+/* RPL-14: only a rollback lets a shorter log have a newer epoch than a committed batch. */
+TEST(voter, refuses_a_log_that_ends_before_its_commit_offset)
+{
+    for (int64_t end = 9; end <= 10; end++) {
+        struct voter_case voter;
+        struct consensus_start start = voter_case_prepare(&voter, 1, epoch_at(1, 1), 10);
+        start.committed = 10;
+        consensus_init(&voter.consensus, &start);
+
+        request_vote(&voter, (struct request){.kind = CONSENSUS_PREVOTE,
+                                              .from = 2,
+                                              .epoch = epoch_at(3, 3),
+                                              .log = {epoch_at(2, 3), end},
+                                              .now_ns = 3 * TIMEOUT_NS});
+
+        CHECK_INT(is_granted(&voter), end == 10);
+    }
+}
+
+/* RPL-14 */
+TEST(voter, a_candidate_ignores_a_voter_whose_committed_batch_it_lacks)
+{
+    for (int32_t round = 1; round <= 2; round++) {
+        struct voter_case voter;
+        struct consensus *candidate = &voter.consensus;
+        struct consensus_start start = voter_case_prepare(&voter, 1, epoch_at(2, 1), 10);
+        consensus_init(candidate, &start);
+        uint64_t now_ns = consensus_deadline_ns(candidate);
+        consensus_step(candidate,
+                       &(struct consensus_event){.kind = CONSENSUS_EVENT_TIME, .now_ns = now_ns});
+        const struct consensus_envelope from = {.from = voter.config.voters[2]};
+        const struct consensus_message grant = {
+            .kind = CONSENSUS_PREVOTE_RESPONSE,
+            .epoch = candidate->campaign.epoch,
+            .as.vote_response = {.is_granted = true, .committed = {epoch_at(round, 1), 5}}};
+
+        voter_case_deliver(candidate, now_ns, &from, &grant);
+
+        CHECK_INT(effects_of(&voter, CONSENSUS_EFFECT_PERSIST_EPOCH), round == 2);
+    }
+}

@@ -1,0 +1,294 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests nodes that are reverted to snapshots, with and without their memory.
+ *
+ * Covers replication/rollback_check.c, replication/divergence.c, partition/replica/log_hash.c and
+ * BEA-4 in node/peer/heartbeat.c.
+ */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/time_units.h"
+#include "lib/case.h"
+#include "node/internal.h"
+#include "partition/replica/internal.h"
+#include "sim/cluster/client.h"
+
+enum { NODES = 3, TEXT_BYTES = 4096 };
+
+struct scene {
+    struct cluster_sim *cluster;
+    struct log_id log;
+    struct sim_disk *disks[NODES]; /* Snapshots without memory. */
+    char exit_message[512];
+    char records[TEXT_BYTES]; /* The values that were acknowledged, one character each. */
+};
+
+static void note_exit(void *ctx, int32_t number, const struct pyr_error *error)
+{
+    struct scene *scene = ctx;
+    (void)number;
+
+    (void)snprintf(scene->exit_message, sizeof scene->exit_message, "%s", error->message);
+}
+
+static void wait_s(struct scene *scene, uint64_t seconds)
+{
+    cluster_sim_run(scene->cluster, seconds * NS_PER_S);
+}
+
+static struct replica *replica_on(struct scene *scene, int32_t number)
+{
+    struct hosted_partition *hosted =
+        hosted_find(cluster_sim_broker(scene->cluster, number, 0), &scene->log);
+
+    return hosted ? hosted->replica : NULL;
+}
+
+/* Return why the replica on node @number has stopped, or "". */
+static const char *failure_of(struct scene *scene, int32_t number)
+{
+    const struct replica *replica = replica_on(scene, number);
+
+    return replica->failure.code == PYR_OK ? "" : replica->failure.message;
+}
+
+static int32_t await_leader(struct scene *scene)
+{
+    for (int turn = 0; turn < 40 * NODES; turn++) {
+        int32_t number = turn % NODES;
+        if (cluster_sim_is_up(scene->cluster, number) && replica_on(scene, number) &&
+            consensus_is_established(&replica_on(scene, number)->consensus)) {
+            return number;
+        }
+        wait_s(scene, number == NODES - 1);
+    }
+    fail_msg("there is no leader");
+    return -1;
+}
+
+static void append(struct scene *scene, char mark, size_t count)
+{
+    size_t end = strlen(scene->records);
+
+    for (size_t index = 0; index < count; index++) {
+        const char value[] = {mark, '\0'};
+        CHECK_INT(ask_append(scene->cluster, NODES, &scene->log, value), end);
+        scene->records[end++] = mark;
+    }
+    scene->records[end] = '\0';
+    wait_s(scene, 2);
+}
+
+/* Check that the partition takes writes, and that the leader has what was acknowledged. */
+static void expect_records(struct scene *scene)
+{
+    char text[TEXT_BYTES];
+
+    append(scene, 'z', 1);
+    ask_read(scene->cluster, await_leader(scene), &scene->log, text);
+    CHECK_TEXT(text, scene->records);
+}
+
+static void scene_start(struct scene *scene, uint64_t seed)
+{
+    *scene = (struct scene){0};
+    scene->cluster = cluster_sim_create(
+        &(struct cluster_sim_options){.nodes = NODES,
+                                      .seed = case_seed(seed),
+                                      .takes_snapshots = true,
+                                      .is_verbose = getenv("PYRALOG_SIM_VERBOSE") != NULL,
+                                      .on_exit = note_exit,
+                                      .ctx = scene});
+    cluster_sim_start_nodes(scene->cluster, NODES);
+    wait_s(scene, 5);
+    CHECK_INT(ask_create(scene->cluster, NODES, ASK_TOPIC, 1), PYR_OK);
+    wait_s(scene, 2);
+    CHECK(ask_partition(scene->cluster, 0, ASK_TOPIC, &scene->log, &(int32_t){0}));
+    append(scene, 'a', 5);
+}
+
+static void scene_end(struct scene *scene)
+{
+    cluster_sim_destroy(scene->cluster);
+    for (int32_t number = 0; number < NODES; number++) {
+        sim_disk_destroy(scene->disks[number]);
+    }
+}
+
+static void crash_all(struct scene *scene)
+{
+    for (int32_t number = 0; number < NODES; number++) {
+        cluster_sim_crash(scene->cluster, number);
+    }
+}
+
+/* -- With memory -- */
+
+static void revert(struct scene *scene, int32_t number)
+{
+    cluster_sim_crash(scene->cluster, number);
+    cluster_sim_revert(scene->cluster, number);
+}
+
+/* The peers forget the heartbeats of a process when its node starts another one. */
+static void restart(struct scene *scene, int32_t number)
+{
+    cluster_sim_crash(scene->cluster, number);
+    cluster_sim_start(scene->cluster, number);
+    wait_s(scene, 5);
+}
+
+/* BEA-4 */
+TEST(snapshots, a_reverted_process_exits_and_its_next_start_finds_the_loss)
+{
+    for (int32_t turn = 0; turn < 2 * NODES; turn++) {
+        struct scene scene;
+        int32_t number = turn % NODES;
+        bool has_lost = turn >= NODES;
+        scene_start(&scene, 1);
+        CHECK(cluster_sim_snapshot(scene.cluster, number));
+        append(&scene, 'b', has_lost ? 10 : 0);
+        wait_s(&scene, 20);
+
+        revert(&scene, number);
+        cluster_sim_run(scene.cluster, NS_PER_S / 2);
+
+        CHECK(!cluster_sim_is_up(scene.cluster, number));
+        CHECK(strstr(scene.exit_message, "reverted to a snapshot"));
+        cluster_sim_start(scene.cluster, number);
+        wait_s(&scene, 10);
+        CHECK_INT(strstr(failure_of(&scene, number), "has lost acknowledged") != NULL, has_lost);
+        expect_records(&scene);
+        scene_end(&scene);
+    }
+}
+
+/* RPL-11 */
+TEST(snapshots, a_running_replica_stops_if_a_peer_has_seen_more_of_it)
+{
+    for (int32_t number = 0; number < NODES; number++) {
+        struct scene scene;
+        scene_start(&scene, 2);
+        CHECK(cluster_sim_snapshot(scene.cluster, number));
+        restart(&scene, number);
+        append(&scene, 'b', 10);
+
+        revert(&scene, number);
+        wait_s(&scene, 3);
+
+        CHECK_TEXT(scene.exit_message, "");
+        CHECK(strstr(failure_of(&scene, number), "has lost acknowledged writes"));
+        expect_records(&scene);
+        scene_end(&scene);
+    }
+}
+
+/* Only the leader and the reverted follower had the records, and the leader is down. */
+TEST(snapshots, a_loss_that_nobody_could_know_is_reported_at_the_first_contact)
+{
+    struct scene scene;
+    scene_start(&scene, 3);
+    int32_t leader = await_leader(&scene);
+    int32_t reverted = (leader + 1) % NODES;
+    int32_t away = (leader + 2) % NODES;
+    CHECK(cluster_sim_snapshot(scene.cluster, reverted));
+    cluster_sim_crash(scene.cluster, away);
+    append(&scene, 'b', 10);
+    cluster_sim_crash(scene.cluster, leader);
+    revert(&scene, reverted);
+    cluster_sim_start(scene.cluster, away);
+    scene.records[5] = '\0';
+    (void)await_leader(&scene);
+    append(&scene, 'c', 3);
+
+    cluster_sim_start(scene.cluster, leader);
+    wait_s(&scene, 3);
+
+    CHECK(strstr(failure_of(&scene, leader), "without this one's records from offset 5 up to 15"));
+    expect_records(&scene);
+    scene_end(&scene);
+}
+
+/* -- Without memory -- */
+
+static void take_cold_snapshots(struct scene *scene)
+{
+    crash_all(scene);
+    for (int32_t number = 0; number < NODES; number++) {
+        scene->disks[number] = sim_disk_copy(cluster_sim_disk(scene->cluster, number));
+    }
+    cluster_sim_start_nodes(scene->cluster, NODES);
+    (void)await_leader(scene);
+}
+
+static void start_reverted(struct scene *scene, int32_t number)
+{
+    cluster_sim_disk_restore(scene->cluster, number, scene->disks[number]);
+    cluster_sim_start(scene->cluster, number);
+}
+
+/* Revert all nodes but @intact, which has seen @elections more of them, and write @count records
+ * before it returns. Return whether the others have used its last epoch again. */
+static bool check_reverted_majority(int32_t intact, int elections, size_t count)
+{
+    struct scene scene;
+    scene_start(&scene, 4 + (uint64_t)elections);
+    take_cold_snapshots(&scene);
+    for (int turn = 0; turn < elections; turn++) {
+        restart(&scene, await_leader(&scene));
+    }
+    append(&scene, 'b', 10);
+    int32_t old_epoch = replica_on(&scene, intact)->partition->epoch_last;
+    crash_all(&scene);
+    start_reverted(&scene, (intact + 1) % NODES);
+    start_reverted(&scene, (intact + 2) % NODES);
+    scene.records[5] = '\0';
+    bool is_reused = replica_on(&scene, await_leader(&scene))->partition->epoch_last == old_epoch;
+    append(&scene, 'c', count);
+
+    cluster_sim_start(scene.cluster, intact);
+    wait_s(&scene, 20);
+
+    CHECK(strstr(failure_of(&scene, intact), "without this one's records from offset 5 up to 15"));
+    CHECK_TEXT(failure_of(&scene, (intact + 1) % NODES), "");
+    CHECK_TEXT(failure_of(&scene, (intact + 2) % NODES), "");
+    expect_records(&scene);
+    scene_end(&scene);
+    return is_reused;
+}
+
+/* RPL-13, RPL-14 */
+TEST(snapshots, an_intact_node_that_starts_last_stops_and_the_others_go_on)
+{
+    static const size_t counts[] = {0, 3, 10, 30};
+    int reused_count = 0;
+
+    for (int32_t turn = 0; turn < NODES * 3 * 4; turn += (int32_t)MIN(case_step(), 5)) {
+        reused_count += check_reverted_majority(turn % NODES, turn / NODES % 3, counts[turn / 9]);
+    }
+    CHECK_REACHED(reused_count > 0);
+}
+
+TEST(snapshots, a_whole_cluster_returns_to_a_snapshot_in_any_order)
+{
+    for (int32_t turn = 0; turn < 2 * NODES; turn++) {
+        struct scene scene;
+        scene_start(&scene, 9);
+        take_cold_snapshots(&scene);
+        append(&scene, 'b', 10);
+        crash_all(&scene);
+        scene.records[5] = '\0';
+
+        for (int32_t step = 0; step < NODES; step++) {
+            start_reverted(&scene, (turn + step * (turn < NODES ? 1 : 2)) % NODES);
+            wait_s(&scene, 15);
+        }
+
+        expect_records(&scene);
+        for (int32_t number = 0; number < NODES; number++) {
+            CHECK_TEXT(failure_of(&scene, number), "");
+        }
+        scene_end(&scene);
+    }
+}
