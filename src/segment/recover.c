@@ -563,6 +563,12 @@ static enum pyr_err recover_one_segment(struct recovery *recovery, int64_t base)
         offset_end = MIN(recovery->bases.rows[recovery->next], offset_end);
     }
     TRY(start_of(recovery, base, &start));
+    bool is_stale = false;
+    TRY(segment_check_stale(recovery->log, point, &start, &is_stale, recovery->reterr));
+    if (is_stale) { /* The caller then finds the segment missing. */
+        recovery->next--;
+        return set_aside_before(recovery, base + 1);
+    }
     TRY(segment_reconstruct_sealed(recovery->log, point, &start, &offset_end, recovery->reterr));
     return recover_sealed(recovery, base, offset_end);
 }

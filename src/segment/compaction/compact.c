@@ -362,8 +362,12 @@ static enum pyr_err seal_output(struct group *group,
                                 struct pyr_error *reterr)
 {
     TRY(segment_writer_pad(&group->writer, last->end.offset, last->end.internal_count, reterr));
-    ASSERT(group->info.end.offset <= last->end.offset);
-    group->info.end.offset = last->end.offset;
+    if (group->info.end.offset < last->end.offset) {
+        /* Without its index, the file could not be told from one that was cut off. */
+        TRY(segment_writer_add_empty(&group->writer, last->end.offset - 1, 1, last->end.epoch,
+                                     reterr));
+    }
+    ASSERT(group->info.end.offset == last->end.offset);
     group->info.end.epoch = last->end.epoch;
     group->info.end.clock_ms = last->end.clock_ms;
     TRY(segment_writer_seal(&group->writer, reterr));

@@ -15,6 +15,7 @@
  * for it unless it has something to drop. Readers keep using the files that they have open.
  *
  * Internal entries, such as epoch starts, are replaced by placeholders; see segment_writer_pad().
+ * If a segment's last offset is removed, an empty batch takes it, so that the .log shows its end.
  *
  * Every segment stores running hashes of its batches. A compacted segment gets new hashes, and also
  * keeps those from before compaction, which replicas use to compare their logs.

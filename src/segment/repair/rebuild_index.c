@@ -655,6 +655,11 @@ static enum pyr_err scan_whole_log(struct walk *walk,
         if (!batch_is_lost(&header)) {
             rebuild->has_holes |= batch.offset_end - info->end.offset != batch.record_count;
         }
+        bool is_transactional = batch_is_transactional(&header) && !batch_is_control(&header);
+        if (is_transactional && !rebuild->has_transactions) {
+            rebuild->has_transactions = true;
+            rebuild->transactional_offset = header.base_offset;
+        }
         int64_t clock_ms = segment_clock_after(data, MAX(info->end.clock_ms, rebuild->clock_ms));
         if (writer) {
             TRY(segment_writer_add(writer, data, clock_ms, &batch, &why, reterr));

@@ -41,6 +41,9 @@ struct segment_rebuild {
     uint32_t rebuilt; /* Out: index files that were missing or wrong. */
     /* Out, from segment_scan(): some offsets have no record, as after a compaction. */
     bool has_holes;
+    /* Out, from segment_scan(): whether a data batch is transactional, and the first such one. */
+    bool has_transactions;
+    int64_t transactional_offset;
     char why[96]; /* Out: why the scan stopped early, or empty. */
 };
 

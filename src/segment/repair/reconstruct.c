@@ -390,13 +390,10 @@ static enum pyr_err reconstruct_scanned(const struct segment_log *log,
     int64_t offset_next = outline->end.offset;
     struct segment_info info;
 
-    /* Compaction can remove the last batches of a segment and leave no other trace. A segment that
-     * was only rewritten without its gaps still has them, and an empty file may be a deleted
-     * one. */
-    bool may_end_early = outline->is_compacted && found->position > 0 &&
-                         point->cleaned_to > outline->start.offset + 1;
-    if (found->offset < offset_next && !may_end_early) {
-        outline->end.offset = found->offset; /* The records up to the next segment are missing. */
+    /* The records up to the next segment are missing. Version 0.4.0 may have compacted them away
+     * without leaving an empty batch, but nothing proves that. */
+    if (found->offset < offset_next) {
+        outline->end.offset = found->offset;
         return PYR_OK;
     }
     enum pyr_err err = segment_find_boundary(log, point, offset_next, &outline->end, reterr);
@@ -415,6 +412,49 @@ static enum pyr_err reconstruct_scanned(const struct segment_log *log,
                        log->dir, outline->start.offset);
     }
     return segment_reconstruct_index(outline, &info, reterr);
+}
+
+/* Return whether the checkpoint @point shows that compaction has processed @offset. A copy from
+ * other replicas counts its first uncompacted offset too (compaction_marks_accept). */
+static bool was_compacted(const struct recovery_point *point, int64_t offset)
+{
+    return offset + 1 < point->cleaned_to;
+}
+
+enum pyr_err segment_check_stale(const struct segment_log *log,
+                                 const struct recovery_point *point,
+                                 const struct digest_entry *start,
+                                 bool *ret_is_stale,
+                                 struct pyr_error *reterr)
+{
+    const struct segment_identity identity = {log->log, start->offset};
+    enum segment_status status;
+    struct segment_info seen;
+
+    *ret_is_stale = false;
+    if (!point->is_only_copy || !was_compacted(point, start->offset)) {
+        return PYR_OK;
+    }
+    TRY(segment_probe(log->io, log->dir, &identity, &status, &seen, reterr));
+    if (status == SEGMENT_STATUS_GOOD) {
+        return PYR_OK;
+    }
+    struct segment_rebuild scan = scan_of(&(
+        struct segment_outline){.io = log->io, .dir = log->dir, .log = log->log, .start = *start});
+    enum pyr_err err = segment_scan(&scan, NULL, reterr);
+    TRY(err == PYR_ERR_CORRUPT ? PYR_OK : err);
+
+    /* Compaction shrinks a file, unless it merges segments. If the batches go on past the end that
+     * the index has, the index is therefore the older file. */
+    const struct digest_entry *found = &scan.info.end;
+    bool has_compacted_index = seen.is_cleaned && (seen.end.kind & DIGEST_ENTRY_END);
+    bool exceeds_index = has_compacted_index && found->position > seen.end.position &&
+                         found->offset <= seen.end.offset;
+    /* Compaction drops a transactional batch, or clears its flag. */
+    bool has_unsettled_batch =
+        scan.has_transactions && was_compacted(point, scan.transactional_offset);
+    *ret_is_stale = exceeds_index || has_unsettled_batch;
+    return PYR_OK;
 }
 
 enum pyr_err segment_reconstruct_sealed(const struct segment_log *log,
@@ -449,9 +489,7 @@ enum pyr_err segment_reconstruct_sealed(const struct segment_log *log,
     if (err != PYR_OK) {
         return err == PYR_ERR_CORRUPT ? PYR_OK : err;
     }
-    bool ends_early = scan.info.end.offset < *offset_end &&
-                      start->offset < point->boundaries[BOUNDARY_UNCOMPACTED].offset;
-    outline.is_compacted = segment_is_compacted(&seen) || scan.has_holes || ends_early;
+    outline.is_compacted = segment_is_compacted(&seen) || scan.has_holes;
     TRY(reconstruct_scanned(log, point, &outline, &scan, reterr));
     if (outline.end.offset > start->offset) {
         *offset_end = outline.end.offset;

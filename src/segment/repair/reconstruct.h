@@ -116,6 +116,14 @@ MUST_CHECK enum pyr_err segment_find_boundary(const struct segment_log *log,
                                               struct digest_entry *ret_boundary,
                                               struct pyr_error *reterr);
 
+/** Find out whether the .log of the sealed segment that begins at @start is provably from before a
+ * compaction. Its batches could then bring back deleted keys and aborted records. */
+MUST_CHECK enum pyr_err segment_check_stale(const struct segment_log *log,
+                                            const struct recovery_point *point,
+                                            const struct digest_entry *start,
+                                            bool *ret_is_stale,
+                                            struct pyr_error *reterr);
+
 /**
  * Find out where the sealed segment that begins at @start ends, and rebuild its index if that is
  * damaged and the segment is compacted.

@@ -167,6 +167,10 @@ static void widen_wound(struct run *run, struct wound *wound)
         wound->position = 0;
         wound->position_end = INT32_MAX;
     }
+    /* The guide: a .log from before a compaction costs the whole segment. */
+    if (wound->undoes_compaction) {
+        wound->position = 0;
+    }
     /* The guide: damage in a segment that was rewritten can cost its whole interval. */
     if (is_rewritten(run, &index)) {
         wound->position -= RUN_INTERVAL_BYTES;

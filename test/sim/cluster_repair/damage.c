@@ -120,6 +120,10 @@ static void draw_harm(struct run *run, struct strike *strike)
     if (strike->harm == STALENESS && fnmatch("/data/*-*/[0-9]*", wound->path, FNM_PATHNAME) != 0) {
         strike->harm = FLIP;
     }
+    enum sim_txn_log log = copies_log_of(wound->path);
+    bool is_compacted = log == SIM_TXN_COMPACTED || log == SIM_TXN_TABLE;
+    wound->undoes_compaction =
+        strike->harm == STALENESS && is_segment && is_compacted && run->nodes == 1;
     wound->position_end = INT32_MAX;
     if (strike->harm == FLIP) {
         wound->position_end = wound->position + 1;
@@ -179,15 +183,22 @@ static bool may_look_torn(struct run *run, const struct strike *strike)
                                  BLOCK_BYTES);
 }
 
-/* Return whether @strike may put back a single node's .log from before a compaction. Recovery takes
- * its batches for current ones, which is a known defect (docs/roadmap.md). */
-static bool may_undo_compaction(const struct run *run, const struct strike *strike)
+/* Return whether @strike would leave a single node with a .log from before a compaction, and
+ * without the index that shows it. The guide names that as a limit. */
+static bool may_hide_stale_log(const struct run *run, const struct strike *strike)
 {
-    enum sim_txn_log log = copies_log_of(strike->wound.path);
-    bool is_compacted = log == SIM_TXN_COMPACTED || log == SIM_TXN_TABLE;
+    const struct wound *wound = &strike->wound;
+    size_t stem_bytes = strcspn(wound->path, ".");
 
-    return strike->harm == STALENESS && run->nodes == 1 && is_compacted &&
-           fnmatch("*.log", strike->wound.path, 0) == 0;
+    for (const struct wound *other = run->wounds; other < run->wounds + run->wound_count; other++) {
+        bool is_same_segment = strncmp(other->path, wound->path, stem_bytes) == 0;
+        bool is_pair = (wound->undoes_compaction && strstr(other->path, ".digest")) ||
+                       (other->undoes_compaction && strstr(wound->path, ".digest"));
+        if (is_same_segment && is_pair) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* -- Stale files -- */
@@ -291,7 +302,7 @@ static void try_strike(struct run *run, const struct strike *strike)
     bool is_up = cluster_sim_is_up(run->cluster, wound->node);
 
     if (wound->position >= bytes || !spares_own_state(run, strike) || may_look_torn(run, strike) ||
-        may_undo_compaction(run, strike)) {
+        may_hide_stale_log(run, strike)) {
         return;
     }
     run_trace(run, "DAMAGE node %d (%s): %s %s, bytes %" PRId64 " to %" PRId64 " of %" PRId64,

@@ -77,6 +77,7 @@ struct wound {
     enum sim_txn_log log;
     int64_t raw;
     int64_t raw_end;
+    bool undoes_compaction; /* A single node may have got back a .log from before a compaction. */
 };
 
 struct run_node {

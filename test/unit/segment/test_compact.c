@@ -788,7 +788,7 @@ TEST(segment_compact, cleans_past_a_transactional_batch)
 
     CHECK_INT(report.records_dropped, 1);
     CHECK_INT(report.tombstones_dropped, 1);
-    CHECK_INT(report.bytes_after, 0);
+    CHECK_INT(report.bytes_after, 2 * BATCH_HEADER_BYTES); /* Each segment shows its end. */
     teardown(&fixture);
 }
 

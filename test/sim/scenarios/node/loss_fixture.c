@@ -106,7 +106,7 @@ void fixture_produce(struct fixture *fixture, int count)
     uint8_t memory[VALUE_BYTES + 256];
 
     for (int index = 0; index < count; index++, fixture->end++) {
-        const uint8_t key = (uint8_t)(fixture->end % KEYS);
+        const uint8_t key = (uint8_t)((fixture->end + fixture->key_shift) % KEYS);
         const struct record record = {.timestamp = fixture->timestamp_ms,
                                       .key = {&key, 1},
                                       .value = fixture_value_at(fixture->end)};
@@ -147,6 +147,23 @@ struct partition *fixture_partition(struct fixture *fixture)
 {
     return hosted_find(cluster_sim_broker(fixture->cluster, 0, 0), &fixture->log)
         ->replica->partition;
+}
+
+void fixture_compact(struct fixture *fixture, int64_t end)
+{
+    while (fixture_partition(fixture)->cleaned.end < end) {
+        shard_checkpoint_request(fixture_partition(fixture)->shard);
+        fixture_run_s(fixture, 5);
+    }
+}
+
+void fixture_put_back(struct fixture *fixture, const char *path, struct bytes_mut contents)
+{
+    struct sim_disk *disk = cluster_sim_disk(fixture->cluster, 0);
+
+    CHECK(sim_disk_truncate(disk, path, (int64_t)contents.count));
+    CHECK(sim_disk_poke(disk, path, 0, (struct bytes){contents.data, contents.count}));
+    free(contents.data);
 }
 
 void fixture_find_segment(struct fixture *fixture, int64_t offset, char ret_path[PATH_BYTES_MAX])

@@ -18,6 +18,7 @@ struct fixture {
     struct log_id log;
     int64_t end;
     int64_t timestamp_ms; /* That of the records which are produced next. */
+    int64_t key_shift;    /* Added to a record's offset to choose its key. */
     int64_t start_ms;     /* The wall clock before the first record. */
     char message[512];    /* The last one about damage in the node's log. */
     bool has_aborted;     /* The node has logged that it aborted transactions. */
@@ -53,6 +54,12 @@ void fixture_produce(struct fixture *fixture, int count);
 
 /** Return whether the first batch of @data has the record at @offset. */
 bool begins_with_record(struct bytes data, int64_t offset);
+
+/** Run until compaction has processed the raw offsets below @end. */
+void fixture_compact(struct fixture *fixture, int64_t end);
+
+/** Replace the contents of the file @path with @contents from sim_damage_read(), and free those. */
+void fixture_put_back(struct fixture *fixture, const char *path, struct bytes_mut contents);
 
 /** Return the log of the fixture's topic. */
 struct partition *fixture_partition(struct fixture *fixture);

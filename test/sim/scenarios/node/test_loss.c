@@ -334,10 +334,7 @@ TEST(loss, a_compacted_segment_takes_only_copies_that_were_compacted_as_far)
     fixture_start(&fixture, ASK_TOPIC,
                   (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT});
     fixture_produce(&fixture, 2 * RECORDS);
-    while (fixture_partition(&fixture)->cleaned.end < RECORDS) {
-        shard_checkpoint_request(fixture_partition(&fixture)->shard);
-        fixture_run_s(&fixture, 5);
-    }
+    fixture_compact(&fixture, RECORDS);
     fixture_damage_while_stopped(&fixture, fixture_partition(&fixture)->cleaned.end - 1, DAMAGE_BIT,
                                  BLOCK_BYTES);
     CHECK(survey(&fixture).failed_count > 0);

@@ -169,10 +169,10 @@ static uint32_t count_missing(struct workload *load)
     return count;
 }
 
-static void workload_start(struct workload *load, uint64_t seed)
+static void workload_start_topic(struct workload *load, uint64_t seed, struct sim_settings settings)
 {
     *load = (struct workload){.prng = prng_of(seed, 0)};
-    fixture_start(&load->fixture, txn_client_topic(SIM_TXN_LEFT), (struct sim_settings){0});
+    fixture_start(&load->fixture, txn_client_topic(SIM_TXN_LEFT), settings);
     CHECK_INT(ask_create(load->fixture.cluster, 1, TXN_TOPIC, 2), PYR_OK);
     fixture_run_s(&load->fixture, 2);
     load->client =
@@ -180,6 +180,11 @@ static void workload_start(struct workload *load, uint64_t seed)
     for (uint32_t index = 0; index < WRITERS; index++) {
         init_writer(load, index);
     }
+}
+
+static void workload_start(struct workload *load, uint64_t seed)
+{
+    workload_start_topic(load, seed, (struct sim_settings){0});
 }
 
 /* Let the producers go on, accept all losses, and check what a consumer gets throughout. */
@@ -511,4 +516,32 @@ TEST(loss, a_gap_from_the_wal_among_transactions_can_be_accepted)
         workload_finish(&load, 40);
         CHECK(load.writers[0].request.producer > producer);
     }
+}
+
+/* Compaction may have purged the markers that abort its records. */
+TEST(loss, a_log_with_transactions_that_compaction_has_settled_is_not_used)
+{
+    static struct workload load;
+    struct fixture *fixture = &load.fixture;
+    char path[PATH_BYTES_MAX];
+    workload_start_topic(&load, 1, (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT});
+    write_record(&load, &load.writers[0]);
+    end_transaction(&load, &load.writers[0], false);
+    fixture->end = 2;
+    fixture_produce(fixture, 5);
+    fixture_run_s(fixture, 10);
+    fixture_find_segment(fixture, 0, path);
+    const struct bytes_mut original = sim_damage_read(cluster_sim_disk(fixture->cluster, 0), path);
+    fixture_produce(fixture, SEGMENT_RECORDS);
+    fixture_compact(fixture, SEGMENT_RECORDS);
+    fixture_stop(fixture);
+
+    fixture_put_back(fixture, path, original);
+    memcpy(strrchr(path, '.'), ".digest", sizeof ".digest");
+    fixture_inflict(fixture, path, DAMAGE_DELETED, 0);
+    fixture_resume(fixture);
+
+    CHECK_INT(read_committed(&load, 0, 1), 0);
+    txn_client_deinit(&load.client);
+    cluster_sim_destroy(fixture->cluster);
 }

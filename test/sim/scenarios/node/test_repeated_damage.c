@@ -5,6 +5,7 @@
  */
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/time_units.h"
 #include "lib/case.h"
@@ -95,6 +96,79 @@ TEST(repeated_damage, missing_records_after_a_rewritten_segment_do_not_pass_for_
         CHECK(fixture_accept_loss(&fixture) >= SEGMENT_RECORDS);
         cluster_sim_destroy(fixture.cluster);
     }
+}
+
+/* Start a node, and let compaction remove the last five records of its first segment. Return that
+ * segment's .log from before, which the caller must free(). */
+static struct bytes_mut start_with_compacted_end(struct fixture *fixture)
+{
+    fixture_start(fixture, "keys",
+                  (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT, .dirty_percent = 1});
+    fixture_produce(fixture, SEGMENT_RECORDS + 1);
+    fixture_run_s(fixture, 10);
+    const struct bytes_mut original = sim_damage_read(disk_of(fixture), find_paths(fixture, 0).log);
+
+    fixture->key_shift = KEYS - 6;
+    fixture_produce(fixture, SEGMENT_RECORDS + 1);
+    fixture_compact(fixture, 2 * SEGMENT_RECORDS);
+    return original;
+}
+
+/* Return the size of the first @count batches of the file @path. */
+static int64_t measure_batches(struct fixture *fixture, const char *path, int count)
+{
+    const struct bytes_mut file = sim_damage_read(disk_of(fixture), path);
+    struct batch_iter iter = {.rest = {file.data, file.count}};
+
+    for (int index = 0; index < count; index++) {
+        CHECK(batch_iter_next(&iter));
+    }
+    free(file.data);
+    return (int64_t)(file.count - iter.rest.count);
+}
+
+TEST(repeated_damage, a_compacted_log_without_its_index_has_a_gap_exactly_if_records_are_missing)
+{
+    enum { LOSES_NOTHING, LOSES_END, LOSES_NEXT_SEGMENT, CASES };
+
+    for (int loss = 0; loss < CASES; loss++) {
+        struct fixture fixture;
+        free(start_with_compacted_end(&fixture).data);
+        const struct segment_paths first = find_paths(&fixture, 0);
+        const struct segment_paths next = find_paths(&fixture, SEGMENT_RECORDS + 10);
+        fixture_stop(&fixture);
+
+        fixture_inflict(&fixture, first.digest, DAMAGE_DELETED, 0);
+        if (loss == LOSES_END) {
+            fixture_inflict(&fixture, first.log, DAMAGE_CUT,
+                            measure_batches(&fixture, first.log, 10));
+        } else if (loss == LOSES_NEXT_SEGMENT) {
+            sim_damage_delete_segment(disk_of(&fixture), next.log);
+        }
+        fixture_resume(&fixture);
+
+        CHECK_INT(fetch_error_at(&fixture, 0), PYR_OK);
+        CHECK_INT(fetch_error_at(&fixture, 12), loss == LOSES_END ? PYR_ERR_CORRUPT : PYR_OK);
+        CHECK_INT(fetch_error_at(&fixture, SEGMENT_RECORDS + 10),
+                  loss == LOSES_NEXT_SEGMENT ? PYR_ERR_CORRUPT : PYR_OK);
+        CHECK_INT(fixture_accept_loss(&fixture) > 0, loss != LOSES_NOTHING);
+        cluster_sim_destroy(fixture.cluster);
+    }
+}
+
+TEST(repeated_damage, a_log_from_before_a_compaction_does_not_bring_back_its_records)
+{
+    struct fixture fixture;
+    const struct bytes_mut original = start_with_compacted_end(&fixture);
+    const struct segment_paths first = find_paths(&fixture, 0);
+    fixture_stop(&fixture);
+
+    fixture_put_back(&fixture, first.log, original);
+    fixture_resume(&fixture);
+
+    CHECK_INT(fetch_error_at(&fixture, SEGMENT_RECORDS - 2), PYR_ERR_CORRUPT);
+    CHECK_INT(fixture_accept_loss(&fixture), SEGMENT_RECORDS);
+    cluster_sim_destroy(fixture.cluster);
 }
 
 /* Recovery has finished, and the replica has yet to read its log. */
