@@ -13,6 +13,10 @@ enum bridge_action hole_decide_bridge(const struct hole_facts *facts, enum wal_e
 {
     ASSERT(facts->is_replicated || !facts->has_peers);
 
+    if (facts->ends_at_hole) {
+        /* A log that has gained peers needs its later entries, which say who they are. */
+        return facts->has_peers && hole_entry_tells_log_end(kind) ? BRIDGE_FILL : BRIDGE_NONE;
+    }
     /* Missing batches can wait for the peers, unless the log no longer has any. */
     bool is_needed = facts->may_lack_entries || (facts->lacks_batches && !facts->has_peers);
     if (!is_needed || !hole_entry_tells_log_end(kind)) {
@@ -22,7 +26,12 @@ enum bridge_action hole_decide_bridge(const struct hole_facts *facts, enum wal_e
     if (changes_end && facts->is_replicated) {
         return BRIDGE_DROP_UNCOMMITTED;
     }
-    return facts->has_peers ? BRIDGE_KEEP_PREFIX : BRIDGE_FILL;
+    if (facts->has_peers) {
+        return BRIDGE_KEEP_PREFIX;
+    }
+    /* A node can continue from an earlier state, but not from a log with lost batches. If batches
+     * were missing while the log had peers, the later entries say that it has none left. */
+    return facts->holds_node_state && !facts->lacks_batches ? BRIDGE_ADOPT_OR_END : BRIDGE_FILL;
 }
 
 static enum settle_action settle_with_peers(const struct hole_facts *facts)

@@ -18,6 +18,7 @@ struct hole_facts {
     bool is_patched;       /* As in struct partition_holes. */
     bool holds_node_state; /* As in struct partition. */
     bool is_metadata;      /* As in struct partition. */
+    bool ends_at_hole;     /* As in struct partition_holes. */
 };
 
 /* What to do before a WAL entry is replayed. */
@@ -29,6 +30,8 @@ enum bridge_action {
     BRIDGE_KEEP_PREFIX,
     /* Extend the log up to the entry, from its segments or else with lost batches. */
     BRIDGE_FILL,
+    /* Extend the log up to the entry from its segments. If they fall short, it ends at the hole. */
+    BRIDGE_ADOPT_OR_END,
 };
 
 /* What to do after the last WAL entry. */

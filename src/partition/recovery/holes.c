@@ -380,7 +380,8 @@ static struct hole_facts facts_of(const struct partition *partition)
                                .lacks_batches = holes->needs_peers || partition->is_bypass_missing,
                                .is_patched = holes->is_patched,
                                .holds_node_state = partition->holds_node_state,
-                               .is_metadata = partition->is_metadata};
+                               .is_metadata = partition->is_metadata,
+                               .ends_at_hole = holes->ends_at_hole};
 }
 
 void holes_note_log_end(struct partition *partition, const struct wal_entry *entry)
@@ -406,7 +407,8 @@ enum pyr_err holes_bridge(struct partition *partition,
     enum bridge_action action = hole_decide_bridge(&facts, entry->kind);
     if (action != BRIDGE_NONE) {
         holes->has_gap = false;
-        holes->needs_peers = action != BRIDGE_FILL;
+        holes->ends_at_hole = false;
+        holes->needs_peers = action == BRIDGE_DROP_UNCOMMITTED || action == BRIDGE_KEEP_PREFIX;
     }
     switch (action) {
     case BRIDGE_NONE:
@@ -423,6 +425,11 @@ enum pyr_err holes_bridge(struct partition *partition,
         holes->is_patched = true;
         TRY(adopt_flushed(partition, &end, reterr));
         return holes_append_lost(partition, &end, reterr);
+    case BRIDGE_ADOPT_OR_END:
+        holes->is_patched = true;
+        TRY(adopt_flushed(partition, &end, reterr));
+        holes->ends_at_hole = partition->offset_end < end.offset;
+        break;
     }
     return PYR_OK;
 }
@@ -529,6 +536,22 @@ static enum pyr_err settle_log(struct partition *partition,
     return PYR_OK;
 }
 
+/* If one of the node's own logs ends at a hole, treat them all as after the loss of the WAL's end.
+ * A transaction may have had records in any of them. */
+static void note_lost_node_state(struct shard *shard)
+{
+    bool has_lost_state = false;
+
+    for (const struct partition *at = shard->partitions; at; at = at->next) {
+        has_lost_state |= at->holes.ends_at_hole;
+    }
+    for (struct partition *at = shard->partitions; at && has_lost_state; at = at->next) {
+        if (at->holds_node_state && holes_is_only_copy(at)) {
+            at->holes.may_lack_changes = true;
+        }
+    }
+}
+
 /* Flush and sync the batches that WAL replay has appended to the metadata log (FLU-1). They were
  * already in synced segments before the restart, but opening the log has truncated its segments to
  * the last checkpoint. */
@@ -557,6 +580,8 @@ enum pyr_err holes_finish(struct shard *shard,
 {
     const struct partition *changed = NULL;
     bool needs_checkpoint = wal_is_damaged(shard->wal);
+
+    note_lost_node_state(shard);
     for (struct partition *at = shard->partitions; at; at = at->next) {
         TRY(settle_log(at, found, reterr));
         bool has_holes = at->holes.is_patched || at->holes.needs_peers;

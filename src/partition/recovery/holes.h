@@ -15,6 +15,7 @@
  *     (replication/quorum_loss.c).
  *   - The only copy of a log gets lost batches (record/batch.h) for the missing offsets, and keeps
  *     the batches after them. Reads report those offsets as damaged.
+ *   - The only copy of one of a node's internal topics ends at the hole, as if the WAL did.
  *
  * If nothing says where a log ended, it may have lost any number of entries. The only copy then
  * skips one offset for each byte of the hole, so that no offset is used twice. The logs of a node's

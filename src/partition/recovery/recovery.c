@@ -526,6 +526,9 @@ static enum pyr_err recover_entry(struct shard *shard,
         return PYR_OK;
     }
     TRY(recover_number(partition, &entry->entry, reterr));
+    if (partition->holes.ends_at_hole) {
+        return PYR_OK;
+    }
     return apply_entry(partition, &entry->entry, report, reterr);
 }
 

@@ -327,6 +327,9 @@ struct partition_holes {
     /* This log of an internal topic may have lost its last records. Unlike other logs, it gets no
      * placeholder that would mark them as lost. */
     bool may_lack_changes;
+    /* This log of an internal topic has lost batches in a hole, so replay skips its later
+     * entries. */
+    bool ends_at_hole;
 };
 
 /* The only calls from the storage layers up to a replica. replica_open installs them. */

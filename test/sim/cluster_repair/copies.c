@@ -262,19 +262,6 @@ int32_t copies_count_damaged_nodes(const struct run *run, enum sim_txn_log log)
     return __builtin_popcount(nodes);
 }
 
-int64_t copies_count_wal_blocks(const struct run *run)
-{
-    int64_t count = 0;
-
-    for (const struct wound *wound = run->wounds; wound < run->wounds + run->wound_count; wound++) {
-        if (is_wal(wound->path)) {
-            count +=
-                ((wound->position_end - 1) / BLOCK_BYTES) - (wound->position / BLOCK_BYTES) + 1;
-        }
-    }
-    return count;
-}
-
 bool copies_find_newest_wal(struct run *run, int32_t number, char ret_path[PATH_BYTES_MAX])
 {
     const struct sim_disk *disk = cluster_sim_disk(run->cluster, number);
@@ -437,5 +424,4 @@ void copies_forget_damage(struct run *run)
         run->logs[log].may_abort = false;
     }
     run->wound_count = 0;
-    run->has_unreadable_txns = false;
 }

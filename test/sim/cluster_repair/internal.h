@@ -95,8 +95,7 @@ struct run {
     struct prng prng;
     FILE *history;
     struct fuzz_result *result;
-    bool is_over;             /* The run has met a violation or a known defect. */
-    bool has_unreadable_txns; /* A node has said so in this episode. */
+    bool is_over; /* The run has met a violation or a known defect. */
     uint64_t scrub_ns;
     bool cuts_wal;       /* The WAL of the single node often loses its end in a crash. */
     bool accepts_losses; /* storage.accept_loss is set. */
@@ -222,9 +221,6 @@ int32_t copies_count_damaged_nodes(const struct run *run, enum sim_txn_log log);
 
 /** Get the WAL file of node @number that has the newest record. Returns false if none has any. */
 bool copies_find_newest_wal(struct run *run, int32_t number, char ret_path[PATH_BYTES_MAX]);
-
-/** Return how many blocks of WAL files this episode has damaged. */
-int64_t copies_count_wal_blocks(const struct run *run);
 
 /** Add to the history the intact batches in the segments of @log, by their raw offsets. */
 void copies_trace_log(struct run *run, enum sim_txn_log log);

@@ -31,10 +31,6 @@ static bool lacks_file(struct run *run, enum sim_txn_log log, const char *name)
 
 static void check_single_node(struct run *run, enum sim_txn_log log)
 {
-    /* The WAL has the node's own records in two blocks, so that takes damage to several. */
-    if (run->has_unreadable_txns && copies_count_wal_blocks(run) > 1) {
-        end_at_defect(run, "a long hole in the WAL has destroyed the state of transactions");
-    }
     bool is_closed =
         log < SIM_TXN_LOGS && cluster_sim_is_up(run->cluster, 0) && !run_replica(run, 0, log);
     if (is_closed && lacks_file(run, log, "replica.state") &&

@@ -199,7 +199,6 @@ static void note_report(struct run *run, enum sim_txn_log log, const char *text)
 
 void oracle_on_log(struct run *run, const char *event, const char *text)
 {
-    run->has_unreadable_txns |= strcmp(event, "transactions_unreadable") == 0;
     for (enum sim_txn_log log = 0; log < SIM_TXN_LOGS; log++) {
         /* The coordinator may have lost a commit. */
         run->logs[log].may_abort |= strcmp(event, "wal_lost") == 0;

@@ -5,7 +5,7 @@
 #include "lib/case.h"
 #include "partition/recovery/hole_rules.h"
 
-enum { FACT_COUNT = 7 };
+enum { FACT_COUNT = 8 };
 
 /* A row's pattern has one character for each field of struct hole_facts, in order: y if the fact
  * holds, n if it does not, and a dot for both. */
@@ -28,7 +28,8 @@ static bool facts_of(uint32_t bits, struct hole_facts *ret_facts)
                                      .lacks_batches = has_fact(bits, 3),
                                      .is_patched = has_fact(bits, 4),
                                      .holds_node_state = has_fact(bits, 5),
-                                     .is_metadata = has_fact(bits, 6)};
+                                     .is_metadata = has_fact(bits, 6),
+                                     .ends_at_hole = has_fact(bits, 7)};
     return (ret_facts->is_replicated || !ret_facts->has_peers) &&
            (ret_facts->holds_node_state || !ret_facts->is_metadata);
 }
@@ -58,17 +59,17 @@ static int look_up(const struct rule *rules, size_t count, uint32_t bits)
 TEST(hole_rules, settle_every_log_as_the_table_says)
 {
     static const struct rule rules[] = {
-        {"y.nnn..", SETTLE_NONE},
-        {"y.nyn..", SETTLE_ASK_PEERS},
-        {"y.y.n..", SETTLE_ADOPT_AND_ASK_PEERS},
-        {"y...y..", SETTLE_DROP_AND_ASK_PEERS},
-        {"n.nn...", SETTLE_NONE},
-        {"n.y..n.", SETTLE_ADOPT_AND_SKIP},
-        {"n.ny.n.", SETTLE_ADOPT_AND_SKIP},
-        {"n.y..yn", SETTLE_ADOPT_AND_WARN},
-        {"n.ny.yn", SETTLE_ADOPT_AND_WARN},
-        {"n.y..yy", SETTLE_ADOPT},
-        {"n.ny.yy", SETTLE_ADOPT},
+        {"y.nnn...", SETTLE_NONE},
+        {"y.nyn...", SETTLE_ASK_PEERS},
+        {"y.y.n...", SETTLE_ADOPT_AND_ASK_PEERS},
+        {"y...y...", SETTLE_DROP_AND_ASK_PEERS},
+        {"n.nn....", SETTLE_NONE},
+        {"n.y..n..", SETTLE_ADOPT_AND_SKIP},
+        {"n.ny.n..", SETTLE_ADOPT_AND_SKIP},
+        {"n.y..yn.", SETTLE_ADOPT_AND_WARN},
+        {"n.ny.yn.", SETTLE_ADOPT_AND_WARN},
+        {"n.y..yy.", SETTLE_ADOPT},
+        {"n.ny.yy.", SETTLE_ADOPT},
     };
     struct hole_facts facts;
 
@@ -82,16 +83,21 @@ TEST(hole_rules, settle_every_log_as_the_table_says)
 TEST(hole_rules, bridge_every_log_as_the_table_says)
 {
     static const struct rule extending[] = {
-        {"y.n....", BRIDGE_NONE}, {"y.y....", BRIDGE_KEEP_PREFIX}, {"n.nn...", BRIDGE_NONE},
-        {"n.ny...", BRIDGE_FILL}, {"n.y....", BRIDGE_FILL},
+        {"y.n....n", BRIDGE_NONE}, {"y.y....n", BRIDGE_KEEP_PREFIX},
+        {"n.nn...n", BRIDGE_NONE}, {"n..y...n", BRIDGE_FILL},
+        {"n.yn.n.n", BRIDGE_FILL}, {"n.yn.y.n", BRIDGE_ADOPT_OR_END},
+        {"n......y", BRIDGE_NONE}, {"y......y", BRIDGE_FILL},
     };
     static const struct rule shortening[] = {
-        {"y.n....", BRIDGE_NONE},
-        {"n.nn...", BRIDGE_NONE},
-        {".yy....", BRIDGE_DROP_UNCOMMITTED},
-        {"nyny...", BRIDGE_DROP_UNCOMMITTED},
-        {"nny....", BRIDGE_FILL},
-        {"nnny...", BRIDGE_FILL},
+        {"y.n....n", BRIDGE_NONE},
+        {"n.nn...n", BRIDGE_NONE},
+        {".yy....n", BRIDGE_DROP_UNCOMMITTED},
+        {"nyny...n", BRIDGE_DROP_UNCOMMITTED},
+        {"nnyn.n.n", BRIDGE_FILL},
+        {"nnyn.y.n", BRIDGE_ADOPT_OR_END},
+        {"nn.y...n", BRIDGE_FILL},
+        {"n......y", BRIDGE_NONE},
+        {"y......y", BRIDGE_FILL},
     };
     struct hole_facts facts;
 

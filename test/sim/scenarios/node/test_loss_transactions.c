@@ -518,6 +518,57 @@ TEST(loss, a_gap_from_the_wal_among_transactions_can_be_accepted)
     }
 }
 
+/* Return the size of the used part of the WAL's newest file, and get its path. */
+static int64_t find_wal_end(struct fixture *fixture, char ret_path[PATH_BYTES_MAX])
+{
+    struct sim_disk *disk = cluster_sim_disk(fixture->cluster, 0);
+    char path[PATH_BYTES_MAX];
+    int64_t end = 0;
+
+    for (size_t index = 0; index < sim_disk_file_count(disk); index++) {
+        (void)sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
+        if (strstr(path, ".wal") && sim_damage_used_bytes(disk, path) > end) {
+            end = sim_damage_used_bytes(disk, path);
+            memcpy(ret_path, path, sizeof path);
+        }
+    }
+    return end;
+}
+
+TEST(loss, a_long_hole_in_the_wal_fences_the_producers_as_the_loss_of_its_end_does)
+{
+    static struct workload load;
+    struct fixture *fixture = &load.fixture;
+    char path[PATH_BYTES_MAX];
+    workload_start(&load, 1);
+    fixture_stop(fixture);
+    fixture_resume(fixture);
+    run_writers(&load, 6, 40);
+    int64_t hole = find_wal_end(fixture, path) / BLOCK_BYTES * BLOCK_BYTES;
+    run_writers(&load, 10, 40);
+    int64_t hole_end = find_wal_end(fixture, path);
+    run_writers(&load, 10, 40);
+    cluster_sim_crash(fixture->cluster, 0);
+
+    for (; hole < hole_end; hole += BLOCK_BYTES) {
+        fixture_inflict(fixture, path, DAMAGE_ZEROS, hole);
+    }
+    fixture_resume(fixture);
+
+    CHECK(fixture->has_lost_wal);
+    CHECK(!strstr(fixture->message, "safety margin"));
+    int64_t producer = load.writers[0].request.producer;
+    for (uint32_t index = 0; index < WRITERS; index++) {
+        init_writer(&load, index);
+    }
+    CHECK(load.writers[0].request.producer > producer);
+    fixture_run_s(fixture, 1000); /* The transactions that the coordinator has forgotten end. */
+    for (uint32_t index = 0; index < WRITERS; index++) {
+        load.writers[index].has_failed = true;
+    }
+    workload_finish(&load, 40);
+}
+
 /* Compaction may have purged the markers that abort its records. */
 TEST(loss, a_log_with_transactions_that_compaction_has_settled_is_not_used)
 {
