@@ -15,6 +15,10 @@
  * This is also the margin for comparing a wall clock with an earlier skew. */
 #define SMALL_STEP_MS_MAX INT64_C(3600000)
 
+/* After a jump by more than JUMP_SHORT_MS, appends wait for at most JUMP_WAIT_MS. */
+#define JUMP_SHORT_MS INT64_C(60000)
+#define JUMP_WAIT_MS  INT64_C(10000)
+
 /* The file starts with these bytes, the last four of which are its version. */
 static const uint8_t clock_file_head[] = {'P', 'C', 'L', 'K', 1, 0, 0, 0};
 
@@ -34,12 +38,43 @@ static int64_t boot_clock_ms(struct io *io)
 
 int64_t expiry_clock_now_ms(struct io *io)
 {
+    /* In this order, a renewed lease is never combined with an offset that still has a jump. */
+    int64_t lease_end_ms = atomic_load(&io->expiry_clock.lease_end_ms);
     int64_t offset_ms = atomic_load(&io->expiry_clock.offset_ms);
 
     if (offset_ms == 0 || MUTANT(clock_believes_wall)) {
         return io_now_wall_ms(io);
     }
-    return boot_clock_ms(io) + offset_ms;
+    int64_t now_ms = boot_clock_ms(io) + offset_ms;
+    return lease_end_ms == 0 ? now_ms : MIN(now_ms, lease_end_ms); /* CLK-2 */
+}
+
+/* Return how far the boot clock plus @offset_ms is past the end of the lease, or 0. */
+static int64_t overrun_ms(struct io *io, int64_t offset_ms)
+{
+    int64_t lease_end_ms = atomic_load(&io->expiry_clock.lease_end_ms);
+
+    if (lease_end_ms == 0) {
+        return 0;
+    }
+    int64_t past_ms = boot_clock_ms(io) + offset_ms - lease_end_ms;
+    return MAX(past_ms, 0);
+}
+
+static bool has_unnoticed_jump(struct io *io)
+{
+    return overrun_ms(io, atomic_load(&io->expiry_clock.offset_ms)) > CLOCK_TOLERANCE_MS;
+}
+
+static void raise_to(_Atomic int64_t *value, int64_t wanted)
+{
+    int64_t current = atomic_load(value);
+
+    while (current < wanted) {
+        if (atomic_compare_exchange_weak(value, &current, wanted)) {
+            return;
+        }
+    }
 }
 
 int64_t expiry_clock_skew_ms(struct io *io)
@@ -51,27 +86,50 @@ int64_t expiry_clock_skew_ms(struct io *io)
 
 int64_t expiry_clock_estimate_ms(struct io *io)
 {
-    int64_t now_ms = expiry_clock_now_ms(io);
-
     if (expiry_clock_is_confirmed(io)) {
-        return now_ms;
+        return expiry_clock_now_ms(io);
     }
-    int64_t estimate_ms = boot_clock_ms(io) + io->expiry_clock.estimate_offset_ms;
-    return MAX(now_ms, estimate_ms);
+    int64_t offset_ms = atomic_load(&io->expiry_clock.offset_ms);
+    int64_t estimate_offset_ms = atomic_load(&io->expiry_clock.estimate_offset_ms);
+    if (offset_ms == 0) {
+        return expiry_clock_now_ms(io);
+    }
+    return boot_clock_ms(io) + MAX(offset_ms, estimate_offset_ms);
+}
+
+static bool is_in_range(int64_t time_ms)
+{
+    return time_ms >= EXPIRY_CLOCK_MS_MIN && time_ms <= EXPIRY_CLOCK_MS_MAX;
 }
 
 void expiry_clock_advance(struct io *io, int64_t time_ms)
 {
-    if (time_ms < EXPIRY_CLOCK_MS_MIN || time_ms > EXPIRY_CLOCK_MS_MAX) {
+    if (!is_in_range(time_ms)) {
         return;
     }
-    int64_t wanted_ms = time_ms - boot_clock_ms(io);
-    int64_t offset_ms = atomic_load(&io->expiry_clock.offset_ms);
-    while (offset_ms < wanted_ms) {
-        if (atomic_compare_exchange_weak(&io->expiry_clock.offset_ms, &offset_ms, wanted_ms)) {
-            return;
-        }
+    /* The lease comes first, so that the step is never taken for a jump. */
+    if (atomic_load(&io->expiry_clock.lease_end_ms) != 0) {
+        raise_to(&io->expiry_clock.lease_end_ms, time_ms + CLOCK_LEASE_MS);
     }
+    raise_to(&io->expiry_clock.offset_ms, time_ms - boot_clock_ms(io));
+}
+
+int64_t expiry_clock_cap_at_wall(struct io *io, int64_t time_ms)
+{
+    int64_t wall_ms = io_now_wall_ms(io) - io->expiry_clock.saved.skew_ms;
+
+    return is_in_range(wall_ms) ? MIN(time_ms, wall_ms) : time_ms;
+}
+
+void expiry_clock_recall(struct io *io, int64_t time_ms)
+{
+    bool has_peers = atomic_load(&io->expiry_clock.lease_end_ms) != 0;
+
+    if (has_peers && is_in_range(time_ms)) {
+        raise_to(&io->expiry_clock.estimate_offset_ms, time_ms - boot_clock_ms(io));
+        time_ms = expiry_clock_cap_at_wall(io, time_ms);
+    }
+    expiry_clock_advance(io, time_ms);
 }
 
 void expiry_clock_confirm(struct io *io, int64_t time_ms)
@@ -79,13 +137,14 @@ void expiry_clock_confirm(struct io *io, int64_t time_ms)
     if (!expiry_clock_is_confirmed(io)) {
         expiry_clock_advance(io, time_ms);
         expiry_clock_align(io);
+        atomic_store(&io->expiry_clock.estimate_offset_ms, 0);
         atomic_store(&io->expiry_clock.is_confirmed, true);
     }
 }
 
 bool expiry_clock_is_confirmed(struct io *io)
 {
-    return atomic_load(&io->expiry_clock.is_confirmed);
+    return !has_unnoticed_jump(io) && atomic_load(&io->expiry_clock.is_confirmed);
 }
 
 int64_t expiry_clock_uptime_ms(struct io *io)
@@ -97,9 +156,57 @@ void expiry_clock_align(struct io *io)
 {
     int64_t wall_ms = io_now_wall_ms(io);
 
-    if (wall_ms - expiry_clock_now_ms(io) <= CLOCK_TOLERANCE_MS) {
-        expiry_clock_advance(io, wall_ms);
+    if (is_in_range(wall_ms) && wall_ms - expiry_clock_now_ms(io) <= CLOCK_TOLERANCE_MS) {
+        raise_to(&io->expiry_clock.offset_ms, wall_ms - boot_clock_ms(io));
     }
+}
+
+/* -- The lease -- */
+
+void expiry_clock_renew_lease(struct io *io)
+{
+    if (!MUTANT(clock_believes_jump)) {
+        raise_to(&io->expiry_clock.lease_end_ms, expiry_clock_now_ms(io) + CLOCK_LEASE_MS);
+    }
+}
+
+void expiry_clock_drop_lease(struct io *io)
+{
+    atomic_store(&io->expiry_clock.lease_end_ms, 0);
+}
+
+bool expiry_clock_check_lease(struct io *io)
+{
+    struct expiry_clock *clock = &io->expiry_clock;
+    int64_t offset_ms = atomic_load(&clock->offset_ms);
+    int64_t past_ms = overrun_ms(io, offset_ms);
+    bool is_jump = past_ms > CLOCK_TOLERANCE_MS;
+
+    if (is_jump) {
+        raise_to(&clock->estimate_offset_ms, offset_ms);
+        atomic_store(&clock->jumped_ms, boot_clock_ms(io));
+        atomic_store(&clock->is_confirmed, false);
+    }
+    if (past_ms > 0) {
+        atomic_fetch_sub(&clock->offset_ms, past_ms);
+    }
+    return is_jump;
+}
+
+bool expiry_clock_has_just_jumped(struct io *io, int64_t age_ms_max)
+{
+    if (has_unnoticed_jump(io)) {
+        return true;
+    }
+    int64_t jumped_ms = atomic_load(&io->expiry_clock.jumped_ms);
+    return !atomic_load(&io->expiry_clock.is_confirmed) && jumped_ms != 0 &&
+           boot_clock_ms(io) - jumped_ms <= age_ms_max;
+}
+
+bool expiry_clock_delays_appends(struct io *io)
+{
+    return expiry_clock_has_just_jumped(io, JUMP_WAIT_MS) &&
+           expiry_clock_estimate_ms(io) - expiry_clock_now_ms(io) > JUMP_SHORT_MS;
 }
 
 /* -- The file -- */
@@ -219,8 +326,6 @@ bool expiry_clock_needs_save(struct io *io, int64_t age_ms_max)
 
 enum pyr_err expiry_clock_save(struct io *io, const char *dir, struct pyr_error *reterr)
 {
-    ASSERT(expiry_clock_is_confirmed(io));
-
     const struct io_mirror mirror = {.io = io,
                                      .dir = dir,
                                      .name = EXPIRY_CLOCK_FILE_NAME,
@@ -228,6 +333,9 @@ enum pyr_err expiry_clock_save(struct io *io, const char *dir, struct pyr_error 
     const struct expiry_clock_file current = current_clock_file(io);
     uint8_t file[CLOCK_FILE_BYTES];
 
+    if (!expiry_clock_is_confirmed(io)) {
+        return PYR_OK; /* The clock has jumped since the save was due. */
+    }
     memcpy(file, clock_file_head, sizeof clock_file_head);
     put_le64(file + CLOCK_AT_TIME, (uint64_t)current.time_ms);
     put_le64(file + CLOCK_AT_SKEW, (uint64_t)current.skew_ms);

@@ -4,12 +4,19 @@
  * retention and TTLs use; it does not follow jumps of the wall clock. Every LEADERS message
  * (leaders.h) carries its sender's expiry clock.
  *
- * After a start, a node has only an estimate of that time, until its peers confirm it. The node
- * adopts the time of any peer whose clock is confirmed and ahead of its own. After a restart of the
- * whole cluster there is no such peer. The first nodes that meet then confirm the latest time that
- * a majority of their estimates have reached, so one wrong wall clock cannot cause data to be
- * deleted. They do not wait for the remaining nodes, because moving the clock forward later would
- * make the records written meanwhile look older than they are.
+ * No node moves its clock forward on its own evidence. After a start, and after a jump of its boot
+ * clock as in a suspend, a node has only an estimate of the time, and asks its peers:
+ *
+ * - If a peer has a confirmed clock, the node adopts that time.
+ * - After a restart or a suspend of the whole cluster there is no such peer. The first nodes that
+ *   meet then confirm the latest time that a majority of their estimates have reached. They do not
+ *   wait for the remaining nodes, because moving the clock forward later would make the records
+ *   written meanwhile look older than they are.
+ *
+ * A confirmed clock thus holds only running time and what a majority has agreed to, and a node that
+ * falls behind may adopt it from a single peer. There are two exceptions. A clock that runs fast is
+ * not adopted, and stops until the majority has caught up. And the clock of version 0.4.0 follows
+ * every jump, so it counts only as one vote.
  *
  * Threads: shard 0.
  */
@@ -25,17 +32,15 @@ struct cluster_clock {
     /* The difference between the wall clock and the clock used for retention and TTLs, as last
      * written to the server log. */
     int64_t logged_skew_ms;
-    uint64_t due_ns; /* When to next check whether the wall clock has jumped. */
+    uint64_t due_ns;   /* When to next renew the clock's lease, and check the wall clock. */
+    bool is_confirmed; /* Whether the expiry clock was confirmed at the end of that step. */
 };
 
-/** Process the time in the untrusted LEADERS message @report from @peer. It is the peer's expiry
- * clock, the time used for retention and TTLs. If the peer has confirmed that time and it is ahead
- * of this node's, adopt it. If it is unconfirmed, keep it as the peer's estimate. */
+/** Record the time in the untrusted LEADERS message @report from @peer. */
 void cluster_clock_on_peer(struct broker_shard *broker,
                            struct peer *peer,
                            const struct wire_leaders *report);
 
-/** After a start, this node has only an estimate of the cluster's expiry clock (the time used for
- * retention and TTLs). Confirm that clock once enough nodes have reported their estimates. After
- * that, log any jump of the wall clock. @nodes lists the cluster's nodes, indexed by id. */
+/** Confirm or advance this node's expiry clock as far as the peers' reports allow, renew its lease,
+ * and log any step of the wall clock. @nodes lists the cluster's nodes, indexed by id. */
 void cluster_clock_step(struct broker_shard *broker, const struct cluster_peer *nodes);

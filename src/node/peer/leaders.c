@@ -92,8 +92,9 @@ struct leader_table {
     /* The nodes that Kafka clients see in the list of brokers, as one bit per node id. */
     uint8_t listed_peers[EPOCH_NODES / 8];
     bool has_announced_stop;
-    uint64_t scan_ns;  /* The earliest time to look at all peers again. */
-    uint64_t prune_ns; /* The earliest time to remove obsolete entries. */
+    bool has_announced_clock; /* The peers know that this node's expiry clock is confirmed. */
+    uint64_t scan_ns;         /* The earliest time to look at all peers again. */
+    uint64_t prune_ns;        /* The earliest time to remove obsolete entries. */
 
     /* The number of entries in `rows`, which are the entries for the next LEADERS message (the
      * message that tells peers who leads each partition). Between event loop iterations, these are
@@ -281,14 +282,16 @@ static void rows_send(struct broker_shard *broker, uint32_t index, struct wire_l
 static void send_changes(struct broker_shard *broker)
 {
     struct leader_table *table = broker->leaders;
-    bool has_changes =
-        table->row_count > 0 || table->has_announced_stop != leaders_announces_stop(broker);
+    bool has_changes = table->row_count > 0 ||
+                       table->has_announced_stop != leaders_announces_stop(broker) ||
+                       table->has_announced_clock != broker->clock.is_confirmed;
 
     for (uint32_t index = 0; has_changes && index < broker->peer_count; index++) {
         rows_send(broker, index, (struct wire_leaders){0});
     }
     table->row_count = 0;
     table->has_announced_stop = leaders_announces_stop(broker);
+    table->has_announced_clock = broker->clock.is_confirmed;
 }
 
 static void send_page(struct broker_shard *broker, uint32_t index)
@@ -505,6 +508,14 @@ bool leaders_step(struct broker_shard *broker)
         entries_sweep(broker, (struct node_id){0}, 0);
     }
     return has_more;
+}
+
+void leaders_request_lists(struct broker_shard *broker)
+{
+    for (uint32_t index = 0; index < broker->peer_count; index++) {
+        broker->leaders->links[index].request_ns = broker->now_ns;
+    }
+    broker->leaders->scan_ns = 0;
 }
 
 bool leaders_open(struct broker_shard *broker)

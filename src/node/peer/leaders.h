@@ -130,6 +130,9 @@ uint32_t hosted_live_voters(const struct hosted_partition *hosted);
 /** Return how many voters of @hosted are up, including this node if it is a voter. */
 int32_t hosted_live_voter_count(const struct hosted_partition *hosted);
 
+/** Ask every peer for a full list, which also has its current time. */
+void leaders_request_lists(struct broker_shard *broker);
+
 /** Return whether this node is announcing its shutdown to its peers, so that they remove it from
  * the list of brokers that Kafka clients see. */
 bool leaders_announces_stop(const struct broker_shard *broker);

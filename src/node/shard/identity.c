@@ -9,6 +9,7 @@
 #include "base/assert.h"
 #include "base/checksum.h"
 #include "base/endian.h"
+#include "io/expiry_clock.h"
 #include "io/mirror.h"
 #include "partition/datadir/ballast.h"
 #include "segment/file_write.h"
@@ -232,6 +233,9 @@ enum pyr_err identity_start(struct dir *dir,
     TRY(err);
     dir->is_node = true;
     dir->is_only_node = !identity.has_peers && nodes <= 1 && lacks_peers_file(dir);
+    if (!dir->is_only_node) {
+        expiry_clock_renew_lease(dir->io);
+    }
     *ret_identity = identity;
     return PYR_OK;
 }

@@ -20,9 +20,10 @@ struct peer {
     /* The latest version of this node's list of the cluster's nodes that the peer has acknowledged;
      * see controller/node_list.h. */
     uint64_t node_list_version;
-    /* The peer's unconfirmed estimate of the expiry clock (peer/cluster_clock.h), minus this node's
-     * monotonic clock; 0 if the peer has reported no such estimate. */
+    /* The time that the peer last reported (peer/cluster_clock.h), minus this node's monotonic
+     * clock; 0 if there is no report. */
     int64_t clock_offset_ms;
+    bool is_clock_confirmed; /* That time is the peer's expiry clock, and not an estimate. */
     /* The memory figures that the peer has reported; zeros if unknown. Only shard 0 has them; see
      * peer/peer_memory.h. */
     struct budget_peers memory;

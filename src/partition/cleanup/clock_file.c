@@ -20,7 +20,7 @@ void shard_clock_start(struct shard *shard)
     bool has_peers = shard->dir->is_node && !shard->dir->is_only_node;
 
     for (const struct partition *at = shard->partitions; at; at = at->next) {
-        expiry_clock_advance(io, at->clock.newest_ms);
+        expiry_clock_recall(io, at->clock.newest_ms);
     }
     if (shard->options.accepts_clock_step) {
         expiry_clock_confirm(io, io_now_wall_ms(io));

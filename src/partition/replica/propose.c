@@ -20,6 +20,7 @@
  */
 #include <inttypes.h>
 
+#include "io/expiry_clock.h"
 #include "partition/log/internal.h"
 #include "partition/replica/internal.h"
 #include "quorum/commit.h"
@@ -57,6 +58,12 @@ enum pyr_err replica_reserve(struct replica *replica,
      * replaced by a control batch, so reserve at least enough for one. */
     bytes = MAX(bytes, CONTROL_BATCH_BYTES_MAX);
     TRY(propose_check(replica, reterr));
+    if (expiry_clock_delays_appends(replica->partition->shard->io)) {
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "log '%s': the clock of this node has jumped, and the node is waiting for "
+                       "the other nodes to confirm the time; retry",
+                       replica->partition->name);
+    }
     TRY(partition_reserve(replica->partition, bytes, ret_space, reterr));
     replica->has_reserved = true;
     return PYR_OK;

@@ -88,7 +88,7 @@ static void reboot_after(int64_t ms)
     power_on();
 }
 
-static void site_open(int32_t nodes, int64_t clock_error_ms)
+static void site_create(int32_t nodes)
 {
     const struct cluster_sim_options options = {.nodes = nodes,
                                                 .seed = 1,
@@ -99,6 +99,11 @@ static void site_open(int32_t nodes, int64_t clock_error_ms)
     site.nodes = nodes;
     site.request = 0;
     site.expired_group_count = 0;
+}
+
+static void site_open(int32_t nodes, int64_t clock_error_ms)
+{
+    site_create(nodes);
     step_clocks(clock_error_ms);
     power_on();
 }
@@ -469,6 +474,95 @@ TEST(expiry_clock, outvotes_any_node_that_boots_in_the_future)
         cluster_sim_step_clock(site.cluster, wrong, YEAR_MS);
         power_on();
         check_clocks_near(before_ms + DAY_MS);
+    }
+    cluster_sim_destroy(site.cluster);
+}
+
+/* CLK-2. Each node leads some of the topics, and one is the controller. */
+TEST(expiry_clock, outvotes_any_node_that_resumes_in_the_future)
+{
+    site_open(3, 0);
+    create_everything();
+    int64_t before_ms = expiry_clock_now_ms(io_on(0));
+    for (int32_t wrong = 0; wrong < site.nodes; wrong++) {
+        cluster_sim_suspend(site.cluster, wrong, YEAR_MS * NS_PER_MS);
+        produce_to("events");
+        CHECK_TEXT(survivors(), EVERYTHING);
+        check_clocks_near(before_ms);
+    }
+    check_lives_for_a_week(reboot_after);
+}
+
+/* CLK-2 */
+TEST(expiry_clock, ignores_a_node_that_resumes_in_the_future_alone)
+{
+    site_open(3, 0);
+    create_everything();
+    int32_t wrong = node_of(leader_of("events"));
+    cluster_sim_crash(site.cluster, (wrong + 1) % 3);
+    cluster_sim_crash(site.cluster, (wrong + 2) % 3);
+    cluster_sim_suspend(site.cluster, wrong, YEAR_MS * NS_PER_MS);
+    run_seconds(20);
+    cluster_sim_start(site.cluster, (wrong + 1) % 3);
+    run_seconds(5);
+    cluster_sim_start(site.cluster, (wrong + 2) % 3);
+    run_seconds(5);
+    check_lives_for_a_week(suspend_all);
+}
+
+TEST(expiry_clock, keeps_a_record_that_arrives_before_the_others_resume)
+{
+    site_open(3, 0);
+    create_topic("events", (struct sim_settings){.retention_ms = WEEK_MS});
+    run_seconds(3);
+    for (int32_t number = 0; number < site.nodes; number++) {
+        cluster_sim_suspend(site.cluster, number, YEAR_MS * NS_PER_MS);
+    }
+    CHECK(expiry_clock_delays_appends(io_on(0)));
+    produce_to("events");
+    run_seconds(12);
+    CHECK_INT(leader_of("events")->partition->record_start.value, 0);
+    suspend_all(8 * DAY_MS);
+    run_seconds(12);
+    CHECK_INT(leader_of("events")->partition->record_start.value, 1);
+    cluster_sim_destroy(site.cluster);
+}
+
+TEST(expiry_clock, holds_back_a_clock_that_runs_fast)
+{
+    site_open(3, 0);
+    int64_t end_ms = expiry_clock_now_ms(io_on(0)) + 300 * (int64_t)MS_PER_S;
+    for (int second = 0; second < 300; second++) {
+        cluster_sim_suspend(site.cluster, 0, NS_PER_S / 2);
+        run_seconds(1);
+    }
+    CHECK_INT((expiry_clock_now_ms(io_on(0)) - end_ms) / (2 * CLOCK_LEASE_MS), 0);
+    CHECK_INT((expiry_clock_now_ms(io_on(1)) - end_ms) / CLOCK_TOLERANCE_MS, 0);
+    cluster_sim_destroy(site.cluster);
+}
+
+TEST(expiry_clock, counts_a_node_of_0_4_0_as_one_vote)
+{
+    site_create(3);
+    cluster_sim_set_version(site.cluster, 0, 11);
+    power_on();
+    create_everything();
+    int64_t before_ms = expiry_clock_now_ms(io_on(1));
+    suspend_all(DAY_MS);
+    check_clocks_near(before_ms + DAY_MS);
+    /* That version confirms every jump of its own clock, and records it in the logs it leads. */
+    expiry_clock_advance(io_on(0), before_ms + YEAR_MS);
+    run_seconds(30);
+    for (int32_t number = 1; number < site.nodes; number++) {
+        CHECK_INT((expiry_clock_now_ms(io_on(number)) - before_ms) / HOUR_MS, 24);
+        cluster_sim_crash(site.cluster, number);
+        cluster_sim_cut(site.cluster, 1, 2, true);
+        cluster_sim_start(site.cluster, number);
+        run_seconds(5);
+        cluster_sim_cut(site.cluster, 1, 2, false);
+        run_seconds(20);
+        CHECK(expiry_clock_is_confirmed(io_on(number)));
+        CHECK_INT((expiry_clock_now_ms(io_on(number)) - before_ms) / HOUR_MS, 24);
     }
     cluster_sim_destroy(site.cluster);
 }

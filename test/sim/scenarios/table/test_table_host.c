@@ -8,6 +8,7 @@
 #include <stdio.h>
 
 #include "base/time_units.h"
+#include "io/expiry_clock.h"
 #include "lib/case.h"
 #include "sim/scenarios/table/table_fixture.h"
 
@@ -319,7 +320,8 @@ TEST(table_host, scan_resumes_among_expired_keys)
     }
     /* The keys expire only on a follower, so nothing deletes them. */
     int32_t follower = (world.leader + 1) % NODES;
-    cluster_sim_suspend(world.cluster, follower, 7200 * NS_PER_S);
+    struct io *io = cluster_sim_broker(world.cluster, follower, 0)->io;
+    expiry_clock_advance(io, expiry_clock_now_ms(io) + 7200000);
     int pages = 0;
     for (int kind = 0; kind < 4; kind++) {
         const struct wire_table_scan args = {.index = ask_text(kind < 2 ? "" : "v"),
