@@ -7,7 +7,7 @@ foreach name : ['confluent_python', 'kafkajs']
   test(name, python, args: files(name + '.py'), env: in_memory, suite: ['clients', 'interop'], kwargs: interop_test)
 endforeach
 
-foreach name : ['iceberg', 'librdkafka_noautocreate', 'otlp', 'sentry']
+foreach name : ['iceberg', 'librdkafka_noautocreate', 'otlp', 'rskafka', 'sentry']
   test(name, python, args: files(name + '.py'), suite: 'interop', kwargs: interop_test)
 endforeach
 test('message_layouts', python, args: [files('message_layouts.py'), kafka_pages], suite: 'interop', kwargs: interop_test)

@@ -1,0 +1,57 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Run the integration tests of rskafka, a client in Rust.
+
+The client looks up a partition's leader as soon as it has created the topic, and compares the answers of two brokers.
+"""
+
+import re
+import shutil
+from pathlib import Path
+
+import interop
+
+VERSION = "0.6.0"
+# The remaining program, produce_consume, compares rskafka with two other clients, and needs these crates to build them.
+PROGRAMS = ["client", "consumer", "producer"]
+UNUSED_CRATES = ["criterion", "j4rs", "proptest", "proptest-derive", "rdkafka"]
+SECONDS_MAX = 300
+
+
+def build(directory):
+    env = {"CARGO_PROFILE_TEST_DEBUG": "false"}
+    (directory / "src").mkdir()
+    (directory / "src" / "lib.rs").touch()
+    (directory / "Cargo.toml").write_text(f'[package]\nname = "fetch"\nedition = "2021"\n[dependencies]\nrskafka = "={VERSION}"\n')
+    interop.run("cargo", "vendor", cwd=directory)
+    source = directory / "vendor" / "rskafka"
+    (source / "rust-toolchain.toml").unlink()
+    manifest = (source / "Cargo.toml").read_text()
+    for crate in UNUSED_CRATES:
+        manifest = re.sub(rf"^\[dev-dependencies\.{crate}\]\n(.+\n)+", "", manifest, flags=re.M)
+    (source / "Cargo.toml").write_text(manifest + "\n[workspace]\n")
+    interop.run("cargo", "update", "rsasl", cwd=source)  # The locked version does not compile with Rust 1.95.
+    selection = [f"--test={program}" for program in PROGRAMS]
+    output = interop.run("cargo", "test", "--no-run", *selection, cwd=source, env=env, seconds_max=3600)
+    for program, path in re.findall(r"Executable tests/(\w+)\.rs \((.+)\)", output):
+        shutil.copy(source / Path(path), directory / program)
+    shutil.rmtree(directory / "vendor")
+
+
+def install():
+    return interop.cached(f"rskafka-{VERSION}", build)
+
+
+def run(target, report):
+    directory = install()
+    env = {"TEST_INTEGRATION": "1", "TEST_BROKER_IMPL": "kafka", "KAFKA_CONNECT": target.bootstrap}
+    for program in PROGRAMS:
+        names = re.findall(r"^(\S+): test$", interop.run(directory / program, "--list"), re.M)
+        for name in report.without_exceptions("rskafka", names):
+            with report.case(name):
+                output = interop.run(directory / program, "--exact", name, env=env, seconds_max=SECONDS_MAX)
+                assert "1 passed" in output, output
+
+
+if __name__ == "__main__":
+    interop.main(run, install, settings={"kafka.auto_create_topics": False})  # As in the crate's own CI.
