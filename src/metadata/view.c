@@ -126,6 +126,18 @@ struct view_leader view_leader(const struct view_partition *partition)
                                 .in_sync = (uint32_t)(word >> IN_SYNC_SHIFT)};
 }
 
+bool view_is_electing(const struct metadata_view *view, const struct view_partition *partition)
+{
+    int alive = 0;
+
+    for (int index = 0; index < partition->replica_count; index++) {
+        if (view_node_is_alive(view, partition->replicas[index])) {
+            alive++;
+        }
+    }
+    return view_leader(partition).node.value == 0 && 2 * alive > partition->replica_count;
+}
+
 uint32_t view_group_config_after(const struct metadata_view *view, struct bytes group)
 {
     uint32_t low = 0;
@@ -397,6 +409,8 @@ static const struct view_topic *topic_build(struct draft *draft,
         copied = old->topic.partition_count;
         memcpy(topic->partitions, old->partitions, (size_t)copied * sizeof *old->partitions);
     }
+    bool has_grown = !old || copied < record->partition_count;
+    topic->grown_ns = has_grown ? io_now_mono_ns(draft->source->io) : old->grown_ns;
     for (int32_t number = copied; number < record->partition_count; number++) {
         partition_load(draft, topic, number);
     }

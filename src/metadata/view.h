@@ -55,6 +55,7 @@ struct view_topic {
     /* The topic took its round_floor from a deleted topic of the same name, and started empty. So
      * only that topic or its predecessors can have had a leader epoch up to the floor. */
     bool starts_above_floor;
+    uint64_t grown_ns; /* When this node learned of the topic's newest partitions. */
 };
 
 /* What this node knows about the leader of a partition. */
@@ -166,6 +167,9 @@ static inline const char *view_kafka_address(const struct metadata_view *view,
 
 /** Return whether @id is this node or a node that it has recently heard from. */
 bool view_node_is_alive(const struct metadata_view *view, struct node_id id);
+
+/** Return whether @partition lacks a leader, although enough of its nodes are up to elect one. */
+bool view_is_electing(const struct metadata_view *view, const struct view_partition *partition);
 
 /** Return whether @id is this node, or a node that Kafka clients are told about. That includes a
  * node that has been silent for some seconds, but not one that is stopping. */

@@ -9,6 +9,9 @@
 /* How long a request waits for this node's metadata to become current. */
 #define KAFKA_METADATA_WAIT_MS 1000
 
+/* How long a listing of new partitions waits for their first leaders. */
+#define KAFKA_FIRST_LEADER_WAIT_MS 2000
+
 /* How many topics one Metadata request may create, and how long it waits for their leaders. */
 #define KAFKA_AUTO_CREATE_TOPICS_MAX 100
 #define KAFKA_AUTO_CREATE_MS         5000

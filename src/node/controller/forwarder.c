@@ -147,19 +147,6 @@ static void give_up(struct broker_shard *broker, struct op *op, const char *mess
 
 /* -- Waiting -- */
 
-/* Return whether @partition lacks a leader, although enough of its nodes are up to elect one. */
-static bool is_electing(const struct metadata_view *view, const struct view_partition *partition)
-{
-    int alive = 0;
-
-    for (int index = 0; index < partition->replica_count; index++) {
-        if (view_node_is_alive(view, partition->replicas[index])) {
-            alive++;
-        }
-    }
-    return view_leader(partition).node.value == 0 && 2 * alive > partition->replica_count;
-}
-
 /* Return whether the response to @topic, a request that creates a topic or adds partitions, must be
  * held back until the new partitions have leaders. The wait ends after three quarters of the
  * request's timeout, so that the client still gets the controller's result before it times out. */
@@ -176,7 +163,7 @@ static bool awaits_leaders(struct broker_shard *broker, struct topic_op *topic)
     }
     const struct view_topic *found = view_topic_by_name(view, topic->args.name);
     const struct view_partition *partition = view_partition(found, topic->led_count);
-    while (partition && !is_electing(view, partition)) {
+    while (partition && !view_is_electing(view, partition)) {
         partition = view_partition(found, ++topic->led_count);
     }
     return partition != NULL;

@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/time_units.h"
 #include "group/offsets.h"
 #include "kv/entry.h"
 #include "metadata/topics.h"
@@ -420,6 +421,48 @@ static bool has_leaders(const struct view_topic *topic)
     return topic && number == topic->topic.partition_count;
 }
 
+/* Return whether @topic, which may be NULL, has new partitions that are still electing a leader. */
+static bool lacks_first_leader(struct kafka_call *call,
+                               const struct metadata_view *view,
+                               const struct view_topic *topic)
+{
+    if (!topic || !view->is_current) {
+        return false;
+    }
+    uint64_t now_ns = io_now_mono_ns(broker_node_of(call->broker)->dir->io);
+    bool is_new = now_ns < topic->grown_ns + (KAFKA_FIRST_LEADER_WAIT_MS * NS_PER_MS);
+    if (!is_new || kafka_remaining_ms(call, KAFKA_FIRST_LEADER_WAIT_MS) == 0 ||
+        !kafka_may(call, OP_METADATA, topic->name)) {
+        return false;
+    }
+    for (int32_t number = topic->topic.partition_count - 1; number >= 0; number--) {
+        if (view_is_electing(view, &topic->partitions[number])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Kafka names a partition's leader when it creates the partition, so clients do not expect a new
+ * topic without one. Here the replicas elect it, and each node learns the result at its own
+ * time. */
+static bool awaits_first_leaders(struct kafka_call *call)
+{
+    const struct metadata_view *view = service_metadata(call->broker);
+    const struct lookup *lookup = call->state;
+    uint32_t count = lookup->is_all ? view->topic_count : lookup->topic_count;
+
+    for (uint32_t index = 0; index < count; index++) {
+        const struct view_topic *topic = lookup->is_all
+                                             ? view->topics[index]
+                                             : view_topic_by_name(view, lookup->topics[index].name);
+        if (lacks_first_leader(call, view, topic)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Some clients do not retry LEADER_NOT_AVAILABLE, so wait until the new topics accept writes. */
 static void await_leaders(struct kafka_call *call)
 {
@@ -433,6 +476,10 @@ static void await_leaders(struct kafka_call *call)
             kafka_sleep(call, CREATION_POLL_MS, await_leaders);
             return;
         }
+    }
+    if (awaits_first_leaders(call)) {
+        kafka_sleep(call, CREATION_POLL_MS, await_leaders);
+        return;
     }
     kafka_run_large(call, respond);
 }
@@ -689,6 +736,16 @@ static void describe_page(struct kafka_call *call)
 
 static void describe_page_in_turn(struct kafka_call *call)
 {
+    const struct kafka_describe_topic_partitions_request *request =
+        &call->request.describe_topic_partitions;
+    const struct metadata_view *view = service_metadata(call->broker);
+
+    for (uint32_t index = 0; index < request->topics_count; index++) {
+        if (lacks_first_leader(call, view, view_topic_by_name(view, request->topics[index].name))) {
+            kafka_sleep(call, CREATION_POLL_MS, describe_page_in_turn);
+            return;
+        }
+    }
     kafka_run_large(call, describe_page);
 }
 

@@ -134,6 +134,26 @@ TEST(kafka_metadata, shows_a_topic_that_another_node_has_just_created)
     cluster_sim_destroy(cluster);
 }
 
+/* Only the node that takes the request for a topic waits until it has learned of the leaders. */
+TEST(kafka_metadata, never_lists_a_new_topic_without_its_leader)
+{
+    struct cluster_sim *cluster = cluster_sim_bootstrap(NODES, 1);
+
+    for (int32_t number = 0; number < 2 * NODES; number++) {
+        const char name[] = {(char)('a' + number), 0};
+        const int32_t asked = number % NODES;
+        /* This returns as soon as the controller has committed the topic. */
+        CHECK_INT(ask_create(cluster, NODES, name, (uint8_t)(1 + number)), PYR_OK);
+        if (number < NODES) {
+            CHECK(ask_for(cluster, asked, name, false).topics[0].leader > 0);
+        } else {
+            const struct kafka_metadata_request all = {0};
+            CHECK(ask(cluster, asked, VERSION, all).topics[number].leader > 0);
+        }
+    }
+    cluster_sim_destroy(cluster);
+}
+
 TEST(kafka_metadata, creates_a_topic_on_any_node_and_waits_for_its_leader)
 {
     struct cluster_sim *cluster = cluster_sim_bootstrap(NODES, 1);
