@@ -265,6 +265,11 @@ static enum pyr_err append_marker(struct replica *replica,
     struct replica_proposal proposal;
 
     TRY(replica_check_serving(replica, reterr));
+    if (replica_state_is_provisional(replica)) { /* LOS-5 */
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "log '%s' cannot end a transaction until its damage is examined; retry",
+                       partition->name);
+    }
     bool is_own_abort = marker.number == 0 && !marker.is_commit;
     if (!is_own_abort || !loss_is_accepted(replica)) {
         TRY(loss_check_producer(replica, marker.producer_id, reterr));

@@ -724,6 +724,10 @@ enum pyr_err install_apply(struct replica *replica, struct pyr_error *reterr)
     if (install->is_repair) {
         replica->counts.repair_installs++;
     }
+    if (install->is_repair && replica->snapshot_offset < manifest->end.offset) {
+        replica->forgoes_snapshot = true;
+        replica->has_closed_gap = true;
+    }
     repair_on_install(replica, manifest->end.offset);
     if (install->has_gaps) {
         replica_check_log(replica);
@@ -740,9 +744,15 @@ static bool repair_may_commit(struct replica_install *install)
     struct replica *replica = install->replica;
     int64_t end = install->files.manifest.end.offset;
 
-    bool has_snapshot = replica->state.is_known ? replica_snapshot_covers(replica, end)
-                                                : replica->snapshot_offset >= end; /* CMP-4 */
-    return has_snapshot && replica->partition->shard->checkpoint.count >= install->checkpoints;
+    if (replica->partition->shard->checkpoint.count < install->checkpoints) {
+        return false;
+    }
+    /* The damage can keep the state from being built or saved (LOS-3, LOS-5). Waiting for a
+     * snapshot would then never end, so the state is built from the copy instead. */
+    if (!replica->state.is_known) {
+        return replica->snapshot_offset >= end || replica->state_failure == PYR_ERR_CORRUPT;
+    }
+    return !replica_may_snapshot(replica) || replica_snapshot_covers(replica, end); /* CMP-4 */
 }
 
 /* Return whether the log still needs the segments that @install is copying. */

@@ -119,6 +119,9 @@ struct replica_turn {
  * corruption is left. */
 enum log_check { LOG_CHECK_NONE, LOG_CHECK_WANTED, LOG_CHECK_STARTED };
 
+/* Whether the replica has checked that no peer has any batch in its gaps; see damage_queue.c. */
+enum gap_check { GAPS_CONFIRMED, GAPS_UNCONFIRMED, GAPS_CONFIRMING };
+
 /* A replica repairs one corrupt offset at a time, and marks the other corrupt segments for later.
  * This struct summarizes those marks; see damage_queue.c. */
 struct damage_queue {
@@ -126,6 +129,7 @@ struct damage_queue {
      * repair is running. */
     bool has_marks;
     enum log_check check;
+    enum gap_check gaps;
     uint32_t gap_segment_count;
 };
 
@@ -221,9 +225,9 @@ struct replica {
     bool is_config_unknown;
     /* The corruption that made the configuration unreadable is in the snapshot, not in the log. */
     bool lacks_snapshot;
-    /* This replica has asked for a snapshot to replace its lost state, and every peer has responded
-     * that it has none. */
-    bool peers_lack_state;
+    /* No snapshot of the removed batches is available, here or from a peer. The state is then built
+     * from what is left of the log. */
+    bool forgoes_snapshot;
     /* End offset of the last placeholder batch for lost records that has been reported as
      * corruption (lost_batch.h). */
     int64_t reported_gap_end;
@@ -864,7 +868,7 @@ void loss_free(struct replica *replica);
 /* -- snapshot.c -- */
 
 /** Return the first offset from which the log can be replayed: no batch from there on has been
- * deleted or compacted. */
+ * deleted or compacted. A replica that has to forgo a snapshot replays compacted batches too. */
 int64_t replica_replay_start(const struct replica *replica);
 
 /** Return whether the saved snapshot of the replica's state covers the log up to @offset. If not,
@@ -882,6 +886,10 @@ bool replica_state_build(struct replica *replica);
 
 /** Cancel a replica_state_build() that is in progress, if any. Waits for its current disk read. */
 void replica_state_cancel_build(struct replica *replica);
+
+/** Return whether the state of @replica was built around batches that may yet be repaired, so that
+ * it may lack a whole transaction (LOS-5). */
+bool replica_state_is_provisional(const struct replica *replica);
 
 /** Return whether the state of @replica is certain enough to be saved or sent to a peer (LOS-3). */
 bool replica_may_snapshot(const struct replica *replica);

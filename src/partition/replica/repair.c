@@ -182,7 +182,7 @@ void repair_leave_damage(struct replica *replica, int64_t offset)
         marks->needs_check = false;
         damage_queue_add_gap(replica, offset);
     }
-    if (marks && !replica->is_config_unknown) {
+    if (marks && replica->damage_queue.gaps == GAPS_CONFIRMED) {
         loss_on_damage(replica, offset);
     } else {
         damage_queue_next(replica);

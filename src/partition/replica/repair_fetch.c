@@ -173,16 +173,17 @@ static bool accept_peer_snapshot(struct replica *replica, struct bytes payload)
     return true;
 }
 
-/* Call when no peer has a snapshot. If log files were lost, rebuild the state without them. */
+/* Call when no peer has a snapshot. If the snapshot or log files were lost, rebuild the state
+ * without them. */
 static void repair_forgo_snapshot(struct replica *replica)
 {
     const struct replica_repair *repair = replica->repair;
 
     if (segment_is_reconstructed(&repair->view.info)) {
-        replica->peers_lack_state = true;
+        replica->forgoes_snapshot = true;
         repair_leave_damage(replica, repair->offset);
-    } else if (replica->lacks_snapshot && replica->partition->has_lost_dir) {
-        replica->peers_lack_state = true;
+    } else if (replica->lacks_snapshot) {
+        replica->forgoes_snapshot = true;
         repair_release_buffers(replica);
         damage_queue_postpone(replica);
     }

@@ -67,6 +67,9 @@ int64_t replica_replay_start(const struct replica *replica)
 {
     const struct partition *partition = replica->partition;
 
+    if (replica->forgoes_snapshot) {
+        return partition->offset_start;
+    }
     return MAX(segment_compacted_end(partition->segments), partition->offset_start);
 }
 
@@ -121,10 +124,9 @@ static bool has_lost_beginning(const struct replica *replica)
     const struct digest_entry first =
         segment_log_boundary(partition->segments, partition->offset_start);
 
-    bool has_no_other_source =
-        segment_log_is_only_copy(partition->segments) || replica->peers_lack_state;
     bool is_start_lost = partition->has_lost_dir || (first.kind & DIGEST_ENTRY_LOST);
-    return has_no_other_source && is_start_lost;
+    return replica->forgoes_snapshot ||
+           (segment_log_is_only_copy(partition->segments) && is_start_lost);
 }
 
 /* Initialize the replica's state at the log start offset without a snapshot. The effects of the
@@ -159,7 +161,7 @@ static enum pyr_err snapshot_load(struct replica *replica, struct bytes data)
     }
     if (err == PYR_OK && replica->state.conditions.offset_end < replica_replay_start(replica)) {
         /* Batches that follow the snapshot have been deleted or compacted, so they cannot be
-         * replayed. That happens only if the snapshot file was copied by hand (STR-2, CMP-4). */
+         * replayed. That takes a file copied by hand, or a repair without a snapshot (CMP-4). */
         partition_state_clear(&replica->state);
         err = PYR_ERR_CORRUPT;
     }
@@ -436,10 +438,28 @@ static bool has_reached_snapshot(const struct replica *replica)
 
 /* -- Saving -- */
 
+/* Return whether the replica's state is out of date because its rebuild skipped corrupt batches,
+ * and those have since been repaired or removed. */
+static bool has_outlived_gap(const struct replica *replica)
+{
+    return replica->state.producers.gap_end > 0 && replica->has_closed_gap;
+}
+
+bool replica_state_is_provisional(const struct replica *replica)
+{
+    bool has_unconfirmed_gap = replica->state.producers.gap_end > 0 &&
+                               replica->damage_queue.gaps != GAPS_CONFIRMED &&
+                               !MUTANT(unconfirmed_gap_is_trusted);
+    return has_unconfirmed_gap || has_outlived_gap(replica);
+}
+
 bool replica_may_snapshot(const struct replica *replica)
 {
-    return replica->state.is_known && (!producers_may_lack_markers(&replica->state.producers) ||
-                                       MUTANT(snapshot_of_unknown_outcome));
+    if (!replica->state.is_known || replica_state_is_provisional(replica)) { /* LOS-5 */
+        return false;
+    }
+    return !producers_may_lack_markers(&replica->state.producers) ||
+           MUTANT(snapshot_of_unknown_outcome);
 }
 
 uint8_t *replica_snapshot_encode(const struct replica *replica, bool is_for_peer, size_t *ret_count)
@@ -591,13 +611,6 @@ static uint64_t save_bytes(const struct replica *replica)
     return bytes > 0 ? bytes : MAX(STATE_SAVE_BYTES, producer_count * STATE_SAVE_PRODUCER_BYTES);
 }
 
-/* Return whether the replica's state is out of date because its rebuild skipped corrupt batches,
- * and those have since been repaired or removed. */
-static bool has_outlived_gap(const struct replica *replica)
-{
-    return replica->state.producers.gap_end > 0 && replica->has_closed_gap;
-}
-
 uint64_t replica_state_due_ns(const struct replica *replica)
 {
     ASSERT(replica->failure.code == PYR_OK);
@@ -618,6 +631,10 @@ static void save_collect(struct replica *replica)
     }
     if (save->err == PYR_OK) {
         replica->snapshot_offset = MAX(replica->snapshot_offset, save->offset);
+    }
+    if (save->err == PYR_OK &&
+        save->offset >= segment_compacted_end(replica->partition->segments)) {
+        replica->forgoes_snapshot = false;
     }
     if (save->is_lost && replica->snapshot_offset > 0) {
         replica->state.bytes_since_snapshot = INT64_MAX; /* Save a new snapshot at once. */

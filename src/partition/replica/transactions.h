@@ -13,8 +13,8 @@
  * transaction with a batch below that offset has a committed marker. The offset lies between the
  * log start and the commit offset, and changes only when they do. Takes constant time.
  *
- * Returns false while the offset is unknown: the producer state is being loaded, or it cannot be
- * rolled back to the commit offset, as may happen just after a restart.
+ * Returns false while the offset is unknown: the producer state is being loaded, it awaits a
+ * repair, or it cannot be rolled back to the commit offset, as may happen just after a restart.
  */
 MUST_CHECK bool replica_stable_offset(const struct replica *replica,
                                       struct offset_pair *ret_stable);

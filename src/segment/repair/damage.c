@@ -31,6 +31,16 @@ void segment_damage_check_all(struct segment_log *log)
     }
 }
 
+void segment_damage_check_gaps(struct segment_log *log)
+{
+    for (size_t index = 0; index < log->count; index++) {
+        struct segment_damage *damage = &log->rows[index]->damage;
+        if (damage->has_gaps) {
+            damage->needs_check = true;
+        }
+    }
+}
+
 static void summarize_gaps(struct segment_damage_summary *sum, const struct segment_damage *damage)
 {
     if (sum->gap_segment_count++ == 0) {

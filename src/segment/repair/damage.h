@@ -52,5 +52,8 @@ bool segment_damage_has_gaps(struct segment_log *log, int64_t offset);
 /** Mark for a check each segment of @log that is not known to have lost records. */
 void segment_damage_check_all(struct segment_log *log);
 
+/** Mark for a check each segment of @log that has gaps. */
+void segment_damage_check_gaps(struct segment_log *log);
+
 /** Sum up the marks of @log. This visits every segment. */
 struct segment_damage_summary segment_damage_summarize(const struct segment_log *log);

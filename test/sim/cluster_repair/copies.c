@@ -346,11 +346,7 @@ static void audit_file(struct run *run, int32_t number, const char *path)
 void copies_audit(struct run *run)
 {
     char path[PATH_BYTES_MAX];
-    bool is_damaged_everywhere[SIM_TXN_LOGS];
 
-    for (enum sim_txn_log log = 0; log < SIM_TXN_LOGS; log++) {
-        is_damaged_everywhere[log] = copies_count_damaged_nodes(run, log) == run->nodes;
-    }
     for (struct run_record *record = run->records; record < run->records + run->record_count;
          record++) {
         record->copies.in_segment = record->copies.in_wal = 0;
@@ -369,8 +365,6 @@ void copies_audit(struct run *run)
          record++) {
         struct run_txn *txn = record->txn;
         record->copies.may_be_lost |= !has_copy(run, record->log, &record->copies);
-        record->copies.was_in_gap |= is_damaged_everywhere[record->log] &&
-                                     wounded_nodes(run, record->log, record->copies.raw) != 0;
         txn->marker.may_be_lost |= txn->producer >= 0 && !has_copy(run, record->log, &txn->marker);
     }
 }

@@ -30,7 +30,6 @@ struct copies {
     uint32_t in_wal;
     uint32_t wal_damaged; /* The nodes whose WAL may no longer supply it. */
     bool may_be_lost;     /* At some time in this episode, no intact copy existed. */
-    bool was_in_gap;      /* A segment was damaged there while no replica had an intact log. */
 };
 
 enum outcome { OUTCOME_OPEN, OUTCOME_UNKNOWN, OUTCOME_COMMITTED };
@@ -251,9 +250,6 @@ void oracle_on_accept(struct run *run, enum sim_txn_log log, int64_t first, int6
 
 /** Call this if the cluster does not recover. The first problem is in @log, or is SIM_TXN_LOGS. */
 void defects_check_stall(struct run *run, enum sim_txn_log log);
-
-/** Call this if the aborted @record was served. */
-void defects_check_aborted_record(struct run *run, const struct run_record *record);
 
 /* -- operator.c -- */
 

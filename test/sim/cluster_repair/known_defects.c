@@ -71,10 +71,3 @@ void defects_check_stall(struct run *run, enum sim_txn_log log)
         check_replicas(run, log);
     }
 }
-
-void defects_check_aborted_record(struct run *run, const struct run_record *record)
-{
-    if (run->nodes > 1 && record->copies.was_in_gap) {
-        end_at_defect(run, "the producer state was built around a gap that was filled later");
-    }
-}

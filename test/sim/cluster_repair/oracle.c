@@ -45,7 +45,6 @@ static struct run_record *check_served(struct run *run,
         reject(run, record, "a record has changed");
     }
     if (record->txn->outcome == OUTCOME_OPEN) {
-        defects_check_aborted_record(run, record);
         reject(run, record, "an aborted or uncommitted record is served");
     }
     record->txn->outcome = OUTCOME_COMMITTED;
