@@ -177,6 +177,12 @@ static bool visit_compacted(struct scan *scan, const struct batch_header *header
     }
     const struct world_batch *known =
         history_find(&scan->world->logs[replica->log], header->base_offset);
+    bool marks_segment_end = known && header->record_count == 0 && known->epoch == header->epoch &&
+                             known->offset_end == batch_offset_end(header) &&
+                             known->offset_end == header->base_offset + 1;
+    if (marks_segment_end) {
+        return true;
+    }
     bool is_original = batch_is_control(header) || !scan->world->tables;
     if (!known || known->offset != header->base_offset || known->offset < scan->offset_next ||
         known->offset_end != batch_offset_end(header) || known->epoch != header->epoch ||
