@@ -270,6 +270,19 @@ static void report_lost_end(struct hosted_partition *hosted)
     health_warn(broker, "wal_lost", cause, broker->now_ns + WAL_LOST_WARNING_NS);
 }
 
+static void report_lost_state(struct hosted_partition *hosted)
+{
+    struct broker_shard *broker = hosted->broker;
+    char text[PYR_ERROR_MESSAGE_MAX];
+
+    (void)snprintf(text, sizeof text, "log '%s' has no usable copy of replica.state", hosted->name);
+    broker_log_error(broker, "producer_state_lost",
+                     "%s, so it may have lost its fencing token and the state of its producers; "
+                     "stop any writer that was fenced, and restart the others",
+                     text);
+    health_warn(broker, "producer_state_lost", text, broker->now_ns + WAL_LOST_WARNING_NS);
+}
+
 /* Warn if corrupt records of the local replica @hosted were recently dropped automatically, as the
  * setting storage.accept_loss allows. No operator has confirmed that, so it could go unnoticed. The
  * warning also covers records that were dropped before the last restart. */
@@ -315,6 +328,10 @@ void damage_report(struct hosted_partition *hosted, struct logged_events *logged
     if (counts->lost_ends > logged->lost_ends) {
         logged->lost_ends = counts->lost_ends;
         report_lost_end(hosted);
+    }
+    if (counts->states_lost > logged->states_lost) {
+        logged->states_lost = counts->states_lost;
+        report_lost_state(hosted);
     }
     bool has_repaired = counts->repairs > logged->repairs || counts->installs > logged->installs;
     if (has_repaired && replica_damage(hosted->replica).loss.record_count == 0) {

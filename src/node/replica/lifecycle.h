@@ -19,6 +19,7 @@ struct logged_events {
     /* When corrupt records were last dropped from the log, as of the latest warning about that. */
     int64_t loss_ms;
     uint64_t lost_ends;
+    uint64_t states_lost;
     bool was_leader; /* The replica was the leader at the last call of damage_report(). */
     /* How many times the replica has replaced its segment files with copies from other replicas. */
     uint64_t installs;

@@ -154,6 +154,9 @@ struct replica_counts {
      * been lost. Such records may have been committed, but the voters that stored them no longer
      * have them. */
     uint64_t lost_ends;
+    /* Times that the producer state and fencing token of a trimmed or compacted log were built
+     * without a snapshot, and so without the effects of the removed batches. */
+    uint64_t states_lost;
     struct segment_loss last_loss;
     /* The transactions that were aborted when corrupt records (`last_loss`) were last removed from
      * the log. */

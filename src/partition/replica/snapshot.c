@@ -53,7 +53,8 @@ struct state_build {
     struct partition_state state; /* The incomplete state, while a segment is being read. */
     /* The snapshot file was replaced after this rebuild started, so the rebuild must start over. */
     bool is_stale;
-    uint64_t log_bytes; /* The size of the segments when the build started. */
+    uint64_t log_bytes;   /* The size of the segments when the build started. */
+    int64_t replay_start; /* replica_replay_start() at that time. */
     struct log_reader reader;
     struct segment_view view;
     struct segment_read want;
@@ -116,8 +117,8 @@ static enum pyr_err snapshot_await(struct replica *replica, struct bytes data)
     return PYR_ERR_BUSY;
 }
 
-/* Return whether the state of the log's beginning is lost for good: the snapshot file and the first
- * records are both gone, and no other replica can supply a snapshot. */
+/* Return whether the state of the log's beginning is lost for good: there is no usable snapshot,
+ * the first records are lost, trimmed or compacted, and no other replica can supply a snapshot. */
 static bool has_lost_beginning(const struct replica *replica)
 {
     const struct partition *partition = replica->partition;
@@ -125,8 +126,9 @@ static bool has_lost_beginning(const struct replica *replica)
         segment_log_boundary(partition->segments, partition->offset_start);
 
     bool is_start_lost = partition->has_lost_dir || (first.kind & DIGEST_ENTRY_LOST);
+    bool needs_snapshot = is_start_lost || replica_replay_start(replica) > 0;
     return replica->forgoes_snapshot ||
-           (segment_log_is_only_copy(partition->segments) && is_start_lost);
+           (segment_log_is_only_copy(partition->segments) && needs_snapshot);
 }
 
 /* Initialize the replica's state at the log start offset without a snapshot. The effects of the
@@ -142,6 +144,11 @@ static void start_from_checkpoint(struct replica *replica)
     state->conditions.record_start = partition->record_start;
     state->tier.committed = partition->tier_mark;
     state->bytes_since_snapshot = INT64_MAX; /* Save a new snapshot at once. */
+    bool has_removed_batches =
+        partition->offset_start > 0 || segment_compacted_end(partition->segments) > 0;
+    if (has_removed_batches) { /* Otherwise the gap is all that is lost. */
+        replica->counts.states_lost++;
+    }
 }
 
 /* Initialize the replica's state from the snapshot @data, if the log contains the snapshot's
@@ -165,10 +172,13 @@ static enum pyr_err snapshot_load(struct replica *replica, struct bytes data)
         partition_state_clear(&replica->state);
         err = PYR_ERR_CORRUPT;
     }
+    /* Without peers, the log never catches up to a snapshot that has outlived the WAL's end. */
+    bool is_unusable =
+        !data.data || (!err_is_shortage(err) && segment_log_is_only_copy(partition->segments));
     if (err == PYR_OK) {
         replica->snapshot_offset = replica->state.conditions.offset_end;
         replica->counts.snapshots_loaded++;
-    } else if (!data.data && has_lost_beginning(replica)) {
+    } else if (is_unusable && has_lost_beginning(replica)) {
         start_from_checkpoint(replica);
         err = PYR_OK;
     } else if (replica_replay_start(replica) == 0) {
@@ -188,14 +198,18 @@ static enum pyr_err snapshot_load(struct replica *replica, struct bytes data)
 
 /* -- Applying the log -- */
 
-/* Apply the batches of @run that have not been applied yet. */
-static enum pyr_err apply_batches(struct partition_state *state, struct bytes run)
+/* Apply the batches of @run that have not been applied yet. The log has @internal_count internal
+ * entries before @run. */
+static enum pyr_err apply_batches(struct partition_state *state,
+                                  struct bytes run,
+                                  int64_t internal_count)
 {
     ASSERT(state->is_known);
 
     for (struct batch_iter iter = {.rest = run}; state->is_known && batch_iter_next(&iter);) {
         int64_t base = iter.header.base_offset;
         int64_t end = batch_offset_end(&iter.header);
+        internal_count += batch_internal_count(iter.data.data);
         /* A state that has no snapshot can begin inside a batch, or meet compacted segments. */
         if (base > state->conditions.offset_end) {
             partition_state_skip(state, base, state->conditions.internal_count);
@@ -204,6 +218,11 @@ static enum pyr_err apply_batches(struct partition_state *state, struct bytes ru
             partition_state_append(state, iter.data, &iter.header);
         } else if (end > state->conditions.offset_end) {
             partition_state_skip(state, end, state->conditions.internal_count);
+        }
+        /* A placeholder also stands for internal entries at earlier offsets. */
+        bool is_placeholder = batch_is_control(&iter.header) && iter.header.record_count == 0;
+        if (is_placeholder && state->is_known && state->conditions.offset_end == end) {
+            state->conditions.internal_count = internal_count;
         }
     }
     return state->is_known ? PYR_OK : PYR_ERR_NO_MEMORY;
@@ -257,7 +276,7 @@ static enum pyr_err apply_log(struct replica *replica, int64_t offset)
 
     struct bytes batches = cache_slice(&partition->cached, offset, INT64_MAX, &cursor);
     while (batches.count > 0) {
-        TRY(apply_batches(&replica->state, batches));
+        TRY(apply_batches(&replica->state, batches, replica->state.conditions.internal_count));
         offset = cursor.offset;
         batches = cache_slice(&partition->cached, offset, INT64_MAX, &cursor);
     }
@@ -321,7 +340,11 @@ static enum pyr_err build_continue(struct replica *replica)
     if (build->gap.offset_end > 0) {
         return skip_gap(replica, &build->gap);
     }
-    TRY(apply_batches(&replica->state, run->data));
+    TRY(apply_batches(&replica->state, run->data, run->internal_count));
+    const struct conditions *applied = &replica->state.conditions;
+    if (run->offset_next > applied->offset_end) { /* Compaction has removed a segment's end. */
+        partition_state_skip(&replica->state, run->offset_next, applied->internal_count);
+    }
     return apply_log(replica, run->offset_next);
 }
 
@@ -344,8 +367,9 @@ static enum pyr_err build_start(struct replica *replica)
 {
     struct state_build *build = replica->build;
     if (build) {
-        bool is_overtaken =
-            build->state.is_known && build->want.offset < replica_replay_start(replica);
+        /* A build without a snapshot reads compacted segments from the beginning. */
+        int64_t needed = MAX(build->want.offset, build->replay_start);
+        bool is_overtaken = build->state.is_known && needed < replica_replay_start(replica);
         if (build->task.is_running || (!build->is_stale && !is_overtaken)) {
             return PYR_OK;
         }
@@ -361,6 +385,7 @@ static enum pyr_err build_start(struct replica *replica)
     }
     build->replica = replica;
     build->log_bytes = segment_log_bytes(replica->partition->segments);
+    build->replay_start = replica_replay_start(replica);
     build->reader.buffer_bytes_min = STATE_READ_BYTES;
     replica->build = build;
     if (!replica->partition->is_inline) {

@@ -118,7 +118,7 @@ static bool is_touched(const struct file_scan *scan, const struct wound *wound)
 
 /* -- Wounds -- */
 
-bool copies_has_wound(const struct run *run, int32_t number, const char *path)
+static bool has_wound(const struct run *run, int32_t number, const char *path)
 {
     for (uint32_t index = 0; index < run->wound_count; index++) {
         if (run->wounds[index].node == number && strcmp(run->wounds[index].path, path) == 0) {
@@ -163,7 +163,7 @@ static void widen_wound(struct run *run, struct wound *wound)
 
     /* The guide: a segment and its .digest are damaged. Our segments are smaller than 270 KiB. */
     replace_suffix(index.path, ".digest");
-    if (copies_has_wound(run, index.node, index.path)) {
+    if (has_wound(run, index.node, index.path)) {
         wound->position = 0;
         wound->position_end = INT32_MAX;
     }
@@ -244,7 +244,7 @@ void copies_note_wound(struct run *run, struct wound wound)
         /* The guide: a replica with peers gives up a rewritten segment whose index is damaged. */
         bool costs_segment = run->nodes > 1 && is_rewritten(run, &wound);
         replace_suffix(wound.path, ".log");
-        if (costs_segment || copies_has_wound(run, wound.node, wound.path)) {
+        if (costs_segment || has_wound(run, wound.node, wound.path)) {
             add_wound(run, wound);
         }
     }

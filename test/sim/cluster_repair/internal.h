@@ -212,9 +212,6 @@ void copies_audit(struct run *run);
  * 0. */
 int64_t copies_proven_end(struct run *run, int32_t number, const char *path);
 
-/** Return whether this episode has damaged @path on node @number. */
-bool copies_has_wound(const struct run *run, int32_t number, const char *path);
-
 /** Return on how many nodes this episode has damaged a .log of @log. */
 int32_t copies_count_damaged_nodes(const struct run *run, enum sim_txn_log log);
 

@@ -4,11 +4,8 @@
  * run that meets one is counted, and test_repair.c limits their share. Delete a rule with its
  * defect.
  */
-#include <stdio.h>
-
 #include "partition/replica/internal.h"
 #include "sim/cluster_repair/internal.h"
-#include "sim/io/damage.h"
 
 static void end_at_defect(struct run *run, const char *defect)
 {
@@ -16,26 +13,6 @@ static void end_at_defect(struct run *run, const char *defect)
         run_trace(run, "KNOWN DEFECT: %s", defect);
         RUN_COUNT(run, known_defects);
         run->is_over = true;
-    }
-}
-
-/* Return whether the file @name of a single node's @log is missing or was damaged. */
-static bool lacks_file(struct run *run, enum sim_txn_log log, const char *name)
-{
-    char path[PATH_BYTES_MAX];
-
-    (void)snprintf(path, sizeof path, "/data/%s-0/%s", txn_client_topic(log), name);
-    return sim_damage_used_bytes(cluster_sim_disk(run->cluster, 0), path) == 0 ||
-           copies_has_wound(run, 0, path);
-}
-
-static void check_single_node(struct run *run, enum sim_txn_log log)
-{
-    bool is_closed =
-        log < SIM_TXN_LOGS && cluster_sim_is_up(run->cluster, 0) && !run_replica(run, 0, log);
-    if (is_closed && lacks_file(run, log, "replica.state") &&
-        lacks_file(run, log, "replica.state.copy")) {
-        end_at_defect(run, "the only replica has lost both copies of its snapshot");
     }
 }
 
@@ -65,9 +42,7 @@ static void check_replicas(struct run *run, enum sim_txn_log log)
 
 void defects_check_stall(struct run *run, enum sim_txn_log log)
 {
-    if (run->nodes == 1) {
-        check_single_node(run, log);
-    } else if (log < SIM_TXN_LOGS) {
+    if (run->nodes > 1 && log < SIM_TXN_LOGS) {
         check_replicas(run, log);
     }
 }

@@ -80,8 +80,12 @@ static bool check_node(struct run *run, int32_t number, struct pyr_error *reterr
         }
     }
     if (health_problem_count(broker, true) + health_problem_count(broker, false) > 0) {
-        return complain(reterr, "node %d reports a problem: %s: %s", number + 1,
-                        broker->health.series[0].activity, broker->health.series[0].error);
+        const struct failure_series *series = broker->health.series;
+        while (series->kind == FAILURE_WARNING && series->cause != CAUSE_DISK_FULL) {
+            series++;
+        }
+        return complain(reterr, "node %d reports a problem: %s: %s", number + 1, series->activity,
+                        series->error);
     }
     return true;
 }

@@ -23,6 +23,7 @@ struct fixture {
     char message[512];    /* The last one about damage in the node's log. */
     bool has_aborted;     /* The node has logged that it aborted transactions. */
     bool has_lost_wal;
+    bool has_lost_state; /* The node has logged producer_state_lost. */
 };
 
 /** Run the simulation for @seconds. */

@@ -171,6 +171,109 @@ TEST(repeated_damage, a_log_from_before_a_compaction_does_not_bring_back_its_rec
     cluster_sim_destroy(fixture.cluster);
 }
 
+static bool warns_of(struct fixture *fixture, const char *warning)
+{
+    const struct broker_shard *broker = cluster_sim_broker(fixture->cluster, 0, 0);
+
+    for (uint32_t index = 0; index < broker->health.count; index++) {
+        if (strcmp(broker->health.series[index].activity, warning) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Delete both copies of the snapshot while the node is stopped. The log must go on at its end. */
+static void check_loss_of_snapshot(struct fixture *fixture)
+{
+    fixture_stop(fixture);
+    sim_damage_delete(disk_of(fixture), "/data/keys-0/replica.state");
+    sim_damage_delete(disk_of(fixture), "/data/keys-0/replica.state.copy");
+    fixture_resume(fixture);
+
+    CHECK(fixture->has_lost_state);
+    CHECK(warns_of(fixture, "producer_state_lost"));
+    CHECK_INT(fetch_error_at(fixture, fixture->end - 1), PYR_OK);
+    fixture_produce(fixture, 1);
+
+    fixture->has_lost_state = false;
+    fixture_stop(fixture);
+    fixture_resume(fixture);
+    CHECK(!fixture->has_lost_state);
+    fixture_produce(fixture, 1);
+    cluster_sim_destroy(fixture->cluster);
+}
+
+static void trim_log(struct fixture *fixture, int64_t offset)
+{
+    const struct wire_message trim = {
+        .kind = WIRE_LOG_TRIM,
+        .as.log_trim = {.log = fixture->log, .offset = offset, .timeout_ms = 1000}};
+
+    CHECK_INT(fixture_ask(fixture, trim).as.outcome.error, PYR_OK);
+    fixture_run_s(fixture, 60);
+}
+
+static void start_with_trimmed_log(struct fixture *fixture)
+{
+    fixture_start(fixture, "keys", (struct sim_settings){0});
+    fixture_produce(fixture, RECORDS);
+    trim_log(fixture, SEGMENT_RECORDS + 5);
+}
+
+TEST(repeated_damage, a_trimmed_log_opens_without_its_snapshot_and_says_so)
+{
+    struct fixture fixture;
+    start_with_trimmed_log(&fixture);
+
+    check_loss_of_snapshot(&fixture);
+}
+
+TEST(repeated_damage, a_trimmed_log_opens_with_a_snapshot_that_is_ahead_of_it)
+{
+    static const char *const paths[] = {"/data/keys-0/replica.state",
+                                        "/data/keys-0/replica.state.copy"};
+    struct fixture fixture;
+    start_with_trimmed_log(&fixture);
+    fixture_stop(&fixture);
+    struct sim_disk *earlier = sim_disk_copy(disk_of(&fixture));
+    fixture_resume(&fixture);
+    fixture_produce(&fixture, RECORDS);
+    trim_log(&fixture, RECORDS + 5);
+    fixture_stop(&fixture);
+    const struct bytes_mut later[] = {sim_damage_read(disk_of(&fixture), paths[0]),
+                                      sim_damage_read(disk_of(&fixture), paths[1])};
+
+    cluster_sim_disk_restore(fixture.cluster, 0, earlier);
+    for (size_t index = 0; index < COUNT_OF(paths); index++) {
+        fixture_put_back(&fixture, paths[index], later[index]);
+    }
+    fixture_resume(&fixture);
+
+    CHECK(fixture.has_lost_state);
+    fixture.end = RECORDS;
+    fixture_produce(&fixture, 1);
+    sim_disk_destroy(earlier);
+    cluster_sim_destroy(fixture.cluster);
+}
+
+TEST(repeated_damage, a_compacted_log_opens_without_its_snapshot_and_says_so)
+{
+    struct fixture fixture;
+    fixture_start(&fixture, "keys",
+                  (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT, .dirty_percent = 1});
+    /* Each start adds an internal entry. Compaction leaves one placeholder for them all. */
+    for (int turn = 0; turn < 3; turn++) {
+        fixture_produce(&fixture, 1);
+        fixture_stop(&fixture);
+        fixture_resume(&fixture);
+    }
+    fixture_produce(&fixture, 2 * KEYS);
+    fixture_compact(&fixture, KEYS + SEGMENT_RECORDS);
+
+    check_loss_of_snapshot(&fixture);
+}
+
 /* Recovery has finished, and the replica has yet to read its log. */
 TEST(repeated_damage, a_replica_opens_if_its_files_fail_right_after_recovery)
 {
