@@ -268,7 +268,10 @@ struct consensus_progress {
     int64_t next;          /* The next offset to send. */
     bool is_probing;       /* Still checking whether the follower has the batch before `next`. */
     bool has_sent_request; /* A probe has been sent and awaits a response. */
-    bool has_responded;
+    bool has_responded;    /* The follower has said whether its log matches. */
+    /* The follower cannot have the leader's batches from this offset on, because it has only been
+     * probed since they were appended. INT64_MAX once it may have been sent any. */
+    int64_t unsent_start;
     /* Batches for this follower are being read; a SENT event will report the result. */
     bool is_reading;
     uint64_t last_activity_ns; /* Time of the last request or response. */

@@ -51,7 +51,8 @@ static void progress_init_peer(struct consensus *consensus, int32_t peer, uint64
     ASSERT(peer < consensus->progress_max);
 
     consensus->progress[peer] =
-        (struct consensus_progress){.reported = consensus->progress[peer].reported};
+        (struct consensus_progress){.reported = consensus->progress[peer].reported,
+                                    .unsent_start = consensus->epochs.offset_end};
     probe_from(&consensus->progress[peer], consensus->epochs.offset_end, now_ns);
 }
 
@@ -161,6 +162,7 @@ static void send_install_snapshot(struct consensus *consensus, int32_t member, u
     probe_from(progress, position.end, now_ns);
     /* The response to INSTALL_SNAPSHOT is handled like the response to a probe. */
     progress->has_sent_request = true;
+    progress->unsent_start = INT64_MAX;
     struct consensus_message *message =
         effect_send(consensus, member, CONSENSUS_INSTALL_SNAPSHOT, consensus->promised_epoch);
     message->as.install_snapshot =
@@ -374,6 +376,30 @@ int64_t consensus_next_probe_offset(const struct consensus *consensus,
     return response->committed < response->position ? MAX(response->committed, 0) : 0;
 }
 
+/* Stop @member, and return true, if its DIVERGED @response shows that it has committed batches
+ * which the leader lacks, at offsets that the leader has deleted or compacted. The follower cannot
+ * find that out itself, because INSTALL_SNAPSHOT would just replace its log (RPL-4). */
+static bool stop_if_ahead(struct consensus *consensus,
+                          const struct consensus_append_response *response,
+                          int32_t member,
+                          uint64_t now_ns)
+{
+    struct consensus_progress *progress = &consensus->progress[member];
+    int64_t epoch_end = epochs_end_of(&consensus->epochs, response->epoch_end.epoch).end;
+    int64_t common_end_max = MIN(epoch_end, progress->unsent_start);
+
+    bool is_ahead =
+        common_end_max < response->committed && response->committed <= response->position;
+    bool is_unverifiable = common_end_max < first_sendable(consensus).end;
+    if (!is_ahead || !is_unverifiable || consensus->matches[member] != QUORUM_END_UNKNOWN ||
+        MUTANT(snapshot_replaces_commits)) {
+        return false;
+    }
+    progress_set_differing(consensus, member, common_end_max);
+    probe_from(progress, consensus->epochs.offset_end, now_ns);
+    return true;
+}
+
 /* Handle a response saying that @member lacks the batch before response->position. */
 static void on_diverged(struct consensus *consensus,
                         const struct consensus_append_response *response,
@@ -387,7 +413,7 @@ static void on_diverged(struct consensus *consensus,
     bool is_new = response->position > 0 && response->position > matched &&
                   response->position <= consensus->epochs.offset_end &&
                   (!progress->is_probing || response->position == progress->next);
-    if (!is_new) {
+    if (!is_new || stop_if_ahead(consensus, response, member, now_ns)) {
         return;
     }
     if (response->position <= consensus->log_start.end) {
@@ -432,6 +458,7 @@ void progress_on_response(struct consensus *consensus,
     }
     consensus->progress[member].has_responded = true;
     if (response->outcome == CONSENSUS_OUTCOME_MATCHED) {
+        consensus->progress[member].unsent_start = INT64_MAX;
         on_matched(consensus, response, member, event->now_ns);
     } else if (response->outcome == CONSENSUS_OUTCOME_DIVERGED) {
         on_diverged(consensus, response, member, event->now_ns);

@@ -167,7 +167,7 @@ class Disk(unittest.TestCase):
         self.assertEqual(self.run_one("produce", "orders", lines="-1\n" * 2 * RECORDS).returncode, 0)
         self.cluster.launch(1)
 
-        named = f"from offset {RECORDS} up to {2 * RECORDS}"
+        named = f"{RECORDS} records from offset {RECORDS} on"
         harness.wait_for("why names the records that only node 1 has", lambda: named in self.run_one("why", "orders").stdout)
 
         self.assertIn(("records_lost", 1), self.blamed())

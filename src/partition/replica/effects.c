@@ -141,13 +141,13 @@ static enum pyr_err lost_records_error(const struct replica *replica,
                                        struct pyr_error *reterr)
 {
     const struct partition *partition = replica->partition;
+    int64_t first = record_offset_floor(replica, offset).value;
+    int64_t count = partition_record_bounds(partition).end.value - first;
 
-    return err_set(
-        reterr, PYR_ERR_FAILED,
-        "log '%s': the other replicas have gone on without this one's records from offset %" PRId64
-        " up to %" PRId64,
-        partition->name, record_offset_floor(replica, offset).value,
-        partition_record_bounds(partition).end.value);
+    return err_set(reterr, PYR_ERR_FAILED,
+                   "log '%s': the other replicas have gone on without this one's %" PRId64
+                   " %s from offset %" PRId64 " on",
+                   partition->name, count, count == 1 ? "record" : "records", first);
 }
 
 static void run_send(struct replica *replica, const struct replica_effect *effect)

@@ -92,6 +92,13 @@ static void expect_records(struct scene *scene)
 
 static void scene_start(struct scene *scene, uint64_t seed)
 {
+    struct wire_message create = {.kind = WIRE_TOPIC_CREATE,
+                                  .as.topic_create = {.request = {{1}},
+                                                      .name = ask_text(ASK_TOPIC),
+                                                      .partition_count = 1,
+                                                      .timeout_ms = 5000}};
+
+    sim_put_settings(&create, (struct sim_settings){.segment_bytes = 4 * KIB});
     *scene = (struct scene){0};
     scene->cluster = cluster_sim_create(
         &(struct cluster_sim_options){.nodes = NODES,
@@ -102,7 +109,7 @@ static void scene_start(struct scene *scene, uint64_t seed)
                                       .ctx = scene});
     cluster_sim_start_nodes(scene->cluster, NODES);
     wait_s(scene, 5);
-    CHECK_INT(ask_create(scene->cluster, NODES, ASK_TOPIC, 1), PYR_OK);
+    CHECK_INT(ask_topic_change(scene->cluster, NODES, &create), PYR_OK);
     wait_s(scene, 2);
     CHECK(ask_partition(scene->cluster, 0, ASK_TOPIC, &scene->log, &(int32_t){0}));
     append(scene, 'a', 5);
@@ -205,7 +212,7 @@ TEST(snapshots, a_loss_that_nobody_could_know_is_reported_at_the_first_contact)
     cluster_sim_start(scene.cluster, leader);
     wait_s(&scene, 3);
 
-    CHECK(strstr(failure_of(&scene, leader), "without this one's records from offset 5 up to 15"));
+    CHECK(strstr(failure_of(&scene, leader), "without this one's 10 records from offset 5 on"));
     expect_records(&scene);
     scene_end(&scene);
 }
@@ -228,9 +235,26 @@ static void start_reverted(struct scene *scene, int32_t number)
     cluster_sim_start(scene->cluster, number);
 }
 
+/* Delete all records, and wait until the log start has moved. */
+static void trim(struct scene *scene)
+{
+    const int64_t end = (int64_t)strlen(scene->records);
+    struct wire_message request = {
+        .kind = WIRE_LOG_TRIM,
+        .as.log_trim = {.log = scene->log, .offset = end, .timeout_ms = 5000}};
+    struct wire_message response;
+
+    CHECK(cluster_sim_request(scene->cluster, await_leader(scene), &request, 9 * NS_PER_S,
+                              &response));
+    CHECK_INT(response.as.outcome.error, PYR_OK);
+    wait_s(scene, 16 * 60); /* The leader waits that long for a follower. */
+    CHECK(replica_on(scene, await_leader(scene))->consensus.log_start.end > 20);
+}
+
 /* Revert all nodes but @intact, which has seen @elections more of them, and write @count records
- * before it returns. Return whether the others have used its last epoch again. */
-static bool check_reverted_majority(int32_t intact, int elections, size_t count)
+ * before it returns. With @trims, delete those too. Return whether the others have used its last
+ * epoch again. */
+static bool check_reverted_majority(int32_t intact, int elections, size_t count, bool trims)
 {
     struct scene scene;
     scene_start(&scene, 4 + (uint64_t)elections);
@@ -246,14 +270,21 @@ static bool check_reverted_majority(int32_t intact, int elections, size_t count)
     scene.records[5] = '\0';
     bool is_reused = replica_on(&scene, await_leader(&scene))->partition->epoch_last == old_epoch;
     append(&scene, 'c', count);
+    if (trims) {
+        trim(&scene);
+    }
 
     cluster_sim_start(scene.cluster, intact);
     wait_s(&scene, 20);
 
-    CHECK(strstr(failure_of(&scene, intact), "without this one's records from offset 5 up to 15"));
+    CHECK(strstr(failure_of(&scene, intact), "without this one's 10 records from offset 5 on"));
     CHECK_TEXT(failure_of(&scene, (intact + 1) % NODES), "");
     CHECK_TEXT(failure_of(&scene, (intact + 2) % NODES), "");
-    expect_records(&scene);
+    if (trims) {
+        append(&scene, 'z', 1);
+    } else {
+        expect_records(&scene);
+    }
     scene_end(&scene);
     return is_reused;
 }
@@ -265,7 +296,18 @@ TEST(snapshots, an_intact_node_that_starts_last_stops_and_the_others_go_on)
     int reused_count = 0;
 
     for (int32_t turn = 0; turn < NODES * 3 * 4; turn += (int32_t)MIN(case_step(), 5)) {
-        reused_count += check_reverted_majority(turn % NODES, turn / NODES % 3, counts[turn / 9]);
+        reused_count +=
+            check_reverted_majority(turn % NODES, turn / NODES % 3, counts[turn / 9], false);
+    }
+    CHECK_REACHED(reused_count > 0);
+}
+
+TEST(snapshots, an_intact_node_keeps_its_log_although_the_others_have_deleted_those_offsets)
+{
+    int reused_count = 0;
+
+    for (int32_t turn = 0; turn < NODES * 2; turn++) {
+        reused_count += check_reverted_majority(turn % NODES, turn / NODES, 100, true);
     }
     CHECK_REACHED(reused_count > 0);
 }
