@@ -20,6 +20,8 @@
 #include "cli/common/interrupt.h"
 #include "cli/deployer.h"
 #include "server/dev_cluster.h"
+#include "server/process_memory.h"
+#include "server/resources.h"
 
 enum { NODES_DEFAULT = 3 };
 
@@ -307,6 +309,7 @@ static enum pyr_err run_cluster(struct cli_session *session, struct pyr_error *r
     struct dev dev = {.command = session->command};
     const char *const environment[] = {find_deployment_variable(), NULL};
     struct dev_cluster *dev_cluster = NULL;
+    process_memory_share(host_detect("").memory_bytes);
     TRY(choose_node_count(session->command, options, reterr));
     (void)snprintf(options->secure_dir, sizeof options->secure_dir, "%s/secure", options->dir);
     TRY(write_secure(options, NULL, reterr));

@@ -16,8 +16,8 @@
 /** Add @bytes, which may be negative, to OpenSSL's memory. This must not call OpenSSL. */
 typedef void tls_memory_fn(void *ctx, int64_t bytes);
 
-/** Report all changes to @on_change from now on. Return false if OpenSSL has allocated memory
- * already. No other thread may be using OpenSSL. */
+/** Report all changes to @on_change, which may be NULL, from now on. Return false if OpenSSL has
+ * allocated memory already. No other thread may be using OpenSSL. */
 bool tls_memory_watch(tls_memory_fn *on_change, void *ctx);
 
 /** Stop reporting changes. No other thread may be using OpenSSL. */

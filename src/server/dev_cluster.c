@@ -19,6 +19,7 @@
 #include "config/validate.h"
 #include "io/system.h"
 #include "server/load_config.h"
+#include "server/process_memory.h"
 #include "server/server.h"
 #include "transport/socket_address.h"
 
@@ -57,6 +58,7 @@ struct dev_cluster {
     struct dev_cluster_options options;
     struct io *io; /* Used by the loggers. */
     struct host host;
+    struct shared_process process;
     int64_t port;    /* First port of the first node. */
     int port_holder; /* Socket that reserves the port range; -1 if none. */
     struct dev_cluster_node nodes[DEV_CLUSTER_NODES_MAX];
@@ -269,7 +271,7 @@ static void *node_start(void *ctx)
     const struct server_options options = {.config = &node->settings->loaded.config,
                                            .logger = node->logger,
                                            .host = node->dev_cluster->host,
-                                           .shares_process = true,
+                                           .shared_process = &node->dev_cluster->process,
                                            .is_deploying = node->dev_cluster->options.is_deploying,
                                            .ctx = node->dev_cluster->options.ctx,
                                            .failed = node->dev_cluster->options.failed};
@@ -365,6 +367,7 @@ enum pyr_err dev_cluster_start(const struct dev_cluster_options *options,
     }
     dev_cluster->options = *options;
     dev_cluster->port_holder = -1;
+    dev_cluster->process.node_count = (uint32_t)options->nodes;
     dev_cluster->host = host_detect("");
     dev_cluster->host.memory_bytes /= (uint64_t)options->nodes; /* The nodes share the process. */
     dev_cluster->host.files_max = host_raise_files();

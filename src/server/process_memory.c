@@ -59,16 +59,31 @@ static uint64_t known_bytes(struct io *io)
     return totals.bytes - MIN(others, totals.bytes);
 }
 
-/* Return by how much the resident memory exceeds the known memory. Other threads allocate and free
- * meanwhile, so this asks the budget both before and after the kernel. */
-static uint64_t measure_overhead(struct io *io)
+/* Return the memory that all budgets of this process know to be allocated. */
+static uint64_t sum_known_bytes(struct process_memory *memory, struct io *io)
 {
-    uint64_t before = known_bytes(io);
-    uint64_t resident = host_anonymous_bytes();
-    uint64_t after = known_bytes(io);
-    uint64_t known = MAX(before, after);
+    uint64_t bytes = known_bytes(io);
 
-    return resident > known ? resident - known : 0;
+    if (!memory->shared) {
+        return bytes;
+    }
+    memory->shared->known_bytes += bytes - memory->known_bytes;
+    memory->known_bytes = bytes;
+    return memory->shared->known_bytes;
+}
+
+/* Return this node's part of the amount by which the resident memory exceeds the known memory.
+ * Other threads allocate and free meanwhile, so this asks the budgets both before and after the
+ * kernel. */
+static uint64_t measure_overhead(struct process_memory *memory, struct io *io)
+{
+    uint64_t before = sum_known_bytes(memory, io);
+    uint64_t resident = host_anonymous_bytes();
+    uint64_t after = sum_known_bytes(memory, io);
+    uint64_t known = MAX(before, after);
+    uint64_t overhead = resident > known ? resident - known : 0;
+
+    return memory->shared ? overhead / memory->shared->node_count : overhead;
 }
 
 static void count_openssl(void *ctx, int64_t bytes)
@@ -76,7 +91,13 @@ static void count_openssl(void *ctx, int64_t bytes)
     budget_count_external(ctx, MEMORY_EXTERNAL_LIBRARIES, bytes);
 }
 
-void process_memory_begin(struct io *io, struct logger *logger)
+void process_memory_share(uint64_t bytes)
+{
+    configure_allocator(bytes);
+    (void)tls_memory_watch(NULL, NULL);
+}
+
+static void own_process(struct io *io, struct logger *logger)
 {
     configure_allocator(budget_limit(io));
     if (!tls_memory_watch(count_openssl, io)) {
@@ -84,6 +105,13 @@ void process_memory_begin(struct io *io, struct logger *logger)
             LOGGER_STRING("text",
                           "OpenSSL was in use before the node started, so TLS connections can "
                           "exceed the memory budget; remove any preloaded library that uses it"));
+    }
+}
+
+void process_memory_begin(const struct process_memory *memory, struct io *io, struct logger *logger)
+{
+    if (!memory->shared) {
+        own_process(io, logger);
     }
     if (!HAS_SANITIZER) {
         budget_count_external(io, MEMORY_EXTERNAL_OVERHEAD,
@@ -100,7 +128,7 @@ static void update_overhead(struct process_memory *memory, struct io *io, uint64
 {
     const struct budget_totals totals = budget_read(io);
     uint64_t before = totals.external[MEMORY_EXTERNAL_OVERHEAD];
-    uint64_t overhead = measure_overhead(io);
+    uint64_t overhead = measure_overhead(memory, io);
     uint64_t growth = overhead - MIN(before, overhead);
     uint64_t available = budget_available(io, ACCOUNT_NODE, MEMORY_REQUESTS);
     bool is_urgent = growth > (available / 2) + budget_margin_bytes(io);
@@ -112,7 +140,7 @@ static void update_overhead(struct process_memory *memory, struct io *io, uint64
 
     if (overhead > budget_fraction(io, FRACTION_OVERHEAD) / (is_scarce ? 2 : 1)) {
         io_trim_heap();
-        overhead = measure_overhead(io);
+        overhead = measure_overhead(memory, io);
     }
     budget_count_external(io, MEMORY_EXTERNAL_OVERHEAD, (int64_t)(overhead - before));
 }

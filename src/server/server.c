@@ -119,7 +119,7 @@ static uint32_t segment_handles_max(const struct server *server, uint32_t shards
     const struct config_node *node = &server->options.config->node;
     uint64_t connections = (uint64_t)node->connections_max + peer_files(server, shards);
     uint32_t count = host_segments_open_max(&server->options.host, connections, shards);
-    if (server->options.shares_process || node->use_mmap) {
+    if (server->options.shared_process || node->use_mmap) {
         return MIN(count, SHARD_SEGMENT_HANDLES_MAX);
     }
     return count;
@@ -477,9 +477,7 @@ static void on_loop_iteration(void *ctx, uint32_t index)
         health_on_job(worker->broker, NULL, "loading the OAuth keys",
                       oauth_lacks_keys(server->access.oauth) ? error : NULL);
     }
-    if (!server->options.shares_process) {
-        process_memory_step(&server->memory, server->io);
-    }
+    process_memory_step(&server->memory, server->io);
     const char *refusal = index == 0 ? http_step(server->http) : NULL;
     if (refusal) {
         health_on_refusal(worker->broker, "HTTP", refusal);
@@ -679,9 +677,8 @@ enum pyr_err server_start(const struct server_options *options,
     server->options = *options;
     server->plan = memory_plan(options->config, &options->host);
     budget_configure(io, (struct budget_options){.bytes_max = server->plan.bytes_max});
-    if (!options->shares_process) {
-        process_memory_begin(io, options->logger);
-    }
+    server->memory.shared = options->shared_process;
+    process_memory_begin(&server->memory, io, options->logger);
     server->client_port.held = -1;
     server->kafka_port.held = -1;
     server->http_port.held = -1;

@@ -19,12 +19,14 @@
 struct client_login;
 struct pyr_client;
 struct server;
+struct shared_process;
 
 struct server_options {
     const struct config *config; /* Validated; must outlive the server. */
     struct logger *logger;       /* Must outlive the server. */
     struct host host;            /* Resources that the node may use. */
-    bool shares_process;         /* Other nodes run in this process and use the same `host`. */
+    /* Set if other nodes run in this process and use the same `host`. Must outlive the server. */
+    struct shared_process *shared_process;
     /* While this is true, the node is not ready, and creates no topic on first use. May be NULL. */
     const _Atomic bool *is_deploying;
     void *ctx; /* Passed to the callbacks. */

@@ -15,7 +15,9 @@ import ssl
 import statistics
 import struct
 import subprocess
+import tempfile
 import time
+import types
 import unittest
 from pathlib import Path
 
@@ -421,6 +423,37 @@ class Memory(unittest.TestCase):
             for port in ports:
                 attacker.leave_hellos_unfinished(getattr(self.node, port), count)
                 self.check_under_attack(f"ClientHellos on the {port} port", attacker)
+
+    def attack_dev_cluster(self, nodes, limit_bytes):
+        directory = self.enterContext(tempfile.TemporaryDirectory(dir="/var/tmp"))
+        words = [harness.program(), "dev", "--temporary", "--secure", f"--nodes={nodes}"]
+        try:
+            words = self.enterContext(contextlib.closing(ControlGroup(limit_bytes))).prefix() + words
+        except OSError:
+            words.append(f"--set=limits.memory={limit_bytes // nodes}")
+        dev = self.enterContext(subprocess.Popen(words, stdout=subprocess.PIPE, env=os.environ | {"TMPDIR": directory}))
+        self.addCleanup(dev.kill)
+        started = json.loads(dev.stdout.readline())
+        environment = os.environ | {"PYRALOG_PROFILE": started["profile"]}
+        subprocess.run([harness.program(), "topic", "create", "orders"], env=environment, check=True, stdout=subprocess.DEVNULL)
+
+        with weak_sockets.Attacker(None, weak_sockets.many_addresses()) as attacker:
+            for name in ("kafka_address", "client_address", "http_address"):
+                attacker.leave_hellos_unfinished(types.SimpleNamespace(number=int(started[name].rpartition(":")[2])), 900)
+                subprocess.run(
+                    [harness.program(), "produce", "orders"], input=b"x\n", env=environment, check=True, stdout=subprocess.DEVNULL
+                )
+                resident = int(re.search(r"RssAnon:\s*(\d+)", Path(f"/proc/{dev.pid}/status").read_text())[1]) << 10
+                self.assertLess(resident, limit_bytes, name)
+        print(f"# MiB resident with {nodes} nodes: {resident / MIB:.1f}")
+
+    def test_weak_user_dev_one_node(self):
+        """memory: pyralog dev --secure survives unfinished TLS handshakes in 128 MiB"""
+        self.attack_dev_cluster(1, 128 * MIB)
+
+    def test_weak_user_dev_three_nodes(self):
+        """memory: the same with three nodes in 160 MiB"""
+        self.attack_dev_cluster(3, 160 * MIB)
 
     def test_weak_user_before_login(self):
         """memory: unfinished TLS handshakes and logins on every port lock no user out of 128 MiB"""
