@@ -53,8 +53,9 @@ packages_site=(mkdocs mkdocs-material python3-pymdownx)
 packages_peers=(librocksdb-dev liblmdb-dev etcd-server redis-server)
 packages_interop=(rapidjson-dev default-jdk-headless maven zstd protobuf-compiler)
 packages_interop+=("${packages_package[@]}" lintian debootstrap systemd python3-yaml mypy runc podman qemu-user-static)
-# Go and Node.js often come from their makers instead, and NodeSource's package conflicts with Debian's.
+# Go, Rust and Node.js often come from their makers instead, and NodeSource's package conflicts with Debian's.
 command -v go >/dev/null || packages_interop+=(golang-go)
+command -v cargo >/dev/null || packages_interop+=(cargo)
 command -v npm >/dev/null || packages_clients+=(npm)
 packages_platforms=(debootstrap git xfsprogs btrfs-progs qemu-user-static gcc-s390x-linux-gnu "$cross_compiler")
 packages_guest=(qemu-system-x86 qemu-utils mmdebstrap)

@@ -15,7 +15,7 @@ VERSION = "0.6.0"
 # The remaining program, produce_consume, compares rskafka with two other clients, and needs these crates to build them.
 PROGRAMS = ["client", "consumer", "producer"]
 UNUSED_CRATES = ["criterion", "j4rs", "proptest", "proptest-derive", "rdkafka"]
-SECONDS_MAX = 300
+SECONDS_MAX = 60
 
 
 def build(directory):
@@ -30,7 +30,7 @@ def build(directory):
     for crate in UNUSED_CRATES:
         manifest = re.sub(rf"^\[dev-dependencies\.{crate}\]\n(.+\n)+", "", manifest, flags=re.M)
     (source / "Cargo.toml").write_text(manifest + "\n[workspace]\n")
-    interop.run("cargo", "update", "rsasl", cwd=source)  # The locked version does not compile with Rust 1.95.
+    interop.run("cargo", "update", "rsasl", "--precise=2.3.1", cwd=source)  # The locked version does not compile with Rust 1.95.
     selection = [f"--test={program}" for program in PROGRAMS]
     output = interop.run("cargo", "test", "--no-run", *selection, cwd=source, env=env, seconds_max=3600)
     for program, path in re.findall(r"Executable tests/(\w+)\.rs \((.+)\)", output):
@@ -46,11 +46,14 @@ def run(target, report):
     directory = install()
     env = {"TEST_INTEGRATION": "1", "TEST_BROKER_IMPL": "kafka", "KAFKA_CONNECT": target.bootstrap}
     for program in PROGRAMS:
-        names = re.findall(r"^(\S+): test$", interop.run(directory / program, "--list"), re.M)
-        for name in report.without_exceptions("rskafka", names):
-            with report.case(name):
-                output = interop.run(directory / program, "--exact", name, env=env, seconds_max=SECONDS_MAX)
-                assert "1 passed" in output, output
+        names = report.without_exceptions("rskafka", re.findall(r"^(\S+): test$", interop.run(directory / program, "--list"), re.M))
+        if not names:
+            continue
+        # The tests run in parallel, so that each one also lists the topics that the others are creating.
+        _, output = interop.execute(directory / program, "--test-threads=8", "--exact", *names, env=env, seconds_max=SECONDS_MAX)
+        interop.save_log(f"rskafka-{program}", output)
+        for name in names:
+            report.result(name, "" if f"test {name} ... ok" in output else f"the test failed or hung\n{interop.tail(output)}")
 
 
 if __name__ == "__main__":
