@@ -187,6 +187,16 @@ static void widen_wound(struct run *run, struct wound *wound)
     }
 }
 
+/* The WAL may be recycled before @wound is found, unless replay needs the batch of @copies. */
+static void forgo_wal_copy(const struct run *run, const struct wound *wound, struct copies *copies)
+{
+    int64_t end = MIN(wound->raw_end, run->states[wound->node].replay_start[wound->log]);
+
+    if (wound->raw <= copies->raw && copies->raw < end) {
+        copies->wal_damaged |= NODE_BIT(wound->node);
+    }
+}
+
 static void wound_segment(struct run *run, struct wound *wound)
 {
     wound->log = copies_log_of(wound->path);
@@ -199,12 +209,14 @@ static void wound_segment(struct run *run, struct wound *wound)
         }
         wound->raw = MIN(wound->raw, scan.header.base_offset);
         wound->raw_end = batch_offset_end(&scan.header);
-        /* The WAL may be recycled before the damage is found, unless replay needs it. */
-        if (scan.header.base_offset >= run->states[wound->node].replay_start[wound->log]) {
-            continue;
-        }
-        for (uint32_t index = 0; index < scan.found_count; index++) {
-            scan.found[index]->wal_damaged |= NODE_BIT(wound->node);
+    }
+    /* That includes the records which compaction has removed from this file, but not from a
+     * peer's. */
+    for (struct run_record *record = run->records; record < run->records + run->record_count;
+         record++) {
+        if (record->log == wound->log) {
+            forgo_wal_copy(run, wound, &record->copies);
+            forgo_wal_copy(run, wound, &record->txn->marker);
         }
     }
     run_trace(run, "  this may cost the raw offsets %" PRId64 " to before %" PRId64, wound->raw,
