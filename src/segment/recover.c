@@ -524,9 +524,9 @@ static enum pyr_err replace_segment(struct recovery *recovery, int64_t offset)
     TRY(start_of(recovery, offset, &remains.outline.start));
     TRY(segment_remains_find(recovery->log, recovery->recovery_point, &remains, recovery->reterr));
     /* Nothing shows which batches a compacted .log has lost, so a peer's copy is better. */
-    bool has_original_log = remains.base_count > 0 && offset >= remains.compacted_end;
+    bool is_uncompacted = offset >= remains.compacted_end;
     enum pyr_err err = PYR_ERR_CORRUPT;
-    if (recovery->recovery_point->is_only_copy || has_original_log) {
+    if (recovery->recovery_point->is_only_copy || is_uncompacted) {
         err = segment_reassemble(&remains, &segment, recovery->reterr);
     }
     /* The node must start before it can free space. */

@@ -12,6 +12,7 @@
 #include "lib/case.h"
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
+#include "sim/io/damage.h"
 
 enum { RECORDS = 150, SEGMENT_BYTES = 8192, LONG_TICKS = 8000 };
 
@@ -41,13 +42,21 @@ static int begin(void)
 }
 
 /* Delete the segment at @base on replica @number, with its index. */
-static void damage(int number, int64_t base)
+static void delete_segment(int number, int64_t base)
 {
     char path[64];
     (void)snprintf(path, sizeof path, "/data/replica-0/%020" PRId64 ".log", base);
     CHECK_INT(disk_remove(trio.nodes[number].disk, path), 0);
     (void)snprintf(path, sizeof path, "/data/replica-0/%020" PRId64 ".digest", base);
     CHECK_INT(disk_remove(trio.nodes[number].disk, path), 0);
+}
+
+/* Delete the segment, and the old WAL files, which could restore it. The replica must have stopped
+ * cleanly, or the missing files would count as a hole. */
+static void damage(int number, int64_t base)
+{
+    delete_segment(number, base);
+    sim_damage_delete_wal(trio.nodes[number].disk);
 }
 
 /* Copied segments have only placeholders for internal batches, so leave those out. */
@@ -83,7 +92,7 @@ TEST(replica_lost_tail, recovers_newest_segment_from_leader)
     checkpoint(one);
     int64_t base = segment_log_synced(trio.nodes[one].log->segments).segment;
     CHECK(base > 0);
-    trio_stop(one, true);
+    trio_stop(one, false);
     damage(one, base);
 
     trio_start(one); /* The leader still considers this replica in sync. */
@@ -98,6 +107,24 @@ TEST(replica_lost_tail, recovers_newest_segment_from_leader)
     trio_start(one);
     trio_await_sync();
     CHECK_INT(checksum_records(one), checksum_records(leader));
+    trio_deinit();
+}
+
+/* The peers may have lost the segment too. */
+TEST(replica_lost_tail, recovers_newest_segment_from_its_own_wal)
+{
+    int leader = begin();
+    int one = (leader + 1) % REPLICAS;
+    checkpoint(one);
+    int64_t base = segment_log_synced(trio.nodes[one].log->segments).segment;
+    trio_stop(one, true);
+    delete_segment(one, base);
+
+    trio_start(one);
+
+    CHECK_INT(checksum_records(one), checksum_records(leader));
+    trio_await_sync();
+    CHECK_INT(trio.nodes[one].replica->counts.repair_installs, 0);
     trio_deinit();
 }
 
@@ -144,7 +171,7 @@ TEST(replica_lost_tail, blocks_election_that_would_lose_records)
     checkpoint(one);
     int64_t base = segment_log_synced(trio.nodes[one].log->segments).segment;
     for (int number = 0; number < REPLICAS; number++) {
-        trio_stop(number, true);
+        trio_stop(number, number != one);
     }
     damage(one, base);
 
