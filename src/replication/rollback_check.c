@@ -366,6 +366,15 @@ int32_t rollback_check_last_batch_epoch(const struct consensus *consensus,
     return is_own ? reported.epoch : epochs_before(epochs, reported.end);
 }
 
+/* Return whether the batch that ends at @end is known to be of another epoch than @epoch. */
+static bool has_other_epoch(const struct consensus *consensus, int64_t end, int32_t epoch)
+{
+    int32_t local_epoch = epochs_before(&consensus->epochs, end);
+
+    return epoch != EPOCH_NONE && local_epoch != EPOCH_NONE && local_epoch != epoch &&
+           !MUTANT(rollback_check_ignores_epoch);
+}
+
 /* Return whether the log lacks @reported, whose last batch has @batch_epoch. */
 static bool has_less(const struct consensus *consensus,
                      struct quorum_position reported,
@@ -374,10 +383,8 @@ static bool has_less(const struct consensus *consensus,
     if (quorum_position_compare(reported, consensus->rollback.state_at_start) > 0) {
         return true;
     }
-    int32_t local_epoch = epochs_before(&consensus->epochs, reported.end);
     return reported.epoch == consensus->rollback.state_at_start.epoch &&
-           batch_epoch != EPOCH_NONE && local_epoch != EPOCH_NONE && local_epoch != batch_epoch &&
-           !MUTANT(rollback_check_ignores_epoch);
+           has_other_epoch(consensus, reported.end, batch_epoch);
 }
 
 /* Other messages only reveal who leads. They are not handled, and their sender will retry. */
@@ -486,6 +493,24 @@ static bool has_gone_on_without(const struct consensus *consensus, int32_t membe
     return !has_met && has_committed_new_epoch(consensus);
 }
 
+/* Return whether @message is a probe at the offset that this replica has acknowledged to its
+ * leader, and finds a batch there that the replica had truncated. The log's length does not show
+ * that. */
+static bool has_truncated_tail(const struct consensus *consensus,
+                               const struct consensus_message *message)
+{
+    if (message->kind != CONSENSUS_APPEND || message->epoch != consensus->promised_epoch ||
+        message->recipient != consensus_tag_of(&consensus->self.from)) {
+        return false;
+    }
+    const struct quorum_position probed = message->as.batches.before;
+    bool is_acknowledged =
+        message->reported.epoch == message->epoch && message->reported.end == probed.end;
+
+    return is_acknowledged && probed.end > consensus->log_start.end &&
+           has_other_epoch(consensus, probed.end, probed.epoch);
+}
+
 bool rollback_check_stops(struct consensus *consensus,
                           const struct consensus_message *message,
                           int32_t member)
@@ -495,7 +520,8 @@ bool rollback_check_stops(struct consensus *consensus,
     if (is_repair || MUTANT(rollback_unnoticed_while_running)) {
         return false;
     }
-    if (rollback_check_has_reported(consensus, message)) {
+    if (rollback_check_has_reported(consensus, message) &&
+        !has_truncated_tail(consensus, message)) {
         rollback_check_note_agreement(consensus, member);
         return false;
     }

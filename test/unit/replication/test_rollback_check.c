@@ -152,6 +152,29 @@ TEST(rollback_check, detects_a_restored_truncated_tail)
     }
 }
 
+/* RPL-11: the same after a revert with memory. The leader ignores a mismatch at an offset that was
+ * acknowledged, so the replica would never catch up. */
+TEST(rollback_check, a_running_replica_detects_a_restored_truncated_tail)
+{
+    for (int32_t acked = END - 2; acked < END; acked++) {
+        static struct voter_case fixture;
+        struct consensus_start start = voter_case_prepare(&fixture, 1, epoch_at(2), END);
+        start.promised_epoch = epoch_at(3);
+        consensus_init(&fixture.consensus, &start);
+        const struct consensus_message probe = {
+            .kind = CONSENSUS_APPEND,
+            .epoch = epoch_at(3),
+            .reported = {epoch_at(3), acked},
+            .recipient = consensus_tag_of(&start.self.from),
+            .as.batches = {.before = {epoch_at(3), END - 1}, .offset_end = END - 1}};
+
+        deliver(&fixture, 0, &probe);
+
+        CHECK_INT(fixture.consensus.role,
+                  acked == END - 1 ? CONSENSUS_STOPPED : CONSENSUS_FOLLOWER);
+    }
+}
+
 /* The last reported batch belongs to that leader's epoch or an earlier one. */
 TEST(rollback_check, finds_the_epoch_of_the_last_reported_batch)
 {
