@@ -151,6 +151,28 @@ static enum pyr_err msg_dispatch(struct replica *replica,
     return PYR_OK;
 }
 
+/* Return whether a batch in the APPEND @msg spans the end of what this follower has already
+ * received from the same leader. Only a leader that was reverted to a snapshot sends one. */
+static bool spans_received_end(const struct replica *replica, const struct peer_msg *msg)
+{
+    const struct consensus *consensus = &replica->consensus;
+    int64_t end = consensus->epochs.offset_end;
+    bool is_from_leader = consensus->role == CONSENSUS_FOLLOWER &&
+                          msg->message.epoch == consensus->promised_epoch &&
+                          consensus->follower.matched == end;
+    if (!is_from_leader || msg->message.as.batches.before.end >= end) {
+        return false;
+    }
+
+    struct batch_iter iter = {.rest = msg->batches};
+    while (batch_iter_next(&iter)) {
+        if (iter.header.base_offset < end && end < batch_offset_end(&iter.header)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Pass the validated @msg to the code that handles its kind. */
 static enum pyr_err msg_route(struct replica *replica,
                               const struct peer_msg *msg,
@@ -180,6 +202,13 @@ static enum pyr_err msg_route(struct replica *replica,
             TRY(msg_dispatch(replica, &offer, reterr));
         }
         return PYR_OK;
+    }
+    if (kind == CONSENSUS_APPEND && spans_received_end(replica, msg)) {
+        /* Treat it as a probe. The response shows the leader that the logs differ (RPL-13). */
+        struct peer_msg probe = *msg;
+        probe.batches = (struct bytes){0};
+        probe.message.as.batches.offset_end = probe.message.as.batches.before.end;
+        return msg_dispatch(replica, &probe, reterr);
     }
     return msg_dispatch(replica, msg, reterr);
 }

@@ -12,6 +12,7 @@
 #include "lib/case.h"
 #include "node/internal.h"
 #include "partition/replica/internal.h"
+#include "record/builder.h"
 #include "sim/cluster/client.h"
 
 enum { NODES = 3, TEXT_BYTES = 4096 };
@@ -189,6 +190,51 @@ TEST(snapshots, a_running_replica_stops_if_a_peer_has_seen_more_of_it)
         expect_records(&scene);
         scene_end(&scene);
     }
+}
+
+/* Send node @number a batch of @count records, without waiting for the response. */
+static void post_batch(struct scene *scene, int32_t number, int count)
+{
+    uint8_t memory[256];
+    struct builder builder;
+    builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
+    for (int index = 0; index < count; index++) {
+        const struct record record = {.timestamp = 1, .value = ask_text("c")};
+        CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
+    }
+    const struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
+    struct wire_message request = {.kind = WIRE_PRODUCE,
+                                   .shard = ASK_SHARD,
+                                   .correlation = CLUSTER_SIM_POSTED,
+                                   .payload = {batch.data, batch.count},
+                                   .as.produce = {.log = scene->log,
+                                                  .acks = 2,
+                                                  .timeout_ms = 5000,
+                                                  .token = -1,
+                                                  .expected_end = -1}};
+
+    cluster_sim_post(scene->cluster, number, &request);
+}
+
+/* The leader writes before it hears from a peer, and its batch spans the followers' log end. */
+TEST(snapshots, a_reverted_leader_does_not_stop_its_intact_followers)
+{
+    struct scene scene;
+    scene_start(&scene, 10);
+    int32_t leader = await_leader(&scene);
+    CHECK(cluster_sim_snapshot(scene.cluster, leader));
+    CHECK_INT(ask_produce(scene.cluster, leader, &scene.log, "b").offset, 5);
+    scene.records[5] = 'b';
+    cluster_sim_run(scene.cluster, 5 * NS_PER_MS);
+
+    revert(&scene, leader);
+    post_batch(&scene, leader, 2);
+    wait_s(&scene, 10);
+
+    CHECK_TEXT(failure_of(&scene, (leader + 1) % NODES), "");
+    CHECK_TEXT(failure_of(&scene, (leader + 2) % NODES), "");
+    expect_records(&scene);
+    scene_end(&scene);
 }
 
 /* Only the leader and the reverted follower had the records, and the leader is down. */
