@@ -408,8 +408,12 @@ void leaders_on_message(struct broker_shard *broker, const struct wire_message *
         link->is_stopping = true;
         set_node_bit(broker->leaders->listed_peers, from, false);
     }
-    if (!link->is_alive || link->boot_id != message->sender.boot_id ||
-        body->sequence <= link->received) {
+    if (!link->is_alive || link->boot_id != message->sender.boot_id) {
+        return;
+    }
+    if (body->sequence <= link->received) {
+        /* A peer that was reverted to a snapshot uses its numbers again, for other reports. */
+        link_set_stale(broker, link);
         return;
     }
     if (body->starts_list) {
