@@ -208,9 +208,11 @@ static void on_fetched(struct kafka_writer *writer,
     if (!check_error(writer, "Fetch", row->error_code)) {
         return;
     }
-    /* A fetch does not wait for the object store beyond its timeout. */
+    /* A fetch does not wait for the object store, or for memory, beyond its timeout. */
+    uint64_t earliest_sent_ns = now_ns(writer) - MIN(ATTEMPT_TIMEOUT_NS, now_ns(writer));
+    bool may_be_empty = fuzz->tier || memory_was_shrunk(fuzz, writer->node, earliest_sent_ns);
     if (row->records.pieces[0].count == 0 && writer->scan.offset < row->high_watermark &&
-        !fuzz->tier) {
+        !may_be_empty) {
         /* A Kafka consumer advances only past the batches that it receives. */
         fuzz_violate(fuzz,
                      "stream %u: a Kafka fetch of '%s-%d'%s at %lld of %lld returned no batch",
