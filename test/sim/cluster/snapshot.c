@@ -7,7 +7,8 @@
 #include "base/time_units.h"
 #include "sim/cluster/internal.h"
 
-/* Return whether @node refers to nothing outside its own memory: no frame, and no disk request. */
+/* Return whether @node refers to nothing outside its own memory: no frame, and no request to its
+ * disk or to the object store. */
 static bool is_self_contained(const struct cluster_sim_node *node)
 {
     for (const struct cluster_sim_connection *one = node->cluster->connections; one;
@@ -17,7 +18,7 @@ static bool is_self_contained(const struct cluster_sim_node *node)
         }
     }
     for (uint32_t index = 0; index < node->broker_count; index++) {
-        if (node->brokers[index].notes) {
+        if (node->brokers[index].notes || io_loop_pending(node->brokers[index].loop) > 0) {
             return false;
         }
     }

@@ -180,6 +180,8 @@ void disks_damage(struct fuzz *fuzz, int32_t victim)
     } else if (disks->damage == FUZZ_FAULT_roll_back) {
         fuzz_crash(fuzz, victim, end_ns);
         cluster_sim_disk_restore(fuzz->cluster, victim, disks->backups[victim]);
+    } else if (disks->damage == FUZZ_FAULT_revert) {
+        snapshots_revert(fuzz, victim);
     } else if (disks->damage == FUZZ_FAULT_swap_disks) {
         disks->partner = (victim + (int32_t)prng_between(&fuzz->prng, 1, nodes - 1)) % nodes;
         swap_disks(fuzz);
@@ -200,6 +202,9 @@ void disks_damage(struct fuzz *fuzz, int32_t victim)
 void disks_damage_end(struct fuzz *fuzz)
 {
     struct fuzz_disks *disks = &fuzz->disks;
+    if (disks->damage == FUZZ_FAULT_revert) {
+        return; /* The running node must notice the revert without a restart. */
+    }
     if (disks->partner != NO_NODE) {
         swap_disks(fuzz);
         disks->partner = NO_NODE;

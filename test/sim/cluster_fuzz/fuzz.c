@@ -87,7 +87,7 @@ static void disks_draw(struct fuzz_options *options)
         is_chosen(&prng, 4) ? 1 + (uint32_t)prng_below(&prng, 20) : 0;
     options->scrub_interval_ns = is_chosen(&prng, 4) ? (1 + prng_below(&prng, 8)) * NS_PER_S : 0;
     bool has_damage = options->nodes >= 3 && is_chosen(&prng, 7);
-    for (int fault = FUZZ_FAULT_bit_flip; has_damage && fault < FUZZ_FAULT_END; fault++) {
+    for (int fault = FUZZ_FAULT_bit_flip; has_damage && fault < FUZZ_FAULT_revert; fault++) {
         options->weights[fault] = is_chosen(&prng, 5) ? 1 + (uint32_t)prng_below(&prng, 8) : 0;
     }
 }
@@ -185,6 +185,16 @@ static void memory_draw(struct fuzz_options *options)
     }
 }
 
+static void snapshots_draw(struct fuzz_options *options)
+{
+    uint64_t range = options->seed / FUZZ_TIERED_SEEDS;
+    uint64_t own_range = FUZZ_SNAPSHOT_SEEDS / FUZZ_TIERED_SEEDS;
+
+    if (range == own_range || (range > own_range && options->seed % 5 == 2)) {
+        fuzz_options_add_snapshots(options);
+    }
+}
+
 void fuzz_options_draw(uint64_t seed, struct fuzz_options *ret_options)
 {
     static const int32_t sizes[] = {1, 2, 3, 3, 3, 3, 3, 4, 5, 5};
@@ -234,6 +244,7 @@ void fuzz_options_draw(uint64_t seed, struct fuzz_options *ret_options)
     tiering_draw(&options);
     workloads_draw(&options);
     memory_draw(&options);
+    snapshots_draw(&options);
     *ret_options = options;
 }
 
@@ -507,6 +518,7 @@ static void faults_step(struct fuzz *fuzz)
         return;
     } else if (fuzz->options->weights[FUZZ_FAULT_roll_back] > 0 && number != NO_NODE) {
         disks_back_up(fuzz, number);
+        snapshots_take(fuzz, number);
     }
     if (number == NO_NODE || !cluster_sim_is_up(fuzz->cluster, number) ||
         (fault == FUZZ_FAULT_lost_disk && !disks_may_be_lost(fuzz))) {
@@ -688,6 +700,7 @@ static void fuzz_begin(struct fuzz *fuzz)
                                           .on_log = on_log,
                                           .on_exit = on_node_exit,
                                           .ctx = fuzz};
+    cluster.takes_snapshots = options->weights[FUZZ_FAULT_revert] > 0;
     /* In half of the runs, every log but a shard's first starts without a directory. */
     cluster.inline_from = cluster.seed % 2 == 0 ? 2 : 0;
     /* In two of five runs, the segments of a log remember only one epoch, or two. */
@@ -764,11 +777,16 @@ static void run_damage(struct fuzz *fuzz)
     if (!disks->backups[victim] || is_chosen(&fuzz->prng, 3)) {
         disks_back_up(fuzz, victim);
     }
+    bool is_revert = disks->damage == FUZZ_FAULT_revert;
+    if (is_revert && (disks->snapshot_ns[victim] == 0 || is_chosen(&fuzz->prng, 3))) {
+        snapshots_take(fuzz, victim);
+    }
     fuzz->is_calm = true;
     while (!may_begin && cluster_sim_now_ns(fuzz->cluster) < first_ns + DAMAGE_WAIT_NS &&
            !fuzz->result->is_violated) {
         fuzz_tick(fuzz);
-        may_begin = cluster_sim_now_ns(fuzz->cluster) >= first_ns && disks_may_be_lost(fuzz);
+        may_begin = cluster_sim_now_ns(fuzz->cluster) >= first_ns && disks_may_be_lost(fuzz) &&
+                    (!is_revert || snapshots_may_revert(fuzz, victim));
     }
     if (may_begin) {
         fuzz->result->faults[disks->damage]++;

@@ -33,6 +33,8 @@ enum {
     FUZZ_TIERED_SEEDS = 100000,
     /* As many from this one on have small memory budgets, as do a fifth of the later ones. */
     FUZZ_MEMORY_SEEDS = 2 * FUZZ_TIERED_SEEDS,
+    /* As many from this one on revert nodes to snapshots, as do a fifth of the later ones. */
+    FUZZ_SNAPSHOT_SEEDS = 3 * FUZZ_TIERED_SEEDS,
     FUZZ_VIOLATION_BYTES = 512
 };
 
@@ -59,7 +61,8 @@ enum {
     X(misdirected_write, "make a write land on the wrong block of its file")   \
     X(roll_back, "restart a node with an older copy of its disk")              \
     X(swap_disks, "swap the disks of two nodes temporarily")                   \
-    X(disjoint_corruption, "corrupt a different log on every node")
+    X(disjoint_corruption, "corrupt a different log on every node")            \
+    X(revert, "revert a node to a snapshot with its memory")
 
 enum fuzz_fault {
 
@@ -256,6 +259,9 @@ void fuzz_options_add_transactions(struct fuzz_options *options);
 
 /** Give the nodes of @options small budgets, as determined by the seed, that are full at times. */
 void fuzz_options_limit_memory(struct fuzz_options *options);
+
+/** Let the run revert nodes to snapshots, with and without their memory. This may add nodes. */
+void fuzz_options_add_snapshots(struct fuzz_options *options);
 
 /** Return the name of @fault. */
 const char *fuzz_fault_name(enum fuzz_fault fault);

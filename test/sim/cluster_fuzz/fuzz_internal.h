@@ -309,6 +309,7 @@ struct fuzz_disks {
     bool has_lost_one;   /* A disk was lost since the cluster last converged. */
     bool is_damaged[FUZZ_NODES_MAX];          /* The node's disk has been damaged. */
     struct sim_disk *backups[FUZZ_NODES_MAX]; /* Earlier images, or NULL. */
+    uint64_t snapshot_ns[FUZZ_NODES_MAX]; /* When the snapshot with memory was taken; 0: none. */
 };
 
 /* The episodes in which a node has no memory for more state. */
@@ -629,6 +630,17 @@ void disks_on_log(struct fuzz *fuzz, int32_t number, const char *event);
 
 /** Replace the victim's disk if that is due. */
 void disks_step(struct fuzz *fuzz);
+
+/* -- fault_snapshot.c -- */
+
+/** Try to take a snapshot of node @number with its memory, if the run reverts nodes. */
+void snapshots_take(struct fuzz *fuzz, int32_t number);
+
+/** Return whether node @number has a snapshot that it may be reverted to now. */
+bool snapshots_may_revert(const struct fuzz *fuzz, int32_t number);
+
+/** Revert node @number to its snapshot, from which it continues at once. */
+void snapshots_revert(struct fuzz *fuzz, int32_t number);
 
 /* -- fault_memory.c -- */
 

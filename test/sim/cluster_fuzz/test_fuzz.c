@@ -133,6 +133,26 @@ SLOW_TEST(fuzz, resumes_after_memory_was_full)
     CHECK_REACHED(refusals > 0);
 }
 
+/* RPL-11, BEA-4: reverting one node, with or without its memory, loses nothing. */
+SLOW_TEST(fuzz, survives_reverts_to_snapshots)
+{
+    uint64_t reverts = 0;
+    for (uint64_t seed = 1; seed <= case_scale(SEEDS_TABLE) || (reverts == 0 && seed <= SEEDS);
+         seed++) {
+        struct fuzz_options options;
+        struct fuzz_result result;
+        fuzz_options_draw(case_seed(seed), &options);
+        fuzz_options_add_snapshots(&options);
+        options.is_long = false;
+
+        fuzz_run(&options, &result);
+
+        CHECK_TEXT(result.violation, "");
+        reverts += result.faults[FUZZ_FAULT_revert];
+    }
+    CHECK_REACHED(reverts > 0);
+}
+
 /* With this seed, a follower of an idle log had promised a higher epoch than its leader's, and the
  * leader never found out. */
 SLOW_TEST(fuzz, replaces_an_idle_leader_that_a_follower_rejects)
