@@ -174,6 +174,7 @@ struct consensus_repair {
     int64_t cleaned_to; /* For a copy: see struct compaction_marks. */
     int64_t purged_to;
     int64_t marker_span;
+    uint64_t rewrite_id; /* Changes whenever the responder rewrites a segment. */
     /* If `is_copy` is set: the number of control records in the log before the returned batches. */
     int64_t internal_count;
 

@@ -361,6 +361,18 @@ int64_t segment_log_cleaned_end(const struct segment_log *log)
     return log->cleaned_end;
 }
 
+uint64_t segment_log_rewrite_id(const struct segment_log *log)
+{
+    uint64_t serial_max = 0;
+
+    for (size_t index = 0; index < log->count; index++) {
+        if (log->rows[index]->info.is_cleaned) {
+            serial_max = MAX(log->rows[index]->serial, serial_max);
+        }
+    }
+    return serial_max;
+}
+
 int64_t segment_log_close_at(struct segment_log *log, int64_t offset)
 {
     ASSERT(!segment_job_is_running(log, SEGMENT_JOB_APPEND));

@@ -92,8 +92,10 @@ struct replica_install {
     int64_t offset; /* The next offset to request. */
     struct replica_id leader;
     /* The first node that has supplied batches of transactions that may still be open, or 0.
-     * `has_mixed_txns` is set once a second node has supplied some too. */
+     * `has_mixed_txns` is set once a second source has supplied some too. A node that has rewritten
+     * a segment since counts as another source. */
     struct node_id txn_source;
+    uint64_t txn_rewrite_id;
     bool has_mixed_txns;
     int64_t txn_end;  /* The end of the last such batch. */
     uint32_t lacking; /* A bit mask of the replicas that lack the batch at `offset`. */
@@ -442,6 +444,12 @@ static bool is_dense(const struct peer_msg *msg)
     return next >= msg->message.as.repair.offset_end;
 }
 
+static bool is_from_txn_source(const struct replica_install *install, const struct peer_msg *msg)
+{
+    return node_id_equal(install->txn_source, msg->envelope.from.node) &&
+           install->txn_rewrite_id == msg->message.as.repair.rewrite_id;
+}
+
 /* Return whether accepting the compacted batches in @msg could leave a transaction without its
  * marker. The sender's compaction may have removed a marker, although this replica has already
  * copied that transaction's batches from a different replica. */
@@ -451,11 +459,7 @@ static bool may_lack_staged_marker(const struct replica_install *install,
     if (!msg->message.as.repair.is_compacted || install->txn_source.value == 0 || is_dense(msg)) {
         return false;
     }
-    /* A sender that lacked this range a moment ago has replaced its segments since. */
-    int32_t peer = consensus_find_member(&install->replica->consensus, &msg->envelope.from);
-    bool has_changed = peer != QUORUM_NO_MEMBER && (install->lacking >> peer & 1) != 0;
-    bool is_same_source = node_id_equal(install->txn_source, msg->envelope.from.node);
-    return install->has_mixed_txns || !is_same_source || has_changed;
+    return install->has_mixed_txns || !is_from_txn_source(install, msg);
 }
 
 static void note_txn_source(struct replica_install *install, const struct peer_msg *msg)
@@ -475,7 +479,8 @@ static void note_txn_source(struct replica_install *install, const struct peer_m
         install->txn_end = batch_offset_end(&iter.header);
         if (install->txn_source.value == 0) {
             install->txn_source = msg->envelope.from.node;
-        } else if (!node_id_equal(install->txn_source, msg->envelope.from.node)) {
+            install->txn_rewrite_id = msg->message.as.repair.rewrite_id;
+        } else if (!is_from_txn_source(install, msg)) {
             install->has_mixed_txns = true;
         }
     }

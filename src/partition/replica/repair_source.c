@@ -143,6 +143,8 @@ static void serve_request(struct replica *replica, const struct peer_msg *msg)
     read->message.as.repair.cleaned_to = marks.cleaned_to;
     read->message.as.repair.purged_to = marks.purged_to;
     read->message.as.repair.marker_span = marks.marker_span;
+    read->message.as.repair.rewrite_id =
+        replica->consensus.self.boot_id + segment_log_rewrite_id(partition->segments);
     start_or_delay_read(replica, read);
 }
 
