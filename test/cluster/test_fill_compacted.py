@@ -121,6 +121,7 @@ class FillCompacted(unittest.TestCase):
         self.succeed("backup", "restore", "--topic=users", backup)
         self.write(DELETED, "")
         self.compact_until(lambda data: data.count(b"first-") == 30)
+        harness.wait_for("the cache to drop the deleted keys", lambda: self.records()[0][1] not in DELETED)
         before = self.records()
         self.damage()
 
