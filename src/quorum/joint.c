@@ -76,27 +76,62 @@ void quorum_set_init(struct quorum_set *set,
     ASSERT(set->member_count >= config->rules.voter_count);
 }
 
+/* Copy the voters of @half that are not in the bit mask @lost to @ret_left, and return their
+ * number. */
+static int32_t list_survivors(const struct quorum_half *half, uint32_t lost, uint8_t *ret_left)
+{
+    int32_t count = 0;
+
+    for (int32_t voter = 0; voter < half->voter_count; voter++) {
+        if ((lost >> half->members[voter] & 1) == 0) {
+            ret_left[count++] = half->members[voter];
+        }
+    }
+    return count;
+}
+
+static enum quorum_disk_loss half_judge_loss(const struct quorum_half *half, uint32_t lost)
+{
+    uint8_t left[QUORUM_VOTERS_MAX];
+    const struct quorum_rules rules = {.voter_count = half->voter_count,
+                                       .write_quorum = half->write_quorum,
+                                       .read_quorum = half->read_quorum};
+
+    return quorum_judge_disk_loss(&rules, half->voter_count - list_survivors(half, lost, left));
+}
+
+enum quorum_disk_loss quorum_set_judge_loss(const struct quorum_set *set, uint32_t lost)
+{
+    ASSERT(set->half_count >= 1);
+
+    return MAX(half_judge_loss(&set->halves[0], lost),
+               half_judge_loss(&set->halves[set->half_count - 1], lost));
+}
+
 /* Remove the voters in the bit mask @excluded from @half, the old or new configuration in joint
  * consensus. Returns false if @half was left unchanged. */
 static bool half_exclude_voters(struct quorum_half *half, uint32_t excluded)
 {
     uint8_t left[QUORUM_VOTERS_MAX] = {0};
-    int32_t count = 0;
+    int32_t count = list_survivors(half, excluded, left);
     ASSERT(half->prevote >= half->write_quorum);
 
-    for (int32_t voter = 0; voter < half->voter_count; voter++) {
-        if ((excluded >> half->members[voter] & 1) == 0) {
-            left[count++] = half->members[voter];
-        }
-    }
     if (count == 0 || (count >= half->prevote && !MUTANT(force_shrinks_quorum))) { /* max(E, W) */
         return false;
     }
     int32_t write = MIN(half->write_quorum, count);
-    *half = half_of(&(struct quorum_rules){.voter_count = count,
-                                           .write_quorum = write,
-                                           .read_quorum = count - write + 1});
-    memcpy(half->members, left, sizeof left);
+    struct quorum_half reduced = half_of(&(struct quorum_rules){.voter_count = count,
+                                                                .write_quorum = write,
+                                                                .read_quorum = count - write + 1});
+    bool has_all_records = half_judge_loss(half, excluded) != QUORUM_DISK_LOSS_MAY_LOSE_RECORDS;
+    if (has_all_records && !MUTANT(survivors_elect_any_log)) { /* QUO-16 */
+        /* The older records need not be on all survivors, so elections and reads ask as many
+         * voters as before. */
+        reduced.election = MIN(half->election, count);
+        reduced.read_quorum = MIN(half->election, count);
+    }
+    memcpy(reduced.members, left, sizeof left);
+    *half = reduced;
     return true;
 }
 

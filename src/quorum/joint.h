@@ -26,6 +26,8 @@
  *          new configuration.
  *   QUO-8  Only voters have an index in the arrays used to count quorums, and each has exactly one.
  *          Voters are matched by node id and storage id together.
+ *   QUO-16  If fewer voters are excluded than a write quorum, every election quorum of the others
+ *          still intersects every write quorum, from before the exclusion or after it.
  *
  * Threads: one owner; read-only after initialization.   Memory: a plain value owned by the caller.
  * Reference: D. Ongaro, "Consensus: bridging theory and practice", 2014, section 4.3.
@@ -97,6 +99,10 @@ static inline bool quorum_set_may_lose(const struct quorum_set *set)
     const struct quorum_half *last = &set->halves[set->half_count - 1];
     return set->halves[0].commit > set->halves[0].write_quorum || last->commit > last->write_quorum;
 }
+
+/** Return what the loss of the voters in the bitmask @lost means for @set: the worse outcome of its
+ * configurations. */
+enum quorum_disk_loss quorum_set_judge_loss(const struct quorum_set *set, uint32_t lost);
 
 /**
  * Exclude the voters in the bitmask @excluded from all quorums of @set, and recompute the quorum

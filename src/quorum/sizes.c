@@ -150,3 +150,18 @@ int32_t quorum_voters_to_keep_leading(const struct quorum_rules *rules)
     ASSERT(needed + quorum_election(rules) > rules->voter_count); /* QUO-5 */
     return needed;
 }
+
+enum quorum_disk_loss quorum_judge_disk_loss(const struct quorum_rules *rules, int32_t lost_count)
+{
+    assert_valid(rules);
+    ASSERT(lost_count >= 0 && lost_count <= rules->voter_count);
+
+    int32_t lost_max = MUTANT(heals_without_a_copy) ? rules->write_quorum : rules->write_quorum - 1;
+    if (lost_count > lost_max) {
+        return QUORUM_DISK_LOSS_MAY_LOSE_RECORDS;
+    }
+    if (rules->voter_count - lost_count < rules->write_quorum) {
+        return QUORUM_DISK_LOSS_BLOCKS_WRITES;
+    }
+    return QUORUM_DISK_LOSS_TOLERATED;
+}

@@ -29,6 +29,9 @@
  * R plays no part in elections. If W + R <= N, quorum reads are rejected because they could not
  * keep their guarantee, and nothing else changes.
  *
+ * Lost disks: if fewer than W voters lose their disks, at least N - W + 1 survive, which is an
+ * election quorum. An ordinary election among them therefore finds every committed record.
+ *
  * Unclean elections: with W = 1 of 3 an election needs all three voters, so one dead node prevents
  * it. A topic that values latency over durability can set unclean_election. If also W + R <= N, E
  * is capped at a majority. W + E may then be N or less, so an election can lose an acknowledged
@@ -109,3 +112,17 @@ int32_t quorum_lease(const struct quorum_rules *rules);
 /** Return how many voters, including itself, a leader must be in contact with to keep leading
  * (check-quorum). */
 int32_t quorum_voters_to_keep_leading(const struct quorum_rules *rules);
+
+/* What the loss of some voters' disks means for a partition. */
+enum quorum_disk_loss {
+    /* The survivors have every committed record, and still form both quorums. */
+    QUORUM_DISK_LOSS_TOLERATED,
+    /* The survivors have every committed record and form an election quorum, but no write
+     * quorum. */
+    QUORUM_DISK_LOSS_BLOCKS_WRITES,
+    /* A whole write quorum is lost, and may have had the only copies of a record. */
+    QUORUM_DISK_LOSS_MAY_LOSE_RECORDS,
+};
+
+/** Return what it means that @lost_count of the voters have lost their disks. */
+enum quorum_disk_loss quorum_judge_disk_loss(const struct quorum_rules *rules, int32_t lost_count);

@@ -195,7 +195,13 @@ void candidate_on_response(struct consensus *consensus,
         consensus_become(consensus, CONSENSUS_FOLLOWER, event->now_ns);
         return;
     }
-    bool is_granted = vote->is_granted && !lacks_position(consensus, vote->committed); /* RPL-14 */
+    bool lacks_committed = lacks_position(consensus, vote->committed); /* RPL-14 */
+    if (is_prevote && lacks_committed) {
+        /* That voter would never follow this candidate, so it does not count toward a write quorum
+         * either. This keeps a voter that was excluded as lost from electing itself. */
+        return;
+    }
+    bool is_granted = vote->is_granted && !lacks_committed;
     enum quorum_response response = is_granted ? QUORUM_RESPONSE_GRANTED : QUORUM_RESPONSE_REFUSED;
     (void)quorum_record_response(&consensus->set, consensus->campaign.responses, member, response);
     quorum_loss_on_vote(consensus, vote->gap_end);

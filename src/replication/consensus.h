@@ -57,8 +57,7 @@
  *   RPL-13  An acknowledgement counts toward a commit only if the follower has the same batches as
  *           the leader. The driver drops those whose running hash shows otherwise.
  *   RPL-14  A vote does not count for a candidate that lacks the voter's commit position, unless
- *   the
- *           topic has unclean elections.
+ *           the topic has unclean elections.
  *
  * Threads: one owner.   Memory: provided by the caller; nothing is allocated. A node has thousands
  * of replicas, mostly followers, so the large parts live outside the struct: the effects array,
@@ -338,8 +337,14 @@ struct consensus_loss {
 };
 
 struct consensus_forced {
-    struct replica_id excluded[QUORUM_MEMBERS_MAX]; /* Voters that were declared lost. */
+    struct replica_id excluded[QUORUM_MEMBERS_MAX]; /* Voters whose disks are lost. */
     int32_t excluded_count;
+    int32_t epoch;     /* The promised epoch when they were excluded. */
+    bool is_declared;  /* An operator has excluded them. Otherwise their nodes have new disks. */
+    bool accepts_loss; /* The operator has accepted that records may be lost. */
+    bool is_ending;    /* The exclusion ends with the membership change that is in progress. */
+    /* The quorums of `set` without any exclusion. */
+    struct quorum_half configured[QUORUM_CONFIGURATIONS_MAX];
     /* Nodes that are not voters in this replica's (possibly stale) configuration, but asked for its
      * vote and have a log ahead of its own. They can block a forced reconfiguration. */
     struct node_id rivals[QUORUM_VOTERS_MAX];
@@ -501,6 +506,7 @@ struct consensus_force_request {
     int32_t node_count;
     /* Bitmask of the voters that still respond, and so cannot be declared lost. */
     uint32_t alive;
+    bool refuses_loss; /* Fail unless the other voters have every acknowledged record. */
 };
 
 /**
@@ -510,8 +516,9 @@ struct consensus_force_request {
  * *@ret_missing to the number of records known to be missing from this replica's log.
  *
  * PYR_ERR_CONDITION: there is a leader or a better candidate, or the call is unnecessary (the other
- * voters form a quorum, and this replica is not waiting for the lost ones). PYR_ERR_INVALID: a
- * node declared lost still responds. Nothing changes on error.
+ * voters form a quorum, and this replica is not waiting for the lost ones), or it could lose
+ * records and @request refuses that. PYR_ERR_INVALID: a node declared lost still responds. Nothing
+ * changes on error.
  */
 MUST_CHECK enum pyr_err consensus_force_reconfigure(struct consensus *consensus,
                                                     const struct consensus_force_request *request,
@@ -519,11 +526,26 @@ MUST_CHECK enum pyr_err consensus_force_reconfigure(struct consensus *consensus,
                                                     int64_t *ret_missing,
                                                     struct pyr_error *reterr);
 
+/** Exclude the voters in the bitmask @replaced, whose nodes are running on other disks, if this
+ * replica knows no leader, the survivors lack a write quorum, and no record can be lost. */
+void consensus_exclude_replaced(struct consensus *consensus, uint32_t replaced);
+
+/** Return whether the leader commits with less than a write quorum, which no operator has asked
+ * for. It should then take no writes from clients. */
+static inline bool consensus_awaits_new_disks(const struct consensus *consensus)
+{
+    const struct consensus_forced *forced = &consensus->forced;
+    int32_t last = consensus->set.half_count - 1;
+
+    return forced->excluded_count > 0 && !forced->is_declared &&
+           consensus->set.halves[last].write_quorum < forced->configured[last].write_quorum;
+}
+
 /** Return a bitmask of the voters that a recovering replica is waiting for and that have never
  * responded. */
 uint32_t consensus_unresponsive_voters(const struct consensus *consensus);
 
-/** Return a bitmask of the voters that no quorum counts, because an operator has declared them lost
+/** Return a bitmask of the voters that no quorum counts, because their disks are lost
  * and too few others remain. */
 uint32_t consensus_uncounted_voters(const struct consensus *consensus);
 

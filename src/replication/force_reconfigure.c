@@ -1,7 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Forced reconfiguration (unsafe recovery): excludes voters that an operator declares permanently
- * lost.
+ * Forced reconfiguration: excludes voters whose disks are lost from the quorums.
+ *
+ * A disk is known to be lost once its node runs on another one. If fewer than a write quorum are
+ * lost, the survivors hold an ordinary election, which finds every committed record (QUO-16). If
+ * they are too few for a write quorum, each of them excludes the lost voters by itself, and the
+ * leader commits what all survivors have. Every later leader is one of them, so this is safe even
+ * if they learn of the losses at different times. The leader then replaces the lost voters.
+ *
+ * In all other cases, an operator must declare the voters lost (unsafe recovery).
  *
  * Suppose voters A, B and C have a write quorum of 2, and B and C are destroyed. A alone can
  * neither be elected nor commit. Once the operator declares B and C lost, A elects itself with a
@@ -18,15 +25,19 @@
  * request from such a node, and that node's log is more up to date, A refuses to force the
  * reconfiguration unless the operator declares that node lost too.
  *
- * The exclusion (quorum_set_exclude_voters) is held in memory only, and must be requested on each
- * remaining replica. The membership should be changed before the process restarts. An excluded
- * replica stays excluded even if a later configuration lists it.
+ * The exclusion (quorum_set_exclude_voters) is held in memory only, on each remaining replica. It
+ * ends with the first membership change that a later leader starts, because a leader starts one
+ * only when the new voters can form their full quorums (MEM-7). That change may keep the same
+ * voters, if the excluded ones have returned.
  */
 #include <inttypes.h>
 
 #include "replication/internal.h"
 
-/* Return a bitmask of the voters of @set that an operator has declared permanently lost. */
+#define QUORUM_REMAINS \
+    "the remaining voters form a quorum and will elect a leader once they are reachable"
+
+/* Return a bitmask of the voters of @set that are excluded as lost. */
 static uint32_t excluded_mask(const struct consensus *consensus, const struct quorum_set *set)
 {
     uint32_t lost = 0;
@@ -39,14 +50,76 @@ static uint32_t excluded_mask(const struct consensus *consensus, const struct qu
     return lost;
 }
 
-void force_reconfigure_apply(const struct consensus *consensus, struct quorum_set *set)
+/* Return the voters with their configured quorums. */
+static struct quorum_set configured_set(const struct consensus *consensus)
 {
-    uint32_t lost = excluded_mask(consensus, set);
+    struct quorum_set set = consensus->set;
+
+    memcpy(set.halves, consensus->forced.configured, sizeof set.halves);
+    return set;
+}
+
+struct quorum_set force_reconfigure_reduced_set(const struct consensus *consensus)
+{
+    struct quorum_set set = configured_set(consensus);
+    uint32_t lost = excluded_mask(consensus, &set);
 
     if (lost != 0) {
-        (void)quorum_set_exclude_voters(set, lost);
+        (void)quorum_set_exclude_voters(&set, lost);
     }
-    ASSERT(set->halves[0].voter_count >= 1);
+    if (consensus->forced.is_ending) {
+        set.halves[1] = consensus->forced.configured[1];
+    }
+    ASSERT(set.halves[0].voter_count >= 1);
+    return set;
+}
+
+void force_reconfigure_on_config(struct consensus *consensus)
+{
+    struct consensus_forced *forced = &consensus->forced;
+    bool is_joint = consensus->set.half_count > 1;
+
+    memcpy(forced->configured, consensus->set.halves, sizeof forced->configured);
+    bool has_ended = forced->is_ending || excluded_mask(consensus, &consensus->set) == 0;
+    if (has_ended && !is_joint) {
+        forced->excluded_count = 0;
+        forced->is_declared = false;
+        forced->accepts_loss = false;
+    }
+    forced->is_ending = forced->excluded_count > 0 && is_joint &&
+                        epochs_before(&consensus->epochs, consensus->config_end) > forced->epoch;
+}
+
+/* Make the voters in the bitmask @lost the excluded ones. */
+static void exclude_voters(struct consensus *consensus, uint32_t lost)
+{
+    struct consensus_forced *forced = &consensus->forced;
+    ASSERT(lost != 0);
+
+    forced->excluded_count = 0;
+    for (int32_t number = 0; number < consensus->set.member_count; number++) {
+        if ((lost >> number & 1) != 0) {
+            forced->excluded[forced->excluded_count++] = consensus->set.members[number];
+        }
+    }
+    forced->epoch = consensus->promised_epoch;
+    forced->is_ending = false;
+    peers_update_quorums(consensus);
+}
+
+void consensus_exclude_replaced(struct consensus *consensus, uint32_t replaced)
+{
+    ASSERT(replaced >> consensus->set.member_count == 0);
+
+    bool has_leader = consensus->role == CONSENSUS_LEADER || consensus->leader != QUORUM_NO_MEMBER;
+    if (has_leader || consensus->forced.accepts_loss || replaced == 0) {
+        return;
+    }
+    const struct quorum_set set = configured_set(consensus);
+    uint32_t lost = replaced | (consensus->forced.is_declared ? excluded_mask(consensus, &set) : 0);
+    if (quorum_set_judge_loss(&set, lost) == QUORUM_DISK_LOSS_BLOCKS_WRITES) {
+        exclude_voters(consensus, lost);
+    }
 }
 
 uint32_t consensus_uncounted_voters(const struct consensus *consensus)
@@ -145,24 +218,48 @@ static enum pyr_err find_lost_voters(const struct consensus *consensus,
     return PYR_OK;
 }
 
-/* Exclude the voters in the bitmask @lost. Return the number of records known to be missing from
- * the local log. */
-static int64_t apply_exclusion(struct consensus *consensus, uint32_t lost)
+/* Give up the records that only excluded voters had. Return how many of them are known to be
+ * missing from the local log. */
+static int64_t accept_loss(struct consensus *consensus)
 {
-    const struct quorum_set *set = &consensus->set;
-    ASSERT(lost != 0);
-
-    consensus->forced.excluded_count = 0;
-    for (int32_t number = 0; number < set->member_count; number++) {
-        if ((lost >> number & 1) != 0) {
-            consensus->forced.excluded[consensus->forced.excluded_count++] = set->members[number];
-        }
-    }
     int64_t known_end = rollback_check_read_position(consensus).end;
+
     known_end = MAX(consensus->follower.leader_commit, known_end);
-    force_reconfigure_apply(consensus, &consensus->set);
+    consensus->forced.accepts_loss = true;
     rollback_check_accept_loss(consensus);
     return known_end - consensus->epochs.offset_end;
+}
+
+/* Return whether this replica may have lost records itself, and waits for other voters. */
+static bool awaits_own_records(const struct consensus *consensus)
+{
+    const struct consensus_rollback *rollback = &consensus->rollback;
+    const struct quorum_position log = epochs_position(&consensus->epochs);
+
+    return consensus_is_recovering(consensus) ||
+           (rollback->has_unknown_loss && rollback->is_checking) ||
+           quorum_position_compare(rollback->previous_log_end, log) > 0;
+}
+
+/* Exclude the voters in the bitmask @lost for an operator who has accepted no loss. */
+static enum pyr_err exclude_without_loss(struct consensus *consensus,
+                                         uint32_t lost,
+                                         struct pyr_error *reterr)
+{
+    const struct quorum_set set = configured_set(consensus);
+    enum quorum_disk_loss outcome = quorum_set_judge_loss(&set, lost);
+
+    if (outcome == QUORUM_DISK_LOSS_MAY_LOSE_RECORDS || awaits_own_records(consensus)) {
+        return err_set(reterr, PYR_ERR_CONDITION,
+                       "the lost nodes may have had the only copies of some records; to proceed, "
+                       "add --accept-loss");
+    }
+    if (outcome == QUORUM_DISK_LOSS_TOLERATED) {
+        return err_set(reterr, PYR_ERR_CONDITION, QUORUM_REMAINS);
+    }
+    consensus->forced.is_declared = true;
+    exclude_voters(consensus, lost);
+    return PYR_OK;
 }
 
 enum pyr_err consensus_force_reconfigure(struct consensus *consensus,
@@ -171,7 +268,7 @@ enum pyr_err consensus_force_reconfigure(struct consensus *consensus,
                                          int64_t *ret_missing,
                                          struct pyr_error *reterr)
 {
-    struct quorum_set set = consensus->set;
+    struct quorum_set set = configured_set(consensus);
     uint32_t before = excluded_mask(consensus, &set);
     uint32_t lost = 0;
     ASSERT(now_ns >= consensus->leader_contact_ns);
@@ -190,15 +287,20 @@ enum pyr_err consensus_force_reconfigure(struct consensus *consensus,
         return err_set(reterr, PYR_ERR_CONDITION, "this replica is not a voter");
     }
     TRY(find_lost_voters(consensus, request, &lost, reterr));
+    *ret_missing = 0;
+    if (request->refuses_loss) {
+        return exclude_without_loss(consensus, lost | before, reterr);
+    }
     bool are_needed =
         consensus->number != QUORUM_NO_MEMBER && quorum_set_exclude_voters(&set, lost | before);
     struct node_id rival = find_rival(consensus, request);
     bool has_rival = are_needed && rival.value > 0;
     bool is_enough =
         recovering_exclude_voters(consensus, lost) || (lost != 0 && (lost & ~before) == 0);
-    *ret_missing = 0;
     if (are_needed && !has_rival) {
-        *ret_missing = apply_exclusion(consensus, lost | before);
+        consensus->forced.is_declared = true;
+        exclude_voters(consensus, lost | before);
+        *ret_missing = accept_loss(consensus);
         return PYR_OK;
     }
     if (is_enough) {
@@ -210,7 +312,5 @@ enum pyr_err consensus_force_reconfigure(struct consensus *consensus,
                        " has a more complete log; elect that one instead",
                        rival.value);
     }
-    return err_set(reterr, PYR_ERR_CONDITION,
-                   "the remaining voters form a quorum and will elect a leader once "
-                   "they are reachable");
+    return err_set(reterr, PYR_ERR_CONDITION, QUORUM_REMAINS);
 }

@@ -53,6 +53,9 @@ void peers_assign_indexes(struct consensus *consensus,
                           const struct quorum_config *config,
                           const struct quorum_config *next);
 
+/** Recompute the quorums, because the excluded voters have changed. */
+void peers_update_quorums(struct consensus *consensus);
+
 /** Return the peer index of a message's sender, which may be a non-member, or QUORUM_NO_MEMBER if
  * the message must be ignored. */
 int32_t peers_sender(struct consensus *consensus, const struct consensus_event *event);
@@ -313,8 +316,11 @@ struct quorum_position recovering_upper_bound(const struct consensus *consensus)
 
 /* -- force_reconfigure.c -- */
 
-/** Exclude from the newly built @set the voters that an operator has declared lost. */
-void force_reconfigure_apply(const struct consensus *consensus, struct quorum_set *set);
+/** Return the voters with the quorums that apply without the excluded ones. */
+struct quorum_set force_reconfigure_reduced_set(const struct consensus *consensus);
+
+/** Record the quorums of the newly built `set`, and end the exclusion if it is over. */
+void force_reconfigure_on_config(struct consensus *consensus);
 
 /** Record that @member is campaigning with a log that ends at @log. */
 void force_reconfigure_record_candidate(struct consensus *consensus,

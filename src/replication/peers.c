@@ -24,6 +24,11 @@
  */
 #include "replication/internal.h"
 
+void peers_update_quorums(struct consensus *consensus)
+{
+    consensus->set = force_reconfigure_reduced_set(consensus);
+}
+
 void peers_assign_indexes(struct consensus *consensus,
                           const struct quorum_config *config,
                           const struct quorum_config *next)
@@ -31,7 +36,8 @@ void peers_assign_indexes(struct consensus *consensus,
     ASSERT(consensus->progress_max <= CONSENSUS_PEERS_MAX);
 
     quorum_set_init(&consensus->set, config, next);
-    force_reconfigure_apply(consensus, &consensus->set);
+    force_reconfigure_on_config(consensus);
+    peers_update_quorums(consensus);
     const struct quorum_config *newest = next ? next : config;
     int32_t learner_count = 0;
     for (int32_t index = 0; index < newest->learner_count; index++) {
@@ -149,13 +155,10 @@ int32_t peers_keep(struct consensus *consensus, const struct replica_id *member)
 
 bool peers_has_same_voters(const struct consensus *consensus, const struct quorum_config *config)
 {
-    struct quorum_set set;
-    quorum_set_init(&set, config, NULL);
-    force_reconfigure_apply(consensus, &set);
-    const struct quorum_half *half = &consensus->set.halves[0];
-    bool is_same = half->voter_count == set.halves[0].voter_count &&
-                   half->write_quorum == set.halves[0].write_quorum &&
-                   half->read_quorum == set.halves[0].read_quorum;
+    const struct quorum_half *half = &consensus->forced.configured[0];
+    bool is_same = half->voter_count == config->rules.voter_count &&
+                   half->write_quorum == config->rules.write_quorum &&
+                   half->read_quorum == config->rules.read_quorum;
     for (int32_t index = 0; index < config->rules.voter_count; index++) {
         is_same =
             is_same && quorum_set_find(&consensus->set, &config->voters[index]) != QUORUM_NO_MEMBER;
@@ -179,11 +182,11 @@ void peers_change(struct consensus *consensus, const struct consensus_event *eve
         owners.members[peer] = *consensus_peer(consensus, peer);
         owners.reported[peer] = consensus_peer_reported(consensus, peer);
     }
+    consensus->config_end = event->offset_end;
     peers_assign_indexes(consensus, event->config, event->config_next);
     consensus->config_version++;
     consensus->has_node_id_mismatch =
         event->has_node_id_mismatch && !MUTANT(misplaced_disk_campaigns);
-    consensus->config_end = event->offset_end;
     consensus->queries_removed_voters = event->includes_removed_voters;
     progress_renumber(consensus, &owners, event->now_ns);
 }

@@ -175,7 +175,7 @@ static bool can_finish(const struct consensus *consensus, uint64_t now_ns, bool 
     if (has_all && quorum_all_responded(&consensus->set, consensus->rollback.responses)) {
         return true;
     }
-    if (consensus->rollback.has_unknown_loss && !is_sole && consensus->forced.excluded_count == 0 &&
+    if (consensus->rollback.has_unknown_loss && !is_sole && !consensus->forced.accepts_loss &&
         !MUTANT(unknown_loss_asks_quorum)) {
         bool may_ask_removed = is_behind || consensus->queries_removed_voters;
         return may_ask_removed && is_very_late && is_leader_sending;
@@ -189,7 +189,7 @@ static void bound_unknown_loss(struct consensus *consensus, uint64_t now_ns)
 {
     int32_t epoch = MAX(consensus->epoch_seen, consensus->rollback.highest_reported.epoch);
 
-    if (consensus->forced.excluded_count == 0) {
+    if (!consensus->forced.accepts_loss) {
         consensus->rollback.previous_log_end = consensus->rollback.highest_peer_log;
     }
     if (epoch > consensus->promised_epoch && epoch_is_valid(epoch) &&

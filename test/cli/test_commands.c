@@ -494,11 +494,7 @@ TEST(admin, commands_on_a_single_node)
     check_failed(
         PROGRAM("pyralog", "cluster", "elect", server), 2,
         "pyralog: cluster elect: missing --without=NODE,NODE: name the permanently lost nodes\n");
-    struct program *elect = PROGRAM("pyralog", "cluster", "elect", "--without=2,3", server);
-    CHECK(strstr(elect->err, "Nothing was done. To proceed, add --accept-loss.\n"));
-    CHECK_INT(elect->status, 1);
-    free(elect);
-    check_prints(PROGRAM("pyralog", "cluster", "elect", "--without=2,3", "--accept-loss", server),
+    check_prints(PROGRAM("pyralog", "cluster", "elect", "--without=2,3", server),
                  "nothing to do: every partition has a leader");
     check_failed(PROGRAM("pyralog", "cluster", "remove", "1", server), 1,
                  "pyralog: cluster remove: node 1 cannot be decommissioned: "

@@ -115,6 +115,9 @@ class Loss(unittest.TestCase):
         refused = self.cluster.type("cluster", "elect", "--without=2,3", "--accept-loss")
         self.assertEqual(refused.returncode, 1)
         self.assertIn("node 3 is not lost", refused.stderr)
+        refused = self.cluster.type("cluster", "elect", "--without=1,2")
+        self.assertEqual(refused.returncode, 1)
+        self.assertIn("Nothing was done. To proceed, add --accept-loss.", refused.stderr)
 
         said = self.succeed("cluster", "elect", "--without=1,2", "--accept-loss")
 
@@ -146,7 +149,11 @@ class Loss(unittest.TestCase):
         self.succeed("produce", "orders", lines="b\n")
 
         self.cluster.launch(2)  # Against the advice. It cannot elect a second leader without node 3.
-        self.wait_why("Node 2 is excluded from the quorum", "start it with an empty one")
+        harness.wait_for(
+            "the leader counts node 2 again",
+            lambda: (problems := self.cluster.health.problems()) and all(problem["kind"] != "quorum_reduced" for problem in problems),
+            SECONDS_MAX,
+        )
         self.cluster.health.follow_advice()
         self.wait_healthy()
         receipt = json.loads(self.succeed("produce", "--json", "orders", lines="c\n").splitlines()[0])

@@ -69,6 +69,30 @@ class Disk(unittest.TestCase):
 
         self.assertEqual(values, list(range(4 * RECORDS)), self.cluster.log_tail())
 
+    def test_full_write_quorum(self):
+        """disk: topics whose write quorum needs the lost disk heal without a forced election"""
+        self.assertEqual(self.run_one("topic", "create", "--write-quorum=3", "orders").returncode, 0)
+        self.assertEqual(self.run_one("topic", "create", "--replication-factor=2", "--partitions=3", "pairs").returncode, 0)
+        self.produce(0)
+        self.assertEqual(self.run_one("produce", "pairs", lines="a\n").returncode, 0)
+
+        self.lose_disk(1)
+        self.cluster.launch(1)
+
+        harness.wait_for("why reports no problems", lambda: self.run_one("why").returncode == 0, SECONDS_MAX)
+        self.produce(RECORDS)
+        self.check_rounds(2)
+        self.assertEqual(self.run_one("consume", "pairs").stdout, "a\n")
+
+        self.lose_disk(2)  # This node is not replaced, so an operator must declare it lost.
+        harness.wait_for(
+            "a forced election without --accept-loss",
+            lambda: "continues without them: no records are lost" in self.run_one("cluster", "elect", "--without=2", "orders").stdout,
+            SECONDS_MAX,
+        )
+        self.produce(2 * RECORDS)
+        self.check_rounds(3)
+
     def test_old_backup(self):
         """disk: a node restored from an old backup stays out of replication, is not ready, and rejoins as `why` says"""
         self.assertEqual(self.run_one("topic", "create", "orders").returncode, 0)

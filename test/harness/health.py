@@ -124,7 +124,7 @@ class Health:
             done = subprocess.run([self.cluster.command()[0], *words], capture_output=True, text=True, check=False)
         else:
             done = self.cluster.type(*words)
-        if "add --accept-loss" in done.stderr:
+        if "add --accept-loss" in done.stdout + done.stderr:
             done = self.cluster.type(*words, "--accept-loss")
         if done.returncode == USAGE:
             raise HealthError(f"pyralog why prints a command that cannot run: {problem['next']}\n{done.stderr}")

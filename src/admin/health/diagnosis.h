@@ -125,6 +125,11 @@ enum stop_impact stop_impact_of(const struct diagnosis *diagnosis,
  * commit. */
 uint32_t partition_election_quorum(const struct snapshot_partition *partition);
 
+/** Return whether the replicas of @partition may lack an acknowledged record without those that are
+ * unavailable. */
+bool partition_may_lose_records(const struct view *view,
+                                const struct snapshot_partition *partition);
+
 /** Return whether @replica appears able to vote and accept records. */
 bool replica_serves(const struct view *view, const struct view_replica *replica);
 

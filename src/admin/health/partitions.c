@@ -207,6 +207,22 @@ static uint32_t available_count(const struct view *view, const struct snapshot_p
     return count;
 }
 
+bool partition_may_lose_records(const struct view *view, const struct snapshot_partition *partition)
+{
+    const struct quorum_rules rules = rules_of(partition);
+    int32_t lost_count = 0;
+
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        const struct view_replica *replica = view_voter(partition, index);
+        if (!is_available(view, replica) || replica->status.is_recovering) {
+            lost_count++;
+        }
+    }
+    bool is_valid = quorum_rules_check(&rules, NULL) == PYR_OK && lost_count <= rules.voter_count;
+    return !is_valid ||
+           quorum_judge_disk_loss(&rules, lost_count) == QUORUM_DISK_LOSS_MAY_LOSE_RECORDS;
+}
+
 /* Return a bitmask of the nodes whose replica of @partition is unavailable. */
 static uint32_t unavailable_nodes(const struct view *view,
                                   const struct snapshot_partition *partition)
@@ -262,6 +278,7 @@ enum trouble {
     /* Like TROUBLE_DISKS, but reads fail too, because the leader has yet to commit the first batch
      * of its epoch. */
     TROUBLE_READS,
+    TROUBLE_COPYING, /* Appends fail until replaced disks have copied the log. */
 };
 
 static enum trouble trouble_of(const struct view *view, const struct snapshot_partition *partition)
@@ -273,6 +290,9 @@ static enum trouble trouble_of(const struct view *view, const struct snapshot_pa
         return TROUBLE_NONE; /* report_reduced_quorums() has the advice for this case. */
     }
     const struct view_replica *leader = view_find_leader(partition);
+    if (leader && leader->status.awaits_new_disks) {
+        return TROUBLE_COPYING;
+    }
     bool lacks_disks = leader && unwritable_nodes(view, partition) != 0 &&
                        storing_count(view, partition) < (uint32_t)rules_of(partition).write_quorum;
     if (lacks_disks && leader->status.is_refusing) {
@@ -351,6 +371,22 @@ static int32_t find_unopened_replica(const struct view *view,
     return running < needed && running + unopened >= needed ? node : 0;
 }
 
+/* Return whether @partition lacks only lost replicas, and so few that the others have every
+ * record. */
+static bool recovers_by_itself(const struct view *view, const struct snapshot_partition *partition)
+{
+    uint32_t lost_count = 0;
+
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        if (has_lost_replica(view_voter(partition, index))) {
+            lost_count++;
+        }
+    }
+    return lost_count > 0 &&
+           lost_count + available_count(view, partition) == partition->row->replica_count &&
+           !partition_may_lose_records(view, partition);
+}
+
 static bool has_same_problem(const struct view *view,
                              const struct snapshot_partition *one,
                              const struct snapshot_partition *other)
@@ -362,6 +398,7 @@ static bool has_same_problem(const struct view *view,
            (!names_disks || unwritable_nodes(view, one) == unwritable_nodes(view, other)) &&
            unavailable_nodes(view, one) == unavailable_nodes(view, other) &&
            has_stopped_voter(one) == has_stopped_voter(other) &&
+           recovers_by_itself(view, one) == recovers_by_itself(view, other) &&
            find_unopened_replica(view, one) == find_unopened_replica(view, other) &&
            awaited_node(view, one) == awaited_node(view, other) &&
            partition_election_quorum(one) == partition_election_quorum(other) &&
@@ -552,6 +589,9 @@ static enum rule_id rule_of_election(const struct view *view,
     if (name_lost_replicas(partition).text[0] == '\0') {
         return RULE_ELECTION_LACKS_NODES;
     }
+    if (recovers_by_itself(view, partition)) {
+        return RULE_ELECTION_WITHOUT_DISKS;
+    }
     /* Suggest a forced election only if some replica has survived. */
     return available_count(view, partition) > 0 ? RULE_ELECTION_LACKS_DISKS
                                                 : RULE_ELECTION_LACKS_COPY;
@@ -680,6 +720,9 @@ static void report_group(const struct diagnosis *diagnosis, uint32_t index)
     enum trouble trouble = trouble_of(view, one);
     if (trouble == TROUBLE_LEADER) {
         report_leaderless(diagnosis, &group);
+    } else if (trouble == TROUBLE_COPYING) {
+        REPORT(diagnosis, RULE_APPENDS_AWAIT_COPIES, no_node, name_group(&group).text,
+               group.count == 1 ? "rejects" : "reject");
     } else if (trouble == TROUBLE_READS) {
         report_lack_of_disks(diagnosis, &group, RULE_READS_LACK_DISKS);
     } else if (trouble == TROUBLE_DISKS) {
@@ -870,9 +913,8 @@ static bool awaits_new_disk(const struct snapshot_partition *partition, struct n
     if (!leader || !replica || !node_id_equal(leader->status.excluded, node)) {
         return false;
     }
-    bool has_old_replica =
-        replica->has_response && !replica->status.is_learner && !replica->status.is_joining;
-    return !leader->status.is_changing && (!replica->is_up || has_old_replica);
+    bool has_stopped = replica->has_response && replica->status.role == REPORTED_STOPPED;
+    return !leader->status.is_changing && (!replica->is_up || has_stopped);
 }
 
 /* Report the partitions whose leaders have not counted @node since a forced election. */

@@ -7,10 +7,12 @@
  * quorum is reachable, or if a node declared lost still responds (replication/force_reconfigure.c).
  * A node whose disk was replaced counts as lost even if it responds. A replica cannot tell a lost
  * node from one that it merely cannot reach, so this command also tries to contact those nodes
- * itself, and requires --accept-loss.
+ * itself. It requires --accept-loss unless the other replicas have every acknowledged record,
+ * which each of them checks again with its own configuration.
  */
 #include <inttypes.h>
 
+#include "admin/health/diagnosis.h"
 #include "base/json.h"
 #include "base/parse.h"
 #include "cli/commands.h"
@@ -67,7 +69,8 @@ static bool send_force_request(struct cli_session *session,
     message.as.force_reconfigure =
         (struct wire_force_reconfigure){.log = partition->row->log,
                                         .nodes = options->nodes,
-                                        .node_count = options->node_count};
+                                        .node_count = options->node_count,
+                                        .refuses_loss = !options->accepts_loss};
     bool is_done = client_run(session->client, &route, &message, &call, &error) == PYR_OK;
     struct bytes reason =
         is_done ? call.response.as.log_response.message : bytes_of_text(error.message);
@@ -169,11 +172,18 @@ static enum pyr_err elect(struct cli_session *session, const char *name, struct 
     if (name) {
         TRY(view_scope(view, name, &first, &count, reterr));
     }
+    bool may_lose = false;
     for (uint32_t index = first; index < first + count; index++) {
         const struct snapshot_partition *partition = &view->partitions[index];
         if (partition->leader.value == 0) {
             TRY(check_nodes_are_lost(options, view, partition, reterr));
+            may_lose |= partition_may_lose_records(view, partition);
         }
+    }
+    if (may_lose && !options->accepts_loss) {
+        (void)fputs(warning, stderr);
+        session->status = 1;
+        return PYR_OK;
     }
     uint32_t asked = 0;
     bool is_done = true;
@@ -201,12 +211,7 @@ static enum pyr_err elect_run(struct cli_session *session, struct pyr_error *ret
                        "missing --without=NODE,NODE: name the permanently lost nodes");
     }
     TRY(nodes_parse(options, reterr));
-    if (options->accepts_loss) {
-        return elect(session, session->args.operands[0], reterr);
-    }
-    (void)fputs(warning, stderr);
-    session->status = 1;
-    return PYR_OK;
+    return elect(session, session->args.operands[0], reterr);
 }
 
 #define FIELD(name) .field = offsetof(struct elect_options, name)
@@ -215,8 +220,8 @@ static const struct args_option elect_table[] = {
     {"without", "NODES", NULL, "nodes whose disks are permanently lost, such as 2,3", ARGS_TEXT,
      FIELD(without)},
     {"accept-loss", NULL, NULL,
-     "accept that records may be lost; without this flag, the command only prints a warning",
-     ARGS_FLAG, FIELD(accepts_loss)},
+     "accept that records may be lost; required only if a loss is possible", ARGS_FLAG,
+     FIELD(accepts_loss)},
     CONNECT_ROWS("print one JSON object per replica contacted"),
 };
 

@@ -85,6 +85,7 @@ struct reported_replica hosted_collect_replica(const struct hosted_partition *ho
         .is_learner = !status.is_voter,
         .is_joining = is_joining(hosted),
         .is_changing = status.voters->half_count > 1,
+        .awaits_new_disks = hosted_awaits_new_disks(hosted),
         .is_recovering = elections.is_recovering,
         .is_unconfirmed = hosted_is_unconfirmed(hosted)};
     uint32_t unheard = elections.unresponsive;
@@ -93,7 +94,9 @@ struct reported_replica hosted_collect_replica(const struct hosted_partition *ho
         replica.awaited = status.voters->members[__builtin_ctz(awaited)].node;
     }
     if (elections.uncounted != 0) {
-        replica.excluded = status.voters->members[__builtin_ctz(elections.uncounted)].node;
+        uint32_t absent = elections.uncounted & ~hosted_live_voters(hosted);
+        uint32_t excluded = absent != 0 ? absent : elections.uncounted;
+        replica.excluded = status.voters->members[__builtin_ctz(excluded)].node;
     }
     collect_error(hosted, &replica);
     replica.role_name = role_name(&replica);

@@ -45,6 +45,20 @@ static enum pyr_err check_in_sync(const struct hosted_partition *hosted, struct 
                    hosted->limits.in_sync_min);
 }
 
+/* Fail if @produce would be acknowledged with fewer copies than its topic requires. */
+static enum pyr_err check_copies(const struct hosted_partition *hosted,
+                                 const struct produce_op *produce,
+                                 struct pyr_error *reterr)
+{
+    if (hosted_awaits_new_disks(hosted)) {
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "log '%s' has no write quorum until it has been copied to a replaced disk; "
+                       "retry",
+                       hosted->name);
+    }
+    return needs_extra_copies(hosted, produce) ? check_in_sync(hosted, reterr) : PYR_OK;
+}
+
 /* -- Completing -- */
 
 enum status produce_status(const struct replica_response *response)
@@ -684,7 +698,7 @@ void produce_start(struct hosted_partition *hosted, struct op *op)
          * lost. */
         produce->acks = ACKS_ALL;
     }
-    if (needs_extra_copies(hosted, produce) && check_in_sync(hosted, &error) != PYR_OK) {
+    if (check_copies(hosted, produce, &error) != PYR_OK) {
         op_fail_as(hosted->broker, op, STATUS_NOT_ENOUGH_REPLICAS, error.message);
         return;
     }

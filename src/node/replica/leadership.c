@@ -104,19 +104,22 @@ void force_reconfigure_start(struct hosted_partition *hosted, struct op *op)
         }
     }
     const struct consensus_force_request order = {nodes, (int32_t)lost->node_count,
-                                                  hosted_live_voters(hosted)};
+                                                  hosted_live_voters(hosted), lost->refuses_loss};
     if (replica_force_reconfigure(hosted->replica, &order, &missing, &error) != PYR_OK) {
         op_fail(hosted->broker, op, &error, (struct node_id){0});
         return;
     }
     /* The number of missing entries includes both records and internal entries (control batches),
      * because the replica cannot tell them apart in a part of the log that it does not have. */
-    char text[128];
-    (void)snprintf(text, sizeof text,
-                   missing > 0 ? "%" PRId64 " log entries (records and internal entries) are known "
-                                 "to be missing"
-                               : "no records are known to be missing, but some may have been lost",
-                   missing);
+    char text[128] = "no records are lost";
+    if (!lost->refuses_loss) {
+        (void)snprintf(text, sizeof text,
+                       missing > 0
+                           ? "%" PRId64 " log entries (records and internal entries) are known "
+                             "to be missing"
+                           : "no records are known to be missing, but some may have been lost",
+                       missing);
+    }
     hosted_wake(hosted);
     op_set_message(op, text);
     op_complete(hosted->broker, op, STATUS_OK);
@@ -250,6 +253,42 @@ static void check_damaged_logs(struct broker_shard *broker)
     }
 }
 
+/* Return a bit mask of the voters of @hosted whose nodes are running on other disks. A node that is
+ * down proves nothing, because its last handshake may be older than the voter. */
+static uint32_t find_replaced_voters(const struct hosted_partition *hosted)
+{
+    const struct quorum_set *set = replica_status(hosted->replica).voters;
+    uint32_t replaced = 0;
+
+    for (int32_t number = 0; number < set->member_count; number++) {
+        const struct replica_id *voter = &set->members[number];
+        const struct peer *peer = broker_find_peer(hosted->broker, voter->node);
+        const struct replica_id *running = peer && peer_is_alive(peer) ? &peer->member : NULL;
+        if (node_id_equal(voter->node, hosted->self.node)) {
+            running = &hosted->self;
+        }
+        if (running && !storage_id_same_disk(&running->storage, &voter->storage)) {
+            replaced |= UINT32_C(1) << number;
+        }
+    }
+    return replaced;
+}
+
+/* Let leaderless logs go on without their lost disks, and let leaders count the excluded voters
+ * that have returned. Such a voter must have what was committed at the previous check. */
+static void check_lost_disks(struct broker_shard *broker)
+{
+    for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
+        const struct replica_status status = replica_status(one->replica);
+        if (status.role == CONSENSUS_LEADER) {
+            replica_restore_quorums(one->replica, one->leadership.checked_committed);
+            one->leadership.checked_committed = status.committed;
+        } else if (hosted_leader(one).value == 0) {
+            replica_exclude_replaced(one->replica, find_replaced_voters(one));
+        }
+    }
+}
+
 static bool is_waiting_long(const struct broker_shard *broker, const struct op_queue *queue)
 {
     return queue->first && broker->now_ns > queue->first->since_ns + broker->node->timeout_ns;
@@ -283,6 +322,7 @@ void leadership_step(struct broker_shard *broker)
     broker->leadership.due_ns = broker->now_ns + CHECK_INTERVAL_NS;
     check_full_disk(broker);
     check_damaged_logs(broker);
+    check_lost_disks(broker);
     for (uint32_t number = 0; number < broker->peer_count; number++) {
         const struct peer *peer = &broker->peers[number];
         bool can_lead =

@@ -9,6 +9,9 @@
  *
  * A leader whose log is damaged transfers the leadership to a voter that is not known to be
  * damaged, and does not get it back until its log is repaired.
+ *
+ * The same periodic check tells leaderless replicas which voters have lost their disks
+ * (replication/force_reconfigure.c).
  */
 #pragma once
 
@@ -20,6 +23,7 @@ struct hosted_leadership {
     int32_t led_epoch;     /* The most recent leader epoch in which this node led the partition. */
     uint64_t led_ns;       /* When this node was first observed to be the leader in `led_epoch`. */
     uint64_t full_disk_ns; /* When to transfer the leadership because of a full disk, or 0. */
+    int64_t checked_committed; /* The commit offset at the last periodic check as the leader. */
 };
 
 struct shard_leadership {

@@ -207,6 +207,11 @@ int32_t hosted_write_quorum(const struct hosted_partition *hosted)
     return set->halves[set->half_count - 1].write_quorum;
 }
 
+bool hosted_awaits_new_disks(const struct hosted_partition *hosted)
+{
+    return replica_awaits_new_disks(hosted->replica) && !hosted->is_internal;
+}
+
 bool hosted_is_of_topic(const struct hosted_partition *hosted, const char *topic)
 {
     const char *dash = strrchr(hosted->name, '-'); /* The name is "<topic>-<partition>". */

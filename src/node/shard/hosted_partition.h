@@ -98,6 +98,10 @@ void hosted_unpin(struct hosted_partition *hosted);
 /** Return the write quorum in the latest membership configuration of @hosted. */
 int32_t hosted_write_quorum(const struct hosted_partition *hosted);
 
+/** Return whether @hosted refuses writes until replaced disks have restored its write quorum. The
+ * node's own logs never do, because the replacement needs them. */
+bool hosted_awaits_new_disks(const struct hosted_partition *hosted);
+
 /** Schedule the local replica @hosted to be polled in this event loop iteration or the next. */
 void hosted_wake(struct hosted_partition *hosted);
 

@@ -285,6 +285,13 @@ enum pyr_err replica_force_reconfigure(struct replica *replica,
     return PYR_OK;
 }
 
+void replica_exclude_replaced(struct replica *replica, uint32_t replaced)
+{
+    if (replica_health(replica, NULL) == PYR_OK && replica_accepts_events(replica)) {
+        consensus_exclude_replaced(&replica->consensus, replaced);
+    }
+}
+
 /* -- Reconfiguration on the leader -- */
 
 /* Append the replica configuration @row to the log. Returns PYR_ERR_BUSY if the caller must
@@ -523,6 +530,33 @@ void replica_config(const struct replica *replica, struct replica_config *ret_co
                                           .is_changing = row && row->is_joint,
                                           .offset_end = row ? row->offset_end : 0};
     ret_config->is_committed = ret_config->offset_end <= replica->partition->offset_committed;
+}
+
+void replica_restore_quorums(struct replica *replica, int64_t offset_end)
+{
+    const struct consensus *consensus = &replica->consensus;
+
+    if (consensus_uncounted_voters(consensus) == 0 || propose_check(replica, NULL) != PYR_OK) {
+        return;
+    }
+    replica_sync_core(replica);
+    if (!consensus_can_reconfigure(consensus)) {
+        return;
+    }
+    int32_t caught_up = 0;
+    for (int32_t voter = 0; voter < consensus->set.member_count; voter++) {
+        if (consensus->matches[voter] >= MAX(offset_end, consensus->leadership.epoch_start + 1)) {
+            caught_up++;
+        }
+    }
+    struct replica_config now;
+    replica_config(replica, &now);
+    struct config_history_row row = {.is_joint = true, .config = now.config, .next = now.config};
+    row.config.learner_count = 0;
+    bool has_quorums = caught_up >= quorum_prevote(&now.config.rules); /* MEM-7 */
+    if (has_quorums && row_append(replica, &row, NULL) == PYR_OK) {
+        replica_sync_core(replica);
+    }
 }
 
 static bool is_wanted(const struct replica_config *now, const struct quorum_config *wanted)

@@ -260,6 +260,14 @@ MUST_CHECK enum pyr_err replica_force_reconfigure(struct replica *replica,
                                                   int64_t *ret_missing,
                                                   struct pyr_error *reterr);
 
+/** Report that the nodes of the voters in the bit mask @replaced are running on other disks. See
+ * consensus_exclude_replaced(). */
+void replica_exclude_replaced(struct replica *replica, uint32_t replaced);
+
+/** If this leader has excluded voters as lost, but enough voters for the full quorums have its log
+ * up to @offset_end, start the membership change that counts all of them again. */
+void replica_restore_quorums(struct replica *replica, int64_t offset_end);
+
 /* -- Appends -- */
 
 /* The log position of a leader's append. */

@@ -38,6 +38,12 @@ bool replica_is_recovering(const struct replica *replica)
     return consensus_is_recovering(&replica->consensus);
 }
 
+bool replica_awaits_new_disks(const struct replica *replica)
+{
+    return replica->consensus.role == CONSENSUS_LEADER &&
+           consensus_awaits_new_disks(&replica->consensus);
+}
+
 struct replica_elections replica_elections(const struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;
@@ -59,7 +65,7 @@ struct replica_elections replica_elections(const struct replica *replica)
         .may_lack_data = is_recovering || consensus->rollback.is_checking || has_lost_tail,
         .awaited = consensus_awaited_voters(consensus),
         .unresponsive = consensus_unresponsive_voters(consensus),
-        .uncounted = consensus_uncounted_voters(consensus)};
+        .uncounted = consensus->forced.is_declared ? consensus_uncounted_voters(consensus) : 0};
 }
 
 struct replica_storage replica_storage(const struct replica *replica)

@@ -144,3 +144,7 @@ struct replica_storage replica_storage(const struct replica *replica);
 
 /** Return the end offset of the last segment that compaction has rewritten, or 0. */
 int64_t replica_compacted_end(const struct replica *replica);
+
+/** Return whether @replica leads with less than a write quorum until lost disks have been replaced.
+ * See consensus_awaits_new_disks(). */
+bool replica_awaits_new_disks(const struct replica *replica);

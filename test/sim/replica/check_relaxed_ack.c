@@ -126,7 +126,8 @@ static bool force_reconfigure_without(const struct world *world,
     const struct world_node *owner = &world->nodes[node.value - 1];
     int32_t number = quorum_set_find(set, &owner->self);
     bool is_alive = number != QUORUM_NO_MEMBER && !is_gone(owner, &owner->self);
-    const struct consensus_force_request order = {&node, 1, is_alive ? UINT32_C(1) << number : 0};
+    const struct consensus_force_request order = {&node, 1, is_alive ? UINT32_C(1) << number : 0,
+                                                  false};
     int64_t missing = 0;
     return replica_force_reconfigure(replica->replica, &order, &missing, NULL) == PYR_OK;
 }

@@ -7,6 +7,7 @@ scenarios = {
   'disk_budget_sim': ['node/test_disk_budget.c'],
   'data_dir': ['node/test_lost_dir.c', 'node/test_power_cut.c'],
   'snapshots': ['node/test_snapshots.c'],
+  'lost_disks': ['node/test_lost_disks.c'],
   'large_batches': ['node/test_large_batches.c'],
   'healing': ['node/test_healing.c'],
   'loss': ['node/loss_fixture.c', 'node/test_loss.c', 'node/test_loss_transactions.c', 'node/test_repeated_damage.c'],

@@ -97,3 +97,58 @@ TEST(quorum_set_init, aborts_on_an_invalid_configuration)
 
     EXPECT_ABORT(init_unchecked, &set);
 }
+
+/* Return the fewest survivors that a write quorum of @rules can have, if @lost voters are gone. */
+static int32_t fewest_copies(const struct quorum_rules *rules, uint32_t lost)
+{
+    int32_t fewest = rules->voter_count;
+
+    for (uint32_t holders = 0; holders < 1U << rules->voter_count; holders++) {
+        if (__builtin_popcount(holders) == rules->write_quorum) {
+            fewest = MIN(fewest, __builtin_popcount(holders & ~lost));
+        }
+    }
+    return fewest;
+}
+
+static void check_exclusion(const struct quorum_config *config, uint32_t lost)
+{
+    struct quorum_set set;
+    quorum_set_init(&set, config, NULL);
+    enum quorum_disk_loss outcome = quorum_set_judge_loss(&set, lost);
+    int32_t copies = fewest_copies(&config->rules, lost);
+    int32_t survivors = config->rules.voter_count - __builtin_popcount(lost);
+
+    CHECK_INT(outcome == QUORUM_DISK_LOSS_MAY_LOSE_RECORDS, copies == 0);
+    if (copies == 0) {
+        return;
+    }
+    CHECK_INT(quorum_set_exclude_voters(&set, lost), outcome == QUORUM_DISK_LOSS_BLOCKS_WRITES);
+    const struct quorum_half *half = &set.halves[0];
+    CHECK(half->prevote <= survivors);
+    CHECK_INT(half->commit, MIN(config->rules.write_quorum, survivors));
+    CHECK(half->election + copies > survivors);
+    CHECK(half->read_quorum + copies > survivors);
+}
+
+/* QUO-16 */
+TEST(quorum_set_exclude_voters, keeps_every_record_that_a_survivor_must_have)
+{
+    for (int32_t voters = 1; voters <= 5; voters++) {
+        for (int32_t write = 1; write <= voters; write++) {
+            const struct quorum_config config = make_config_from_mask((1U << voters) - 1, write);
+            for (uint32_t lost = 0; lost < 1U << voters; lost++) {
+                check_exclusion(&config, lost);
+            }
+        }
+    }
+}
+
+TEST(quorum_set_judge_loss, returns_the_worse_outcome_of_a_joint_configuration)
+{
+    const struct quorum_set set = make_quorum_set("AB", 2, "ACD", 2);
+
+    CHECK_INT(quorum_set_judge_loss(&set, 0x4), QUORUM_DISK_LOSS_TOLERATED);
+    CHECK_INT(quorum_set_judge_loss(&set, 0x2), QUORUM_DISK_LOSS_BLOCKS_WRITES);
+    CHECK_INT(quorum_set_judge_loss(&set, 0xe), QUORUM_DISK_LOSS_MAY_LOSE_RECORDS);
+}

@@ -94,11 +94,11 @@ TEST(force_reconfigure, is_rejected_if_a_quorum_remains)
     const struct node_id self = {1};
     survivor_init(&survivor);
     CHECK_INT(consensus_force_reconfigure(&survivor.consensus,
-                                          &(struct consensus_force_request){others, 1, 0},
+                                          &(struct consensus_force_request){others, 1, 0, false},
                                           survivor.now_ns, &missing, NULL),
               PYR_ERR_CONDITION);
     CHECK_INT(consensus_force_reconfigure(&survivor.consensus,
-                                          &(struct consensus_force_request){&self, 1, 0},
+                                          &(struct consensus_force_request){&self, 1, 0, false},
                                           survivor.now_ns, &missing, NULL),
               PYR_ERR_INVALID);
     CHECK_INT(survivor.consensus.set.halves[0].voter_count, 3);
@@ -158,7 +158,7 @@ TEST(force_reconfigure, excludes_only_unresponsive_disks_of_a_node)
 
     /* Exclude the last new disk too. The earlier exclusions remain in effect. */
     CHECK_INT(consensus_force_reconfigure(&survivor.consensus,
-                                          &(struct consensus_force_request){others, 1, 0},
+                                          &(struct consensus_force_request){others, 1, 0, false},
                                           survivor.now_ns, &missing, NULL),
               PYR_OK);
     CHECK_INT(survivor.consensus.set.halves[1].voter_count, 1);

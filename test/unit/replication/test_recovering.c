@@ -159,11 +159,11 @@ TEST(recovering, skips_voters_declared_lost)
     int64_t missing = -1;
     init(B, true);
     CHECK_INT(consensus_force_reconfigure(&fixture.consensus,
-                                          &(struct consensus_force_request){&other, 1, 0},
+                                          &(struct consensus_force_request){&other, 1, 0, false},
                                           fixture.now_ns, &missing, NULL),
               PYR_ERR_CONDITION);
     CHECK_INT(consensus_force_reconfigure(&fixture.consensus,
-                                          &(struct consensus_force_request){&led, 1, 0},
+                                          &(struct consensus_force_request){&led, 1, 0, false},
                                           fixture.now_ns, &missing, NULL),
               PYR_OK);
     /* Two voters are a quorum, so none is excluded. */
