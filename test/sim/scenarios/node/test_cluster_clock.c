@@ -136,8 +136,9 @@ static void create_topic(const char *name, struct sim_settings settings)
     CHECK_INT(ask_topic_change(site.cluster, site.nodes, &create), PYR_OK);
 }
 
-/* Produce a record with a TTL of a week, as a new producer on the leader's machine. */
-static void produce_to(const char *topic)
+/* Produce a record with a TTL of a week, as a new producer on the leader's machine. It arrives
+ * just as all machines resume from a suspend of @suspend_ms. */
+static void produce_on_resume(const char *topic, int64_t suspend_ms)
 {
     const struct hosted_partition *hosted = leader_of(topic);
     const struct record_header ttl = {ask_text(RECORD_TTL_HEADER), ask_text("604800000")};
@@ -161,8 +162,16 @@ static void produce_to(const char *topic)
                                                   .timeout_ms = 5000,
                                                   .token = -1,
                                                   .expected_end = -1}};
+    for (int32_t number = 0; suspend_ms > 0 && number < site.nodes; number++) {
+        cluster_sim_suspend(site.cluster, number, (uint64_t)suspend_ms * NS_PER_MS);
+    }
     CHECK(cluster_sim_request(site.cluster, node_of(hosted), &request, 6 * NS_PER_S, &response));
     CHECK_INT(response.as.produce_response.error, PYR_OK);
+}
+
+static void produce_to(const char *topic)
+{
+    produce_on_resume(topic, 0);
 }
 
 static void put_key(int64_t ttl_ms)
@@ -510,16 +519,12 @@ TEST(expiry_clock, ignores_a_node_that_resumes_in_the_future_alone)
     check_lives_for_a_week(suspend_all);
 }
 
-TEST(expiry_clock, keeps_a_record_that_arrives_before_the_others_resume)
+TEST(expiry_clock, keeps_a_record_that_arrives_before_a_jump_is_confirmed)
 {
     site_open(3, 0);
     create_topic("events", (struct sim_settings){.retention_ms = WEEK_MS});
     run_seconds(3);
-    for (int32_t number = 0; number < site.nodes; number++) {
-        cluster_sim_suspend(site.cluster, number, YEAR_MS * NS_PER_MS);
-    }
-    CHECK(expiry_clock_delays_appends(io_on(0)));
-    produce_to("events");
+    produce_on_resume("events", YEAR_MS);
     run_seconds(12);
     CHECK_INT(leader_of("events")->partition->record_start.value, 0);
     suspend_all(8 * DAY_MS);
