@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Check the election and commit model exhaustively with Spin. Prints one TAP case per search.
+"""Check the models in test/model exhaustively with Spin. Prints one TAP case per search.
 
     tools/model.py [CASE]...         default: all cases; --large adds some with larger bounds
     tools/model.py --if-changed      likewise, unless these searches have already passed for this model
@@ -29,6 +29,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 MODEL = ROOT / "test" / "model" / "election.pml"
+DISKS_MODEL = MODEL.with_name("disks.pml")
 VERIFIED = MODEL.with_name("verified.txt")
 # One model step is three Spin steps: choose an action, run it, normalize the state.
 SPIN_STEPS = 3
@@ -53,25 +54,58 @@ MISTAKES = {
     "NOTICE_BEFORE_MATCH": "a follower commits beyond the matching prefix",
 }
 
+# The same for disks.pml. Each entry names the safe case within whose bounds it is found.
+DISK_MISTAKES = {
+    "SAME_IDENTITY": ("lost", "a node with an empty disk keeps its identity, and votes unchecked"),
+    "ADMIT_WITHOUT_QUORUM": ("lost", "a new disk becomes a voter without a committed membership change"),
+    "NO_CHECK": ("cold", "a starting replica skips the rollback check"),
+    "FORGET_LONGEST": ("cold", "a replica that has just started votes for a log shorter than a peer's"),
+    "CHECK_ONLY_AT_START": ("memory", "a running replica ignores what its peers have seen of it"),
+    "LENGTH_ONLY": ("memory", "the rollback check misses a truncated tail that has come back"),
+    "NO_HASH": ("memory", "log matching compares only epochs and offsets"),
+    "TRUNCATE_COMMITTED": ("memory", "an intact replica truncates committed entries instead of stopping"),
+    "VOTE_WITHOUT_COMMIT": ("memory-epochs", "a vote does not name the voter's commit position"),
+}
+DISK_BOUNDS = {
+    "lost": {"LOST": None, "EPOCHS": 3, "ENTRIES": 2, "VICTIMS": 2},
+    "cold": {"COLD": None, "EPOCHS": 2, "ENTRIES": 2, "VICTIMS": 1},
+    "memory": {"MEMORY": None, "EPOCHS": 2, "ENTRIES": 2, "VICTIMS": 1},
+    "cold-epochs": {"COLD": None, "EPOCHS": 3, "ENTRIES": 1, "VICTIMS": 1},
+    "memory-epochs": {"MEMORY": None, "EPOCHS": 3, "ENTRIES": 1, "VICTIMS": 1},
+}
+
 
 class Case:
     """One search. The first word of its name is its kind, which decides the expected result."""
 
-    def __init__(self, name, title, replicas, write_quorum, **defines):
-        self.name, self.title = name, title
+    def __init__(self, name, title, replicas, write_quorum, model=MODEL, **defines):
+        self.name, self.title, self.model = name, title, model
         self.kind = name.split("-")[0]
         self.replicas, self.write_quorum = replicas, write_quorum
-        self.defines = {"N": replicas, "W": write_quorum, **BOUNDS, **defines}
+        self.defines = {"N": replicas, "W": write_quorum, **(BOUNDS if model == MODEL else {}), **defines}
 
     def arguments(self):
         return [f"-D{key}" if value is None else f"-D{key}={value}" for key, value in self.defines.items()]
 
     def bounds(self):
-        return ", ".join(f"{self.defines[name]} {name.lower()}" for name in BOUNDS)
+        return ", ".join(f"{self.defines[name]} {name.lower()}" for name in (*BOUNDS, "VICTIMS") if name in self.defines)
 
 
 def safe(replicas, write_quorum, suffix="", **defines):
     return Case(f"safe-{replicas}-{write_quorum}{suffix}", "", replicas, write_quorum, SYMMETRY=None, **defines)
+
+
+def disk_cases():
+    def case_of(name, title, bounds, *flags):
+        return Case(name, title, 3, 2, DISKS_MODEL, **DISK_BOUNDS[bounds], **dict.fromkeys(flags))
+
+    found = [case_of(f"safe-{bounds}", "", bounds) for bounds in DISK_BOUNDS]
+    for name, (bounds, title) in DISK_MISTAKES.items():
+        found.append(case_of("mistake-" + name.lower().replace("_", "-"), title, bounds, "MISTAKE_" + name))
+    for bounds in ("lost", "cold"):
+        found.append(case_of(f"reach-recovery-{bounds}", "the victim leads again, and commits", bounds, "REACH_RECOVERY"))
+    found.append(case_of("reach-loss", "a revert that no running peer can notice loses a committed entry", "memory", "REACH_LOSS"))
+    return found
 
 
 def cases(with_large=False):
@@ -109,7 +143,7 @@ def cases(with_large=False):
                     EPOCHS=epochs,
                 )
             )
-    return found
+    return found + disk_cases()
 
 
 def compile_search(case, directory, is_shortest):
@@ -117,13 +151,15 @@ def compile_search(case, directory, is_shortest):
     defines = dict(case.defines)
     # A search that stops at a counterexample takes less time than fully optimizing its verifier.
     level = "-O2" if case.kind == "safe" or is_shortest else "-Og"
+    if case.model == DISKS_MODEL:  # Its verifier is large, and its searches are short.
+        level = "-Og" if level == "-O2" else "-O0"
     flags = [level, "-w", "-DSAFETY", "-DNOREDUCE", f"-DMEMLIM={MEMORY_MIB}"]
     if is_shortest:
         defines.pop("SYMMETRY", None)
         defines["BREADTH"] = None
         flags.append("-DBFS")
-    case = Case(case.name, case.title, case.replicas, case.write_quorum, **defines)
-    for arguments in (["spin", "-a", *case.arguments(), str(MODEL)], ["gcc", *flags, "-o", "pan", "pan.c"]):
+    case = Case(case.name, case.title, case.replicas, case.write_quorum, case.model, **defines)
+    for arguments in (["spin", "-a", *case.arguments(), str(case.model)], ["gcc", *flags, "-o", "pan", "pan.c"]):
         try:
             done = subprocess.run(
                 arguments,
@@ -219,7 +255,7 @@ def trace(case):
         arguments = [argument for argument in case.arguments() if argument != "-DSYMMETRY"]
         trail = next(Path(scratch).glob("*.trail"))
         shown = subprocess.run(
-            ["spin", "-t", "-k", str(trail), "-DBREADTH", *arguments, str(MODEL)],
+            ["spin", "-t", "-k", str(trail), "-DBREADTH", *arguments, str(case.model)],
             cwd=scratch,
             stdin=subprocess.DEVNULL,
             text=True,
@@ -237,7 +273,7 @@ def record_of(searches):
     """Return the text of verified.txt for @searches. Their results depend only on their arguments and on the model."""
     lines = [
         "# tools/model.py writes this file when these searches have passed. Do not edit it.",
-        f"{MODEL.name} {hashlib.sha256(MODEL.read_bytes()).hexdigest()}",
+        *(f"{model.name} {hashlib.sha256(model.read_bytes()).hexdigest()}" for model in (MODEL, DISKS_MODEL)),
         *(f"{case.name} {' '.join(case.arguments())}" for case in searches),
     ]
     return "\n".join(lines) + "\n"

@@ -48,16 +48,16 @@ class Results(unittest.TestCase):
 class Cases(unittest.TestCase):
     def test_all(self):
         """every documented (N, W) pair is searched, and the model implements every broken rule"""
-        found = model.cases()
+        found = [case for case in model.cases() if case.model == model.MODEL]
         pairs = {(case.replicas, case.write_quorum) for case in found if case.kind == "safe"}
         self.assertEqual(pairs, {(3, 1), (3, 2), (3, 3), (4, 3)})
         for case in found:
             self.assertGreaterEqual(case.defines["EPOCHS"], 3)
             self.assertGreaterEqual(case.defines["ENTRIES"], 2)
             self.assertGreaterEqual(case.defines["CRASHES"], 2)
-        text = model.MODEL.read_text()
-        for name in model.MISTAKES:
-            self.assertIn(f"#ifdef MISTAKE_{name}\n", text.replace("ifndef", "ifdef"))
+        for path, names in ((model.MODEL, model.MISTAKES), (model.DISKS_MODEL, model.DISK_MISTAKES)):
+            for name in names:
+                self.assertIn(f"#ifdef MISTAKE_{name}\n", path.read_text().replace("ifndef", "ifdef"))
 
     def test_no_spin(self):
         """without spin a case fails and says what to install"""
