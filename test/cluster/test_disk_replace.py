@@ -3,6 +3,7 @@
 
 import contextlib
 import json
+import os
 import re
 import shutil
 import subprocess
@@ -384,6 +385,74 @@ def damage(files, value):
             path.write_bytes(data.replace(value, b"x" + value[1:]))
             return
     raise ValueError(f"{value} is in no file")
+
+
+class Memory(unittest.TestCase):
+    """Reverts a node to a snapshot with its memory.
+
+    A frozen process is the snapshot. A second process runs in its place on a copy of its directory, and is killed at the revert.
+    """
+
+    def setUp(self):
+        self.cluster = harness.Cluster(3, {"replication.balance_leaders": False})
+        self.addCleanup(self.cluster.close)
+        self.cluster.start()
+
+    def succeeds(self, *words, lines=""):
+        return self.cluster.type(*words, lines=lines).returncode == 0
+
+    def produce(self, first):
+        self.assertTrue(self.succeeds("produce", "orders", lines="".join(f"{first + step}\n" for step in range(RECORDS))))
+        harness.wait_for("all nodes are in sync", lambda: self.succeeds("cluster", "check"), SECONDS_MAX)
+
+    def put_in_place(self, node):
+        self.cluster.nodes[node.number] = node
+        self.cluster.network.move(node.number, node.peer.number)
+
+    @contextlib.contextmanager
+    def reverted_afterward(self, number):
+        cluster, frozen = self.cluster, self.cluster.nodes[number]
+        cluster.pause(number)
+        os.waitid(os.P_PID, frozen.process.pid, os.WSTOPPED)
+        later = harness.Node(number, frozen.directory / "later")
+        shutil.copytree(frozen.data, later.data)
+        self.put_in_place(later)
+        try:
+            later.configure({other: cluster.address(number, other) for other in cluster.nodes}, {"replication.balance_leaders": False})
+            cluster.launch(number)
+            cluster.wait_ready(number)
+            yield
+        finally:
+            later.kill()
+            for port in (later.peer, later.client, later.http, later.kafka):
+                port.holder.close()
+            self.put_in_place(frozen)
+            cluster.resume(number)
+
+    def check_revert(self, number):
+        self.assertTrue(self.succeeds("topic", "create", "orders"))
+        self.produce(0)
+        harness.wait_for("node 1 leads", lambda: self.succeeds("cluster", "transfer", "--to=1", "orders-0"))
+        with self.reverted_afterward(number):
+            self.produce(RECORDS)
+
+        def is_blamed():
+            problems = self.cluster.health.problems() or []
+            return any(one["kind"] == "disk_rolled_back" and f"ode {number}" in one["what"] for one in problems)
+
+        harness.wait_for(f"why blames the disk of node {number}", is_blamed)
+        self.cluster.health.follow_advice()
+        self.produce(2 * RECORDS)
+        read = self.cluster.type("consume", "orders")
+        self.assertEqual([int(line) for line in read.stdout.splitlines()], list(range(3 * RECORDS)), self.cluster.log_tail())
+
+    def test_follower(self):
+        """disk: `why` blames a follower that resumes from a snapshot with its memory, and its advice loses nothing"""
+        self.check_revert(3)
+
+    def test_leader(self):
+        """disk: the same for a leader"""
+        self.check_revert(1)
 
 
 class Growth(unittest.TestCase):

@@ -18,6 +18,7 @@ reads one JSON command per line from stdin, responds to each, and exits at end o
 
     {"nodes": {"1": 7001, "2": 7002}}                        first command; returns {"1>2": port, ...}
     {"from": 1, "to": 2, "state": "cut", "delay_ms": 0}      returns {}
+    {"node": 1, "port": 7003}                                new connections to node 1 go there; returns {}
 """
 
 import asyncio
@@ -165,6 +166,9 @@ class Links:
         there.drain()
 
     def command(self, row):
+        if "port" in row:
+            self.nodes[row["node"]] = row["port"]
+            return {}
         if row["state"] not in STATES:
             raise ValueError(f"no such state: {row['state']}")
         self.flows[row["from"], row["to"]].set(row["state"], row.get("delay_ms", 0))
@@ -220,6 +224,12 @@ class Network:
                 if one != other:
                     self.set(one, other, state, delay_ms)
                     self.set(other, one, state, delay_ms)
+
+    def move(self, node, port):
+        """Reset the connections of @node, and send new ones to @port."""
+        self.between([node], self.nodes, "cut")
+        self.command({"node": node, "port": port})
+        self.between([node], self.nodes, "open")
 
     def heal(self):
         """Open all links."""
