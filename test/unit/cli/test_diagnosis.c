@@ -525,3 +525,54 @@ TEST(diagnosis_rules, have_texts_with_valid_fields)
         free(findings);
     }
 }
+
+/* Check the advice for a partition with two replicas and @write_quorum. Node 2 has a new disk, and
+ * node 1 reports @survivor. */
+static void check_new_disk(uint32_t write_quorum,
+                           struct reported_replica survivor,
+                           const char *next)
+{
+    static const struct wire_node rows[] = {{.node = {1}}, {.node = {2}}};
+    static struct view_node nodes[] = {{.row = &rows[0], .is_up = true},
+                                       {.row = &rows[1], .is_up = true}};
+    const struct wire_partition row = {.replica_count = 2};
+    const struct wire_topic topic = {.name = bytes_of_text("orders"),
+                                     .replication_factor = 2,
+                                     .write_quorum = write_quorum,
+                                     .read_quorum = 2};
+    struct view_replica replicas[] = {
+        {.node = {1}, .is_up = true, .has_response = true, .status = survivor},
+        {.node = {2}, .is_up = true, .has_response = true, .status.is_joining = true}};
+    struct snapshot_partition partition = {.topic = &topic,
+                                           .row = &row,
+                                           .name = "orders-0",
+                                           .leader = {survivor.role == REPORTED_LEADER ? 1 : 0},
+                                           .replicas = replicas,
+                                           .all_replica_count = 2};
+    const struct wire_metadata_response response = {.nodes = rows, .node_count = 2};
+    struct view view = {.response = &response,
+                        .nodes = nodes,
+                        .partitions = &partition,
+                        .partition_count = 1,
+                        .by_name = (uint32_t[2]){0}};
+    struct diagnosis diagnosis = {.before = &view, .now = &view, .count = 1};
+    replicas[0].partition = replicas[1].partition = &partition;
+
+    diagnosis.findings = findings_create(0);
+    CHECK(diagnosis.findings != NULL);
+    diagnose_partitions(&diagnosis);
+    CHECK(diagnosis.findings->count > 0 && strstr(diagnosis.findings->rows[0].next, next) != NULL);
+    free(diagnosis.findings);
+}
+
+TEST(diagnose, says_whether_a_lost_disk_heals_by_itself)
+{
+    const struct reported_replica intact = {.is_written = true};
+    const struct reported_replica crashed = {.is_written = true, .is_recovering = true};
+    const struct reported_replica leader = {.role = REPORTED_LEADER, .awaits_new_disks = true};
+
+    check_new_disk(2, intact, "elect a leader by themselves");
+    check_new_disk(1, intact, "with the original disk");
+    check_new_disk(2, crashed, "with the original disk");
+    check_new_disk(2, leader, "Appends resume when the new disk has a copy");
+}

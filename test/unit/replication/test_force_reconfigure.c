@@ -237,3 +237,32 @@ TEST(force_reconfigure, is_rejected_if_a_non_member_is_ahead)
         consensus_force_reconfigure(&survivor.consensus, &request, survivor.now_ns, &missing, NULL),
         PYR_OK);
 }
+
+/* Return whether A, which needs no vote but its own, gets past its pre-vote when B and C refuse it
+ * and report that they have committed up to @committed. */
+static bool passes_prevote(struct quorum_position committed)
+{
+    static struct voter_case voter;
+    struct consensus_start start =
+        voter_case_prepare(&voter, 0, epoch_of(2, (struct node_id){1}), END);
+    voter.config.rules.write_quorum = 3;
+    start.self.boot_id = 1;
+    consensus_init(&voter.consensus, &start);
+    advance_time(&voter);
+
+    for (int32_t index = 1; index < 3; index++) {
+        const struct consensus_envelope from = {.from = voter.config.voters[index], .boot_id = 2};
+        const struct consensus_message refusal = {.kind = CONSENSUS_PREVOTE_RESPONSE,
+                                                  .epoch = voter.consensus.campaign.epoch,
+                                                  .as.vote_response.committed = committed};
+        voter_case_deliver(&voter.consensus, voter.now_ns, &from, &refusal);
+    }
+    return voter.consensus.promised_epoch > start.promised_epoch;
+}
+
+/* A's disk was taken for lost, and returns after B and C have committed without it. */
+TEST(force_reconfigure, an_excluded_voter_cannot_elect_itself)
+{
+    CHECK(passes_prevote((struct quorum_position){epoch_of(2, (struct node_id){1}), END}));
+    CHECK(!passes_prevote((struct quorum_position){epoch_of(3, (struct node_id){2}), END + 1}));
+}
