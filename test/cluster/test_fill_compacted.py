@@ -129,6 +129,27 @@ class FillCompacted(unittest.TestCase):
 
         self.assertEqual(self.records(), before)
 
+    def test_lost_directory(self):
+        """fill: a compacted topic without transactions comes back after its whole directory was lost"""
+        self.cluster = self.enterContext(harness.Cluster(1, with_proxy=False))
+        self.cluster.start()
+        backup = self.cluster.directory / "backup"
+        self.succeed("topic", "create", "--compact", *COMPACT_SOON, "users")
+        self.write(KEYS[:40], "first-" + "1" * 100)
+        self.write(DELETED, "second")
+        self.compact_until(lambda data: data.count(b"first-") == 30)
+        self.write(["last"], "3")
+        before = self.records()
+        self.succeed("backup", "create", backup)
+        self.cluster.stop()
+        self.cluster.nodes[1].forget_wal()
+        shutil.rmtree(self.cluster.nodes[1].data / "users-0")
+        self.cluster.start()
+
+        self.assertRegex(self.succeed("backup", "fill", backup), r"users: filled in [\d,]+ records")
+
+        self.assertEqual(self.records(), before)
+
     def test_accept_loss_setting(self):
         """fill: its search for damage does not make storage.accept_loss drop the records"""
         self.start(1, "--compact")

@@ -384,9 +384,9 @@ static enum pyr_err check_fill_part(const struct replica *replica,
     /* LOS-2: the corrupt batches may include an abort marker, which a backup cannot restore.
      * Compaction has removed the batches of aborted transactions only below cleaned.end. Any
      * aborted batches above that offset still need their marker. */
-    bool may_drop_needed_marker = compacted_end.value > 0 &&
-                                  loss->scan.offset_end > partition->cleaned.end &&
-                                  loss->scan.found.abort_count > 0;
+    bool may_drop_needed_marker =
+        compacted_end.value > 0 && loss->scan.offset_end > partition->cleaned.end &&
+        loss->scan.found.abort_count > 0 && replica_may_have_transactions(replica);
     bool may_lack_outcome =
         part->lost_max == 0 && producers_may_lack_markers(&replica->state.producers);
     if (may_drop_needed_marker || may_lack_outcome) {
