@@ -179,7 +179,8 @@ struct consensus_repair {
     int64_t internal_count;
 
     /* The end of the segment that has the returned batches. With `is_missing`, it is the end of the
-     * damage instead, without a hash or a time. Its offset is 0 if it is unknown. */
+     * damage instead, without a hash or a time. Its offset is 0 if it is unknown. A request
+     * may set `epoch` to that of the batch at `offset`. */
     struct consensus_boundary {
         int64_t offset;
         int64_t internal_count;

@@ -463,6 +463,10 @@ static void repair_on_write_done(struct replica *replica)
         repair_request_range(replica);
         return;
     }
+    if (repair->err == PYR_ERR_INVALID) {
+        /* No peer's batches have the local hashes, as can happen after an earlier loss. */
+        repair->must_replace = true;
+    }
     if (repair->err != PYR_OK) {
         repair_give_up_after(replica, repair->err);
         return;

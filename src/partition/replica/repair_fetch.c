@@ -74,6 +74,10 @@ void repair_send_request(struct replica *replica,
                          struct consensus_repair range)
 {
     const struct consensus *consensus = &replica->consensus;
+
+    if (range.offset >= 0 && range.offset < consensus->committed) {
+        range.boundary.epoch = epochs_before(&consensus->epochs, range.offset + 1);
+    }
     const struct peer_msg msg = {.envelope = consensus->self,
                                  .message = {.kind = CONSENSUS_REPAIR,
                                              .epoch = consensus->promised_epoch,

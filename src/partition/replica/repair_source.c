@@ -98,6 +98,18 @@ static void start_or_delay_read(struct replica *replica, struct peer_read *read)
     }
 }
 
+/* Return whether the batch that @wanted starts with was committed in another epoch than that of the
+ * local, uncommitted one. The leader cannot replace the local batch while its own is damaged. */
+static bool has_other_batch(const struct replica *replica, const struct consensus_repair *wanted)
+{
+    const struct epoch_table *epochs = &replica->consensus.epochs;
+
+    bool is_uncommitted = wanted->offset >= replica->partition->offset_committed &&
+                          wanted->offset < epochs->offset_end;
+    return is_uncommitted && epoch_is_valid(wanted->boundary.epoch) &&
+           epochs_before(epochs, wanted->offset + 1) != wanted->boundary.epoch;
+}
+
 /* Handle @msg, which asks for a range, a copy or a snapshot. */
 static void serve_request(struct replica *replica, const struct peer_msg *msg)
 {
@@ -122,7 +134,8 @@ static void serve_request(struct replica *replica, const struct peer_msg *msg)
                             replica->consensus.rollback.has_unknown_loss &&
                             msg->message.config_end == QUORUM_END_UNKNOWN;
     int64_t available_end = awaits_requester ? partition->offset_committed : partition->offset_end;
-    if (wanted->offset >= available_end || (wants_snapshot && !replica->build)) {
+    bool lacks_batch = wanted->offset >= available_end || has_other_batch(replica, wanted);
+    if (lacks_batch || (wants_snapshot && !replica->build)) {
         struct consensus_message response = repair_response_to(replica, &msg->message);
         response.as.repair.is_missing = true;
         response.as.repair.boundary.offset = INT64_MAX;
