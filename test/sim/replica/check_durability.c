@@ -289,8 +289,11 @@ void checker_on_start(struct world *world, struct world_replica *replica)
                       replica->node + 1, replica->log, core->promised_epoch, replica->promise_sent);
     }
     int32_t epoch = epoch_in(kept->rows, kept->row_count, kept->durable_end - 1);
-    bool is_there = epochs->offset_end >= kept->durable_end &&
-                    epochs_may_contain(epochs, (struct quorum_position){epoch, kept->durable_end});
+    bool was_forgotten = epoch == EPOCH_NONE; /* A slow disk can lag by many committed epochs. */
+    bool is_there =
+        epochs->offset_end >= kept->durable_end &&
+        (was_forgotten ||
+         epochs_may_contain(epochs, (struct quorum_position){epoch, kept->durable_end}));
     /* Recovery may scan a whole segment and find old corruption. The loss is acceptable if the
      * replica knows about it. */
     bool is_known =
