@@ -436,7 +436,9 @@ static bool is_dense(const struct peer_msg *msg)
 
     for (struct batch_iter iter = {.rest = msg->batches}; batch_iter_try_next(&iter);) {
         bool is_empty = iter.header.record_count == 0 && !batch_is_control(&iter.header);
-        if (iter.header.base_offset > next || is_empty) {
+        /* A placeholder also covers the internal entries before it. */
+        int64_t first = iter.header.base_offset - MAX(batch_internal_count(iter.data.data) - 1, 0);
+        if (first > next || is_empty) {
             return false;
         }
         next = batch_offset_end(&iter.header);
