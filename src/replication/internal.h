@@ -224,8 +224,10 @@ bool rollback_check_stops(struct consensus *consensus,
                           const struct consensus_message *message,
                           int32_t member);
 
-/** Record that @member has sent a message for which rollback_check_has_reported() holds. */
-void rollback_check_note_agreement(struct consensus *consensus, int32_t member);
+/** Record that @member has sent @message, for which rollback_check_has_reported() holds. */
+void rollback_check_note_agreement(struct consensus *consensus,
+                                   const struct consensus_message *message,
+                                   int32_t member);
 
 /** Call when a configuration has changed the peer indexes. */
 void rollback_check_on_renumbering(struct consensus *consensus);

@@ -462,9 +462,14 @@ void rollback_check_on_message(struct consensus *consensus,
 
 /* -- A running replica -- */
 
-void rollback_check_note_agreement(struct consensus *consensus, int32_t member)
+void rollback_check_note_agreement(struct consensus *consensus,
+                                   const struct consensus_message *message,
+                                   int32_t member)
 {
-    if (member < consensus->peer_count) {
+    bool knows_this_replica = message->reported.epoch > 0 &&
+                              message->recipient == consensus_tag_of(&consensus->self.from);
+
+    if (knows_this_replica && member < consensus->peer_count) {
         consensus->rollback.agreeing |= UINT32_C(1) << member;
     }
 }
@@ -522,7 +527,7 @@ bool rollback_check_stops(struct consensus *consensus,
     }
     if (rollback_check_has_reported(consensus, message) &&
         !has_truncated_tail(consensus, message)) {
-        rollback_check_note_agreement(consensus, member);
+        rollback_check_note_agreement(consensus, message, member);
         return false;
     }
     if (consensus->rollback.is_checking || is_making_up_loss(consensus)) {

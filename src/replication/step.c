@@ -37,7 +37,7 @@ static bool try_fast_message(struct consensus *consensus, const struct consensus
                !follower_try_fast_append(consensus, event)) {
         return false;
     }
-    rollback_check_note_agreement(consensus, member);
+    rollback_check_note_agreement(consensus, message, member);
     return true;
 }
 
