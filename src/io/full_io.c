@@ -225,11 +225,11 @@ int io_read_around_damage(struct io_file *file,
 
         int error = io_read_whole(file->io, file, (struct bytes_mut){block, BLOCK_BYTES},
                                   at - (int64_t)skipped, &got);
+        if (io_error_is_damage(error) && salvage.bad_count == bad_count_max) {
+            salvage.stop_error = error;
+            break;
+        }
         if (io_error_is_damage(error)) {
-            if (salvage.bad_count == bad_count_max) {
-                salvage.stop_error = error;
-                break;
-            }
             salvage.bad_count++;
             salvage.count += wanted;
             continue;

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "segment/digest_index.h"
 
+#include <errno.h>
+
 #include "base/assert.h"
 #include "io/full_io.h"
 

@@ -468,14 +468,13 @@ static void note_txn_source(struct replica_install *install, const struct peer_m
 {
     for (struct batch_iter iter = {.rest = msg->batches}; batch_iter_try_next(&iter);) {
         struct marker marker;
-        if (marker_read(iter.data, &iter.header, &marker)) {
-            if (marker.stable.raw >= install->txn_end) { /* All copied transactions have ended. */
-                install->txn_source = (struct node_id){0};
-                install->has_mixed_txns = false;
-            }
-            continue;
+        bool is_marker = marker_read(iter.data, &iter.header, &marker);
+        if (is_marker && marker.stable.raw >= install->txn_end) {
+            /* All copied transactions have ended. */
+            install->txn_source = (struct node_id){0};
+            install->has_mixed_txns = false;
         }
-        if (!batch_is_transactional(&iter.header)) { /* Compaction removes the flag. */
+        if (is_marker || !batch_is_transactional(&iter.header)) { /* Compaction removes the flag. */
             continue;
         }
         install->txn_end = batch_offset_end(&iter.header);

@@ -34,19 +34,23 @@ static bool facts_of(uint32_t bits, struct hole_facts *ret_facts)
            (ret_facts->holds_node_state || !ret_facts->is_metadata);
 }
 
+static bool rule_matches(const struct rule *rule, uint32_t bits)
+{
+    for (int fact = 0; fact < FACT_COUNT; fact++) {
+        if (rule->pattern[fact] == (has_fact(bits, fact) ? 'n' : 'y')) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* Return the action of the one row of @rules that matches @bits. */
 static int look_up(const struct rule *rules, size_t count, uint32_t bits)
 {
     int action = -1;
 
     for (size_t row = 0; row < count; row++) {
-        bool matches = true;
-        for (int fact = 0; fact < FACT_COUNT; fact++) {
-            if (rules[row].pattern[fact] == (has_fact(bits, fact) ? 'n' : 'y')) {
-                matches = false;
-            }
-        }
-        if (matches) {
+        if (rule_matches(&rules[row], bits)) {
             CHECK_INT(action, -1);
             action = rules[row].action;
         }

@@ -131,15 +131,21 @@ static void check_exclusion(const struct quorum_config *config, uint32_t lost)
     CHECK(half->read_quorum + copies > survivors);
 }
 
+static void check_every_exclusion(int32_t voters, int32_t write)
+{
+    const struct quorum_config config = make_config_from_mask((1U << voters) - 1, write);
+
+    for (uint32_t lost = 0; lost < 1U << voters; lost++) {
+        check_exclusion(&config, lost);
+    }
+}
+
 /* QUO-16 */
 TEST(quorum_set_exclude_voters, keeps_every_record_that_a_survivor_must_have)
 {
     for (int32_t voters = 1; voters <= 5; voters++) {
         for (int32_t write = 1; write <= voters; write++) {
-            const struct quorum_config config = make_config_from_mask((1U << voters) - 1, write);
-            for (uint32_t lost = 0; lost < 1U << voters; lost++) {
-                check_exclusion(&config, lost);
-            }
+            check_every_exclusion(voters, write);
         }
     }
 }

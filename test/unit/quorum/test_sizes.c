@@ -151,11 +151,25 @@ TEST(quorum_rules, abort_if_invalid)
     EXPECT_ABORT(ask_with_no_voters, &election);
 }
 
-TEST(quorum_judge_disk_loss, matches_the_table_in_the_recovery_guide)
+static void expect_row(const char *guide, int32_t voters, int32_t write)
 {
     static const char *const words[] = {[QUORUM_DISK_LOSS_TOLERATED] = "online",
                                         [QUORUM_DISK_LOSS_BLOCKS_WRITES] = "read-only",
                                         [QUORUM_DISK_LOSS_MAY_LOSE_RECORDS] = "**loss**"};
+    const struct quorum_rules rules = make_rules(voters, write, 1);
+    char row[128];
+    struct strbuf text = strbuf_of(row, sizeof row);
+    strbuf_format(&text, "\n| %d | %d |", voters, write);
+    for (int32_t lost = 1; lost <= voters; lost++) {
+        strbuf_format(&text, " %s |", words[quorum_judge_disk_loss(&rules, lost)]);
+    }
+    if (!strstr(guide, row)) {
+        fail_msg("the guide lacks the row%s", row);
+    }
+}
+
+TEST(quorum_judge_disk_loss, matches_the_table_in_the_recovery_guide)
+{
     static char guide[65536];
     FILE *file = fopen(RECOVERY_GUIDE, "r");
     CHECK(file && fread(guide, 1, sizeof guide - 1, file) > 0);
@@ -163,16 +177,7 @@ TEST(quorum_judge_disk_loss, matches_the_table_in_the_recovery_guide)
 
     for (int32_t voters = 1; voters <= 5; voters++) {
         for (int32_t write = 1; write <= voters; write++) {
-            const struct quorum_rules rules = make_rules(voters, write, 1);
-            char row[128];
-            struct strbuf text = strbuf_of(row, sizeof row);
-            strbuf_format(&text, "\n| %d | %d |", voters, write);
-            for (int32_t lost = 1; lost <= voters; lost++) {
-                strbuf_format(&text, " %s |", words[quorum_judge_disk_loss(&rules, lost)]);
-            }
-            if (!strstr(guide, row)) {
-                fail_msg("the guide lacks the row%s", row);
-            }
+            expect_row(guide, voters, write);
         }
     }
 }

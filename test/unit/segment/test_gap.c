@@ -339,7 +339,7 @@ static enum pyr_err read_limited(struct fixture *fixture,
 TEST(segment_gap, a_read_next_to_a_gap_keeps_to_its_limits)
 {
     static uint8_t memory[SEGMENT_BYTES];
-    const int64_t after_gap = 2 * BATCH_RECORDS;
+    const int64_t after_gap = INT64_C(2) * BATCH_RECORDS;
     struct segment_read want = {.offset_end = INT64_MAX, .buffer = {memory, sizeof memory}};
     struct segment_run run;
     struct fixture fixture;
@@ -455,9 +455,7 @@ TEST(segment_manifest, is_refused_unless_its_parts_agree)
         *byte = changes[index].value;
         CHECK(!segment_manifest_decode(encoded, &manifest));
         put_le32(data.data + checked.count, checksum_crc32c(0, checked));
-        if (segment_manifest_decode(encoded, &manifest)) {
-            fail_msg("the change of byte %zu was accepted", changes[index].position);
-        }
+        CHECK(!segment_manifest_decode(encoded, &manifest));
         *byte = original;
         put_le32(data.data + checked.count, checksum_crc32c(0, checked));
     }
