@@ -55,27 +55,39 @@ static struct file_scan scan_begin(struct run *run, int32_t number, const char *
                                   sim_damage_read(cluster_sim_disk(run->cluster, number), path)};
 }
 
-static void identify_batch(struct run *run, struct file_scan *scan, struct bytes batch)
+static void identify_marker(struct run *run, struct file_scan *scan, const struct marker *marker)
 {
-    struct marker marker;
+    for (uint32_t index = 0; index < run->txn_count; index++) {
+        struct run_txn *txn = &run->txns[index];
+        if (txn->producer == marker->producer_id && txn->epoch + 1 == marker->producer_epoch) {
+            scan->found[scan->found_count++] = &txn->marker;
+            return;
+        }
+    }
+}
+
+static void identify_records(struct run *run, struct file_scan *scan, struct bytes batch)
+{
     struct record_iter iter;
     struct record_view record;
 
+    record_iter_init(&iter, &scan->header, batch_records(batch, &scan->header));
+    while (record_iter_next(&iter, &record)) {
+        if (record.key.count == 1 && (uint64_t)record.timestamp < run->record_count) {
+            scan->found[scan->found_count++] = &run->records[record.timestamp].copies;
+        }
+    }
+}
+
+static void identify_batch(struct run *run, struct file_scan *scan, struct bytes batch)
+{
+    struct marker marker;
+
     scan->found_count = 0;
     if (batch_kind(&scan->header) == BATCH_MARKER && marker_read(batch, &scan->header, &marker)) {
-        for (uint32_t index = 0; index < run->txn_count && scan->found_count == 0; index++) {
-            struct run_txn *txn = &run->txns[index];
-            if (txn->producer == marker.producer_id && txn->epoch + 1 == marker.producer_epoch) {
-                scan->found[scan->found_count++] = &txn->marker;
-            }
-        }
+        identify_marker(run, scan, &marker);
     } else if (batch_kind(&scan->header) == BATCH_DATA) {
-        record_iter_init(&iter, &scan->header, batch_records(batch, &scan->header));
-        while (record_iter_next(&iter, &record)) {
-            if (record.key.count == 1 && (uint64_t)record.timestamp < run->record_count) {
-                scan->found[scan->found_count++] = &run->records[record.timestamp].copies;
-            }
-        }
+        identify_records(run, scan, batch);
     }
 }
 
@@ -274,6 +286,20 @@ int32_t copies_count_damaged_nodes(const struct run *run, enum sim_txn_log log)
     return __builtin_popcount(nodes);
 }
 
+/* Return the newest record of the file, or @newest if the file has no newer one. */
+static const struct copies *find_newest_record(struct run *run,
+                                               int32_t number,
+                                               const char *path,
+                                               const struct copies *newest)
+{
+    for (struct file_scan scan = scan_begin(run, number, path); scan_next(run, &scan);) {
+        if (has_newer_record(&scan, newest)) {
+            newest = scan.found[0];
+        }
+    }
+    return newest;
+}
+
 bool copies_find_newest_wal(struct run *run, int32_t number, char ret_path[PATH_BYTES_MAX])
 {
     const struct sim_disk *disk = cluster_sim_disk(run->cluster, number);
@@ -285,11 +311,10 @@ bool copies_find_newest_wal(struct run *run, int32_t number, char ret_path[PATH_
         if (!is_wal(path)) {
             continue;
         }
-        for (struct file_scan scan = scan_begin(run, number, path); scan_next(run, &scan);) {
-            if (has_newer_record(&scan, newest)) {
-                newest = scan.found[0];
-                memcpy(ret_path, path, sizeof path);
-            }
+        const struct copies *newer = find_newest_record(run, number, path, newest);
+        if (newer != newest) {
+            newest = newer;
+            memcpy(ret_path, path, sizeof path);
         }
     }
     return newest != NULL;
@@ -304,13 +329,14 @@ int64_t copies_proven_end(struct run *run, int32_t number, const char *path)
     /* The clients wait for each response, so two of their batches are in different flushes. The
      * file may have been recycled, so its newest batches need not be its last. */
     for (struct file_scan scan = scan_begin(run, number, path); scan_next(run, &scan);) {
-        if (has_newer_record(&scan, newest)) {
-            newest = scan.found[0];
-            if (scan.position / BLOCK_BYTES > last_end / BLOCK_BYTES) {
-                proven_end = last_end;
-            }
-            last_end = scan.position_end;
+        if (!has_newer_record(&scan, newest)) {
+            continue;
         }
+        newest = scan.found[0];
+        if (scan.position / BLOCK_BYTES > last_end / BLOCK_BYTES) {
+            proven_end = last_end;
+        }
+        last_end = scan.position_end;
     }
     return proven_end;
 }
@@ -338,40 +364,49 @@ static bool has_copy(const struct run *run, enum sim_txn_log log, const struct c
     return nodes != 0;
 }
 
-static void audit_file(struct run *run, int32_t number, const char *path)
+static void audit_batch(struct run *run,
+                        int32_t number,
+                        const char *path,
+                        const struct file_scan *scan)
 {
-    for (struct file_scan scan = scan_begin(run, number, path); scan_next(run, &scan);) {
-        for (uint32_t index = 0; index < scan.found_count; index++) {
-            struct copies *copies = scan.found[index];
-            if (copies->raw == 0) { /* Later, the offset may be damaged: no CRC covers it. */
-                copies->raw = scan.header.base_offset;
-            }
-            if (!is_wal(path)) {
-                copies->in_segment |= NODE_BIT(number);
-            } else if (!run->states[number].is_wal_broken) {
-                copies->in_wal |= NODE_BIT(number);
-            }
+    for (uint32_t index = 0; index < scan->found_count; index++) {
+        struct copies *copies = scan->found[index];
+        if (copies->raw == 0) { /* Later, the offset may be damaged: no CRC covers it. */
+            copies->raw = scan->header.base_offset;
+        }
+        if (!is_wal(path)) {
+            copies->in_segment |= NODE_BIT(number);
+        } else if (!run->states[number].is_wal_broken) {
+            copies->in_wal |= NODE_BIT(number);
+        }
+    }
+}
+
+static void audit_node(struct run *run, int32_t number)
+{
+    const struct sim_disk *disk = cluster_sim_disk(run->cluster, number);
+    char path[PATH_BYTES_MAX];
+
+    for (size_t index = sim_disk_file_count(disk); index-- > 0;) {
+        (void)sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
+        if (!is_wal(path) && !is_user_segment(path)) {
+            continue;
+        }
+        for (struct file_scan scan = scan_begin(run, number, path); scan_next(run, &scan);) {
+            audit_batch(run, number, path, &scan);
         }
     }
 }
 
 void copies_audit(struct run *run)
 {
-    char path[PATH_BYTES_MAX];
-
     for (struct run_record *record = run->records; record < run->records + run->record_count;
          record++) {
         record->copies.in_segment = record->copies.in_wal = 0;
         record->txn->marker.in_segment = record->txn->marker.in_wal = 0;
     }
     for (int32_t number = 0; number < run->nodes; number++) {
-        const struct sim_disk *disk = cluster_sim_disk(run->cluster, number);
-        for (size_t index = sim_disk_file_count(disk); index-- > 0;) {
-            (void)sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
-            if (is_wal(path) || is_user_segment(path)) {
-                audit_file(run, number, path);
-            }
-        }
+        audit_node(run, number);
     }
     for (struct run_record *record = run->records; record < run->records + run->record_count;
          record++) {
@@ -403,18 +438,23 @@ static void trace_file(struct run *run, int32_t number, const char *path)
     }
 }
 
-void copies_trace_log(struct run *run, enum sim_txn_log log)
+static void trace_node(struct run *run, int32_t number, enum sim_txn_log log)
 {
+    const struct sim_disk *disk = cluster_sim_disk(run->cluster, number);
     char path[PATH_BYTES_MAX];
 
-    for (int32_t number = 0; number < run->nodes; number++) {
-        const struct sim_disk *disk = cluster_sim_disk(run->cluster, number);
-        for (size_t index = 0; index < sim_disk_file_count(disk); index++) {
-            (void)sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
-            if (is_user_segment(path) && copies_log_of(path) == log) {
-                trace_file(run, number, path);
-            }
+    for (size_t index = 0; index < sim_disk_file_count(disk); index++) {
+        (void)sim_disk_file(disk, index, (struct bytes_mut){(uint8_t *)path, sizeof path});
+        if (is_user_segment(path) && copies_log_of(path) == log) {
+            trace_file(run, number, path);
         }
+    }
+}
+
+void copies_trace_log(struct run *run, enum sim_txn_log log)
+{
+    for (int32_t number = 0; number < run->nodes; number++) {
+        trace_node(run, number, log);
     }
 }
 

@@ -256,7 +256,8 @@ static void note_deleted_files(struct run *run, const struct strike *strike)
 {
     const struct sim_disk *disk = cluster_sim_disk(run->cluster, strike->wound.node);
     const char *path = strike->wound.path;
-    size_t count = strike->harm == DIR_LOSS ? dir_bytes(path) + 1 : strlen(path) - strlen("log");
+    size_t count =
+        strike->harm == DIR_LOSS ? dir_bytes(path) + strlen("/") : strlen(path) - strlen("log");
     struct wound wound = strike->wound;
 
     for (size_t index = sim_disk_file_count(disk); index-- > 0;) {

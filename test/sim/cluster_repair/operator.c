@@ -277,8 +277,10 @@ void operator_recover(struct run *run)
     await_service(run);
     run->result->heal_ns = MAX(run->result->heal_ns, cluster_sim_now_ns(run->cluster) - start_ns);
     read_from_each_node(run);
-    /* A node reads some of its small files only when it starts. */
-    if (!restart_and_verify(run, &finding) && !restart_and_verify(run, &finding)) {
+    /* A node reads some of its small files only when it starts, so the first restart may find
+     * damage. The second must not. */
+    *The second must not .* / bool was_intact = restart_and_verify(run, &finding);
+    if (!was_intact && !restart_and_verify(run, &finding)) {
         run_violate(run, "damage remains after a restart: %s", finding.message);
     }
     copies_forget_damage(run);

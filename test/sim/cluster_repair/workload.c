@@ -35,7 +35,8 @@ void clients_begin(struct run *run)
                                               .value = bytes_of_text("true")};
 
     for (enum sim_txn_log log = 0; log < SIM_TXN_LOGS; log++) {
-        struct sim_settings settings = {.segment_bytes = (4 * KIB) << prng_below(&run->prng, 4)};
+        struct sim_settings settings = {.segment_bytes = (uint64_t)(4 * KIB)
+                                                         << prng_below(&run->prng, 4)};
         if (log >= SIM_TXN_COMPACTED) {
             settings.tombstone_retention_ms = run_chance(run, 50) ? 5000 : 0;
             settings.dirty_percent = run_chance(run, 50) ? 1 : 50;

@@ -623,7 +623,7 @@ void damage_fixture_start_with_epochs(struct damage_fixture *fixture,
     cluster_sim_start_nodes(fixture->cluster, nodes);
     run_ms(fixture, 5000);
     for (int32_t number = 0; number < nodes; number++) { /* This creates pyralog.clock. */
-        cluster_sim_step_clock(fixture->cluster, number, -2 * 3600 * 1000);
+        cluster_sim_step_clock(fixture->cluster, number, INT64_C(-2) * 3600 * 1000);
     }
     create_topics(fixture);
     while (fixture->round < ROUNDS) {

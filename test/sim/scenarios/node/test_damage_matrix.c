@@ -282,19 +282,21 @@ static const char *start_with_shortages(const struct cell *cell)
         if (err != PYR_OK && nth == START_STEPS_MAX) {
             return error.message;
         }
-        if (err == PYR_OK) {
-            sim_faults_clear(injection.sim);
-            pid_t child = sim_fault_count(injection.sim) > 0 ? fork() : 0;
-            if (child == 0) {
-                return NULL;
-            }
-            if (!has_succeeded(child)) {
-                (void)printf("# the shortage came at step %" PRIu64 "\n", nth);
-                return "a start that has survived the shortage has done harm";
-            }
-            cluster_sim_crash(fixture.cluster, cell->victim);
-            cluster_sim_disk_restore(fixture.cluster, cell->victim, before);
+        if (err != PYR_OK) {
+            sim_disk_destroy(before);
+            continue;
         }
+        sim_faults_clear(injection.sim);
+        pid_t child = sim_fault_count(injection.sim) > 0 ? fork() : 0;
+        if (child == 0) {
+            return NULL;
+        }
+        if (!has_succeeded(child)) {
+            (void)printf("# the shortage came at step %" PRIu64 "\n", nth);
+            return "a start that has survived the shortage has done harm";
+        }
+        cluster_sim_crash(fixture.cluster, cell->victim);
+        cluster_sim_disk_restore(fixture.cluster, cell->victim, before);
         sim_disk_destroy(before);
     }
 }

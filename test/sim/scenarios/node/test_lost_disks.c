@@ -135,7 +135,8 @@ static void scene_start(struct scene *scene, int32_t nodes, int32_t write_quorum
                                                     .write_quorum = (uint32_t)write_quorum,
                                                     .read_quorum = (uint32_t)read_quorum,
                                                     .sync = sync});
-    *scene = (struct scene){.rules = {nodes, write_quorum, read_quorum}};
+    *scene = (struct scene){
+        .rules = {.voter_count = nodes, .write_quorum = write_quorum, .read_quorum = read_quorum}};
     scene->cluster = cluster_sim_create(
         &(struct cluster_sim_options){.nodes = nodes,
                                       .seed = case_seed((uint64_t)write_quorum),
@@ -245,15 +246,20 @@ static void check_cell(int32_t nodes, int32_t write_quorum, int32_t lost, bool k
     cluster_sim_destroy(scene.cluster);
 }
 
+static void check_row(int32_t nodes, int32_t write_quorum)
+{
+    for (int32_t lost = 1; lost < nodes; lost++) {
+        check_cell(nodes, write_quorum, lost, false);
+        if (lost < write_quorum) {
+            check_cell(nodes, write_quorum, lost, true);
+        }
+    }
+}
+
 static void check_table(int32_t nodes)
 {
     for (int32_t write_quorum = 1; write_quorum <= nodes; write_quorum++) {
-        for (int32_t lost = 1; lost < nodes; lost++) {
-            check_cell(nodes, write_quorum, lost, false);
-            if (lost < write_quorum) {
-                check_cell(nodes, write_quorum, lost, true);
-            }
-        }
+        check_row(nodes, write_quorum);
     }
 }
 
@@ -352,6 +358,17 @@ static bool check_second_fault(enum second_fault fault, uint32_t steps, uint64_t
     return is_joint;
 }
 
+/* Return how many of the faults came during a joint configuration. */
+static int check_each_second_fault(uint32_t steps, uint64_t ms)
+{
+    int joint_count = 0;
+
+    for (enum second_fault fault = 0; fault < SECOND_FAULTS; fault++) {
+        joint_count += check_second_fault(fault, steps, ms);
+    }
+    return joint_count;
+}
+
 SLOW_TEST(lost_disks, heal_after_a_second_fault_at_any_step)
 {
     int joint_count = 0;
@@ -359,9 +376,7 @@ SLOW_TEST(lost_disks, heal_after_a_second_fault_at_any_step)
     /* The configurations add a learner, become joint, and drop the lost disk. */
     for (uint32_t steps = 0; steps <= 3; steps++) {
         for (uint64_t ms = 0; ms <= 30; ms += 3) {
-            for (enum second_fault fault = 0; fault < SECOND_FAULTS; fault++) {
-                joint_count += check_second_fault(fault, steps, ms);
-            }
+            joint_count += check_each_second_fault(steps, ms);
         }
     }
     CHECK_REACHED(joint_count > 0);

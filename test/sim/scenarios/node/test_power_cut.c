@@ -23,6 +23,13 @@ static bool has_quarantine(const struct sim_disk *disk, const char *dir)
            disk_find(disk, DATA_DIR "/" DIR_QUARANTINE_NAME, &number) == 0;
 }
 
+static void expect_no_quarantine(const struct sim_disk *disk, const char *name, const char *event)
+{
+    if (has_quarantine(disk, name)) {
+        fail_msg("a power cut after %s has left files in quarantine", event);
+    }
+}
+
 /* Return how many directories of ASK_TOPIC there are, deleted or not. Fail if any directory has a
  * quarantine. */
 static uint32_t count_topic_dirs(const struct sim_disk *disk, const char *event)
@@ -34,9 +41,7 @@ static uint32_t count_topic_dirs(const struct sim_disk *disk, const char *event)
 
     CHECK_INT(disk_find(disk, DATA_DIR, &data), 0);
     for (size_t index = 0; (name = disk_name(disk, data, index, &number)) != NULL; index++) {
-        if (has_quarantine(disk, name)) {
-            fail_msg("a power cut after %s has left files in quarantine", event);
-        }
+        expect_no_quarantine(disk, name, event);
         count += strstr(name, ASK_TOPIC "-") ? 1 : 0;
     }
     return count;

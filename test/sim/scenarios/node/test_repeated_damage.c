@@ -110,7 +110,7 @@ static struct bytes_mut start_with_compacted_end(struct fixture *fixture)
 
     fixture->key_shift = KEYS - 6;
     fixture_produce(fixture, SEGMENT_RECORDS + 1);
-    fixture_compact(fixture, 2 * SEGMENT_RECORDS);
+    fixture_compact(fixture, INT64_C(2) * SEGMENT_RECORDS);
     return original;
 }
 
@@ -332,7 +332,7 @@ TEST(repeated_damage, compaction_has_an_unreadable_index_rebuilt)
     fixture_produce(&fixture, 2 * KEYS);
     fixture_run_s(&fixture, 120);
 
-    CHECK(fixture_partition(&fixture)->cleaned.end > 2 * KEYS);
+    CHECK(fixture_partition(&fixture)->cleaned.end > INT64_C(2) * KEYS);
     cluster_sim_destroy(fixture.cluster);
 }
 

@@ -293,7 +293,7 @@ static void trim(struct scene *scene)
     CHECK(cluster_sim_request(scene->cluster, await_leader(scene), &request, 9 * NS_PER_S,
                               &response));
     CHECK_INT(response.as.outcome.error, PYR_OK);
-    wait_s(scene, 16 * 60); /* The leader waits that long for a follower. */
+    wait_s(scene, UINT64_C(16) * 60); /* The leader waits that long for a follower. */
     CHECK(replica_on(scene, await_leader(scene))->consensus.log_start.end > 20);
 }
 
