@@ -279,7 +279,7 @@ void operator_recover(struct run *run)
     read_from_each_node(run);
     /* A node reads some of its small files only when it starts, so the first restart may find
      * damage. The second must not. */
-    *The second must not .* / bool was_intact = restart_and_verify(run, &finding);
+    bool was_intact = restart_and_verify(run, &finding);
     if (!was_intact && !restart_and_verify(run, &finding)) {
         run_violate(run, "damage remains after a restart: %s", finding.message);
     }
