@@ -139,6 +139,8 @@ class FillCompacted(unittest.TestCase):
         self.write(DELETED, "second")
         self.compact_until(lambda data: data.count(b"first-") == 30)
         self.write(["last"], "3")
+        self.cluster.stop()  # The write cache may still have the records from before the compaction.
+        self.cluster.start()
         before = self.records()
         self.succeed("backup", "create", backup)
         self.cluster.stop()
