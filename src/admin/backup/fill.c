@@ -337,7 +337,7 @@ static enum pyr_err check_restored(struct fill *fill, struct pyr_error *reterr)
         }
     }
     return refuse_restored(
-        fill, "no batch after the damage shows that this one was restored from it", reterr);
+        fill, "the two share no batch after the damage, which would prove a restore", reterr);
 }
 
 static enum pyr_err count_copy(struct fill *fill,

@@ -371,7 +371,9 @@ static enum pyr_err install_recover(struct log_load *load, bool *ret_is_found)
     if (state->offset_end < end->offset) {
         /* The install has replaced the whole log, so its earlier WAL entries are obsolete. */
         state->entry_number = MAX(manifest.entry_number, state->entry_number);
-        state->loss_ms = state->has_boundaries ? state->loss_ms : 0;
+        if (!state->has_boundaries) {
+            state->loss_ms = 0;
+        }
         state->has_boundaries = true;
         state->first = manifest.start;
         state->uncompacted = *end;

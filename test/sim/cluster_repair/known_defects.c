@@ -32,7 +32,8 @@ static void check_replicas(struct run *run, enum sim_txn_log log)
         abandons_copies |= log >= SIM_TXN_COMPACTED && replica->counts.installs_abandoned > 0;
     }
     if (committed_min < written_max && copies_count_damaged_nodes(run, log) >= run->nodes - 1) {
-        end_at_defect(run, "a follower cannot catch up past damage that the other replicas share");
+        end_at_defect(run,
+                      "a lagging follower's batches cannot be combined with a compacted range");
     }
     if (abandons_copies && copies_count_damaged_nodes(run, log) == run->nodes) {
         end_at_defect(run, "a copy needs an open transaction from one replica, and a compacted "

@@ -34,7 +34,7 @@ TEST(repair_profile, loses_only_records_without_a_copy_and_says_so)
         CHECK_REACHED(counts[count] > 0);
     }
     CHECK_REACHED(counts[FUZZ_COUNT_repairs] > 0);
-    /* A new defect must not hide behind the known ones, which end about 3% of all runs. */
+    /* A new defect must not hide behind the known ones. */
     print_message("known_defects: %" PRIu64 "\n", counts[FUZZ_COUNT_known_defects]);
     CHECK_REACHED(counts[FUZZ_COUNT_known_defects] * 100 <=
                   case_scale(SEEDS) * DEFECTS_PERCENT_MAX);
