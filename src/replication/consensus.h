@@ -360,6 +360,7 @@ struct consensus_follower {
     int64_t acked_buffered; /* Last offset acknowledged as held in memory. */
     int64_t prev_offset;    /* Start offset of the last APPEND. */
     int32_t prev_epoch;     /* Epoch of the batch before `prev_offset` in the leader's log. */
+    bool leader_counts_all; /* An APPEND of this epoch had `counts_all_voters`. */
 
     /* The responses that wait for the promised epoch to become durable, by their outcome. */
     bool is_ack_pending;

@@ -54,6 +54,9 @@ static void follower_update_commit(struct consensus *consensus, int64_t committe
         known = consensus->epochs.offset_end;
     }
     consensus_commit(consensus, MIN(consensus->follower.leader_commit, known));
+    if (consensus->forced.excluded_count > 0) {
+        force_reconfigure_on_commit(consensus);
+    }
 }
 
 /* Return the first position that this follower can compare with the leader's log. The batches
@@ -204,6 +207,7 @@ void follower_on_append(struct consensus *consensus,
     consensus_follow(consensus, message->epoch, member, event->now_ns);
     consensus->follower.prev_offset = batches->before.end;
     consensus->follower.prev_epoch = batches->before.epoch;
+    consensus->follower.leader_counts_all |= batches->counts_all_voters;
     if (batches->divergence.is_found &&
         message->recipient == consensus_tag_of(&consensus->self.from)) {
         consensus_stop(consensus, batches->divergence.offset);
@@ -241,7 +245,7 @@ bool follower_try_fast_append(struct consensus *consensus, const struct consensu
         consensus->follower.is_ack_pending || consensus->follower.is_diverged_pending ||
         consensus->follower.is_unknown_pending || consensus->vote.is_pending ||
         (consensus->recovery.possible_log_end.end > 0 && consensus_is_recovering(consensus)) ||
-        MUTANT(ack_before_flush);
+        consensus->forced.excluded_count > 0 || MUTANT(ack_before_flush);
     if (!is_next || has_pending_work || consensus->number == QUORUM_NO_MEMBER) {
         return false;
     }

@@ -29,6 +29,10 @@
  * ends with the first membership change that a later leader starts, because a leader starts one
  * only when the new voters can form their full quorums (MEM-7). That change may keep the same
  * voters, if the excluded ones have returned.
+ *
+ * A follower may not see the steps of that change, and a leader that has restarted makes none. So
+ * each APPEND says whether its leader has an exclusion, and a follower keeps its own only until a
+ * leader without one has committed in its epoch.
  */
 #include <inttypes.h>
 
@@ -74,6 +78,14 @@ struct quorum_set force_reconfigure_reduced_set(const struct consensus *consensu
     return set;
 }
 
+static void end_exclusion(struct consensus_forced *forced)
+{
+    forced->excluded_count = 0;
+    forced->is_declared = false;
+    forced->accepts_loss = false;
+    forced->is_ending = false;
+}
+
 void force_reconfigure_on_config(struct consensus *consensus)
 {
     struct consensus_forced *forced = &consensus->forced;
@@ -82,12 +94,21 @@ void force_reconfigure_on_config(struct consensus *consensus)
     memcpy(forced->configured, consensus->set.halves, sizeof forced->configured);
     bool has_ended = forced->is_ending || excluded_mask(consensus, &consensus->set) == 0;
     if (has_ended && !is_joint) {
-        forced->excluded_count = 0;
-        forced->is_declared = false;
-        forced->accepts_loss = false;
+        end_exclusion(forced);
     }
     forced->is_ending = forced->excluded_count > 0 && is_joint &&
                         epochs_before(&consensus->epochs, consensus->config_end) > forced->epoch;
+}
+
+void force_reconfigure_on_commit(struct consensus *consensus)
+{
+    ASSERT(consensus->role == CONSENSUS_FOLLOWER);
+
+    int32_t committed_epoch = epochs_before(&consensus->epochs, consensus->committed);
+    if (consensus->follower.leader_counts_all && committed_epoch == consensus->promised_epoch) {
+        end_exclusion(&consensus->forced);
+        peers_update_quorums(consensus);
+    }
 }
 
 /* Make the voters in the bitmask @lost the excluded ones. */

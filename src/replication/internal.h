@@ -324,6 +324,9 @@ struct quorum_set force_reconfigure_reduced_set(const struct consensus *consensu
 /** Record the quorums of the newly built `set`, and end the exclusion if it is over. */
 void force_reconfigure_on_config(struct consensus *consensus);
 
+/** End this follower's exclusion if its leader has committed without one. */
+void force_reconfigure_on_commit(struct consensus *consensus);
+
 /** Record that @member is campaigning with a log that ends at @log. */
 void force_reconfigure_record_candidate(struct consensus *consensus,
                                         int32_t member,

@@ -91,6 +91,7 @@ struct consensus_batches {
     int64_t durable;    /* The leader's own durable offset. */
     /* If it is found, the follower has other records than a write quorum, and must stop. */
     struct consensus_divergence divergence;
+    bool counts_all_voters; /* The leader has excluded no voter; see force_reconfigure.c. */
 };
 
 /* INSTALL_SNAPSHOT: the position from which the leader can send appends. Everything below it was

@@ -87,7 +87,8 @@ static void describe_batches(const struct consensus *consensus,
         (struct consensus_batches){.before = {epochs_before(&consensus->epochs, next), next},
                                    .offset_end = offset_end,
                                    .committed = consensus->committed,
-                                   .durable = consensus->durable};
+                                   .durable = consensus->durable,
+                                   .counts_all_voters = consensus->forced.excluded_count == 0};
     if (offset_end > next && !epochs_is_forgotten(&consensus->epochs, next)) {
         int32_t epoch = epochs_before(&consensus->epochs, next + 1);
         int64_t epoch_end = epochs_end_of(&consensus->epochs, epoch).end;

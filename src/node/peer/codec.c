@@ -47,6 +47,7 @@ static const struct field append[] = {
     FIELD(batches.durable, append.durable),
     FIELD(batches.divergence.is_found, append.is_diverged),
     FIELD(batches.divergence.offset, append.diverged_at),
+    FIELD(batches.counts_all_voters, append.counts_all_voters),
 };
 
 static const struct field append_response[] = {

@@ -123,15 +123,19 @@ static void expect_healing(struct scene *scene)
     expect_records(scene);
 }
 
-static void scene_start(struct scene *scene, int32_t nodes, int32_t write_quorum, uint8_t sync)
+static void scene_start_with(struct scene *scene,
+                             int32_t nodes,
+                             int32_t replicas,
+                             int32_t write_quorum,
+                             uint8_t sync)
 {
-    int32_t read_quorum = nodes - write_quorum + 1;
+    int32_t read_quorum = replicas - write_quorum + 1;
     struct wire_message create = {.kind = WIRE_TOPIC_CREATE,
                                   .as.topic_create = {.request = {{1}},
                                                       .name = ask_text(ASK_TOPIC),
                                                       .partition_count = 1,
                                                       .timeout_ms = 5000}};
-    sim_put_settings(&create, (struct sim_settings){.replication_factor = (uint32_t)nodes,
+    sim_put_settings(&create, (struct sim_settings){.replication_factor = (uint32_t)replicas,
                                                     .write_quorum = (uint32_t)write_quorum,
                                                     .read_quorum = (uint32_t)read_quorum,
                                                     .sync = sync});
@@ -158,6 +162,11 @@ static void scene_start(struct scene *scene, int32_t nodes, int32_t write_quorum
     for (int32_t index = 0; index < nodes; index++) {
         scene->order[index] = (await_leader(scene) + index) % nodes;
     }
+}
+
+static void scene_start(struct scene *scene, int32_t nodes, int32_t write_quorum, uint8_t sync)
+{
+    scene_start_with(scene, nodes, nodes, write_quorum, sync);
 }
 
 /* Append a record that only the first W nodes of `order` have. The others stay cut off from the
@@ -290,19 +299,26 @@ TEST(lost_disks, a_node_that_is_down_is_excluded_only_by_an_operator)
     cluster_sim_destroy(scene.cluster);
 }
 
+/* Start a cluster of @nodes, crash the first majority of `order`, and force an election. */
+static void start_without_majority(struct scene *scene, int32_t nodes)
+{
+    int32_t majority = nodes / 2 + 1;
+
+    scene_start(scene, nodes, majority, PYR_SYNC_ALWAYS);
+    for (int32_t index = 0; index < majority; index++) {
+        cluster_sim_crash(scene->cluster, scene->order[index]);
+    }
+    wait_s(scene, 10);
+    CHECK(elect(scene, &scene->log, 0, majority, true) > 0);
+    CHECK(elect(scene, &scene->metadata, 0, majority, true) > 0);
+    CHECK_INT(append(scene, 'b'), majority - 1);
+}
+
 TEST(lost_disks, a_node_that_returns_after_a_forced_election_is_counted_again)
 {
     for (int32_t nodes = 3; nodes <= NODES_MAX; nodes += 2) {
         struct scene scene;
-        int32_t majority = nodes / 2 + 1;
-        scene_start(&scene, nodes, majority, PYR_SYNC_ALWAYS);
-        for (int32_t index = 0; index < majority; index++) {
-            cluster_sim_crash(scene.cluster, scene.order[index]);
-        }
-        wait_s(&scene, 10);
-        CHECK(elect(&scene, &scene.log, 0, majority, true) > 0);
-        CHECK(elect(&scene, &scene.metadata, 0, majority, true) > 0);
-        CHECK_INT(append(&scene, 'b'), majority - 1);
+        start_without_majority(&scene, nodes);
 
         cluster_sim_start(scene.cluster, scene.order[1]);
         wait_s(&scene, 20);
@@ -310,6 +326,62 @@ TEST(lost_disks, a_node_that_returns_after_a_forced_election_is_counted_again)
         expect_healing(&scene);
         cluster_sim_destroy(scene.cluster);
     }
+}
+
+/* Return the survivor of start_without_majority() that follows in a cluster of five. */
+static int32_t find_surviving_follower(struct scene *scene)
+{
+    return await_leader(scene) == scene->order[3] ? scene->order[4] : scene->order[3];
+}
+
+/* The restarted leader has forgotten the exclusion, so it makes no membership change. */
+TEST(lost_disks, a_follower_counts_all_voters_under_a_leader_that_does)
+{
+    struct scene scene;
+    start_without_majority(&scene, NODES_MAX);
+    int32_t leader = await_leader(&scene);
+    int32_t follower = find_surviving_follower(&scene);
+    cluster_sim_crash(scene.cluster, leader);
+    cluster_sim_pause(scene.cluster, follower, true);
+    for (int32_t index = 0; index < 3; index++) {
+        cluster_sim_start(scene.cluster, scene.order[index]);
+    }
+    cluster_sim_start(scene.cluster, leader);
+    CHECK_INT(await_leader(&scene), leader);
+
+    cluster_sim_pause(scene.cluster, follower, false);
+    wait_s(&scene, 5);
+
+    CHECK_INT(consensus_on(&scene, follower)->set.halves[0].voter_count, NODES_MAX);
+    expect_healing(&scene);
+    cluster_sim_destroy(scene.cluster);
+}
+
+/* The joint and the final configuration reach the follower in one message. */
+TEST(lost_disks, a_follower_that_misses_the_end_of_an_exclusion_counts_all_voters)
+{
+    struct scene scene;
+    scene_start(&scene, NODES_MAX, 2, PYR_SYNC_ALWAYS);
+    cluster_sim_crash(scene.cluster, scene.order[0]);
+    cluster_sim_crash(scene.cluster, scene.order[1]);
+    wait_s(&scene, 10);
+    CHECK_INT(elect(&scene, &scene.log, 0, 2, true), 3);
+    (void)append(&scene, 'b');
+    int32_t leader = await_leader(&scene);
+    int32_t follower = leader == scene.order[2] ? scene.order[3] : scene.order[2];
+    cluster_sim_cut(scene.cluster, leader, follower, true);
+    cluster_sim_start(scene.cluster, scene.order[0]);
+    cluster_sim_start(scene.cluster, scene.order[1]);
+    wait_s(&scene, 8);
+    CHECK_INT(consensus_on(&scene, leader)->forced.excluded_count, 0);
+    CHECK_INT(consensus_on(&scene, follower)->forced.excluded_count, 2);
+
+    cluster_sim_cut(scene.cluster, leader, follower, false);
+    wait_s(&scene, 5);
+
+    CHECK_INT(consensus_on(&scene, follower)->set.halves[0].voter_count, NODES_MAX);
+    expect_healing(&scene);
+    cluster_sim_destroy(scene.cluster);
 }
 
 /* Run until the survivor on node @number leads, and has appended @steps configurations. */
