@@ -147,6 +147,11 @@ static void accept_batches(struct consensus *consensus, const struct consensus_b
         (void)truncate_log(consensus, batches->offset_end);
     }
     if (present < batches->offset_end) {
+        if (force_reconfigure_outranks_leader(consensus, present, batches->committed)) {
+            candidate_campaign_now(consensus, consensus->promised_epoch,
+                                   consensus->leader_contact_ns);
+            return;
+        }
         if (present < consensus->epochs.offset_end && !truncate_log(consensus, present)) {
             return;
         }

@@ -5,8 +5,13 @@
  * A disk is known to be lost once its node runs on another one. If fewer than a write quorum are
  * lost, the survivors hold an ordinary election, which finds every committed record (QUO-16). If
  * they are too few for a write quorum, each of them excludes the lost voters by itself, and the
- * leader commits what all survivors have. Every later leader is one of them, so this is safe even
- * if they learn of the losses at different times. The leader then replaces the lost voters.
+ * leader commits what all survivors have. No later leader commits without one of them, so this is
+ * safe even if they learn of the losses at different times. The leader then replaces the lost
+ * voters.
+ *
+ * During a membership change, the lost voters alone may have elected a new voter. That leader can
+ * have a higher epoch than the survivors' commits, and lack them. It has committed nothing itself,
+ * so a survivor deposes it instead of stopping (RPL-4).
  *
  * In all other cases, an operator must declare the voters lost (unsafe recovery).
  *
@@ -109,6 +114,15 @@ void force_reconfigure_on_commit(struct consensus *consensus)
         end_exclusion(&consensus->forced);
         peers_update_quorums(consensus);
     }
+}
+
+bool force_reconfigure_outranks_leader(const struct consensus *consensus,
+                                       int64_t offset,
+                                       int64_t leader_commit)
+{
+    bool has_all_records = consensus->forced.excluded_count > 0 && !consensus->forced.accepts_loss;
+
+    return has_all_records && offset < consensus->committed && leader_commit <= offset;
 }
 
 /* Make the voters in the bitmask @lost the excluded ones. */

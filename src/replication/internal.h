@@ -327,6 +327,12 @@ void force_reconfigure_on_config(struct consensus *consensus);
 /** End this follower's exclusion if its leader has committed without one. */
 void force_reconfigure_on_commit(struct consensus *consensus);
 
+/** Return whether this follower must depose its leader, which would replace the batches from
+ * @offset on and has committed up to @leader_commit. */
+bool force_reconfigure_outranks_leader(const struct consensus *consensus,
+                                       int64_t offset,
+                                       int64_t leader_commit);
+
 /** Record that @member is campaigning with a log that ends at @log. */
 void force_reconfigure_record_candidate(struct consensus *consensus,
                                         int32_t member,

@@ -124,11 +124,12 @@ static void expect_healing(struct scene *scene)
 }
 
 static void scene_start_with(struct scene *scene,
-                             int32_t nodes,
+                             struct cluster_sim_options options,
                              int32_t replicas,
                              int32_t write_quorum,
                              uint8_t sync)
 {
+    int32_t nodes = options.nodes;
     int32_t read_quorum = replicas - write_quorum + 1;
     struct wire_message create = {.kind = WIRE_TOPIC_CREATE,
                                   .as.topic_create = {.request = {{1}},
@@ -141,11 +142,10 @@ static void scene_start_with(struct scene *scene,
                                                     .sync = sync});
     *scene = (struct scene){
         .rules = {.voter_count = nodes, .write_quorum = write_quorum, .read_quorum = read_quorum}};
-    scene->cluster = cluster_sim_create(
-        &(struct cluster_sim_options){.nodes = nodes,
-                                      .seed = case_seed((uint64_t)write_quorum),
-                                      .link_ns = 5 * NS_PER_MS,
-                                      .is_verbose = getenv("PYRALOG_SIM_VERBOSE") != NULL});
+    options.seed = case_seed((uint64_t)write_quorum);
+    options.link_ns = 5 * NS_PER_MS;
+    options.is_verbose = getenv("PYRALOG_SIM_VERBOSE") != NULL;
+    scene->cluster = cluster_sim_create(&options);
     cluster_sim_start_nodes(scene->cluster, nodes);
     wait_s(scene, 5);
     CHECK_INT(ask_topic_change(scene->cluster, nodes, &create), PYR_OK);
@@ -166,7 +166,8 @@ static void scene_start_with(struct scene *scene,
 
 static void scene_start(struct scene *scene, int32_t nodes, int32_t write_quorum, uint8_t sync)
 {
-    scene_start_with(scene, nodes, nodes, write_quorum, sync);
+    scene_start_with(scene, (struct cluster_sim_options){.nodes = nodes}, nodes, write_quorum,
+                     sync);
 }
 
 /* Append a record that only the first W nodes of `order` have. The others stay cut off from the
@@ -477,4 +478,76 @@ TEST(lost_disks, unsynced_acknowledgements_heal_only_if_a_survivor_has_not_crash
         }
         cluster_sim_destroy(scene.cluster);
     }
+}
+
+/* Run in small steps until @condition holds. */
+#define RUN_UNTIL(scene, condition)                   \
+    for (int step = 0; !(condition); step++) {        \
+        CHECK(step < TURNS_MAX * TURN_MS);            \
+        cluster_sim_run((scene)->cluster, NS_PER_MS); \
+    }
+
+static void transfer(struct scene *scene, int32_t from, int32_t to)
+{
+    struct hosted_partition *hosted = hosted_on(scene, from, &scene->log);
+
+    replica_transfer_leadership(hosted->replica, &hosted_on(scene, to, &scene->log)->self);
+    hosted_wake(hosted);
+    cluster_sim_wake(scene->cluster, from);
+    RUN_UNTIL(scene, consensus_on(scene, to)->role == CONSENSUS_LEADER);
+    cluster_sim_run(scene->cluster, TURN_MS * NS_PER_MS);
+}
+
+/* Move the second replica from node @survivor to node @joiner. The survivor is cut off before it
+ * gets the joint configuration. */
+static void move_unseen(struct scene *scene, int32_t leader, int32_t survivor, int32_t joiner)
+{
+    const struct consensus *consensus = consensus_on(scene, leader);
+    struct wire_replica_node nodes[] = {{.node = {leader + 1}}, {.node = {joiner + 1}}};
+    struct wire_message move = {.kind = WIRE_PARTITION_MOVE,
+                                .correlation = CLUSTER_SIM_POSTED,
+                                .as.partition_move = {.log = scene->log,
+                                                      .nodes = nodes,
+                                                      .node_count = 2,
+                                                      .timeout_ms = 5000}};
+
+    cluster_sim_post(scene->cluster, find_leader(scene, &scene->metadata), &move);
+    RUN_UNTIL(scene, consensus->set.half_count > 1);
+    cluster_sim_cut(scene->cluster, survivor, leader, true);
+    cluster_sim_cut(scene->cluster, survivor, joiner, true);
+    CHECK_INT(consensus_on(scene, survivor)->set.half_count, 1);
+}
+
+/* The lost disk has elected a new voter, whose epoch is above the one in which the survivor heals.
+ * That leader has committed nothing, so the survivor must not stop for it. */
+TEST(lost_disks, a_survivor_outlasts_a_leader_that_only_the_lost_disk_has_elected)
+{
+    struct scene scene;
+    /* The grace period lets the new voter lead until it meets the survivor. */
+    const struct cluster_sim_options options = {.nodes = 3, .silence_grace_ns = 5 * NS_PER_S};
+    scene_start_with(&scene, options, 2, 2, PYR_SYNC_ALWAYS);
+    int32_t lost = scene.order[0];
+    bool is_next_replica = hosted_on(&scene, scene.order[1], &scene.log) != NULL;
+    int32_t survivor = scene.order[is_next_replica ? 1 : 2];
+    int32_t joiner = scene.order[is_next_replica ? 2 : 1];
+    move_unseen(&scene, lost, survivor, joiner);
+    transfer(&scene, lost, joiner);
+    transfer(&scene, joiner, lost);
+    transfer(&scene, lost, joiner);
+    cluster_sim_crash(scene.cluster, lost);
+    cluster_sim_disk_replace(scene.cluster, lost);
+    cluster_sim_cut(scene.cluster, survivor, lost, false);
+    cluster_sim_start(scene.cluster, lost);
+    const struct consensus *healed = consensus_on(&scene, survivor);
+    RUN_UNTIL(&scene, consensus_is_established(healed));
+    CHECK(healed->promised_epoch < consensus_on(&scene, joiner)->promised_epoch);
+    CHECK_INT(consensus_on(&scene, joiner)->role, CONSENSUS_LEADER);
+
+    cluster_sim_cut(scene.cluster, survivor, joiner, false);
+    wait_s(&scene, 15);
+
+    CHECK(healed->role != CONSENSUS_STOPPED);
+    CHECK_INT(append(&scene, 'z'), 2);
+    expect_records(&scene);
+    cluster_sim_destroy(scene.cluster);
 }
