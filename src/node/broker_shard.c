@@ -206,8 +206,9 @@ void broker_step(struct broker_shard *broker)
     validator_step(broker);
     io_turn_end_phase("serving partitions, groups and tables");
     broker->needs_poll = broker->leaders && leaders_step(broker);
-    if (broker->manager && manager_step(broker->manager)) {
-        broker->needs_poll = true;
+    if (broker->manager) {
+        broker->needs_poll |= manager_step(broker->manager);
+        producer_ids_step(broker->manager);
     }
     io_turn_end_phase("updating the cluster metadata");
     leadership_step(broker);

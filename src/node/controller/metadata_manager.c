@@ -615,6 +615,8 @@ void manager_fail_requests(struct metadata_manager *manager)
                    "the node is stopping; the change may still be applied");
     }
     forwarder_fail_all(broker);
+    queue_fail_all(broker, &manager->producer_ids.requests, STATUS_BUSY, "the node is stopping",
+                   (struct node_id){0});
     queue_fail_all(broker, &manager->admin_requests, STATUS_NOT_LEADER, "the node is stopping",
                    (struct node_id){0});
 }
@@ -787,7 +789,6 @@ bool manager_step(struct metadata_manager *manager)
     if (!publish_view(manager, end >= manager->known_end)) {
         return true; /* VIW-2 */
     }
-    producer_ids_step(manager);
     listeners_step(manager);
     if (forwarder_step(manager->broker, end >= manager->known_end ? end : 0)) {
         has_more = true;

@@ -11,8 +11,9 @@
  *   OFC-1  only committed metadata records are acted on
  *   OFC-2  a node keeps trying to notify its shards of a metadata change until every affected shard
  *          has received the notification
- *   OFC-3  a node never creates a log from metadata that may be out of date. Otherwise it could
- *          recreate a replica that it had deleted, with the old identity but none of the data
+ *   OFC-3  a node never creates, deletes or replaces a log while its metadata may be out of date.
+ *          Otherwise it could recreate a replica that it had deleted, with the old identity but
+ *          none of the data, or give up records that a reverted majority has forgotten
  *
  * Threads: shard 0's thread only.
  */
@@ -51,8 +52,9 @@ struct producer_ids {
     int64_t end;
     /* The number of blocks of producer ids that this node has received since startup. */
     uint64_t block_count;
-    uint64_t retry_ns; /* Earliest time to ask the controller again. */
-    bool is_calling;   /* A request for a block is in flight. */
+    uint64_t retry_ns;        /* Earliest time to ask the controller again. */
+    bool is_calling;          /* A request for a block is in flight. */
+    struct op_queue requests; /* Producers that wait for a new id, in arrival order. */
 };
 
 struct metadata_manager {
@@ -172,8 +174,8 @@ controller_op_fn feature_level_raise;
 /** Run OP_PRODUCER_ID, which gives a producer a new id, or the next epoch of its current id. */
 void producer_id_start(struct broker_shard *broker, struct op *op);
 
-/** If this node is running out of producer ids, ask the controller for a new block of ids, or
- * switch to that block once it has been committed. */
+/** Answer the producers that wait for an id. If this node is running out of ids, ask the controller
+ * for a new block, or switch to that block once it has been committed. */
 void producer_ids_step(struct metadata_manager *manager);
 
 /** On the controller, build the metadata record that assigns a new block of producer ids to the

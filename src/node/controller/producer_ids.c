@@ -7,12 +7,16 @@
  * carries the nonce of its request. The nonce differs in every run of the node, so a restarted node
  * never continues a block of which it may have used a part.
  *
+ * A node that was reverted to a snapshot with its memory would continue its block. So each new id
+ * waits for a round trip to a peer, which ends such a process (BEA-4).
+ *
  * Invariants:
  *   PID-1  no producer id is handed out twice, and each block of ids lies above all earlier blocks
  */
 #include "base/time_units.h"
 #include "metadata/nodes.h"
 #include "node/controller/metadata_manager.h"
+#include "node/peer/heartbeat.h"
 #include "node/shard/metadata_view.h"
 
 /* How long a node waits for a block of producer ids before asking the controller again. */
@@ -66,7 +70,7 @@ static void request_block(struct metadata_manager *manager, uint64_t nonce)
     }
 }
 
-void producer_ids_step(struct metadata_manager *manager)
+static void renew_block(struct metadata_manager *manager)
 {
     struct broker_shard *broker = manager->broker;
     struct producer_ids *ids = &manager->producer_ids;
@@ -92,22 +96,44 @@ void producer_ids_step(struct metadata_manager *manager)
     request_block(manager, nonce);
 }
 
-void producer_id_start(struct broker_shard *broker, struct op *op)
+static void hand_out_id(struct broker_shard *broker, struct op *op)
 {
     struct producer_ids *ids = &broker->manager->producer_ids;
-    const struct wire_producer_id *old = &((struct message_op *)op)->args.producer_id;
-    struct wire_producer_id_response *id = &((struct message_op *)op)->result.producer_id_response;
 
-    if (old->producer >= 0 && old->epoch >= 0 && old->epoch < INT16_MAX) {
-        id->producer = old->producer;
-        id->epoch = old->epoch + 1;
-    } else if (ids->next < ids->end) {
-        id->producer = ids->next++;
-    } else {
+    if (ids->next == ids->end) {
         op_fail_as(broker, op, STATUS_BUSY,
                    "the node is waiting for producer ids from the controller; check that a "
                    "majority of the nodes is up");
         return;
     }
+    ((struct message_op *)op)->result.producer_id_response.producer = ids->next++;
+    op_complete(broker, op, STATUS_OK);
+}
+
+void producer_ids_step(struct metadata_manager *manager)
+{
+    struct broker_shard *broker = manager->broker;
+    struct op_queue *requests = &manager->producer_ids.requests;
+
+    if (manager->log && !manager->has_partial_change) {
+        renew_block(manager);
+    }
+    while (requests->first && (heartbeats_confirm_process(broker, requests->first->since_ns) ||
+                               MUTANT(producer_id_without_contact))) {
+        hand_out_id(broker, queue_pop(requests));
+    }
+}
+
+void producer_id_start(struct broker_shard *broker, struct op *op)
+{
+    const struct wire_producer_id *old = &((struct message_op *)op)->args.producer_id;
+    struct wire_producer_id_response *id = &((struct message_op *)op)->result.producer_id_response;
+
+    if (old->producer < 0 || old->epoch < 0 || old->epoch == INT16_MAX) {
+        queue_push(&broker->manager->producer_ids.requests, op);
+        return;
+    }
+    id->producer = old->producer;
+    id->epoch = old->epoch + 1;
     op_complete(broker, op, STATUS_OK);
 }

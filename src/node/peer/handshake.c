@@ -44,9 +44,13 @@ void handshake_on_message(struct broker_shard *broker, const struct wire_message
             sender->node.value);
         return;
     }
+    bool is_same_disk = storage_id_equal(&peer->member.storage, &sender->storage);
+    uint64_t incarnation_max = MAX(sender->incarnation, is_same_disk ? peer->incarnation_max : 0);
     heartbeat_remove_peer(broker, peer);
     *peer = (struct peer){.member = {.node = sender->node, .storage = sender->storage},
                           .incarnation = sender->incarnation,
+                          .incarnation_max = incarnation_max,
+                          .has_agreed = peer->has_agreed,
                           .boot_id = sender->boot_id,
                           .shard_count = hello->shard_count,
                           .version = version};

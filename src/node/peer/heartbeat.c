@@ -438,14 +438,17 @@ static void send_response(struct broker_shard *broker,
     struct wire_message reply = {.kind = WIRE_HEARTBEAT_RESPONSE,
                                  .shard = pair->shard,
                                  .correlation = broker->index};
+    uint64_t incarnation_seen =
+        peer->incarnation_max > peer->incarnation ? peer->incarnation_max : 0;
 
-    if (is_renewal && pair->in.exception_count == 0) { /* BEA-2 */
+    if (is_renewal && pair->in.exception_count == 0 && incarnation_seen == 0) { /* BEA-2 */
         reply.kind = WIRE_RENEWAL;
         reply.as.renewal =
             (struct wire_renewal){.is_response = true, .turn = (uint32_t)heartbeat->turn};
     } else {
         heartbeats_in_build_response(&pair->in, heartbeat, exceptions, ROWS_MAX,
                                      &reply.as.heartbeat_response);
+        reply.as.heartbeat_response.incarnation_seen = incarnation_seen;
     }
     send_to_peer(broker, peer, &reply, is_timed(pair->shard, heartbeat->turn));
 }
@@ -459,7 +462,10 @@ static bool sends_heartbeats(const struct heartbeat_pair *pair)
  * tracks. */
 static bool is_quiet(const struct broker_shard *broker, const struct heartbeat_pair *pair)
 {
-    return broker->heartbeats.is_idle && heartbeats_out_settled_ns(&pair->out) > 0;
+    uint64_t settled_ns = heartbeats_out_settled_ns(&pair->out);
+
+    return broker->heartbeats.is_idle && settled_ns > 0 &&
+           settled_ns >= broker->heartbeats.asked_ns;
 }
 
 /* Return whether this node, when idle, sends its own heartbeats to @peer in the same message as its
@@ -693,6 +699,19 @@ static void receive_heartbeat(struct broker_shard *broker,
     }
 }
 
+/* Return whether @response from @peer shows that this process was reverted to a snapshot
+ * (BEA-4). */
+static bool proves_revert(const struct peer *peer,
+                          const struct heartbeat_pair *pair,
+                          const struct wire_heartbeat_response *response)
+{
+    /* A peer that objects from the start only shows that this process has started from an older
+     * disk. Each replica checks what that has lost. */
+    bool was_replaced = response->incarnation_seen != 0 && peer->has_agreed;
+
+    return was_replaced || response->turn_seen > pair->out.sequence;
+}
+
 /* Handle the heartbeat @response from the peer shard of @pair. @message is the message that
  * arrived: either the response itself or its short form. */
 static void receive_response(struct broker_shard *broker,
@@ -700,15 +719,17 @@ static void receive_response(struct broker_shard *broker,
                              const struct wire_message *message,
                              const struct wire_heartbeat_response *response)
 {
-    if (response->turn_seen > pair->out.sequence && !MUTANT(reverted_process_goes_on)) { /* BEA-4 */
+    struct peer *peer = broker_find_peer(broker, message->sender.node);
+
+    if (proves_revert(peer, pair, response) && !MUTANT(reverted_process_goes_on)) {
         broker->heartbeats.revert_witness = message->sender.node;
         return;
     }
     if (!heartbeats_out_on_response(&pair->out, response)) {
         return;
     }
-    struct peer *peer = broker_find_peer(broker, message->sender.node);
     peer->heard_ns = broker->now_ns;
+    peer->has_agreed |= response->incarnation_seen == 0;
     uint64_t settled_ns = heartbeats_out_settled_ns(&pair->out);
     if (settled_ns > 0 && settled_ns <= broker->now_ns) {
         pair->response_ns = broker->now_ns - settled_ns;
@@ -738,6 +759,31 @@ static void receive_response(struct broker_shard *broker,
                                       response->exceptions[row].promised_epoch);
         replica_step(hosted->replica);
     }
+}
+
+bool heartbeats_confirm_process(struct broker_shard *broker, uint64_t since_ns)
+{
+    struct shard_heartbeats *heartbeats = &broker->heartbeats;
+    bool has_live_peer = false;
+
+    if (heartbeats->revert_witness.value != 0) {
+        return false;
+    }
+    for (uint32_t number = 0; number < broker->peer_count; number++) {
+        const struct peer *peer = &broker->peers[number];
+        if (!peer_is_alive(peer) || !sends_heartbeats(&peer->pairs[0])) {
+            continue;
+        }
+        if (peer->pairs[0].out.confirmed_ns >= since_ns) {
+            return true;
+        }
+        has_live_peer = true;
+    }
+    if (has_live_peer && heartbeats->asked_ns < since_ns) {
+        heartbeats->asked_ns = broker->now_ns;
+        heartbeats->is_urgent = true;
+    }
+    return !has_live_peer;
 }
 
 enum pyr_err heartbeat_check_reverted(const struct broker_shard *broker, struct pyr_error *reterr)

@@ -91,6 +91,9 @@ struct shard_heartbeats {
     /* The last commit offset of the metadata log for which this node, as controller, has scheduled
      * an extra heartbeat. The controller sends one as soon as that offset advances. */
     int64_t metadata_committed;
+    /* Even an idle shard sends heartbeats until one that it sent at this time or later is
+     * answered. */
+    uint64_t asked_ns;
     struct node_id revert_witness; /* A peer that has seen a later state of this process, or 0. */
 };
 
@@ -144,6 +147,11 @@ bool heartbeats_are_watched(void *ctx);
 /** Return whether heartbeats have stopped arriving from the peer shard that hosts @member, a
  * replica of the hosted partition @ctx. Implements replica_options.is_down. */
 bool heartbeats_have_stopped(void *ctx, const struct replica_id *member);
+
+/** Return whether no reachable peer knows a later state of this process: one has answered a
+ * heartbeat that was sent at @since_ns or later, or none is alive. Otherwise send such heartbeats.
+ * The shard runs again when the result may have changed. */
+bool heartbeats_confirm_process(struct broker_shard *broker, uint64_t since_ns);
 
 /** Fail if this process was reverted to a snapshot (BEA-4). Nothing in its memory can be trusted
  * then, such as the producer ids that it has handed out. Its next start checks each log. */

@@ -40,9 +40,10 @@
  *          was following the sender as that log's leader, in the epoch of the lease
  *   BEA-3  A heartbeat or response that is late, duplicated or from before a restart changes
  *          nothing
- *   BEA-4  A process exits if a peer has received a heartbeat from it that it has not sent yet.
- *   That
- *          happens when a virtual machine is reverted to a snapshot with its memory
+ *   BEA-4  A process exits if a peer has seen a heartbeat that it has not sent yet, or a process
+ *   that
+ *          has replaced it. That happens when a virtual machine is reverted to a snapshot with its
+ *          memory
  *
  * Threads: the shard's thread only. Memory: up to SHARD_PARTITIONS_MAX rows.
  */

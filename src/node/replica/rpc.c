@@ -156,6 +156,15 @@ static bool drop_if_disk_full(struct hosted_partition *hosted, const struct wire
     return is_rejected;
 }
 
+/* Return whether the caller must drop @message because it would replace the log of @hosted, and the
+ * node's metadata is not up to date (OFC-3). The sender retries. */
+static bool drop_if_metadata_stale(const struct hosted_partition *hosted,
+                                   const struct wire_message *message)
+{
+    return message->kind == WIRE_INSTALL_SNAPSHOT && !hosted_is_metadata(hosted) &&
+           !service_metadata(hosted->broker)->is_current && !MUTANT(stale_node_replaces_log);
+}
+
 /* -- Deferred messages -- */
 
 /* A received frame whose replication messages are being handled. */
@@ -254,7 +263,7 @@ static void receive_one(struct broker_shard *broker,
         tracing_on_ack(hosted, message->sender.node, ack->held > 0 ? ack->held : ack->durable,
                        (struct partition_sync){ack->wal_write_ns, ack->fsync_ns, broker->now_ns});
     }
-    if (hosted && drop_if_disk_full(hosted, message)) {
+    if (hosted && (drop_if_disk_full(hosted, message) || drop_if_metadata_stale(hosted, message))) {
         hosted = NULL;
     }
     bool waits = hosted && (hosted->deferred.first || msg_deliver(hosted, &msg) == PYR_ERR_BUSY);

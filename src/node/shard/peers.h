@@ -12,6 +12,10 @@
 struct peer {
     struct replica_id member;
     uint64_t incarnation;
+    uint64_t incarnation_max; /* The highest that this shard has seen with the same disk. */
+    /* Some process of the peer has answered a heartbeat without knowing a later incarnation of this
+     * node. */
+    bool has_agreed;
     uint64_t boot_id;
     uint32_t shard_count;
     uint8_t version;        /* Highest protocol version that both nodes support. */

@@ -132,7 +132,10 @@ static enum task_result start_upload(struct task *task, const char *key, struct 
         io_free(task->broker->io, data.data);
         return fail_for_memory(task);
     }
-    upload->request = (struct object_request){.verb = OBJECT_PUT, .data = data};
+    /* A leader that was reverted to a snapshot with its memory uses its stamps again. */
+    upload->request = (struct object_request){.verb = OBJECT_PUT,
+                                              .data = data,
+                                              .is_exclusive = !MUTANT(upload_replaces_object)};
     string_copy(bytes_of_text(key), upload->request.key, sizeof upload->request.key);
     list_push_back(&attempt_of(task)->uploads, &upload->link);
     tier_shard_of(task->broker)->uploads.bytes += data.count;
@@ -153,13 +156,15 @@ static enum task_result check_uploads(struct task *task)
         }
         enum pyr_err err = MUTANT(tier_ignores_put_error) ? PYR_OK : upload->request.error.code;
         bool is_first_failure = err != PYR_OK && attempt->put_error.code == PYR_OK;
-        if (is_first_failure && err != PYR_ERR_TIMEOUT && ++upload->failure_count < PUT_ATTEMPTS) {
+        /* If the key exists, nothing proves that an earlier attempt has written it. */
+        bool needs_new_stamp = err == PYR_ERR_TIMEOUT || err == PYR_ERR_EXISTS;
+        if (is_first_failure && !needs_new_stamp && ++upload->failure_count < PUT_ATTEMPTS) {
             (void)task_object(task, &upload->request);
             continue;
         }
         if (is_first_failure) {
             attempt->put_error = upload->request.error;
-            attempt->give_up_ns = now_ns + (err == PYR_ERR_TIMEOUT ? 0 : REFUSED_PUT_NS);
+            attempt->give_up_ns = now_ns + (needs_new_stamp ? 0 : REFUSED_PUT_NS);
         }
         free_upload(task->broker, upload);
     }

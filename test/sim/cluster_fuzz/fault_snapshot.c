@@ -10,14 +10,9 @@
  */
 #include <string.h>
 
-#include "node/controller/metadata_manager.h"
 #include "sim/cluster_fuzz/fuzz_internal.h"
 
-enum {
-    NODES_MIN = 3,
-    /* Heartbeats prove a revert only if some were sent after the snapshot (docs/roadmap.md). */
-    AGE_TIMEOUTS_MIN = 4,
-};
+enum { NODES_MIN = 3 };
 
 void fuzz_options_add_snapshots(struct fuzz_options *options)
 {
@@ -29,10 +24,7 @@ void fuzz_options_add_snapshots(struct fuzz_options *options)
         options->nodes++;
     }
     options->weights[FUZZ_FAULT_roll_back] = 1 + (uint32_t)prng_below(&prng, 10);
-    /* A leader that resumes with its memory may overwrite a manifest (docs/roadmap.md). */
-    if (!options->is_tiered) {
-        options->weights[FUZZ_FAULT_revert] = 10 + (uint32_t)prng_below(&prng, 30);
-    }
+    options->weights[FUZZ_FAULT_revert] = 10 + (uint32_t)prng_below(&prng, 30);
     /* Older versions do not notice a revert with memory. */
     memset(options->versions, 0, sizeof options->versions);
 }
@@ -53,10 +45,7 @@ void snapshots_take(struct fuzz *fuzz, int32_t number)
 
 bool snapshots_may_revert(const struct fuzz *fuzz, int32_t number)
 {
-    uint64_t taken_ns = fuzz->disks.snapshot_ns[number];
-    uint64_t age_ns = cluster_sim_now_ns(fuzz->cluster) - taken_ns;
-
-    return taken_ns > 0 && age_ns >= AGE_TIMEOUTS_MIN * fuzz->options->timeout_ns;
+    return fuzz->disks.snapshot_ns[number] > 0;
 }
 
 void snapshots_revert(struct fuzz *fuzz, int32_t number)
@@ -73,9 +62,6 @@ void snapshots_revert(struct fuzz *fuzz, int32_t number)
     fuzz->full_ns[number] = now_ns;
     fuzz->error_ns[number] = now_ns;
 
-    /* The node would hand out these producer ids again (docs/roadmap.md). */
-    struct producer_ids *ids = &cluster_sim_broker(fuzz->cluster, number, 0)->manager->producer_ids;
-    ids->next = ids->end;
     /* Until it hears from a peer, the node answers from the past. So the clients wait. */
     cluster_sim_run(fuzz->cluster, fuzz->options->timeout_ns);
 }

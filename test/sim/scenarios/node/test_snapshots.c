@@ -139,7 +139,6 @@ static void revert(struct scene *scene, int32_t number)
     cluster_sim_revert(scene->cluster, number);
 }
 
-/* The peers forget the heartbeats of a process when its node starts another one. */
 static void restart(struct scene *scene, int32_t number)
 {
     cluster_sim_crash(scene->cluster, number);
@@ -172,8 +171,8 @@ TEST(snapshots, a_reverted_process_exits_and_its_next_start_finds_the_loss)
     }
 }
 
-/* RPL-11 */
-TEST(snapshots, a_running_replica_stops_if_a_peer_has_seen_more_of_it)
+/* BEA-4 */
+TEST(snapshots, a_reverted_process_exits_although_its_node_has_restarted_since)
 {
     for (int32_t number = 0; number < NODES; number++) {
         struct scene scene;
@@ -185,9 +184,57 @@ TEST(snapshots, a_running_replica_stops_if_a_peer_has_seen_more_of_it)
         revert(&scene, number);
         wait_s(&scene, 3);
 
-        CHECK_TEXT(scene.exit_message, "");
+        CHECK(strstr(scene.exit_message, "reverted to a snapshot"));
+        cluster_sim_start(scene.cluster, number);
+        wait_s(&scene, 10);
         CHECK(strstr(failure_of(&scene, number), "has lost acknowledged writes"));
         expect_records(&scene);
+        scene_end(&scene);
+    }
+}
+
+/* RPL-11. The peers have restarted, and so have forgotten the heartbeats. */
+TEST(snapshots, a_running_replica_stops_if_a_peer_has_seen_more_of_it)
+{
+    struct scene scene;
+    scene_start(&scene, 2);
+    int32_t leader = await_leader(&scene);
+    CHECK(cluster_sim_snapshot(scene.cluster, leader));
+    append(&scene, 'b', 10);
+    cluster_sim_crash(scene.cluster, leader);
+    restart(&scene, (leader + 1) % NODES);
+    restart(&scene, (leader + 2) % NODES);
+
+    cluster_sim_revert(scene.cluster, leader);
+    wait_s(&scene, 3);
+
+    CHECK_TEXT(scene.exit_message, "");
+    CHECK(strstr(failure_of(&scene, leader), "has lost acknowledged writes"));
+    expect_records(&scene);
+    scene_end(&scene);
+}
+
+/* PID-1 */
+TEST(snapshots, a_reverted_process_hands_out_no_producer_id)
+{
+    for (int32_t turn = 0; turn < 2 * NODES; turn++) {
+        struct scene scene;
+        struct wire_message request = {.kind = WIRE_PRODUCER_ID, .as.producer_id.producer = -1};
+        struct wire_message response;
+        int32_t number = turn % NODES;
+        scene_start(&scene, 11);
+        CHECK(cluster_sim_snapshot(scene.cluster, number));
+        CHECK(ask_producer_id(scene.cluster, number) >= 0);
+        wait_s(&scene, 2);
+        if (turn >= NODES) {
+            restart(&scene, number);
+        }
+
+        revert(&scene, number);
+        bool has_response =
+            cluster_sim_request(scene.cluster, number, &request, NS_PER_S, &response);
+
+        CHECK(!has_response || response.as.producer_id_response.error != PYR_OK);
         scene_end(&scene);
     }
 }
@@ -297,10 +344,12 @@ static void trim(struct scene *scene)
     CHECK(replica_on(scene, await_leader(scene))->consensus.log_start.end > 20);
 }
 
+/* What the reverted nodes do after their writes. */
+enum sequel { SEQUEL_NONE, SEQUEL_TRIM, SEQUEL_TRIM_AND_ELECTION };
+
 /* Revert all nodes but @intact, which has seen @elections more of them, and write @count records
- * before it returns. With @trims, delete those too. Return whether the others have used its last
- * epoch again. */
-static bool check_reverted_majority(int32_t intact, int elections, size_t count, bool trims)
+ * before it returns. Return whether the others have used its last epoch again. */
+static bool check_reverted_majority(int32_t intact, int elections, size_t count, enum sequel sequel)
 {
     struct scene scene;
     scene_start(&scene, 4 + (uint64_t)elections);
@@ -316,17 +365,27 @@ static bool check_reverted_majority(int32_t intact, int elections, size_t count,
     scene.records[5] = '\0';
     bool is_reused = replica_on(&scene, await_leader(&scene))->partition->epoch_last == old_epoch;
     append(&scene, 'c', count);
-    if (trims) {
+    if (sequel != SEQUEL_NONE) {
         trim(&scene);
+    }
+    if (sequel == SEQUEL_TRIM_AND_ELECTION) {
+        restart(&scene, await_leader(&scene));
     }
 
     cluster_sim_start(scene.cluster, intact);
     wait_s(&scene, 20);
 
-    CHECK(strstr(failure_of(&scene, intact), "without this one's 10 records from offset 5 on"));
+    if (sequel == SEQUEL_TRIM_AND_ELECTION) {
+        const struct broker_shard *broker = cluster_sim_broker(scene.cluster, intact, 0);
+        CHECK(broker->node->identity->is_metadata_stale);
+        CHECK_INT(partition_record_bounds(replica_on(&scene, intact)->partition).start.value, 0);
+        CHECK_INT(partition_record_bounds(replica_on(&scene, intact)->partition).end.value, 15);
+    } else {
+        CHECK(strstr(failure_of(&scene, intact), "without this one's 10 records from offset 5 on"));
+    }
     CHECK_TEXT(failure_of(&scene, (intact + 1) % NODES), "");
     CHECK_TEXT(failure_of(&scene, (intact + 2) % NODES), "");
-    if (trims) {
+    if (sequel != SEQUEL_NONE) {
         append(&scene, 'z', 1);
     } else {
         expect_records(&scene);
@@ -343,17 +402,19 @@ TEST(snapshots, an_intact_node_that_starts_last_stops_and_the_others_go_on)
 
     for (int32_t turn = 0; turn < NODES * 3 * 4; turn += (int32_t)MIN(case_step(), 5)) {
         reused_count +=
-            check_reverted_majority(turn % NODES, turn / NODES % 3, counts[turn / 9], false);
+            check_reverted_majority(turn % NODES, turn / NODES % 3, counts[turn / 9], SEQUEL_NONE);
     }
     CHECK_REACHED(reused_count > 0);
 }
 
+/* RPL-4, OFC-3 */
 TEST(snapshots, an_intact_node_keeps_its_log_although_the_others_have_deleted_those_offsets)
 {
     int reused_count = 0;
 
     for (int32_t turn = 0; turn < NODES * 2; turn++) {
-        reused_count += check_reverted_majority(turn % NODES, turn / NODES, 100, true);
+        enum sequel sequel = turn % 2 == 0 ? SEQUEL_TRIM : SEQUEL_TRIM_AND_ELECTION;
+        reused_count += check_reverted_majority(turn % NODES, turn / NODES, 100, sequel);
     }
     CHECK_REACHED(reused_count > 0);
 }

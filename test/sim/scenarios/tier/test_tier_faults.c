@@ -45,6 +45,31 @@ TEST(tier_faults, failed_uploads_cost_nothing_and_leave_nothing)
     tiered_stop(fixture);
 }
 
+TEST(tier_faults, a_reverted_leader_never_replaces_a_key)
+{
+    struct tiered *fixture = tiered_start((struct cluster_sim_options){.takes_snapshots = true});
+    CHECK_INT(tiered_create(fixture, 1, TIERED_SETTINGS), PYR_OK);
+    tiered_run(fixture, 5000);
+    int32_t leader = tiered_leader(fixture);
+    CHECK_INT(tiered_produce(fixture, 3), PYR_OK);
+    tiered_run(fixture, 900); /* The upload is about to start. */
+    CHECK(cluster_sim_snapshot(fixture->cluster, leader));
+    CHECK_INT(tiered_produce(fixture, 3), PYR_OK);
+    tiered_run(fixture, 5000);
+
+    fixture->is_damaged = true; /* The checker would believe the reverted leader. */
+    for (int32_t number = 0; number < fixture->nodes; number++) {
+        cluster_sim_crash(fixture->cluster, number);
+    }
+    uint64_t put_count = fixture->store->base.requests[OBJECT_PUT];
+    cluster_sim_revert(fixture->cluster, leader);
+    tiered_run(fixture, 1000);
+
+    CHECK(fixture->store->base.requests[OBJECT_PUT] > put_count);
+    CHECK_TEXT(fixture->store->overwritten, "");
+    tiered_stop(fixture);
+}
+
 TEST(tier_faults, checker_notices_the_loss_of_any_object)
 {
     struct tiered *fixture = start_with_history();
