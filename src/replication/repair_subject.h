@@ -10,7 +10,12 @@
 #include "replication/message.h"
 
 /* The offsets that stand for the subjects which have no range. */
-enum { REPAIR_OFFSET_OF_PROGRESS = -1, REPAIR_OFFSET_OF_NOTICE = -2, REPAIR_OFFSET_OF_HASH = -3 };
+enum {
+    REPAIR_OFFSET_OF_PROGRESS = -1,
+    REPAIR_OFFSET_OF_NOTICE = -2,
+    REPAIR_OFFSET_OF_HASH = -3,
+    REPAIR_OFFSET_OF_REWRITE = -4,
+};
 
 enum repair_subject {
     REPAIR_SUBJECT_INVALID, /* No correct replica sends this. The receiver ignores it. */
@@ -25,6 +30,8 @@ enum repair_subject {
     REPAIR_SUBJECT_PROGRESS,
     /* The sender's log is damaged. This has no response. */
     REPAIR_SUBJECT_NOTICE,
+    /* The sender has rewritten a damaged segment, which can now be copied. This has no response. */
+    REPAIR_SUBJECT_REWRITE,
     /* The running hash after the last batch that ends at or before `offset_end`. The response has
      * it in `boundary`, unless it says `is_missing`. */
     REPAIR_SUBJECT_HASH,
@@ -38,6 +45,9 @@ static inline enum repair_subject repair_subject(const struct consensus_repair *
     }
     if (body->offset == REPAIR_OFFSET_OF_NOTICE) {
         return REPAIR_SUBJECT_NOTICE;
+    }
+    if (body->offset == REPAIR_OFFSET_OF_REWRITE) {
+        return REPAIR_SUBJECT_REWRITE;
     }
     if (body->offset == REPAIR_OFFSET_OF_HASH && body->offset_end >= 0) {
         return REPAIR_SUBJECT_HASH;

@@ -339,6 +339,9 @@ class DiskErrors(unittest.TestCase):
         self.assertEqual(cluster.type("produce", "orders", lines="new\n").stderr, "")
         self.assertEqual(cluster.type("consume", "--from=3", "orders").stdout, lines[2] + "new\n")
         self.assertIn("saved: filled in 1 record", cluster.type("backup", "fill", backup).stdout)
+        harness.wait_for("health", lambda: cluster.type("why", "saved").returncode == 0)
+        for node in cluster.nodes.values():
+            self.assertIn(b"y" * 40000, b"".join(path.read_bytes() for path in node.data.glob("saved-0/*.log")))
         self.assertEqual(cluster.type("consume", "saved").stdout, "".join(lines))
         (problem,) = harness.wait_for("a finding", cluster.health.problems)
         self.assertRegex(problem["what"], "orders-0 is damaged: .* the record at offset 2,")

@@ -133,8 +133,12 @@ bool partition_may_lose_records(const struct view *view,
 /** Return whether @replica appears able to vote and accept records. */
 bool replica_serves(const struct view *view, const struct view_replica *replica);
 
-/** Return whether the disk of @replica accepts writes, and the replica has reached the log end
- * offset of its leader in either of the two cluster snapshots that @diagnosis compares. */
+/** Return whether @replica has damaged records that are intact on its leader. */
+bool replica_awaits_repair(const struct view_replica *replica);
+
+/** Return whether the disk of @replica accepts writes, and the replica needs no repair and has
+ * reached the log end offset of its leader in either of the two cluster snapshots that @diagnosis
+ * compares. */
 bool replica_is_in_sync(const struct diagnosis *diagnosis, const struct view_replica *replica);
 
 /** Return whether any other node receives heartbeats from @node. */

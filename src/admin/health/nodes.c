@@ -323,7 +323,7 @@ static void add_lag(const struct diagnosis *diagnosis,
     int64_t lag = view_lag(partition, replica);
     bool is_being_added = replica->status.is_joining && partition->row->leaving_count > 0;
     if (lag <= 0 || is_being_added || replica->status.role == REPORTED_STOPPED ||
-        replica_is_in_sync(diagnosis, replica)) {
+        replica_awaits_repair(replica) || replica_is_in_sync(diagnosis, replica)) {
         return;
     }
     total_lag->records += (uint64_t)lag;
@@ -452,6 +452,7 @@ static void report_replica_problems(const struct diagnosis *diagnosis, const str
 {
     struct affected missing = {0};
     struct affected unconfirmed = {0};
+    struct affected damaged = {0};
     for (uint32_t index = 0; index < diagnosis->count && node->shards_unresponsive == 0; index++) {
         const struct snapshot_partition *partition =
             &diagnosis->now->partitions[diagnosis->first + index];
@@ -460,10 +461,13 @@ static void report_replica_problems(const struct diagnosis *diagnosis, const str
             affected_add(&missing, partition);
         } else if (replica && replica->status.is_unconfirmed) {
             affected_add(&unconfirmed, partition);
+        } else if (replica && replica_awaits_repair(replica) && !partition->is_failing) {
+            affected_add(&damaged, partition);
         }
     }
     report_affected(diagnosis, missing, RULE_REPLICA_MISSING, node);
     report_affected(diagnosis, unconfirmed, RULE_REPLICA_UNCONFIRMED, node);
+    report_affected(diagnosis, damaged, RULE_REPLICA_REPAIRING, node);
 }
 
 /* -- Problems that the nodes report -- */

@@ -108,6 +108,12 @@ static const struct view_replica *leader_before(const struct diagnosis *diagnosi
     return before ? view_find_leader(before) : NULL;
 }
 
+bool replica_awaits_repair(const struct view_replica *replica)
+{
+    const struct view_replica *leader = view_find_leader(replica->partition);
+    return replica->status.is_damaged && leader && !leader->status.is_damaged;
+}
+
 bool replica_is_in_sync(const struct diagnosis *diagnosis, const struct view_replica *replica)
 {
     const struct view_replica *leader = leader_before(diagnosis, replica->partition);
@@ -115,7 +121,8 @@ bool replica_is_in_sync(const struct diagnosis *diagnosis, const struct view_rep
      * have changed since the earlier snapshot, and the new one's log can be shorter. */
     bool has_caught_up = !leader || replica->status.end >= leader->status.end ||
                          view_lag(replica->partition, replica) == 0;
-    return replica->has_response && !replica->cannot_write && has_caught_up;
+    return replica->has_response && !replica->cannot_write && !replica_awaits_repair(replica) &&
+           has_caught_up;
 }
 
 uint32_t partition_election_quorum(const struct snapshot_partition *partition)

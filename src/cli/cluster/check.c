@@ -77,8 +77,9 @@ static void print_stop_check(const struct view_node *node, const struct stop_che
                  "would have no leader: too few other replicas are up");
     reason_print(stop_check, IMPACT_NO_APPENDS,
                  "would reject appends: too few other replicas are up");
-    reason_print(stop_check, IMPACT_CATCH_UP,
-                 "would reject appends: another replica lags, or its disk is hung or full");
+    reason_print(
+        stop_check, IMPACT_CATCH_UP,
+        "would reject appends: another replica lags, is damaged, or has a hung or full disk");
     reason_print(stop_check, IMPACT_RECONFIGURING,
                  "could lose its leader: a membership change is in progress");
 }

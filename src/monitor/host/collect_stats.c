@@ -87,6 +87,7 @@ struct reported_replica hosted_collect_replica(const struct hosted_partition *ho
         .is_changing = status.voters->half_count > 1,
         .awaits_new_disks = hosted_awaits_new_disks(hosted),
         .is_recovering = elections.is_recovering,
+        .is_damaged = replica_is_damaged(hosted->replica),
         .is_unconfirmed = hosted_is_unconfirmed(hosted)};
     uint32_t unheard = elections.unresponsive;
     uint32_t awaited = unheard != 0 ? unheard : elections.awaited;

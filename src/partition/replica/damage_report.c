@@ -11,6 +11,17 @@
 #include "partition/replica/peer_read.h"
 #include "partition/replica/repair_internal.h"
 
+/* Send all peers the notice for which @offset stands (replication/repair_subject.h). */
+static void notify_peers(struct replica *replica, int64_t offset)
+{
+    const struct consensus *consensus = &replica->consensus;
+
+    for (int32_t peer = 0; peer < consensus->peer_count; peer++) {
+        repair_send_request(replica, consensus_peer(consensus, peer),
+                            (struct consensus_repair){.offset = offset});
+    }
+}
+
 /* -- Damage -- */
 
 void partition_report_damage(struct partition *partition, int64_t offset)
@@ -114,6 +125,13 @@ void repair_on_rewrite(struct replica *replica)
 
     damage_queue_next(replica);
     repair_record_success(replica);
+    notify_peers(replica, REPAIR_OFFSET_OF_REWRITE);
+}
+
+void repair_on_peer_rewrite(struct replica *replica)
+{
+    replica->repair_ns = 0;
+    replica_schedule(replica);
 }
 
 void repair_on_intact_segment(struct replica *replica,
@@ -142,17 +160,6 @@ void repair_on_intact_segment(struct replica *replica,
 
 /* -- Stepping -- */
 
-static void send_damage_notices(struct replica *replica)
-{
-    const struct consensus *consensus = &replica->consensus;
-
-    replica->damage_notice_ns = replica_now_ns(replica) + consensus->timeout_ns;
-    for (int32_t peer = 0; peer < consensus->peer_count; peer++) {
-        repair_send_request(replica, consensus_peer(consensus, peer),
-                            (struct consensus_repair){.offset = REPAIR_OFFSET_OF_NOTICE});
-    }
-}
-
 /* Handle the bad sectors and restored files that background jobs have reported for the log. */
 static void take_flush_signals(struct replica *replica)
 {
@@ -177,6 +184,7 @@ void damage_report_step(struct replica *replica)
 {
     take_flush_signals(replica);
     if (replica->damage_notice_ns > 0 && replica_now_ns(replica) >= replica->damage_notice_ns) {
-        send_damage_notices(replica);
+        replica->damage_notice_ns = replica_now_ns(replica) + replica->consensus.timeout_ns;
+        notify_peers(replica, REPAIR_OFFSET_OF_NOTICE);
     }
 }

@@ -782,6 +782,9 @@ void repair_record_failure(struct replica *replica);
  * batches. */
 void repair_on_rewrite(struct replica *replica);
 
+/** Retry a repair at once, because a peer has rewritten a damaged segment. */
+void repair_on_peer_rewrite(struct replica *replica);
+
 /* -- repair.c -- */
 
 /** Take the next step in repairing this replica's damaged data, and answer the repair requests of

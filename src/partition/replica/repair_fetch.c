@@ -306,6 +306,7 @@ void repair_on_response(struct replica *replica, const struct peer_msg *msg)
         log_hash_on_response(replica, msg);
         break;
     case REPAIR_SUBJECT_NOTICE:
+    case REPAIR_SUBJECT_REWRITE:
     case REPAIR_SUBJECT_INVALID:
         break;
     }

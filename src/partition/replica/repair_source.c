@@ -225,6 +225,9 @@ void repair_on_request(struct replica *replica, const struct peer_msg *msg)
     case REPAIR_SUBJECT_NOTICE:
         note_peer_is_damaged(replica, &msg->envelope.from);
         break;
+    case REPAIR_SUBJECT_REWRITE:
+        repair_on_peer_rewrite(replica);
+        break;
     case REPAIR_SUBJECT_INVALID:
         break;
     }

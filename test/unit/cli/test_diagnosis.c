@@ -75,6 +75,25 @@ TEST(stop_impact, does_not_count_a_hung_or_full_disk)
     CHECK_INT(impact_with(1, hung, "1"), IMPACT_NONE);
 }
 
+TEST(stop_impact, does_not_count_a_replica_that_awaits_a_repair)
+{
+    struct view_replica replicas[] = {
+        {.node = {1}, .has_response = true, .status.role = REPORTED_LEADER},
+        {.node = {2}, .has_response = true, .status.is_damaged = true}};
+    const struct wire_partition row = {.replica_count = 2};
+    struct snapshot_partition partition = {.row = &row,
+                                           .leader = {1},
+                                           .replicas = replicas,
+                                           .all_replica_count = 2};
+    struct view view = {.partitions = &partition, .by_name = (uint32_t[1]){0}};
+    const struct diagnosis diagnosis = {.before = &view, .now = &view, .count = 1};
+    replicas[0].partition = replicas[1].partition = &partition;
+
+    CHECK(!replica_is_in_sync(&diagnosis, &replicas[1]));
+    replicas[0].status.is_damaged = true; /* Stopping the leader takes away no intact copy. */
+    CHECK(replica_is_in_sync(&diagnosis, &replicas[1]));
+}
+
 TEST(stop_impact, respects_min_insync_replicas)
 {
     CHECK_INT(impact_with(2, "", "2"), IMPACT_NONE);
