@@ -57,7 +57,8 @@ monitoring:
   labels: {}
 
 # After a node has restarted, it counts as ready only once `pyralog cluster check` finds that any node is safe to stop. Rolling updates
-# and evictions wait for that. Turn it off if a topic has fewer than three replicas, because such a cluster never passes the check.
+# and evictions wait for that. Turn it off if a topic can spare no replica, as with fewer than three or a write quorum of all,
+# because such a cluster never passes the check.
 waitUntilSafe: true
 
 # Never run two nodes on one machine.

@@ -131,6 +131,22 @@ class Health(unittest.TestCase):
 
         harness.wait_for("a finding", lambda: "too many concurrent HTTP requests" in why())
 
+    def test_topic_that_needs_all_replicas(self):
+        """health: `cluster check` tells a topic that can spare no replica from one that lacks a replica"""
+        self.start(3)
+        self.succeed("topic", "create", "--write-quorum=3", "orders")
+
+        def check():
+            done = self.cluster.type("cluster", "check", "1")
+            self.assertEqual(done.returncode, 4)
+            return done.stdout
+
+        harness.wait_for("all replicas are in sync", lambda: "pyralog why" not in check())
+        self.assertIn("orders-0 would be unavailable: all replicas are in sync, but none can be spared", check())
+        self.cluster.kill(3)
+        harness.wait_for("a replica is missing", lambda: "pyralog why" in check())
+        self.assertNotIn("in sync", check())
+
     def test_voters(self):
         """health: only five of 19 nodes vote in the metadata log, and a node survives diagnosing their loss"""
         self.start(19)

@@ -141,6 +141,10 @@ bool replica_awaits_repair(const struct view_replica *replica);
  * compares. */
 bool replica_is_in_sync(const struct diagnosis *diagnosis, const struct view_replica *replica);
 
+/** Return whether @partition has a leader, and all of its replicas vote and are in sync. */
+bool partition_is_in_sync(const struct diagnosis *diagnosis,
+                          const struct snapshot_partition *partition);
+
 /** Return whether any other node receives heartbeats from @node. */
 bool node_is_seen_by_peers(const struct view *view, struct node_id node);
 

@@ -125,6 +125,19 @@ bool replica_is_in_sync(const struct diagnosis *diagnosis, const struct view_rep
            has_caught_up;
 }
 
+bool partition_is_in_sync(const struct diagnosis *diagnosis,
+                          const struct snapshot_partition *partition)
+{
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        const struct view_replica *replica = &partition->replicas[index];
+        if (replica->status.is_joining || replica->status.role == REPORTED_STOPPED ||
+            !replica_is_in_sync(diagnosis, replica)) {
+            return false;
+        }
+    }
+    return partition->leader.value > 0;
+}
+
 uint32_t partition_election_quorum(const struct snapshot_partition *partition)
 {
     const struct quorum_rules rules = rules_of(partition);

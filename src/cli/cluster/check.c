@@ -6,6 +6,9 @@
  * elect a leader and to acknowledge appends. While a partition's membership is changing, none of
  * its nodes is considered safe to stop: the old set of voters also needs a quorum, and one of those
  * voters may already have lost its disk.
+ *
+ * Some partitions need all of their replicas, such as those whose write quorum is the replication
+ * factor. Their nodes are never safe to stop, and `pyralog why` has nothing to report about that.
  */
 #include <inttypes.h>
 
@@ -17,12 +20,26 @@
 /* Exit status when a node is not safe to stop. */
 enum { STATUS_UNSAFE = 4 };
 
+/* The partitions that make a node unsafe to stop for the same reason. */
+struct reason {
+    uint32_t count;
+    const struct snapshot_partition *first;
+};
+
 /* The effect of stopping one node on its partitions. */
 struct stop_check {
     uint32_t replica_count;      /* Replicas on the node. */
     uint32_t counts[IMPACT_END]; /* Partition counts, indexed by enum stop_impact. */
-    const struct snapshot_partition *first[IMPACT_END];
+    struct reason needs_all; /* The affected partitions that are in their best possible state. */
+    struct reason degraded[IMPACT_END]; /* The others. */
 };
+
+/* Return whether all replicas of @partition are in sync, so that waiting would change nothing. */
+static bool is_whole(const struct diagnosis *diagnosis, const struct snapshot_partition *partition)
+{
+    return partition_is_in_sync(diagnosis, partition) &&
+           stop_impact_of(diagnosis, partition, (struct node_id){0}) == IMPACT_NONE;
+}
 
 static struct stop_check check_node(const struct diagnosis *diagnosis, struct node_id node)
 {
@@ -34,8 +51,11 @@ static struct stop_check check_node(const struct diagnosis *diagnosis, struct no
             continue;
         }
         enum stop_impact impact = stop_impact_of(diagnosis, partition, node);
-        stop_check.first[impact] =
-            stop_check.counts[impact] == 0 ? partition : stop_check.first[impact];
+        bool needs_all = impact != IMPACT_NONE && is_whole(diagnosis, partition);
+        struct reason *reason = needs_all ? &stop_check.needs_all : &stop_check.degraded[impact];
+        if (reason->count++ == 0) {
+            reason->first = partition;
+        }
         stop_check.counts[impact]++;
         stop_check.replica_count += partition != diagnosis->now->meta;
     }
@@ -49,17 +69,25 @@ static bool is_safe_to_stop(const struct stop_check *stop_check)
            0;
 }
 
-/* Name the partitions, if any, on which stopping the node has @impact, which @what describes. */
-static void reason_print(const struct stop_check *stop_check,
-                         enum stop_impact impact,
-                         const char *what)
+/* Return whether a problem, and not only a topic's settings, makes the node unsafe to stop. */
+static bool has_problem(const struct stop_check *stop_check)
 {
-    uint32_t count = stop_check->counts[impact];
-    if (count == 1) {
-        (void)printf("        %s %s\n", stop_check->first[impact]->name, what);
-    } else if (count > 1) {
-        (void)printf("        %s and %" PRIu32 " more %s\n", stop_check->first[impact]->name,
-                     count - 1, what);
+    uint32_t affected = 0;
+
+    for (enum stop_impact impact = IMPACT_NO_LEADER; impact < IMPACT_END; impact++) {
+        affected += stop_check->degraded[impact].count;
+    }
+    return affected > 0;
+}
+
+/* Name the partitions of @reason, if any, and add @what. */
+static void reason_print(const struct reason *reason, const char *what)
+{
+    if (reason->count == 1) {
+        (void)printf("        %s %s\n", reason->first->name, what);
+    } else if (reason->count > 1) {
+        (void)printf("        %s and %" PRIu32 " more %s\n", reason->first->name, reason->count - 1,
+                     what);
     }
 }
 
@@ -73,15 +101,17 @@ static void print_stop_check(const struct view_node *node, const struct stop_che
         return;
     }
     (void)printf("node %" PRId32 " %s\n", id, node->is_up ? "is not safe to stop:" : "is down:");
-    reason_print(stop_check, IMPACT_NO_LEADER,
+    reason_print(&stop_check->degraded[IMPACT_NO_LEADER],
                  "would have no leader: too few other replicas are up");
-    reason_print(stop_check, IMPACT_NO_APPENDS,
+    reason_print(&stop_check->degraded[IMPACT_NO_APPENDS],
                  "would reject appends: too few other replicas are up");
     reason_print(
-        stop_check, IMPACT_CATCH_UP,
+        &stop_check->degraded[IMPACT_CATCH_UP],
         "would reject appends: another replica lags, is damaged, or has a hung or full disk");
-    reason_print(stop_check, IMPACT_RECONFIGURING,
+    reason_print(&stop_check->degraded[IMPACT_RECONFIGURING],
                  "could lose its leader: a membership change is in progress");
+    reason_print(&stop_check->needs_all,
+                 "would be unavailable: all replicas are in sync, but none can be spared");
 }
 
 static void put_result(struct json *json,
@@ -105,6 +135,8 @@ static int check_print(const struct diagnosis *diagnosis, struct node_id node, s
 {
     const struct view *view = diagnosis->now;
     int status = 0;
+    bool needs_diagnosis = false;
+    bool needs_all = false;
     if (json) {
         json_begin_array(json, "nodes");
     }
@@ -115,13 +147,20 @@ static int check_print(const struct diagnosis *diagnosis, struct node_id node, s
         }
         const struct stop_check stop_check = check_node(diagnosis, one->row->node);
         status = is_safe_to_stop(&stop_check) ? status : STATUS_UNSAFE;
+        needs_diagnosis |= has_problem(&stop_check);
+        needs_all |= stop_check.needs_all.count > 0;
         if (json) {
             put_result(json, one, &stop_check);
         } else {
             print_stop_check(one, &stop_check);
         }
     }
-    if (!json && status != 0) {
+    if (!json && needs_all) {
+        (void)printf("A partition that can spare no replica never passes this check. Accept its "
+                     "outage,\nor change its replication factor, write quorum or "
+                     "min.insync.replicas.\n");
+    }
+    if (!json && needs_diagnosis) {
         (void)printf("Run pyralog why for the cause and a suggested fix.\n");
     }
     return status;

@@ -11,19 +11,6 @@
 /* The pause between two polls. A follower that keeps up needs less to reach its leader. */
 enum { PAUSE_MS = 100 };
 
-static bool is_in_sync(const struct diagnosis *diagnosis,
-                       const struct snapshot_partition *partition)
-{
-    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        const struct view_replica *replica = &partition->replicas[index];
-        if (replica->status.is_joining || replica->status.role == REPORTED_STOPPED ||
-            !replica_is_in_sync(diagnosis, replica)) {
-            return false;
-        }
-    }
-    return partition->leader.value > 0;
-}
-
 static void topics_print(const struct diagnosis *diagnosis)
 {
     const struct view *view = diagnosis->now;
@@ -35,7 +22,7 @@ static void topics_print(const struct diagnosis *diagnosis)
         uint32_t in_sync = 0;
         for (; at < view->partition_count && view->partitions[at].topic == topic; at++) {
             tally_add(&tally, &view->partitions[at]);
-            in_sync += is_in_sync(diagnosis, &view->partitions[at]);
+            in_sync += partition_is_in_sync(diagnosis, &view->partitions[at]);
         }
         if (!view_lists(view, topic)) {
             continue;
