@@ -339,6 +339,14 @@ static void add_lag(const struct diagnosis *diagnosis,
     }
 }
 
+/* Return the rule for a lag that does not shrink, and is largest in @partition. */
+static enum rule_id rule_of_stalled_lag(const struct snapshot_partition *partition)
+{
+    /* A leader cannot send damaged records, or a safety margin that has left its cache. */
+    return view_find_leader(partition)->status.is_damaged ? RULE_LAG_BEHIND_DAMAGE
+                                                          : RULE_LAG_PERSISTS;
+}
+
 static void report_lag(const struct diagnosis *diagnosis, const struct view_node *node)
 {
     struct total_lag total_lag = {.records = 0};
@@ -357,10 +365,10 @@ static void report_lag(const struct diagnosis *diagnosis, const struct view_node
     uint64_t nearer =
         total_lag.before > total_lag.records ? total_lag.before - total_lag.records : 0;
     uint64_t left_ms = nearer > 0 ? total_lag.records * span_ms / nearer : 0;
-    REPORT(diagnosis, nearer > 0 ? RULE_LAG_SHRINKS : RULE_LAG_PERSISTS, node->row->node,
-           plural(total_lag.records, "record").text, plural(total_lag.partitions, "partition").text,
-           total_lag.worst->name, plural(nearer * 1000 / span_ms, "record").text,
-           format_span(left_ms).text);
+    REPORT(diagnosis, nearer > 0 ? RULE_LAG_SHRINKS : rule_of_stalled_lag(total_lag.worst),
+           node->row->node, plural(total_lag.records, "record").text,
+           plural(total_lag.partitions, "partition").text, total_lag.worst->name,
+           plural(nearer * 1000 / span_ms, "record").text, format_span(left_ms).text);
 }
 
 /* -- Replicas that do not serve -- */

@@ -545,6 +545,48 @@ TEST(diagnosis_rules, have_texts_with_valid_fields)
     }
 }
 
+/* Check the advice for a follower that stays behind a leader, which @is_damaged or not. */
+static void check_lag(bool is_damaged, const char *next)
+{
+    static const struct wire_node rows[] = {{.node = {1}}, {.node = {2}}};
+    static struct view_node nodes[] = {{.row = &rows[0], .is_up = true},
+                                       {.row = &rows[1], .is_up = true}};
+    const struct wire_partition row = {.replica_count = 2};
+    const struct wire_topic topic = {.replication_factor = 2, .write_quorum = 1, .read_quorum = 2};
+    const struct reported_replica leader = {.role = REPORTED_LEADER,
+                                            .end = 9,
+                                            .committed = 9,
+                                            .is_damaged = is_damaged};
+    struct view_replica replicas[] = {
+        {.node = {1}, .is_up = true, .has_response = true, .status = leader},
+        {.node = {2}, .is_up = true, .has_response = true}};
+    struct snapshot_partition partition = {.topic = &topic,
+                                           .row = &row,
+                                           .leader = {1},
+                                           .replicas = replicas,
+                                           .all_replica_count = 2};
+    const struct wire_metadata_response response = {.nodes = rows, .node_count = 2};
+    struct view view = {.response = &response,
+                        .nodes = nodes,
+                        .partitions = &partition,
+                        .by_name = (uint32_t[1]){0}};
+    struct diagnosis diagnosis = {.before = &view, .now = &view, .count = 1};
+    replicas[0].partition = replicas[1].partition = &partition;
+
+    diagnosis.findings = findings_create(0);
+    CHECK(diagnosis.findings != NULL);
+    diagnose_nodes(&diagnosis);
+    CHECK_INT(diagnosis.findings->count, 1);
+    CHECK(strstr(diagnosis.findings->rows[0].next, next) != NULL);
+    free(diagnosis.findings);
+}
+
+TEST(diagnose, does_not_blame_a_follower_for_records_that_its_leader_cannot_read)
+{
+    check_lag(false, "disk or network is too slow");
+    check_lag(true, "repaired or given up");
+}
+
 /* Check the advice for a partition with two replicas and @write_quorum. Node 2 has a new disk, and
  * node 1 reports @survivor. */
 static void check_new_disk(uint32_t write_quorum,
