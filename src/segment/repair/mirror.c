@@ -112,12 +112,12 @@ static enum pyr_err mirror_restore_segment(struct mirror_startup *startup,
     if (is_active ? info.end.position == 0 : info.end.offset <= startup->offset_start) {
         return PYR_OK;
     }
+    if (is_active && mirror_file_verify(&log, SEGMENT_SUFFIX_COPY, NULL) == PYR_ERR_CORRUPT) {
+        mirror_restore_tail(startup);
+    }
     err = mirror_file_verify(&log, SEGMENT_SUFFIX_NONE, reterr);
     if (err != PYR_ERR_CORRUPT) {
         return err;
-    }
-    if (is_active && mirror_file_verify(&log, SEGMENT_SUFFIX_COPY, NULL) == PYR_ERR_CORRUPT) {
-        mirror_restore_tail(startup);
     }
     TRY(mirror_file_replace(&log, SEGMENT_SUFFIX_COPY, SEGMENT_SUFFIX_NONE, reterr));
     startup->has_repaired = true;

@@ -355,3 +355,28 @@ TEST(repeated_damage, a_node_stops_although_a_full_disk_keeps_it_from_syncing_it
     fixture_produce(&fixture, 1);
     cluster_sim_destroy(fixture.cluster);
 }
+
+/* The crash tears the last block of the second copy. Nobody checks it before the first is lost. */
+TEST(repeated_damage, a_second_copy_that_a_crash_has_torn_restores_the_first)
+{
+    static const char path[] = "/data/__meta-0/00000000000000000000.log";
+    struct fixture fixture;
+    start_with_records(&fixture, 1);
+    for (uint8_t topic = 0; topic < 40; topic++) {
+        const char name[] = {'t', (char)('0' + (topic / 10)), (char)('0' + (topic % 10)), '\0'};
+        CHECK_INT(ask_create(fixture.cluster, 1, name, topic + 2), PYR_OK);
+    }
+    fixture_shut_down(&fixture);
+    int64_t bytes = sim_damage_used_bytes(disk_of(&fixture), path);
+    CHECK(bytes > BLOCK_BYTES);
+    fixture_inflict(&fixture, "/data/__meta-0/00000000000000000000.log.copy", DAMAGE_BIT,
+                    bytes - 1);
+
+    cluster_sim_start(fixture.cluster, 0);
+    fixture_inflict(&fixture, path, DAMAGE_DELETED, 0);
+    fixture_run_s(&fixture, 30);
+
+    CHECK_TEXT(fixture.message, "");
+    fixture_produce(&fixture, 1);
+    cluster_sim_destroy(fixture.cluster);
+}
