@@ -47,7 +47,9 @@ enum pyr_err segment_remains_find(const struct segment_log *log,
     remains->compacted_end = MAX(point->boundaries[BOUNDARY_UNCOMPACTED].offset, point->cleaned_to);
     remains->clock_ms = point->clock_ms;
     for (size_t index = 0; index < log->count; index++) {
-        if (segment_is_reconstructed(&log->rows[index]->info)) {
+        /* A compacted segment of the only copy may have been reconstructed too, without a mark. */
+        const struct segment_info *info = &log->rows[index]->info;
+        if (segment_is_reconstructed(info) || (point->is_only_copy && info->is_cleaned)) {
             remains->follows_a_loss = true;
         }
     }

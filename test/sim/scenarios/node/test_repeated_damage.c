@@ -380,3 +380,26 @@ TEST(repeated_damage, a_second_copy_that_a_crash_has_torn_restores_the_first)
     fixture_produce(&fixture, 1);
     cluster_sim_destroy(fixture.cluster);
 }
+
+/* The first segment is reassembled up to the last, at whose start the original hash is unknown. */
+TEST(repeated_damage, the_last_segment_keeps_its_records_if_the_hash_at_its_start_is_lost)
+{
+    struct fixture fixture;
+    start_with_records(&fixture, RECORDS);
+    fixture_damage_while_stopped(&fixture, 10, DAMAGE_BIT, 5000);
+    CHECK_INT(fetch_error_at(&fixture, 4), PYR_ERR_CORRUPT);
+    CHECK_INT(fixture_accept_loss(&fixture), 1);
+    const struct segment_paths first = find_paths(&fixture, 0);
+    const struct segment_paths middle = find_paths(&fixture, SEGMENT_RECORDS + 10);
+    const struct segment_paths last = find_paths(&fixture, RECORDS - 1);
+    fixture_stop(&fixture);
+
+    fixture_inflict(&fixture, first.digest, DAMAGE_ZEROS, 0);
+    sim_damage_delete_segment(disk_of(&fixture), middle.log);
+    fixture_inflict(&fixture, last.digest, DAMAGE_DELETED, 0);
+    fixture_resume(&fixture);
+
+    CHECK_INT(fetch_error_at(&fixture, RECORDS - 1), PYR_OK);
+    CHECK_INT(fixture_accept_loss(&fixture), SEGMENT_RECORDS);
+    cluster_sim_destroy(fixture.cluster);
+}
