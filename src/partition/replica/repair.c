@@ -32,8 +32,9 @@
  * then on it only checks whether the first gap is still there. A replica that is silent may have
  * the batch, so it prevents that conclusion.
  *
- * A replica repairs one range at a time. If no peer supplies the range, it retries later. If all
- * peers have deleted the range, the replica waits until its own log start offset passes the range.
+ * A replica repairs one range at a time. If no peer supplies the range, it retries later. If the
+ * range begins before the log start offset, the peers may have deleted it, so whole segments are
+ * replaced instead.
  *
  * Threads: the shard's thread; jobs run on the thread pool.
  */
@@ -436,7 +437,11 @@ static void repair_on_find_done(struct replica *replica)
         return;
     }
     int64_t start = replica->partition->offset_start;
-    if (is_probe && start < repair->place.after.offset) { /* Skip what peers may have deleted. */
+    if (repair->err == PYR_OK && repair->place.before.offset < start) {
+        /* The peers may have deleted the range's beginning. A copy of segments does not need it. */
+        repair->must_replace = true;
+    }
+    if (is_probe && start < repair->place.after.offset) {
         repair->place.before.offset = MAX(repair->place.before.offset, start);
     }
     if (repair->err == PYR_OK && !is_probe) {
