@@ -20,7 +20,9 @@
  *
  * Once the log start has advanced (log_start.c) or the log is compacted (compaction_limit.c), the
  * snapshot is the only record of the removed batches and cannot be ignored. The replica then waits
- * for replication to extend the log to the snapshot's offset, which is known to be committed.
+ * for replication to extend the log to the snapshot's offset, which is known to be committed. The
+ * wait ends if other batches are committed in their place, because a write quorum has lost them
+ * (lost_batch.h). Such a snapshot counts as missing.
  */
 #include "partition/log/internal.h"
 #include "partition/log/reader.h"
@@ -88,20 +90,34 @@ static enum pyr_err snapshot_read(struct io_task *task, struct pyr_error *reterr
     return err_is_shortage(err) ? err : PYR_OK;
 }
 
+/* Return whether the log lacks @position, and can still get it. */
+static bool is_ahead_of_log(const struct replica *replica, struct quorum_position position)
+{
+    const struct epoch_table *epochs = &replica->consensus.epochs;
+    int64_t committed = replica->partition->offset_committed;
+
+    return position.end > committed && position.epoch >= epochs_before(epochs, committed) &&
+           !epochs_may_contain(epochs, position);
+}
+
+/* Return whether @data is a valid snapshot that the log can catch up to. */
+static bool may_await(const struct replica *replica,
+                      struct bytes data,
+                      struct snapshot_info *ret_info)
+{
+    return partition_state_inspect(data, &replica->partition->id, ret_info) == PYR_OK &&
+           is_ahead_of_log(replica, ret_info->position);
+}
+
 /* Start waiting for the log to catch up to the snapshot in @data, using the snapshot's
  * configuration meanwhile. Returns PYR_ERR_BUSY if the wait has begun, PYR_ERR_CORRUPT if the
  * snapshot is invalid or not ahead of the log, or PYR_ERR_NO_MEMORY. */
 static enum pyr_err snapshot_await(struct replica *replica, struct bytes data)
 {
-    struct partition *partition = replica->partition;
     struct snapshot_info info = {0};
     ASSERT(!replica->state.is_known);
 
-    bool is_ahead = partition_state_inspect(data, &partition->id, &info) == PYR_OK &&
-                    info.position.end > partition->offset_start &&
-                    info.position.end >= replica_replay_start(replica) &&
-                    !epochs_may_contain(&replica->consensus.epochs, info.position);
-    if (!is_ahead) {
+    if (!may_await(replica, data, &info)) {
         return PYR_ERR_CORRUPT;
     }
     struct config_history *membership = &replica->membership;
@@ -173,8 +189,9 @@ static enum pyr_err snapshot_load(struct replica *replica, struct bytes data)
         err = PYR_ERR_CORRUPT;
     }
     /* Without peers, the log never catches up to a snapshot that has outlived the WAL's end. */
-    bool is_unusable =
-        !data.data || (!err_is_shortage(err) && segment_log_is_only_copy(partition->segments));
+    bool is_worth_waiting = !segment_log_is_only_copy(partition->segments) &&
+                            may_await(replica, data, &(struct snapshot_info){0});
+    bool is_unusable = !err_is_shortage(err) && !is_worth_waiting;
     if (err == PYR_OK) {
         replica->snapshot_offset = replica->state.conditions.offset_end;
         replica->counts.snapshots_loaded++;
@@ -453,12 +470,22 @@ void replica_snapshot_await(struct replica *replica, struct quorum_position posi
     }
 }
 
-/* Return false if the saved snapshot is ahead of the log, and the log has not caught up to it
- * yet. */
-static bool has_reached_snapshot(const struct replica *replica)
+/* Return whether the saved snapshot is ahead of the log, which can still catch up to it. */
+static bool awaits_snapshot(const struct replica *replica)
 {
-    return replica->snapshot_awaited.end == 0 ||
-           epochs_may_contain(&replica->consensus.epochs, replica->snapshot_awaited);
+    return replica->snapshot_awaited.end > 0 && is_ahead_of_log(replica, replica->snapshot_awaited);
+}
+
+/* Call when the replica no longer waits for a snapshot. If the log has gone on without the
+ * snapshot's last batches, do without it. Only a replica that is opening can ask its peers. */
+static void forgo_missed_snapshot(struct replica *replica)
+{
+    const struct quorum_position awaited = replica->snapshot_awaited;
+
+    if (awaited.end > 0 && !epochs_may_contain(&replica->consensus.epochs, awaited)) {
+        replica->forgoes_snapshot = true;
+        replica->snapshot_offset = 0;
+    }
 }
 
 /* -- Saving -- */
@@ -641,7 +668,7 @@ uint64_t replica_state_due_ns(const struct replica *replica)
     ASSERT(replica->failure.code == PYR_OK);
 
     if (!replica->state.is_known) {
-        return has_reached_snapshot(replica) ? replica->state_retry_ns : UINT64_MAX;
+        return awaits_snapshot(replica) ? UINT64_MAX : replica->state_retry_ns;
     }
     bool is_due = save_is_due(replica, save_bytes(replica)) || has_outlived_gap(replica);
     return is_due ? 0 : UINT64_MAX;
@@ -679,8 +706,9 @@ void replica_state_step(struct replica *replica)
         replica->state_retry_ns = 0;
     }
     bool is_due = !replica->state.is_known && !replica_has_deferred(replica) &&
-                  has_reached_snapshot(replica) && io_now_mono_ns(io) >= replica->state_retry_ns;
+                  !awaits_snapshot(replica) && io_now_mono_ns(io) >= replica->state_retry_ns;
     if (is_due) {
+        forgo_missed_snapshot(replica);
         (void)replica_state_build(replica);
     }
     if (save_is_due(replica, save_bytes(replica))) {
