@@ -526,8 +526,9 @@ enum pyr_err segment_install_plan(const struct segment_install *install,
 {
     const struct segment_manifest *manifest = &install->manifest;
     int64_t end = manifest->end.offset;
-    if (!segment_log_is_idle(log) || !segment_job_may_start(log, SEGMENT_JOB_INSTALL)) {
-        return err_set(reterr, PYR_ERR_BUSY, "another operation on '%s' is in progress", log->dir);
+    TRY(segment_job_check(log, SEGMENT_JOB_INSTALL, reterr));
+    if (!segment_log_is_idle(log)) {
+        return err_set(reterr, PYR_ERR_BUSY, "a read has yet to open its files in '%s'", log->dir);
     }
     bool replaces_all = segment_log_end(log).offset < end;
     uint32_t epochs_more = replaces_all && manifest->epoch_count > log->epoch_count
