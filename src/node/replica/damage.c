@@ -333,6 +333,14 @@ void damage_report(struct hosted_partition *hosted, struct logged_events *logged
         logged->states_lost = counts->states_lost;
         report_lost_state(hosted);
     }
+    if (counts->exclusions > logged->exclusions) {
+        logged->exclusions = counts->exclusions;
+        broker_log_error(hosted->broker, "log_damaged",
+                         "log '%s': node %d has some of the damaged records, but they cannot be "
+                         "combined with this replica, because only one of the two has compacted "
+                         "them; they count as lost",
+                         hosted->name, counts->last_excluded.value);
+    }
     bool has_repaired = counts->repairs > logged->repairs || counts->installs > logged->installs;
     if (has_repaired && replica_damage(hosted->replica).loss.record_count == 0) {
         health_on_job(hosted->broker, &hosted->id, ACTIVITY_REPAIR, NULL);

@@ -18,7 +18,7 @@
  * replicas compact independently: after a record has been copied, the source of a later range may
  * already have dropped the tombstone that deletes it. The deleted key would then reappear, so a
  * range that may lack such a tombstone is rejected (CMP-1). If no replica can supply an acceptable
- * range, the copy starts over.
+ * range, the copy starts over (copy_conflict.h).
  *
  * Likewise, a replica that has dropped damaged batches lacks the transaction markers among them,
  * and has rewritten the batches of those transactions instead (loss.c). Its rewritten ranges must
@@ -40,6 +40,7 @@
 #include "base/checksum.h"
 #include "io/by_path.h"
 #include "partition/log/internal.h"
+#include "partition/replica/copy_conflict.h"
 #include "partition/replica/internal.h"
 #include "record/marker.h"
 #include "segment/repair/gap.h"
@@ -107,6 +108,9 @@ struct replica_install {
     int64_t gap_offset;
     struct segment_view damaged; /* While that job runs: the local segment with those batches. */
     bool has_gaps;
+    struct copy_conflict conflict;
+    /* After a conflict: the peer that supplies all that it has. Otherwise QUORUM_NO_MEMBER. */
+    int32_t preferred;
     uint32_t source;   /* A counter that selects the replica to copy from; see source_of(). */
     uint32_t failures; /* Requests in a row that brought no batches. */
     uint64_t due_ns;   /* When to stop waiting for a response, or to poll again. */
@@ -258,6 +262,7 @@ static struct replica_install *install_create(struct replica *replica, enum inst
         install->replica = replica;
         install->io = io;
         install->state = state;
+        install->preferred = QUORUM_NO_MEMBER;
         dir_path(partition->shard->dir, partition->name, install->dir);
         replica->install = install;
         partition->is_compaction_paused = true;
@@ -301,6 +306,11 @@ bool install_start_repair(struct replica *replica, int32_t source)
         /* Start each attempt with a different replica as the source, in case the last source caused
          * the failure. */
         install->source = (uint32_t)replica->counts.installs_abandoned;
+        if (replica->has_copy_conflict) {
+            replica->has_copy_conflict = false;
+            install->preferred = replica->conflict_peer;
+            source = replica->conflict_peer;
+        }
         if (source != QUORUM_NO_MEMBER) {
             install->source = (uint32_t)source;
         }
@@ -404,12 +414,35 @@ static void request_send(struct replica_install *install)
     if (start > install->offset && start < end) {
         install->offset = start;
         install->lacking = 0;
+        install->conflict.refused = 0;
+    }
+    if (install->preferred != QUORUM_NO_MEMBER && install->lacking != 0) {
+        end = install->gap_end.offset;
     }
     install->state = INSTALL_ASKING;
     install->due_ns = replica_now_ns(replica) + replica->consensus.timeout_ns;
     repair_send_request(
         replica, source_of(install),
         (struct consensus_repair){.offset = install->offset, .offset_end = end, .is_copy = true});
+}
+
+/* Call when a repair gives up its copy. Handle a conflict, if that is the reason. */
+static void resolve_conflict(const struct replica_install *install)
+{
+    struct replica *replica = install->replica;
+    const struct copy_conflict *conflict = &install->conflict;
+
+    int32_t response_count = __builtin_popcount(install->lacking | conflict->refused);
+    if (conflict->refused == 0 || response_count < replica->consensus.peer_count) {
+        return;
+    }
+    if (install->preferred == QUORUM_NO_MEMBER) {
+        replica->has_copy_conflict = true;
+        replica->conflict_peer = conflict->refused_peer;
+    } else {
+        copy_conflict_exclude(conflict, replica, install->offset,
+                              install->files.manifest.end.offset);
+    }
 }
 
 /* Ask the next replica, or give up after too many failures. */
@@ -424,6 +457,7 @@ static void request_retry(struct replica_install *install)
     }
     install_abandon(install);
     if (install->is_repair) {
+        resolve_conflict(install);
         install->replica->has_repair_failed = true;
         repair_record_failure(install->replica);
     }
@@ -466,6 +500,8 @@ static bool may_lack_staged_marker(const struct replica_install *install,
 
 static void note_txn_source(struct replica_install *install, const struct peer_msg *msg)
 {
+    int32_t peer = consensus_find_member(&install->replica->consensus, &msg->envelope.from);
+
     for (struct batch_iter iter = {.rest = msg->batches}; batch_iter_try_next(&iter);) {
         struct marker marker;
         bool is_marker = marker_read(iter.data, &iter.header, &marker);
@@ -473,11 +509,15 @@ static void note_txn_source(struct replica_install *install, const struct peer_m
             /* All copied transactions have ended. */
             install->txn_source = (struct node_id){0};
             install->has_mixed_txns = false;
+            install->conflict.txn_sources = 0;
         }
         if (is_marker || !batch_is_transactional(&iter.header)) { /* Compaction removes the flag. */
             continue;
         }
         install->txn_end = batch_offset_end(&iter.header);
+        if (peer != QUORUM_NO_MEMBER) {
+            install->conflict.txn_sources |= UINT32_C(1) << peer;
+        }
         if (install->txn_source.value == 0) {
             install->txn_source = msg->envelope.from.node;
             install->txn_rewrite_id = msg->message.as.repair.rewrite_id;
@@ -506,6 +546,19 @@ static struct digest_entry boundary_of(const struct consensus_repair *response)
                                  .epoch = response->boundary.epoch};
 }
 
+/* Start the job that writes the copy up to @offset_end, where the next request begins. */
+static void write_up_to(struct replica_install *install, int64_t offset_end)
+{
+    install->failures = 0;
+    install->lacking = 0;
+    install->conflict.refused = 0;
+    install->offset = offset_end;
+    if (install->preferred != QUORUM_NO_MEMBER) {
+        install->source = (uint32_t)install->preferred;
+    }
+    job_start(install, INSTALL_WRITING);
+}
+
 /* Handle the response @msg, whose sender lacks the next batch. */
 static void install_on_missing(struct replica_install *install, const struct peer_msg *msg)
 {
@@ -529,12 +582,9 @@ static void install_on_missing(struct replica_install *install, const struct pee
         request_retry(install);
         return;
     }
-    install->failures = 0;
-    install->lacking = 0;
     install->has_gaps = true;
     install->gap_offset = install->offset;
-    install->offset = install->gap_end.offset;
-    job_start(install, INSTALL_WRITING);
+    write_up_to(install, install->gap_end.offset);
 }
 
 void install_on_batches(struct replica *replica, const struct peer_msg *msg)
@@ -546,7 +596,7 @@ void install_on_batches(struct replica *replica, const struct peer_msg *msg)
     if (!install || install->state != INSTALL_ASKING || response->offset != install->offset) {
         return;
     }
-    if (response->is_missing) {
+    if (response->is_missing || (install->is_repair && copy_conflict_is_excluded(replica, msg))) {
         install_on_missing(install, msg);
         return;
     }
@@ -561,8 +611,11 @@ void install_on_batches(struct replica *replica, const struct peer_msg *msg)
     int64_t cleaned_to = manifest->cleaned_to;
     bool is_complete = compaction_marks_accept(marks, install->offset, &cleaned_to) ||
                        MUTANT(install_ignores_purge);
-    if (!is_valid || !is_complete || may_lack_staged_marker(install, msg) /* LOS-2 */ ||
-        !input_set(install, msg->batches)) {
+    bool may_lack_marker = is_valid && may_lack_staged_marker(install, msg); /* LOS-2 */
+    if (is_valid && (!is_complete || may_lack_marker)) {
+        copy_conflict_on_refusal(&install->conflict, replica, msg, may_lack_marker);
+    }
+    if (!is_valid || !is_complete || may_lack_marker || !input_set(install, msg->batches)) {
         request_retry(install);
         return;
     }
@@ -580,16 +633,14 @@ void install_on_batches(struct replica *replica, const struct peer_msg *msg)
     }
     manifest->cleaned_to = cleaned_to;
     note_txn_source(install, msg);
-    install->failures = 0;
-    install->lacking = 0;
+    copy_conflict_on_accept(&install->conflict, replica, msg);
     install->gap_offset = -1;
     install->internal_count = response->internal_count;
-    install->offset = response->offset_end;
     if (replica->consensus.number == QUORUM_NO_MEMBER) {
         install->request_ns =
             replicator_next_copy_ns(replica, replica->consensus.self.from.node, msg->batches.count);
     }
-    job_start(install, INSTALL_WRITING);
+    write_up_to(install, response->offset_end);
 }
 
 /* -- Catching up -- */

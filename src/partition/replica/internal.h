@@ -57,6 +57,10 @@ struct follower_stream {
      * it has left unanswered in a row. Followers track this too, not only the leader. */
     int64_t cleaned_to;
     uint32_t unanswered_count;
+    /* A repair does without this peer's batches below this offset, while the peer's responses have
+     * that rewrite id. See copy_conflict.h. */
+    int64_t excluded_end;
+    uint64_t excluded_rewrite_id;
     /* The last hash that was sent to this peer or compared with its own, and the promised epoch at
      * that time (log_hash.c). */
     int32_t hash_epoch;
@@ -220,6 +224,10 @@ struct replica {
     uint64_t refused_account;
     uint64_t refused_until_ns;
     struct replica_install *install; /* Copying of segments from peers, or NULL if not running. */
+    /* The last copy has ended in a first conflict (copy_conflict.h). The next one prefers the peer
+     * `conflict_peer`. */
+    bool has_copy_conflict;
+    int32_t conflict_peer;
     /* Corruption has made the configuration unreadable. The replica takes no part in consensus
      * until the corrupt data is repaired. */
     bool is_config_unknown;

@@ -23,6 +23,7 @@
  *
  * Threads: the shard's thread. A peer's snapshot is written to disk by a task (io/turn.h).
  */
+#include "partition/replica/copy_conflict.h"
 #include "partition/replica/repair_internal.h"
 #include "partition/shard/flushed_config.h"
 #include "quorum/commit.h"
@@ -272,7 +273,8 @@ static void on_range_response(struct replica *replica, const struct peer_msg *ms
         return;
     }
     bool wants_batches = repair->next < repair->place.after.offset;
-    if (response->is_missing) {
+    bool needs_copy = wants_batches && (repair_is_probe(repair) || response->is_compacted);
+    if (response->is_missing || (needs_copy && copy_conflict_is_excluded(replica, msg))) {
         repair_on_missing(replica, msg);
     } else if (wants_batches && repair_is_probe(repair)) {
         repair_give_up(replica); /* The sender has the data, so copy whole segments. */

@@ -135,6 +135,10 @@ struct replica_counts {
     uint64_t resets;   /* Resets of this log from a leader's snapshot. */
     uint64_t installs; /* Times that segments copied from peers replaced the local ones. */
     uint64_t installs_abandoned;
+    /* Times that a repair has given up the batches of a peer (copy_conflict.h), and the last
+     * one. */
+    uint64_t exclusions;
+    struct node_id last_excluded;
     /* Times that corrupt segments were replaced with copies from peers. These also count in
      * `installs`. */
     uint64_t repair_installs;

@@ -145,7 +145,7 @@ enum fuzz_fault {
     X(memory_episodes) /* Times that a node's memory for state was filled. */                   \
     X(memory_shrinks)  /* Restarts with too small a budget. */                                  \
     X(memory_refusals)                                                                          \
-    X(damage_flips) /* From here to known_defects: only in test/sim/cluster_repair. */          \
+    X(damage_flips) /* From here to disk_rescues: only in test/sim/cluster_repair. */           \
     X(damage_zeros)                                                                             \
     X(damage_bad_sectors)                                                                       \
     X(damage_stale_files)                                                                       \
@@ -163,7 +163,6 @@ enum fuzz_fault {
     X(txn_losses)                                                                               \
     X(records_lost)                                                                             \
     X(disk_rescues)                                                                             \
-    X(known_defects) /* Runs that have ended early. */                                          \
     X(leader_transfers)                                                                         \
     X(reassignments)                                                                            \
     X(decommissions) /* Requested or canceled. */                                               \

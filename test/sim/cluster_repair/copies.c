@@ -274,7 +274,7 @@ void copies_note_wound(struct run *run, struct wound wound)
     }
 }
 
-int32_t copies_count_damaged_nodes(const struct run *run, enum sim_txn_log log)
+static int32_t count_damaged_nodes(const struct run *run, enum sim_txn_log log)
 {
     uint32_t nodes = 0;
 
@@ -398,6 +398,28 @@ static void audit_node(struct run *run, int32_t number)
     }
 }
 
+/* The guide: if a compacted replica and another one each lack a part, neither can use the other. */
+static void forgo_conflicting_copies(struct run *run)
+{
+    for (struct run_record *record = run->records; record < run->records + run->record_count;
+         record++) {
+        struct copies *marker = &record->txn->marker;
+        if (run->logs[record->log].has_conflict) {
+            record->copies.may_be_lost |= wounded_nodes(run, record->log, record->copies.raw) != 0;
+            marker->may_be_lost |= wounded_nodes(run, record->log, marker->raw) != 0;
+        }
+    }
+}
+
+void copies_note_conflict(struct run *run, enum sim_txn_log log)
+{
+    /* Otherwise two replicas are intact, and one of them has every committed batch. */
+    if (count_damaged_nodes(run, log) >= run->nodes - 1) {
+        run->logs[log].has_conflict = true;
+        forgo_conflicting_copies(run);
+    }
+}
+
 void copies_audit(struct run *run)
 {
     for (struct run_record *record = run->records; record < run->records + run->record_count;
@@ -414,6 +436,7 @@ void copies_audit(struct run *run)
         record->copies.may_be_lost |= !has_copy(run, record->log, &record->copies);
         txn->marker.may_be_lost |= txn->producer >= 0 && !has_copy(run, record->log, &txn->marker);
     }
+    forgo_conflicting_copies(run);
 }
 
 static void trace_file(struct run *run, int32_t number, const char *path)
@@ -468,6 +491,7 @@ void copies_forget_damage(struct run *run)
     }
     for (enum sim_txn_log log = 0; log < SIM_TXN_LOGS; log++) {
         run->logs[log].may_abort = false;
+        run->logs[log].has_conflict = false;
     }
     run->wound_count = 0;
 }

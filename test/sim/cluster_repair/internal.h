@@ -56,9 +56,10 @@ struct run_record {
 };
 
 struct run_log {
-    int64_t start;  /* The highest offset that a trim has asked for. */
-    int64_t end;    /* Every offset below this is known to be in use. */
-    bool may_abort; /* A node has said, in this episode, that transactions may be lost. */
+    int64_t start;     /* The highest offset that a trim has asked for. */
+    int64_t end;       /* Every offset below this is known to be in use. */
+    bool may_abort;    /* A node has said, in this episode, that transactions may be lost. */
+    bool has_conflict; /* A node has said, in this episode, that two replicas cannot be combined. */
 };
 
 struct run_writer {
@@ -94,7 +95,7 @@ struct run {
     struct prng prng;
     FILE *history;
     struct fuzz_result *result;
-    bool is_over; /* The run has met a violation or a known defect. */
+    bool is_over; /* The run has met a violation. */
     uint64_t scrub_ns;
     bool cuts_wal;       /* The WAL of the single node often loses its end in a crash. */
     bool accepts_losses; /* storage.accept_loss is set. */
@@ -212,8 +213,8 @@ void copies_audit(struct run *run);
  * 0. */
 int64_t copies_proven_end(struct run *run, int32_t number, const char *path);
 
-/** Return on how many nodes this episode has damaged a .log of @log. */
-int32_t copies_count_damaged_nodes(const struct run *run, enum sim_txn_log log);
+/** Note that a node cannot combine its replica of @log with another one. */
+void copies_note_conflict(struct run *run, enum sim_txn_log log);
 
 /** Get the WAL file of node @number that has the newest record. Returns false if none has any. */
 bool copies_find_newest_wal(struct run *run, int32_t number, char ret_path[PATH_BYTES_MAX]);
@@ -240,13 +241,6 @@ void oracle_on_log(struct run *run, const char *event, const char *text);
 
 /** Note that the operator has accepted the loss of the offsets from @first to before @end. */
 void oracle_on_accept(struct run *run, enum sim_txn_log log, int64_t first, int64_t end);
-
-/* -- known_defects.c -- */
-
-/* Each of these ends the run without a violation if a defect in docs/roadmap.md explains it. */
-
-/** Call this if the cluster does not recover. The first problem is in @log, or is SIM_TXN_LOGS. */
-void defects_check_stall(struct run *run, enum sim_txn_log log);
 
 /* -- operator.c -- */
 

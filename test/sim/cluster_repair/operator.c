@@ -229,7 +229,6 @@ static void await_service(struct run *run)
         passed = 0;
         run_trace(run, "not recovered yet: %s", problem.message);
         if (cluster_sim_now_ns(run->cluster) > end_ns) {
-            defects_check_stall(run, copies_log_of(problem.message));
             copies_trace_log(run, copies_log_of(problem.message));
             run_violate(run, "the cluster does not recover: %s", problem.message);
         }

@@ -207,6 +207,9 @@ void oracle_on_log(struct run *run, const char *event, const char *text)
         if (strcmp(event, "log_damaged") == 0 || strcmp(event, "records_lost") == 0) {
             note_report(run, log, text);
         }
+        if (strstr(text, "cannot be combined")) {
+            copies_note_conflict(run, log);
+        }
         if (strcmp(event, "transactions_lost") == 0 || strstr(text, "aborts any transaction")) {
             run->logs[log].may_abort = true;
         }
