@@ -221,7 +221,26 @@ const struct view_replica *view_voter(const struct snapshot_partition *partition
     return &replicas[index];
 }
 
-static void parse_replicas(const cJSON *shard, struct view *view, const struct view_node *node)
+/* Record that @node has a replica of the partition @name, which the metadata does not list. */
+static void add_unlisted(struct view_node *node, const char *name)
+{
+    const char *dash = strrchr(name, '-');
+    const struct bytes topic = {(const uint8_t *)name, dash ? (size_t)(dash - name) : strlen(name)};
+
+    for (uint32_t index = 0; index < node->unlisted_count; index++) {
+        if (bytes_equal(bytes_of_text(node->unlisted[index]), topic)) {
+            return;
+        }
+    }
+    if (node->unlisted_count < VIEW_UNLISTED_MAX) {
+        (void)snprintf(node->unlisted[node->unlisted_count++], sizeof node->unlisted[0], "%.*s",
+                       (int)topic.count, name);
+    } else {
+        node->omits_unlisted = true;
+    }
+}
+
+static void parse_replicas(const cJSON *shard, struct view *view, struct view_node *node)
 {
     const cJSON *row = NULL;
     cJSON_ArrayForEach(row, cJSON_GetObjectItemCaseSensitive(shard, "partitions"))
@@ -230,7 +249,9 @@ static void parse_replicas(const cJSON *shard, struct view *view, const struct v
         copy_string(row, "log", name, sizeof name);
         const struct snapshot_partition *partition = view_find_partition(view, name);
         struct view_replica *replica = partition ? view_replica(partition, node->row->node) : NULL;
-        if (replica) { /* Skip partitions that are not in @view. */
+        if (!partition) {
+            add_unlisted(node, name);
+        } else if (replica) {
             replica->has_response = true;
             merge_fields(row, metric_replica_table, SECTION_MAIN, &replica->status);
             replica->cannot_write = node->counters.storage.full_ns > 0 ||

@@ -30,7 +30,7 @@ struct view_problem {
     struct reported_problem status;
 };
 
-enum { VIEW_PROBLEMS_MAX = 64 };
+enum { VIEW_PROBLEMS_MAX = 64, VIEW_UNLISTED_MAX = 3 };
 
 struct view_node {
     const struct wire_node *row;
@@ -50,6 +50,10 @@ struct view_node {
     uint32_t replicas;
     struct view_problem problems[VIEW_PROBLEMS_MAX];
     uint32_t problem_count;
+    /* The first few topics that have a replica on the node, but are not in this snapshot. */
+    char unlisted[VIEW_UNLISTED_MAX][LOG_NAME_BYTES_MAX];
+    uint32_t unlisted_count;
+    bool omits_unlisted; /* There are more. */
 };
 
 struct view_replica {

@@ -137,7 +137,7 @@ class Disk(unittest.TestCase):
             for problem in self.cluster.health.problems() or []
         ]
 
-    def roll_back(self, *numbers, leader=1):
+    def roll_back(self, *numbers, leader=1, later_topics=()):
         """Write two rounds, the second through @leader, and stop all nodes. Restore @numbers to a snapshot of the first round."""
         self.assertEqual(self.run_one("topic", "create", "orders").returncode, 0)
         self.produce(0)
@@ -148,6 +148,8 @@ class Disk(unittest.TestCase):
         snapshots = {number: shutil.copytree(node.data, node.directory / "older") for number, node in self.cluster.nodes.items()}
         self.cluster.start()
         self.transfer_to(leader)
+        for topic in later_topics:
+            self.assertEqual(self.run_one("topic", "create", "--partitions=2", topic).returncode, 0)
         self.produce(RECORDS)
         harness.wait_for("all nodes are in sync", self.is_healthy, SECONDS_MAX)
         self.check_rounds(2)
@@ -185,7 +187,7 @@ class Disk(unittest.TestCase):
         self.check_rounds(2)
 
     def check_intact_replica_returns(self, leader):
-        self.roll_back(2, 3, leader=leader)
+        self.roll_back(2, 3, leader=leader, later_topics=["new-york"])
         self.cluster.launch(2, 3)
         self.cluster.wait_ready(2, 3)
         self.transfer_to(2)
@@ -196,6 +198,7 @@ class Disk(unittest.TestCase):
         harness.wait_for("why names the records that only node 1 has", lambda: named in self.run_one("why", "orders").stdout)
 
         self.assertIn(("records_lost", 1), self.blamed())
+        self.assertIn("does not know: new-york.", str(self.cluster.health.problems()))
         self.assertEqual({number for _, number in self.blamed()}, {1})
         self.assertFalse(self.is_healthy())
         self.assertEqual(self.run_one("produce", "orders", lines="-2\n").returncode, 0)

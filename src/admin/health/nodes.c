@@ -430,6 +430,22 @@ static void report_affected(const struct diagnosis *diagnosis,
            view_replica(affected.first, node->row->node)->status.error);
 }
 
+/* Report the topics of @node that the other nodes have lost together with their metadata. */
+static void report_lost_topics(const struct diagnosis *diagnosis, const struct view_node *node)
+{
+    const struct view_replica *metadata = view_replica(diagnosis->now->meta, node->row->node);
+    struct phrase names = {""};
+
+    if (node->unlisted_count == 0 || !metadata || !has_lost_records(metadata)) {
+        return;
+    }
+    for (uint32_t index = 0; index < node->unlisted_count; index++) {
+        phrase_add(&names, "%s%s", index > 0 ? ", " : "", node->unlisted[index]);
+    }
+    REPORT(diagnosis, RULE_TOPICS_LOST, node->row->node, names.text,
+           node->omits_unlisted ? " and others" : "");
+}
+
 /* Report that @node, or its peers, have lost acknowledged writes. Return whether they have. */
 static bool report_lost_writes(const struct diagnosis *diagnosis, const struct view_node *node)
 {
@@ -453,6 +469,9 @@ static bool report_lost_writes(const struct diagnosis *diagnosis, const struct v
     }
     report_affected(diagnosis, rolled_back, RULE_DISK_ROLLED_BACK, node);
     report_affected(diagnosis, ahead, RULE_RECORDS_LOST, node);
+    if (ahead.count > 0) {
+        report_lost_topics(diagnosis, node);
+    }
     return rolled_back.count > 0 || ahead.count > 0;
 }
 
