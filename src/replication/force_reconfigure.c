@@ -121,8 +121,11 @@ bool force_reconfigure_outranks_leader(const struct consensus *consensus,
                                        int64_t leader_commit)
 {
     bool has_all_records = consensus->forced.excluded_count > 0 && !consensus->forced.accepts_loss;
+    /* A survivor that only follows need not have an exclusion of its own. */
+    bool is_leader_new = consensus->leader >= consensus->set.member_count;
 
-    return has_all_records && offset < consensus->committed && leader_commit <= offset;
+    return (has_all_records || is_leader_new) && offset < consensus->committed &&
+           leader_commit <= offset;
 }
 
 /* Make the voters in the bitmask @lost the excluded ones. */

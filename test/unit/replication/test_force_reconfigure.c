@@ -266,3 +266,39 @@ TEST(force_reconfigure, an_excluded_voter_cannot_elect_itself)
     CHECK(passes_prevote((struct quorum_position){epoch_of(2, (struct node_id){1}), END}));
     CHECK(!passes_prevote((struct quorum_position){epoch_of(3, (struct node_id){2}), END + 1}));
 }
+
+/* Return the role of A after @node, as the leader of a later epoch, has sent a batch that conflicts
+ * with what A has committed. That leader has committed up to @committed. */
+static enum consensus_role role_after_conflict(int32_t node, int64_t committed)
+{
+    static struct voter_case voter;
+    int32_t own_epoch = epoch_of(2, (struct node_id){1});
+    int32_t epoch = epoch_of(3, (struct node_id){node});
+    struct consensus_start start = voter_case_prepare(&voter, 0, own_epoch, END);
+    start.self.boot_id = 1;
+    start.committed = END;
+    consensus_init(&voter.consensus, &start);
+    struct consensus_envelope from = {.from = {.node = {node}, .storage = {{(uint8_t)node}}},
+                                      .boot_id = 2};
+    if (node <= voter.config.rules.voter_count) {
+        from.from = voter.config.voters[node - 1];
+    }
+    const struct consensus_message append = {.kind = CONSENSUS_APPEND,
+                                             .epoch = epoch,
+                                             .promised_epoch = epoch,
+                                             .as.batches = {.before = {own_epoch, END - 1},
+                                                            .epoch = epoch,
+                                                            .offset_end = END,
+                                                            .committed = committed}};
+
+    voter_case_deliver(&voter.consensus, voter.now_ns, &from, &append);
+    return voter.consensus.role;
+}
+
+/* A survivor can follow a leader with an exclusion before it has one itself. */
+TEST(force_reconfigure, a_survivor_without_an_exclusion_deposes_an_unknown_leader)
+{
+    CHECK_INT(role_after_conflict(4, END - 1), CONSENSUS_CANDIDATE);
+    CHECK_INT(role_after_conflict(4, END), CONSENSUS_STOPPED);
+    CHECK_INT(role_after_conflict(2, END - 1), CONSENSUS_STOPPED);
+}
