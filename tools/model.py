@@ -12,7 +12,7 @@ There are three kinds of case:
     mistake   breaks one protocol rule on purpose, and must find a counterexample.
     reach     must reach a given state, which shows that the model is not trivially safe.
 
-A complete run that passes is recorded in test/model/verified.txt. Commit that file with the model.
+A run that passes is recorded in test/model/verified.txt, if it has all searches whose model has changed. Commit that file with the model.
 docs/internals/model.md describes the model.
 """
 
@@ -30,9 +30,10 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 MODEL = ROOT / "test" / "model" / "election.pml"
 DISKS_MODEL = MODEL.with_name("disks.pml")
+HEALING_MODEL = MODEL.with_name("healing.pml")
 VERIFIED = MODEL.with_name("verified.txt")
-# One model step is three Spin steps: choose an action, run it, normalize the state.
-SPIN_STEPS = 3
+# The Spin steps in one step of each model, such as to choose an action, run it, and normalize the state.
+SPIN_STEPS = {MODEL: 3, DISKS_MODEL: 3, HEALING_MODEL: 1}
 DEPTH_MAX = 100000
 MEMORY_MIB = 3900
 SECONDS_MAX = 900
@@ -74,6 +75,15 @@ DISK_BOUNDS = {
     "memory-epochs": {"MEMORY": None, "EPOCHS": 3, "ENTRIES": 1, "VICTIMS": 1},
 }
 
+# The same for healing.pml. Its bounds are N, W and the number of disks that are lost.
+HEALING_BOUNDS = ((2, 2, 1), (3, 3, 1), (3, 3, 2), (4, 3, 2), (3, 2, 2))
+HEALING_MISTAKES = {
+    "EXCLUDE_SILENT": ((2, 2, 1), "a replica excludes a voter whose disk may be intact"),
+    "COMMIT_WITHOUT_SURVIVOR": ((3, 3, 1), "a leader with an exclusion commits without another survivor"),
+    "SHRINK_ELECTION": ((4, 3, 2), "an exclusion makes the election quorum smaller"),
+    "EXCLUDE_WRITE_QUORUM": ((3, 2, 2), "a replica excludes a whole write quorum"),
+}
+
 
 class Case:
     """One search. The first word of its name is its kind, which decides the expected result."""
@@ -105,6 +115,23 @@ def disk_cases():
     for bounds in ("lost", "cold"):
         found.append(case_of(f"reach-recovery-{bounds}", "the victim leads again, and commits", bounds, "REACH_RECOVERY"))
     found.append(case_of("reach-loss", "a revert that no running peer can notice loses a committed entry", "memory", "REACH_LOSS"))
+    return found
+
+
+def healing_cases():
+    def case_of(kind, title, bounds, *flags):
+        replicas, write_quorum, victims = bounds
+        name = f"{kind}-{replicas}-{write_quorum}-{victims}"
+        epochs = 3 if replicas < 4 else 2
+        return Case(name, title, replicas, write_quorum, HEALING_MODEL, EPOCHS=epochs, ENTRIES=2, VICTIMS=victims, **dict.fromkeys(flags))
+
+    found = [case_of("safe-healing", "", bounds) for bounds in HEALING_BOUNDS]
+    found += [case_of("safe-old-disk", "", bounds, "OLD_DISK") for bounds in HEALING_BOUNDS[:2]]
+    for name, (bounds, title) in HEALING_MISTAKES.items():
+        found.append(case_of("mistake-" + name.lower().replace("_", "-"), title, bounds, "MISTAKE_" + name))
+    found.append(case_of("reach-healing", "a new disk leads, and commits", (3, 3, 2), "REACH_HEALING"))
+    found.append(case_of("reach-refusal", "a survivor refuses a leader that lacks its commits", (2, 2, 1), "OLD_DISK", "REACH_REFUSAL"))
+    found.append(case_of("reach-loss-old-disks", "two old disks that go on replace a committed entry", (4, 3, 2), "OLD_DISK"))
     return found
 
 
@@ -143,7 +170,7 @@ def cases(with_large=False):
                     EPOCHS=epochs,
                 )
             )
-    return found + disk_cases()
+    return found + disk_cases() + healing_cases()
 
 
 def compile_search(case, directory, is_shortest):
@@ -151,7 +178,7 @@ def compile_search(case, directory, is_shortest):
     defines = dict(case.defines)
     # A search that stops at a counterexample takes less time than fully optimizing its verifier.
     level = "-O2" if case.kind == "safe" or is_shortest else "-Og"
-    if case.model == DISKS_MODEL:  # Its verifier is large, and its searches are short.
+    if case.model != MODEL:  # Their verifiers are large, and their searches are short.
         level = "-Og" if level == "-O2" else "-O0"
     flags = [level, "-w", "-DSAFETY", "-DNOREDUCE", f"-DMEMLIM={MEMORY_MIB}"]
     if is_shortest:
@@ -197,18 +224,18 @@ def run_search(directory, seconds_max):
     return done.stdout + (f"pan ended with status {done.returncode}\n" if done.returncode else "")
 
 
-def parse_result(kind, output):
+def parse_result(case, output):
     """Parse a search's output. Return (error message or "", states, depth in model steps, result)."""
     errors = re.search(r"depth reached (\d+), errors: (\d+)", output)
     states = re.search(r"^\s*([\d.e+]+) states, stored", output, re.M)
     if not errors or not states:
         return "the search did not end:\n" + output, 0, 0, "no result"
-    depth = int(errors[1]) // SPIN_STEPS
+    depth = int(errors[1]) // SPIN_STEPS[case.model]
     count = int(float(states[1]))
     at = re.search(r"assertion violated .*\(at depth (\d+)\)", output)
     is_cut_short = re.search(r"max search depth|out of memory|reached -DMEMLIM|pan ended", output)
     is_partial = "Search not completed" in output
-    if kind == "safe":
+    if case.kind == "safe":
         if int(errors[2]) > 0:
             return "a counterexample:\n" + output, count, depth, "error"
         if is_cut_short or is_partial:
@@ -216,7 +243,7 @@ def parse_result(kind, output):
         return "", count, depth, "no error"
     if int(errors[2]) == 0 or not at:
         return "no counterexample:\n" + output, count, depth, "nothing found"
-    return "", count, depth, f"found in {int(at[1]) // SPIN_STEPS} steps"
+    return "", count, depth, f"found in {int(at[1]) // SPIN_STEPS[case.model]} steps"
 
 
 def search(case):
@@ -229,7 +256,7 @@ def search(case):
     states = depth = 0
     result = "not run"
     if not problem:
-        problem, states, depth, result = parse_result(case.kind, output)
+        problem, states, depth, result = parse_result(case, output)
     title = f" ({case.title})" if case.title else ""
     seconds = f"{time.monotonic() - compiled:.1f} + {compiled - start:.1f} s to compile"
     return problem, (
@@ -248,7 +275,7 @@ def trace(case):
     with tempfile.TemporaryDirectory() as scratch:
         problem = compile_search(case, Path(scratch), True)
         output = "" if problem else run_search(Path(scratch), SECONDS_MAX)
-        problem = problem or parse_result("mistake", output)[0]
+        problem = problem or parse_result(case, output)[0]
         if problem:
             print(problem, file=sys.stderr)
             return 1
@@ -269,14 +296,28 @@ def trace(case):
     return 0
 
 
+def model_line(model):
+    return f"{model.name} {hashlib.sha256(model.read_bytes()).hexdigest()}"
+
+
+def case_line(case):
+    return f"{case.name} {' '.join(case.arguments())}"
+
+
 def record_of(searches):
     """Return the text of verified.txt for @searches. Their results depend only on their arguments and on the model."""
     lines = [
         "# tools/model.py writes this file when these searches have passed. Do not edit it.",
-        *(f"{model.name} {hashlib.sha256(model.read_bytes()).hexdigest()}" for model in (MODEL, DISKS_MODEL)),
-        *(f"{case.name} {' '.join(case.arguments())}" for case in searches),
+        *map(model_line, (MODEL, DISKS_MODEL, HEALING_MODEL)),
+        *map(case_line, searches),
     ]
     return "\n".join(lines) + "\n"
+
+
+def unverified(searches):
+    """Return the names of those @searches that verified.txt does not record for the present model."""
+    lines = set(VERIFIED.read_text().splitlines()) if VERIFIED.exists() else set()
+    return {case.name for case in searches if not {model_line(case.model), case_line(case)} <= lines}
 
 
 def main():
@@ -295,7 +336,7 @@ def main():
     chosen = [case for case in known if not options.case or case.name in options.case]
     if {case.name for case in chosen} < set(options.case):
         parser.error("the cases are: " + " ".join(case.name for case in known))
-    if options.if_changed and VERIFIED.exists() and VERIFIED.read_text() == record_of(chosen):
+    if options.if_changed and not unverified(chosen):
         print(f"1..1\nok 1 - the model has not changed since its {len(chosen)} searches passed")
         return 0
     print(f"1..{len(chosen)}")
@@ -307,8 +348,8 @@ def main():
                 print(f"# {text}")
             print(f"{'not ' if problem else ''}ok {number} - {line}", flush=True)
             is_bad |= bool(problem)
-    if not is_bad and not options.if_changed and record_of(chosen) == record_of(cases()):
-        VERIFIED.write_text(record_of(chosen))
+    if not is_bad and not options.if_changed and unverified(cases()) <= {case.name for case in chosen}:
+        VERIFIED.write_text(record_of(cases()))
     return 1 if is_bad else 0
 
 
