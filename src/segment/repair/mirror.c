@@ -114,6 +114,7 @@ static enum pyr_err mirror_restore_segment(struct mirror_startup *startup,
     }
     if (is_active && mirror_file_verify(&log, SEGMENT_SUFFIX_COPY, NULL) == PYR_ERR_CORRUPT) {
         mirror_restore_tail(startup);
+        startup->has_repaired |= mirror_file_verify(&log, SEGMENT_SUFFIX_COPY, NULL) == PYR_OK;
     }
     err = mirror_file_verify(&log, SEGMENT_SUFFIX_NONE, reterr);
     if (err != PYR_ERR_CORRUPT) {
