@@ -29,7 +29,8 @@
  * repaired or the loss is accepted. Accepting the loss aborts the transaction.
  *
  * Invariants:
- *   LOS-1  a segment is rewritten only if that drops no more records than were accepted
+ *   LOS-1  a segment is rewritten only if that drops no more records than were accepted, and
+ *          none outside their range
  *   LOS-2  the marker of an aborted transaction is never dropped while its batches remain
  *   LOS-3  while a transaction may have ended in a gap, its producer appends nothing, because the
  *          next transaction would merge with it. No snapshot is saved or sent, because it would

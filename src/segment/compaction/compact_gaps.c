@@ -122,7 +122,9 @@ static bool is_loss_accepted(const struct segment_compact *compact)
     const struct segment_loss *lost = &compact->report.lost;
     const struct segment_loss *accepted = &compact->drop.accepted;
 
-    return lost->record_count <= accepted->record_count &&
+    bool is_in_range = lost->record_count == 0 || (lost->first.value >= accepted->first.value &&
+                                                   lost->end.value <= accepted->end.value);
+    return is_in_range && lost->record_count <= accepted->record_count &&
            lost->abort_count <= accepted->abort_count;
 }
 

@@ -403,3 +403,26 @@ TEST(repeated_damage, the_last_segment_keeps_its_records_if_the_hash_at_its_star
     CHECK_INT(fixture_accept_loss(&fixture), SEGMENT_RECORDS);
     cluster_sim_destroy(fixture.cluster);
 }
+
+/* LOS-1: after the report, one record becomes readable again, and another one is damaged. */
+TEST(repeated_damage, accepting_one_loss_does_not_drop_another_of_the_same_size)
+{
+    struct fixture fixture;
+    start_with_records(&fixture, RECORDS);
+    const struct wire_message accept = {.kind = WIRE_ACCEPT_LOSS,
+                                        .as.accept_loss.log = fixture.log};
+    fixture_damage_while_stopped(&fixture, 10, DAMAGE_BIT, 4500);
+    CHECK_INT(fetch_error_at(&fixture, 4), PYR_ERR_CORRUPT);
+    fixture_run_s(&fixture, 1);
+    const struct segment_paths paths = find_paths(&fixture, 0);
+
+    fixture_inflict(&fixture, paths.log, DAMAGE_BIT, 4500);
+    fixture_inflict(&fixture, paths.log, DAMAGE_BIT, 14200);
+    CHECK_INT(fixture_ask(&fixture, accept).as.accept_loss_response.first, 4);
+    fixture_run_s(&fixture, 30);
+
+    CHECK_INT(fetch_error_at(&fixture, 14), PYR_ERR_CORRUPT);
+    CHECK_INT(fixture_accept_loss(&fixture), 1);
+    CHECK_INT(fetch_error_at(&fixture, 4), PYR_OK);
+    cluster_sim_destroy(fixture.cluster);
+}
