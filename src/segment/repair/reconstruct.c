@@ -466,6 +466,7 @@ enum pyr_err segment_reconstruct_sealed(const struct segment_log *log,
     const struct segment_identity identity = {log->log, start->offset};
     enum segment_status status;
     struct segment_info seen;
+    int64_t offset_next = *offset_end;
     ASSERT(*offset_end > start->offset);
 
     TRY(segment_probe(log->io, log->dir, &identity, &status, &seen, reterr));
@@ -473,8 +474,12 @@ enum pyr_err segment_reconstruct_sealed(const struct segment_log *log,
         *offset_end = MIN(seen.end.offset, point->offset_end);
     }
     enum pyr_err err = check_index(log, &seen, status, reterr);
-    if (err != PYR_ERR_CORRUPT) {
-        return err;
+    TRY(err == PYR_ERR_CORRUPT ? PYR_OK : err);
+    bool is_index_valid = err == PYR_OK;
+    bool fits_log = status == SEGMENT_STATUS_GOOD || status == SEGMENT_STATUS_INDEX_BAD;
+    bool may_be_stale = !fits_log && point->is_only_copy && was_compacted(point, start->offset);
+    if (is_index_valid && !may_be_stale) {
+        return PYR_OK;
     }
 
     struct segment_outline outline = {.io = log->io,
@@ -488,6 +493,16 @@ enum pyr_err segment_reconstruct_sealed(const struct segment_log *log,
     err = segment_scan(&scan, NULL, reterr);
     if (err != PYR_OK) {
         return err == PYR_ERR_CORRUPT ? PYR_OK : err;
+    }
+    /* A valid index is from before a compaction if a smaller .log has all of its offsets. */
+    const struct digest_entry *found = &scan.info.end;
+    bool has_shrunk = scan.has_holes && found->position < seen.end.position &&
+                      found->offset >= *offset_end && found->offset <= offset_next;
+    if (is_index_valid && !has_shrunk) {
+        return PYR_OK;
+    }
+    if (is_index_valid) {
+        outline.end.offset = found->offset; /* Compaction may have merged later segments into it. */
     }
     outline.is_compacted = segment_is_compacted(&seen) || scan.has_holes;
     TRY(reconstruct_scanned(log, point, &outline, &scan, reterr));

@@ -126,7 +126,7 @@ MUST_CHECK enum pyr_err segment_check_stale(const struct segment_log *log,
 
 /**
  * Find out where the sealed segment that begins at @start ends, and rebuild its index if that is
- * damaged and the segment is compacted.
+ * damaged or outdated, and the segment is compacted.
  *
  * *@offset_end is the base of the next segment that exists, and receives the end of this one. Any
  * other damage is left to the caller, which meets it when it opens the segment.

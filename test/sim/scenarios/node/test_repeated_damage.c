@@ -426,3 +426,47 @@ TEST(repeated_damage, accepting_one_loss_does_not_drop_another_of_the_same_size)
     CHECK_INT(fetch_error_at(&fixture, 4), PYR_OK);
     cluster_sim_destroy(fixture.cluster);
 }
+
+TEST(repeated_damage, an_index_from_before_a_compaction_costs_no_records)
+{
+    struct fixture fixture;
+    fixture_start(&fixture, "keys",
+                  (struct sim_settings){.cleanup_policy = PYR_CLEANUP_COMPACT, .dirty_percent = 1});
+    fixture_produce(&fixture, SEGMENT_RECORDS + 1);
+    fixture_run_s(&fixture, 10);
+    const struct segment_paths first = find_paths(&fixture, 0);
+    const struct bytes_mut original = sim_damage_read(disk_of(&fixture), first.digest);
+    fixture.key_shift = KEYS - 6;
+    fixture_produce(&fixture, SEGMENT_RECORDS + 1);
+    fixture_compact(&fixture, INT64_C(2) * SEGMENT_RECORDS);
+    fixture_stop(&fixture);
+
+    fixture_put_back(&fixture, first.digest, original);
+    fixture_resume(&fixture);
+
+    CHECK_INT(fetch_error_at(&fixture, 0), PYR_OK);
+    CHECK_INT(fetch_error_at(&fixture, 12), PYR_OK);
+    CHECK_INT(fixture_accept_loss(&fixture), 0);
+    cluster_sim_destroy(fixture.cluster);
+}
+
+TEST(repeated_damage, an_index_from_before_segments_were_merged_costs_no_records)
+{
+    struct fixture fixture;
+    free(start_with_compacted_end(&fixture).data);
+    const struct segment_paths first = find_paths(&fixture, 0);
+    const struct bytes_mut original = sim_damage_read(disk_of(&fixture), first.digest);
+    for (int round = 0; round < 2; round++) {
+        fixture_produce(&fixture, 2 * KEYS);
+        fixture_compact(&fixture, fixture.end - SEGMENT_RECORDS);
+    }
+    CHECK_TEXT(find_paths(&fixture, SEGMENT_RECORDS + 10).log, first.log);
+    fixture_stop(&fixture);
+
+    fixture_put_back(&fixture, first.digest, original);
+    fixture_resume(&fixture);
+
+    CHECK_INT(fetch_error_at(&fixture, 0), PYR_OK);
+    CHECK_INT(fixture_accept_loss(&fixture), 0);
+    cluster_sim_destroy(fixture.cluster);
+}
