@@ -470,3 +470,27 @@ TEST(repeated_damage, an_index_from_before_segments_were_merged_costs_no_records
     CHECK_INT(fixture_accept_loss(&fixture), 0);
     cluster_sim_destroy(fixture.cluster);
 }
+
+/* Its batches have the right offsets, epochs and checksums. Only the running hash tells. */
+TEST(repeated_damage, the_last_segment_of_another_log_is_not_served)
+{
+    struct fixture other;
+    fixture_start(&other, "keys", (struct sim_settings){0});
+    other.key_shift = 1;
+    fixture_produce(&other, RECORDS);
+    fixture_run_s(&other, 10);
+    const struct segment_paths last = find_paths(&other, RECORDS - 1);
+    fixture_stop(&other);
+    struct fixture fixture;
+    fixture_start(&fixture, "keys", (struct sim_settings){0});
+    fixture_produce(&fixture, RECORDS);
+    fixture_stop(&fixture);
+
+    fixture_put_back(&fixture, last.log, sim_damage_read(disk_of(&other), last.log));
+    fixture_inflict(&fixture, last.digest, DAMAGE_DELETED, 0);
+    fixture_resume(&fixture);
+
+    CHECK_INT(fetch_error_at(&fixture, (2 * SEGMENT_RECORDS) + 1), PYR_ERR_CORRUPT);
+    cluster_sim_destroy(other.cluster);
+    cluster_sim_destroy(fixture.cluster);
+}
