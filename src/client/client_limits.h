@@ -50,6 +50,9 @@
 #define CLIENT_POLL_NS    UINT64_C(20000000)
 #define CLIENT_BACKOFF_NS UINT64_C(2000000)
 
+/* An address that has closed this many connections, and completed no handshake, is a wrong port. */
+#define CLIENT_WRONG_PORT_DROPS 3
+
 /* Default fetch size, and how long a fetch waits at the node for new records. */
 #define CLIENT_FETCH_BYTES_DEFAULT ((uint32_t)(1 * MIB))
 #define CLIENT_FETCH_WAIT_MS       1000

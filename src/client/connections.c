@@ -151,13 +151,20 @@ struct client_link *links_next(struct client *client, uint32_t lane, uint64_t no
 
 /* -- Connecting -- */
 
+/* Return whether @node seems to speak another protocol. A single closed connection proves nothing,
+ * because a node that is short of memory closes some that have not logged in. */
+static bool drops_handshakes(const struct client_node *node)
+{
+    return node->dropped_handshakes >= CLIENT_WRONG_PORT_DROPS;
+}
+
 /* Return a node that has not refused the client's connection, and so may only be slow to accept it.
  * Return NULL if all nodes have refused. */
 static const struct client_node *find_slow_node(const struct client *client)
 {
     for (uint32_t index = 0; index < client->node_count; index++) {
         const struct client_node *node = client->nodes[index];
-        if (node->connect_error.code != PYR_ERR_IO && !node->has_dropped_handshake) {
+        if (node->connect_error.code != PYR_ERR_IO && !drops_handshakes(node)) {
             return node;
         }
     }
@@ -317,12 +324,25 @@ static struct client_link *link_at(const struct client *client,
     return &(*ret_node)->links[index % client->lanes];
 }
 
+/* Detach @link from its connection, and delay the next attempt if this one @has_failed. */
+static void link_forget_connection(struct client *client, struct client_link *link, bool has_failed)
+{
+    link->connection = 0;
+    link->is_unresponsive = false;
+    link->ping_ns = 0;
+    link->resume_ns = 0;
+    if (has_failed) {
+        link_back_off(client, link);
+    }
+    login_end(client, link);
+}
+
 /* Close the connection of @link, whose login has failed. The lock is released meanwhile. */
 static void link_abandon(struct client *client, struct client_link *link, const char *reason)
 {
     const struct connection_id connection = {link->connection};
 
-    links_on_closed(client, connection.value, reason);
+    link_forget_connection(client, link, true);
     client_unlock(client);
     transport_close(client->transport, connection, reason);
     client_lock(client);
@@ -375,22 +395,16 @@ void links_on_closed(struct client *client, uint64_t connection, const char *rea
 {
     struct client_node *node = NULL;
     struct client_link *link = link_of(client, connection, &node);
-    if (link) {
-        link->connection = 0;
-        link->is_unresponsive = false;
-        link->ping_ns = 0;
-        link->resume_ns = 0;
-        if (strstr(reason, TLS_INVALID_CERTIFICATE)) {
-            link->refusal = CLIENT_REFUSED_CERTIFICATE;
-        }
-        if (node->version == 0) {
-            node->has_dropped_handshake = true;
-        }
-        if (node->version == 0 || link->login) {
-            link_back_off(client, link);
-        }
-        login_end(client, link);
+    if (!link) {
+        return;
     }
+    if (strstr(reason, TLS_INVALID_CERTIFICATE)) {
+        link->refusal = CLIENT_REFUSED_CERTIFICATE;
+    }
+    if (node->version == 0) {
+        node->dropped_handshakes++;
+    }
+    link_forget_connection(client, link, node->version == 0 || link->login);
 }
 
 enum client_refusal client_refusal_of(struct client *client, struct node_id node)
@@ -408,11 +422,11 @@ enum pyr_err links_check_addresses(const struct client *client, struct pyr_error
     for (uint32_t index = 0; index < client->node_count; index++) {
         const struct client_node *node = client->nodes[index];
         bool is_unreachable = node->links[0].connection == 0 && node->links[0].failures > 0;
-        bool has_failed = node->has_dropped_handshake || is_unreachable;
+        bool has_failed = drops_handshakes(node) || is_unreachable;
         if (node->version > 0 || !has_failed) {
             return PYR_OK;
         }
-        if (node->has_dropped_handshake) {
+        if (drops_handshakes(node)) {
             wrong = node;
         }
     }

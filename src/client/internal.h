@@ -48,10 +48,10 @@ struct client_link {
 
 /* A node, or a bootstrap address whose node ID is not known yet. */
 struct client_node {
-    int32_t id;                 /* The node's ID; 0: unknown. */
-    uint32_t version;           /* Negotiated protocol version; 0: no handshake yet. */
-    bool is_bootstrap;          /* The address came from client_options. */
-    bool has_dropped_handshake; /* The node closed a connection before any handshake completed. */
+    int32_t id;                     /* The node's ID; 0: unknown. */
+    uint32_t version;               /* Negotiated protocol version; 0: no handshake yet. */
+    bool is_bootstrap;              /* The address came from client_options. */
+    uint32_t dropped_handshakes;    /* Connections that it closed before any handshake completed. */
     struct pyr_error connect_error; /* Why the last attempt to connect failed, if it did. */
     char address[TRANSPORT_ADDRESS_BYTES_MAX];
     struct client_link links[]; /* One link per connection to this node. */

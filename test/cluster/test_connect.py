@@ -2,7 +2,11 @@
 """Tests command output for a wrong address, an unformed cluster, and a partition without a leader."""
 
 import json
+import select
+import socket
 import subprocess
+import threading
+import time
 import unittest
 
 import harness
@@ -23,6 +27,15 @@ def run(address, *words, timeout="1h"):
     )
 
 
+def drop_and_then_relay(listener, port):
+    """Close the first connection to @listener. Relay the second to @port, after the client's first probe has timed out."""
+    listener.accept()[0].close()
+    with listener.accept()[0] as client, socket.create_connection(("127.0.0.1", port)) as node:
+        time.sleep(1.5)
+        while data := (source := select.select([client, node], [], [])[0][0]).recv(65536):
+            (node if source is client else client).sendall(data)
+
+
 class Connect(unittest.TestCase):
     def cluster(self, nodes):
         cluster = harness.Cluster(nodes, {"storage.wal.file_bytes": "1MiB"})
@@ -39,6 +52,17 @@ class Connect(unittest.TestCase):
             self.assertEqual(done.returncode, 1)
             self.assertIn(f"'{port}' closed the connection during the handshake", done.stderr)
             self.assertEqual(run(f"{port},{node.client}", "topic", "list").returncode, 0)
+
+    def test_dropped_handshake(self):
+        """connect: one dropped handshake, as on a node that is flooded with connections, does not mean a wrong port"""
+        cluster = self.cluster(1)
+        cluster.start()
+        listener = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        threading.Thread(target=drop_and_then_relay, args=(listener, cluster.nodes[1].client.number), daemon=True).start()
+
+        done = run(f"127.0.0.1:{listener.getsockname()[1]}", "topic", "list")
+
+        self.assertEqual(done.returncode, 0, done.stderr)
 
     def test_mapped_port(self):
         """connect: the HTTP API works although the node cannot reach its own advertised address"""
@@ -75,6 +99,19 @@ class Connect(unittest.TestCase):
         # A login times out after 3 s, so the command cannot succeed if it waits for that.
         harness.wait_for("a quick command", lambda: cluster.type("user", "list", "--timeout=2s").returncode == 0)
         self.assertRegex(cluster.type("why").stdout, r"Node 1 \S+ is not responding")
+
+    def test_slow_login(self):
+        """connect: a command outlasts logins that time out at a busy or frozen node"""
+        cluster = self.enterContext(harness.Cluster(1, with_proxy=False, is_secure=True))
+        cluster.start()
+        cluster.pause(1)
+        resume = threading.Timer(12, cluster.resume, [1])  # Three logins time out meanwhile.
+        resume.start()
+        self.addCleanup(resume.join)
+
+        done = cluster.type("user", "list", f"--timeout={HANG_SECONDS}s")
+
+        self.assertEqual(done.returncode, 0, done.stderr)
 
     def test_unformed_cluster(self):
         """connect: commands name the nodes that an unformed cluster is waiting for"""
