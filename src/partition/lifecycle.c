@@ -9,7 +9,6 @@
 #include "partition/cleanup/internal.h"
 #include "partition/cleanup/progress_file.h"
 #include "partition/cleanup/trash.h"
-#include "partition/log/runs.h"
 #include "partition/recovery/load.h"
 #include "partition/recovery/recovery.h"
 #include "partition/shard/segment_memory.h"
@@ -22,7 +21,6 @@ static void shard_free(struct shard *shard)
     io_timer_stop(shard->loop, &shard->progress_file.timer);
     io_timer_stop(shard->loop, &shard->step_timer);
     io_timer_stop(shard->loop, &shard->commit_timer);
-    io_timer_stop(shard->loop, &shard->runs.timer);
     io_timer_stop(shard->loop, &shard->inline_logs.timer);
     shard_scrub_stop(shard);
     io_timer_stop(shard->loop, &shard->idle_timer);
@@ -75,7 +73,6 @@ enum pyr_err shard_wal_open(struct io_loop *loop,
                                   .depth = given->wal_depth,
                                   .flush_ns = given->flush_ns,
                                   .flush_bytes_target = wal_flush_bytes(loop, given->dir),
-                                  .large_flush_bytes = RUN_WRITE_FACTOR * given->bypass_bytes,
                                   .without_direct = given->without_direct,
                                   .verify = recovery_verify};
     memcpy(options.storage_id, given->dir->storage_id, sizeof options.storage_id);
@@ -198,7 +195,6 @@ void shard_step(struct shard *shard)
     if (wal_state(shard->wal, &reason) == WAL_STATE_FAILED) {
         shard_fail(shard, &reason);
     }
-    runs_step(shard);
     file_cache_shrink_if_needed(&shard->files);
     cache_follow_budget(&shard->cache);
     shard_flush_step(shard);
@@ -237,9 +233,6 @@ static bool shard_is_saved(const struct shard *shard)
     if (shard->failure.code != PYR_OK || shard->is_disk_full ||
         flush_check_shortage(shard, NULL) != PYR_OK) {
         return true;
-    }
-    if (shard->runs.count > 0 && !shard->runs.is_wal_full) {
-        return false;
     }
     bool can_start_checkpoint = shard->checkpoint.is_requested && shard->checkpoint.retry_ns == 0;
     return shard->pending_count == 0 && shard->checkpoint.state == SHARD_CHECKPOINT_IDLE &&

@@ -60,25 +60,6 @@
  * free space. With less, the segment would be full before the checkpoint completes. */
 #define BYPASS_SEGMENT_BYTES_MIN (4 * MIB)
 
-/* A run is a group of a log's small batches that are held back, so that they can be written
- * directly to the segment together (log/runs.h). These thresholds are divisors of `bypass_bytes`,
- * the size from which a single batch is written that way. A batch of at least bypass_bytes /
- * RUN_OPEN_SHARE can start a run. A run larger than bypass_bytes / RUN_BYPASS_SHARE bypasses the
- * WAL. That is less than a single batch needs, because the runs of several logs share their
- * fsyncs. */
-#define RUN_OPEN_SHARE   16
-#define RUN_BYPASS_SHARE 4
-
-/* Small batches are held back to bypass the WAL in groups (log/runs.h) only while a large WAL write
- * is in progress: one of at least this many times `bypass_bytes`. Bypassing the WAL costs about
- * three extra fsyncs, and flash cards, cloud volumes and SSDs can all write roughly 256 KiB in that
- * time. For less data, it is faster to write it twice, to the WAL and to the segment. */
-#define RUN_WRITE_FACTOR 4
-
-/* Small batches can be held back from the WAL, so that later ones can join them (log/runs.h). This
- * is the longest time that they keep waiting after the disk has become idle. */
-#define RUN_WAIT_NS_MAX UINT64_C(20000000)
-
 /* Minimum and maximum size of the buffers (chunks) of the write cache. A log's first chunk is one
  * disk block, which is all that a log without a directory may fill. Later chunks double in size up
  * to half a huge page, which is an efficient write size. Only batches above that size get larger

@@ -125,7 +125,7 @@ static enum pyr_err extent_begin(struct wal *wal, uint64_t entry_bytes, struct p
     flush->state = WAL_FLUSH_STATE_OPEN;
     flush->needs_durable = false;
     flush->written = 0;
-    flush->header.flags = WAL_FLUSH_OPEN;
+    flush->header.flags |= WAL_FLUSH_OPEN;
     flush->header.bytes_used = WAL_FLUSH_HEADER_BYTES;
     flush->header.durable_upto = wal->durable_position;
     wal_flush_header_encode(&wal->identity, &flush->header, flush->data);

@@ -11,6 +11,7 @@
  */
 #include "base/assert.h"
 #include "base/mutant.h"
+#include "base/time_units.h"
 #include "wal/internal.h"
 
 /* -- Staging buffers -- */
@@ -49,6 +50,14 @@ void wal_bypass_cancel(struct wal *wal)
     if (wal->staging && wal->staging->bypass_running == 0) {
         release_staging(wal, wal->staging);
     }
+}
+
+uint64_t wal_bypass_group_bytes(const struct wal *wal)
+{
+    uint64_t unit = wal->options.flush_bytes_target;
+    uint64_t bytes = disk_scheduler_bytes_per_s(wal->options.scheduler) * WAL_GROUP_MS / MS_PER_S;
+
+    return MIN(MAX(bytes, WAL_GROUP_SHARE_MIN * unit), WAL_GROUP_SHARE_MAX * unit);
 }
 
 /* -- Writing and syncing -- */

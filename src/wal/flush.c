@@ -227,6 +227,7 @@ static void flush_place(struct wal *wal, struct wal_flush *flush)
     flush->is_due = false;
     flush->deadline_ns = wal->proof_due_ns;
     flush->header = (struct wal_flush_header){
+        .flags = WAL_FLUSH_LARGE_BYPASS,
         .position = wal->link.position,
         .sequence = wal->link.sequence + 1,
         .run = wal->run,
@@ -314,7 +315,7 @@ static enum pyr_err mark_early_roll(struct wal *wal, struct pyr_error *reterr)
         return wal_report_no_buffer(wal, reterr);
     }
     flush_place(wal, flush);
-    flush->header.flags = WAL_FLUSH_EMPTY | WAL_FLUSH_ROLL;
+    flush->header.flags |= WAL_FLUSH_EMPTY | WAL_FLUSH_ROLL;
     flush->needs_durable = true;
     wal->gathering = flush;
     wal->counters.flushes_empty++;
@@ -406,7 +407,7 @@ static bool gathering_has_space(const struct wal *wal,
                                                 flush->state_bytes + bytes > WAL_STATE_BYTES_MAX);
     if (block_bytes > 0 && flush->bypass_count > 0) {
         is_full = flush->bypass_count == WAL_BYPASS_WRITES_MAX ||
-                  flush->bypass_bytes + block_bytes > wal_cost_group_bytes(wal);
+                  flush->bypass_bytes + block_bytes > wal_bypass_group_bytes(wal);
     }
     return flush->used + bytes <= MIN(left, flush->capacity) && !is_full;
 }
@@ -543,7 +544,7 @@ bool wal_flush_empty(struct wal *wal, uint16_t flags)
     }
     ASSERT(flush);
     wal->gathering = flush;
-    flush->header.flags = (uint16_t)(WAL_FLUSH_EMPTY | flags);
+    flush->header.flags |= (uint16_t)(WAL_FLUSH_EMPTY | flags);
     flush->needs_durable = true;
     wal->counters.flushes_empty++;
     wal_flush_close(wal);
@@ -562,6 +563,21 @@ void wal_flush_fail(struct wal *wal, const struct wal_file *file, const char *wh
     (void)err_set_errno(&reason, error, "%s '%s'", what, path);
     reason.code = PYR_ERR_IO;
     wal_fail(wal, &reason);
+}
+
+/* Report to the disk scheduler how long @flush took, which has just completed. The time runs from
+ * its first write, or from the end of the previous flush if that is later. */
+static void measure_device(struct wal *wal, const struct wal_flush *flush)
+{
+    uint64_t bytes = (uint64_t)flush->used + flush->bypass_bytes;
+
+    if (!wal->options.scheduler || !flush->needs_durable || bytes < WAL_MEASURED_BYTES_MIN) {
+        return;
+    }
+    uint64_t now_ns = io_now_mono_ns(wal->io);
+    uint64_t start_ns = MAX(flush->first_write_ns, wal->measured_ns);
+    disk_scheduler_on_write(wal->options.scheduler, bytes, now_ns - start_ns);
+    wal->measured_ns = now_ns;
 }
 
 /* Remove @flush, the oldest WAL write, from the pending list, and advance the written position to
@@ -590,7 +606,7 @@ static void flush_retire(struct wal *wal, struct wal_flush *flush)
     } else {
         wal->durable_wanted = MAX(end, wal->durable_wanted);
     }
-    wal_cost_record(wal, flush);
+    measure_device(wal, flush);
     wal_bypass_release(wal, flush);
     wal_buffer_release(wal, flush);
 }

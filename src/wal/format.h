@@ -87,6 +87,8 @@ enum wal_flush_flag {
     WAL_FLUSH_OPEN = 1 << 2,
     WAL_FLUSH_CUT = 1 << 3,  /* Written by the offline repair of version 0.3.0 and earlier. */
     WAL_FLUSH_ROLL = 1 << 4, /* The next flush starts a new file; see WAL_ROLL_MARK_BYTES. */
+    /* Only large batches have bypassed the WAL. All versions after 0.4.0 set this flag. */
+    WAL_FLUSH_LARGE_BYPASS = 1 << 5,
 };
 
 enum wal_entry_flag {

@@ -112,19 +112,6 @@ struct wal_growth {
     struct io_timer slot_timer;
 };
 
-/* The average duration and size of the recent large flushes of one kind (cost.c). */
-struct wal_cost {
-    uint64_t ns;
-    uint64_t bytes;
-};
-
-struct wal_costs {
-    struct wal_cost copied;   /* Flushes that mostly hold batches. */
-    struct wal_cost bypassed; /* Flushes that mostly refer to blocks in segments. */
-    uint64_t end_ns;          /* When the last flush completed. */
-    uint64_t latency_ns;      /* The duration of the fastest durable flush. */
-};
-
 enum wal_checkpoint_state {
     WAL_CHECKPOINT_NONE,
     WAL_CHECKPOINT_WRITING, /* A job is writing the checkpoint file. */
@@ -217,7 +204,7 @@ struct wal {
      * repeats them for redundancy. */
     uint32_t repeat_count;
     struct wal_summary *summary;
-    struct wal_costs costs;
+    uint64_t measured_ns; /* When the last flush that measured the device completed. */
 
     /* Positions. */
     uint64_t written_position;
@@ -342,13 +329,8 @@ void wal_bypass_sync(struct wal *wal, struct wal_flush *flush);
 /** Close the files that the blocks of @flush were written to. */
 void wal_bypass_release(struct wal *wal, struct wal_flush *flush);
 
-/* -- cost.c -- */
-
-/** Record how long @flush has taken, which has just completed. */
-void wal_cost_record(struct wal *wal, const struct wal_flush *flush);
-
 /** Return the size of the blocks that one flush may refer to. */
-uint64_t wal_cost_group_bytes(const struct wal *wal);
+uint64_t wal_bypass_group_bytes(const struct wal *wal);
 
 /* -- sync.c -- */
 

@@ -735,6 +735,7 @@ static void flush_accept(struct wal_replay *replay)
     replay->report.position = replay->link.position;
     replay->report.run = header->run;
     replay->report.was_clean = (header->flags & WAL_FLUSH_CLEAN) != 0;
+    replay->report.may_bypass_small_batches = (header->flags & WAL_FLUSH_LARGE_BYPASS) == 0;
 }
 
 enum pyr_err wal_replay_flush(struct wal_replay *replay,

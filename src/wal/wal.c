@@ -420,11 +420,6 @@ bool wal_can_bypass(const struct wal *wal, uint64_t bytes)
     return wal->files.is_direct && bytes + WAL_SEGMENT_REF_BYTES <= wal->options.entry_bytes_max;
 }
 
-size_t wal_bypass_bytes_max(const struct wal *wal)
-{
-    return MIN(wal->options.flush_bytes_target, wal->options.entry_bytes_max / 2);
-}
-
 const char *wal_describe(const struct wal *wal)
 {
     return wal->files.is_direct ? "direct, aligned, durable writes"

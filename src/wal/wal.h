@@ -222,7 +222,7 @@ typedef bool (*wal_verify_fn)(void *ctx, const struct wal_replay_entry *entry);
 struct histogram;
 
 struct wal_options {
-    struct disk_scheduler *scheduler; /* Paces the zero-filling of new files. May be NULL. */
+    struct disk_scheduler *scheduler; /* Knows the device's speed. May be NULL. */
     const char *dir;                  /* <data>/wal/<generation>.<shard>; the parent must exist. */
     uint8_t storage_id[WAL_STORAGE_ID_BYTES]; /* ID of the data directory; seeds every checksum. */
     uint32_t shard;
@@ -238,8 +238,6 @@ struct wal_options {
     uint32_t depth;              /* Maximum WAL writes in flight; 0: the default. */
     uint32_t gather_count;       /* Number of WAL write buffers; 0: the default. */
     uint32_t flush_bytes_target; /* Submit a WAL write at this size; 0: the default. */
-    /* WAL writes of this size measure the device's bandwidth (cost.c); 0: none do. */
-    uint64_t large_flush_bytes;
     /* Largest payload; 0: the largest that fits in a WAL file, up to BATCH_BYTES_MAX. */
     uint32_t entry_bytes_max;
     /* After this idle time, write an empty WAL block to record that all earlier writes are durable;
@@ -271,6 +269,9 @@ struct wal_replay_report {
     uint64_t position;        /* WAL position of the next write. */
     uint64_t run;   /* The run number (count of WAL starts) in the last valid WAL write. */
     bool was_clean; /* The last WAL write records a clean shutdown. */
+    /* The last WAL write is from version 0.4.0, in which batches of any size could bypass the
+     * WAL. */
+    bool may_bypass_small_batches;
     enum wal_cut cut;
     /* Why replay discarded the WAL's tail, with file and position; empty if it did not. */
     char truncate_reason[160];
@@ -443,17 +444,6 @@ uint64_t wal_entry_bytes_max(const struct wal *wal);
 
 /** Return whether an indirect entry may refer to @bytes of batches. */
 bool wal_can_bypass(const struct wal *wal, uint64_t bytes);
-
-/** Return the size of the batches whose blocks fit an ordinary write buffer. */
-size_t wal_bypass_bytes_max(const struct wal *wal);
-
-/** Return the position at which the writes in progress end, or 0 if they are small. *@ret_bytes
- * receives their size. */
-uint64_t wal_large_writes_end(const struct wal *wal, uint64_t *ret_bytes);
-
-/** Return whether the device, as measured so far, takes runs of small batches faster if they bypass
- * the WAL than if they are written twice. */
-bool wal_is_bypass_cheaper(const struct wal *wal);
 
 /** Return a description of the write mode, for logs. The caller must not free it. */
 const char *wal_describe(const struct wal *wal);

@@ -45,10 +45,8 @@
 #define WAL_GROUP_SHARE_MIN 2
 #define WAL_GROUP_SHARE_MAX 16
 
-/* The cost of large flushes is averaged over about this many. After about WAL_COST_RETRY_FLUSHES
- * that did not bypass the WAL, the cost of those that did counts a third as much (cost.c). */
-#define WAL_COST_FLUSHES       8
-#define WAL_COST_RETRY_FLUSHES 1024
+/* Smaller flushes show the device's latency rather than its speed. */
+#define WAL_MEASURED_BYTES_MIN (256 * KIB)
 
 /* An indirect entry is written together with its blocks only if it holds this much of the first
  * batch. That includes the batch's checksum, so the blocks of a truncated batch cannot pass for

@@ -17,10 +17,6 @@ test('bypass', executable('test_bypass',
   'test_bypass.c',
   dependencies: [shard_case_dep, inspect_dep]), kwargs: fault_test)
 
-test('runs', executable('test_runs',
-  'test_runs.c',
-  dependencies: shard_case_dep), kwargs: fault_test)
-
 test('replica', executable('test_replica',
   'test_replica.c',
   dependencies: shard_case_dep), kwargs: fault_test)

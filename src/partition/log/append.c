@@ -7,8 +7,7 @@
  *   shard_kick          submits the WAL write
  *
  * The WAL entry is added before the cache is updated, so a rejected append changes nothing. The
- * entry's checksum covers only the batch header, which contains the checksum of the rest. While the
- * disk is busy, a batch can get its entry later, together with the next ones (runs.h).
+ * entry's checksum covers only the batch header, which contains the checksum of the rest.
  *
  * Keep this in step with partition/recovery/recovery.c, which must rebuild the same state.
  */
@@ -62,9 +61,7 @@ enum pyr_err partition_reserve(struct partition *partition,
 
     TRY(uncommitted_check(partition, bytes, 1, reterr));
 
-    /* Do not record the time while the log has batches that wait to be written together (runs.h),
-     * because the clock record would split that group. A later append records it. */
-    bool needs_clock = clock_is_due(partition) && partition->run.bytes == 0;
+    bool needs_clock = clock_is_due(partition);
     if (needs_clock && partition->is_replicated) {
         struct bytes_mut space;
         /* Write the clock record only once the batch fits behind it. Otherwise each retry of a
@@ -117,10 +114,10 @@ struct wal_need append_durability(const struct partition *partition,
     return (struct wal_need){WAL_NEED_WRITTEN_BY, from_ns + options->interval_ns};
 }
 
-struct wal_entry append_entry(const struct partition *partition,
-                              struct bytes batches,
-                              const struct batch_header *first,
-                              int64_t offset_end)
+static struct wal_entry append_entry(const struct partition *partition,
+                                     struct bytes batches,
+                                     const struct batch_header *first,
+                                     int64_t offset_end)
 {
     struct wal_entry entry = {.kind = WAL_ENTRY_APPEND,
                               .offset = first->base_offset,
@@ -170,10 +167,6 @@ enum pyr_err append_to_wal(struct partition *partition,
                            uint64_t since_ns,
                            struct pyr_error *reterr)
 {
-    if (partition->run.bytes > 0) { /* PAR-14 */
-        TRY(open_run_close(partition, reterr));
-        TRY(pending_check(partition->shard, reterr));
-    }
     bool takes_turns = batches.count > LARGE_BATCH_BYTES && partition->is_replicated;
     enum pyr_err err = takes_turns ? backpressure_check_wal(partition, reterr) : PYR_OK;
     if (err == PYR_OK) {
@@ -217,9 +210,7 @@ enum pyr_err partition_append(struct partition *partition,
     header.base_offset = offset;
     header.epoch = partition->epoch;
     const struct bytes stored = {batch.data, bytes};
-    if (!open_run_add(partition, &header)) {
-        TRY(append_to_wal(partition, stored, &header, offset_end, since_ns, reterr));
-    }
+    TRY(append_to_wal(partition, stored, &header, offset_end, since_ns, reterr));
     partition_commit_appended(partition, stored, &header);
     *ret_offset = offset;
     return PYR_OK;
@@ -228,12 +219,10 @@ enum pyr_err partition_append(struct partition *partition,
 void shard_kick(struct shard *shard)
 {
     wal_kick(shard->wal);
-    runs_on_kick(shard);
 }
 
 void shard_sync_start(struct shard *shard)
 {
-    runs_hurry(shard);
     (void)wal_sync(shard->wal);
     wal_kick(shard->wal);
 }

@@ -22,9 +22,7 @@ bool bypass_is_eligible(const struct partition *partition, size_t bytes)
 
 int64_t bypass_position(const struct partition *partition)
 {
-    size_t bytes = partition->cached.bytes_unwritten - partition->run.bytes;
-
-    return segment_log_end(partition->segments).bytes + (int64_t)bytes;
+    return segment_log_end(partition->segments).bytes + (int64_t)partition->cached.bytes_unwritten;
 }
 
 /* Return whether crash recovery would start in the active segment, according to the last durable
@@ -46,7 +44,7 @@ static bool has_recovery_point(struct partition *partition, size_t bytes)
     return false;
 }
 
-/* Return the last @count bytes of the cached batches that already have a WAL entry. Those bytes
+/* Return the last @count bytes of the cached batches. Those bytes
  * must be in one cache chunk, and not yet flushed to the segment. */
 static struct bytes cached_tail(const struct partition *partition, size_t count)
 {
@@ -54,14 +52,9 @@ static struct bytes cached_tail(const struct partition *partition, size_t count)
     if (count == 0) {
         return (struct bytes){0};
     }
-    size_t later_bytes = partition->run.bytes;
-    while (later_bytes >= chunk->bytes_used) {
-        later_bytes -= chunk->bytes_used;
-        chunk = chunk->prev;
-    }
-    size_t end = chunk->bytes_used - later_bytes;
-    ASSERT(end - chunk->bytes_written >= count);
-    return (struct bytes){chunk->data + end - count, count};
+    chunk = chunk->bytes_used > 0 ? chunk : chunk->prev;
+    ASSERT(chunk->bytes_used - chunk->bytes_written >= count);
+    return (struct bytes){chunk->data + chunk->bytes_used - count, count};
 }
 
 enum pyr_err bypass_append(struct partition *partition,

@@ -25,7 +25,6 @@ enum pyr_err append_state_entry(struct partition *partition,
 {
     ASSERT(wal_kind_is_state(entry->kind));
 
-    TRY(open_run_close(partition, reterr)); /* PAR-14 */
     TRY(pending_check(partition->shard, reterr));
     TRY(partition_wal_append(partition, entry, (struct wal_need){WAL_NEED_DURABLE_NOW, 0}, reterr));
     pending_push(partition, offset_end);

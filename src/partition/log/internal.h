@@ -7,7 +7,6 @@
 #pragma once
 
 #include "partition/log/partition.h"
-#include "partition/log/runs.h"
 #include "partition/shard/internal.h"
 #include "replication/message.h"
 
@@ -41,13 +40,6 @@ MUST_CHECK enum pyr_err promise_write_initial(struct partition *partition,
 struct wal_need append_durability(const struct partition *partition,
                                   int32_t epoch,
                                   uint64_t since_ns);
-
-/** Build the WAL entry for appending @batches. @first is the header of the first batch, and
- * @offset_end is the log end after the last one. */
-struct wal_entry append_entry(const struct partition *partition,
-                              struct bytes batches,
-                              const struct batch_header *first,
-                              int64_t offset_end);
 
 /** Add one WAL entry for @batches. @first is the header of the first batch, @offset_end is the log
  * end after the last one, and @since_ns is when they arrived (0 means now). Several batches can

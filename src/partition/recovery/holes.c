@@ -32,10 +32,8 @@ bool holes_is_only_copy(const struct partition *partition)
 static bool may_have_bypassed(const struct partition *partition, const struct batch_header *header)
 {
     uint64_t bypass_bytes = partition->shard->options.bypass_bytes;
-    bool may_be_in_run = partition->holes.may_precede_run && !batch_is_control(header) &&
-                         holes_is_only_copy(partition) && !MUTANT(run_taken_for_flushed);
 
-    return bypass_bytes > 0 && (header->bytes >= bypass_bytes || may_be_in_run);
+    return bypass_bytes > 0 && header->bytes >= bypass_bytes;
 }
 
 /* Read the batch with @header at @position of the segment @file, and append it to @partition if it
@@ -191,13 +189,6 @@ static enum pyr_err adopt_flushed(struct partition *partition,
     }
     partition->holes.matched_end = 0;
     partition->holes.flushed_end = 0;
-    /* The next batch in the segment may be one of a group that was written there directly,
-     * bypassing the WAL. Such a write covers only whole disk blocks. So the header of the group's
-     * first batch is on disk only if that batch starts at a block boundary, or directly follows
-     * another such write. */
-    if (bypass_position(partition) % BLOCK_BYTES == 0) {
-        partition->holes.may_precede_run = true;
-    }
     dir_path(partition->shard->dir, partition->name, dir);
     TRY(io_dir_list(io, dir, &entries, reterr));
     enum pyr_err err = PYR_OK;
@@ -451,10 +442,11 @@ enum pyr_err holes_check_wal_end(struct shard *shard,
         }
         bool was_patched = holes->is_patched;
         TRY(adopt_all_flushed(at, reterr));
-        if (holes->flushed_end > 0) {
+        bool was_flushed = holes->flushed_end > 0 && !found->may_bypass_small_batches;
+        if (was_flushed) {
             is_end_lost = true;
         }
-        holes->is_patch_harmless = !was_patched && holes->flushed_end == 0;
+        holes->is_patch_harmless = !was_patched && !was_flushed;
     }
     if (is_end_lost) {
         struct wal_usage usage;

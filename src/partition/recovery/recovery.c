@@ -139,8 +139,6 @@ enum pyr_err recovery_load_uncommitted(struct partition *partition,
                            partition->name);
         }
         recover_batch(partition, (struct bytes){batches.data, header.bytes}, space.data);
-        /* The batch may have been written directly to its segment instead of to the WAL. */
-        partition->holes.may_precede_run = true;
         batches = bytes_after(batches, header.bytes);
     }
     return PYR_OK;
@@ -362,7 +360,6 @@ static enum pyr_err recover_indirect(struct partition *partition,
         io_free(partition->shard->io, read.memory);
         return err;
     }
-    partition->holes.may_precede_run = true;
     bool is_in_place = ref->segment_base == segment_log_end(partition->segments).segment &&
                        read.position == bypass_position(partition);
     if (err == PYR_OK && segment_bypass_reserve(partition->segments) != PYR_OK) {
@@ -453,7 +450,6 @@ static enum pyr_err apply_entry(struct partition *partition,
     case REPLAY_KEEP:
         break;
     case REPLAY_APPEND:
-        partition->holes.may_precede_run = false;
         return recovery_append(partition, entry->parts[0], reterr);
     case REPLAY_READ_SEGMENT:
         return recover_indirect(partition, entry, report, reterr);

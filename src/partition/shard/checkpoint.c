@@ -112,9 +112,7 @@ uint32_t checkpoint_backlog(const struct shard *shard, uint64_t now_ns)
 
 void checkpoint_cover(struct partition *partition)
 {
-    bool has_open_run = partition->run.bytes > 0 && !MUTANT(run_checkpointed); /* PAR-14 */
-
-    partition->checkpoint.target = has_open_run ? partition->run.offset : partition->offset_end;
+    partition->checkpoint.target = partition->offset_end;
     partition->checkpoint.entry_number = partition->entry_number;
 }
 

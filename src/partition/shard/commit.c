@@ -201,11 +201,6 @@ void commit_write_entry(struct partition *partition)
     if (list_is_linked(&partition->commit_link)) {
         list_remove(&partition->commit_link);
     }
-    if (partition->run.bytes > 0) {
-        /* PAR-14: the log has batches that wait for their WAL entry, and that entry will record the
-         * commit offset. */
-        return;
-    }
     if (partition->replica) {
         partition->hooks->collect_peer_acks(partition->replica);
     }

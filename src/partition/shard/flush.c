@@ -225,9 +225,8 @@ static int64_t write_end(const struct partition *partition)
     /* If the newest batches were written directly to the segment (bypassing the WAL), leave them
      * for the next flush. Their last disk block is only partly filled, and the next direct write
      * can then complete that block. */
-    size_t logged_bytes = partition->cached.bytes_unwritten - partition->run.bytes;
     if (partition->offset_durable_before > partition->offset_written &&
-        segment_bypass_ends_after(partition->segments, logged_bytes)) {
+        segment_bypass_ends_after(partition->segments, partition->cached.bytes_unwritten)) {
         end = MIN(partition->offset_durable_before, end);
     }
     return MAX(end, partition->offset_written);

@@ -187,39 +187,6 @@ struct shard_checkpoint {
     uint64_t stored_bytes;
 };
 
-/* While a large WAL write keeps the disk busy, new small batches are held back in order to be
- * written together. These are the phases of that cycle; see log/runs.h. */
-enum runs_state {
-    RUNS_IDLE,
-    RUNS_WRITING,
-    RUNS_WAITING,
-    RUNS_CLOSING,
-};
-
-struct shard_runs {
-    enum runs_state state;
-    /* The logs whose newest batches are held back from the WAL in order to be written together,
-     * oldest first. */
-    struct list open;
-    uint32_t count;
-    uint64_t bytes;
-    /* A batch that could have been held back and grouped with later ones was written to the WAL at
-     * once, because the disk was not busy. */
-    bool has_candidate;
-    /* The last attempt to add held-back batches to the WAL failed, because the disk is full. */
-    bool is_wal_full;
-    /* New batches are held back while a large WAL write is in progress. This is the WAL position at
-     * which that write ends. */
-    uint64_t write_end;
-    uint64_t write_ns;      /* When the large WAL write that holds back new batches started. */
-    uint64_t written_bytes; /* Size of the large WAL write that holds back new batches. */
-    /* When to stop waiting for more batches and write the ones that are held back. The wait ends
-     * earlier if their size (`bytes`) reaches `expected_bytes`. */
-    uint64_t deadline_ns;
-    uint64_t expected_bytes;
-    struct io_timer timer;
-};
-
 struct shard_inline_logs {
     uint32_t count;
     struct list creations; /* Logs that wait for a job to create their directory. */
@@ -352,9 +319,6 @@ struct shard {
     /* Owner: shard/inline_log.c. Tracks the logs that are so small that they have no directory
      * yet. */
     struct shard_inline_logs inline_logs;
-    /* Owner: log/runs.c. Tracks the batches that are held back from the WAL in order to be written
-     * together. */
-    struct shard_runs runs;
     /* Owner: shard/jobs.c. Until this time, background jobs run without I/O throttling. */
     uint64_t hurry_until_ns;
     /* Owner: shard/throttle.c. Limits the rate of sends to followers that are catching up. */
@@ -578,8 +542,7 @@ size_t checkpoint_entry_write(const struct partition *partition,
                               uint8_t *data);
 
 /** Make the checkpoint cover all WAL entries that @partition has now: record its log end offset and
- * its last WAL entry as the target. Batches that are still held back from the WAL (log/runs.h) are
- * not covered. */
+ * its last WAL entry as the target. */
 void checkpoint_cover(struct partition *partition);
 
 /** Call after @partition has switched to segments that were copied from other replicas. The offsets

@@ -284,15 +284,6 @@ struct partition_compaction {
     bool is_unfinished;
 };
 
-/* A run: the newest batches of a log, which are held in the cache so that they can later be written
- * to disk together. They are not in the WAL yet. See log/runs.h. */
-struct open_run {
-    /* Link in the shard's list of logs whose newest batches are held back from the WAL. */
-    struct list_node link;
-    int64_t offset; /* First offset of the batches that are held back from the WAL. */
-    size_t bytes;   /* Size of the batches that are held back from the WAL; 0 if there are none. */
-};
-
 /* Recovery state of one log if the WAL has holes: corrupt ranges that replay must skip. See
  * recovery/holes.h. */
 struct partition_holes {
@@ -308,9 +299,6 @@ struct partition_holes {
     int64_t flushed_end;
     /* Up to this offset, the replayed log is known to match the batches in its segment files. */
     int64_t matched_end;
-    /* True if the log's next batches may have been written directly to the segment as a group
-     * (log/runs.h). Finding them in the segment then does not prove that they were ever durable. */
-    bool may_precede_run;
     /* Some of the log's WAL entries are lost, and replay has not yet found a later entry that
      * records the log end offset. */
     bool has_gap;
@@ -436,10 +424,6 @@ struct partition {
      * batches, or 0 once that entry is durable (PAR-13). */
     uint64_t bypass_pending;
     struct partition_sync last_sync;
-
-    /* Owner: log/runs.c. The newest batches, if they are being held back from the WAL in order to
-     * be written together. */
-    struct open_run run;
 
     /* Owner: shard/inline_log.c. Only that file assigns the next fields. They are for a log that is
      * so small that it has no directory yet. */

@@ -38,7 +38,6 @@ enum pyr_err partition_wal_append(struct partition *partition,
 {
     struct shard *shard = partition->shard;
     uint64_t position = 0;
-    ASSERT(partition->run.bytes == 0 || entry->offset == partition->run.offset); /* PAR-14 */
 
     partition_describe_entry(partition, entry);
     entry->number = partition->entry_number + 1; /* PAR-5 */
