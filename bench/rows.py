@@ -20,8 +20,8 @@ A row is a group of related entries; an entry is one result, with these fields:
     is_warmed_up     warm the nodes up until all WAL files exist, and reuse them for all runs
     seconds       the measurement time, overriding the command line
     experiment    for rows K1 to K13: a method of Experiments in peers/kafka.py, and its arguments
-    on_disk       for rows D1 to D4: the modeled disk, a method of Node in peers/disks.py, and its arguments
-    side, age     for rows D1 to D4: the server, and whether it is new or used
+    on_disk       for rows on modeled disks: a Cell and a method of Nodes in peers/disks.py, and its arguments
+    side, age     for those rows: the server, and whether it is new or used
     apart_ms      the round-trip time that a relay adds between the experiment's nodes
     writes        (count, case of bench_device): the target allows Kafka's latency plus that many bare durable writes
     aim           the target; empty for informational results
@@ -31,10 +31,13 @@ comparison and a number. Without a name, it applies to the ratio if there is one
 microseconds.
 """
 
+import itertools
+
 from cluster import forward
 from cluster.links import LATENCY_LOADS
 from cluster.nodes import READ_RECORDS
 from common.programs import FORWARD, LINKS, LOAD, SQL, TAIL, TCP
+from peers.disks import Cell
 from tables.sql import QUERIES
 
 
@@ -541,12 +544,14 @@ ROWS += [
 def on_disk(row, case, experiment, aims, sides=None):
     """Return the entries of @experiment for each server, new and used. @aims has Pyralog's target for each figure, and @sides the
     sync policy of each server."""
+    cell = experiment[0]
+    place = f"{cell.model}, {'one node' if cell.nodes == 1 else 'three nodes'}, {cell.partitions} partitions, {cell.cores} cores"
     return [
         entry(
             row,
-            f"{experiment[0]}, {case}, {figure}: {side}, {age}",
+            f"{place if row.startswith('C') else cell.model}, {case}, {figure}: {side}, {age}",
             "peer_kafka",
-            "" if "Kafka" in side else aim,
+            aim if side in OUR_SIDES else "",
             on_disk=experiment,
             side=side,
             age=age,
@@ -559,19 +564,33 @@ def on_disk(row, case, experiment, aims, sides=None):
     ]
 
 
-UNSYNCED_SIDES = {"io_uring": "always", "POSIX backend": "always", "Kafka": "never"}
+OUR_SIDES = {"io_uring": "always", "POSIX backend": "always"}
+UNSYNCED_SIDES = OUR_SIDES | {"Kafka": "never"}
 ALL_SIDES = UNSYNCED_SIDES | {SYNCED: "always"}
+GRID_SIDES = UNSYNCED_SIDES | {"0.3.0": "always", "0.4.0": "always"}
 PER_BYTE, PER_DAY = "bytes written per byte", "written per day"
-ROWS += on_disk("D1", "librdkafka in bulk", ("volume", "bulk"), {"rate": "ratio>=0.85", PER_BYTE: "value<=1.15"})
+
+
+def on_grid(row, case, model, load, aims, partition_counts=(16, 100), core_counts=(2, 16)):
+    """Return the entries of @load for each cell of the grid. A node with two cores has one shard."""
+    cells = [Cell(model, *cell) for cell in itertools.product((1, 3), partition_counts, core_counts)]
+    return [one for cell in cells for one in on_disk(row, case, (cell, *load), aims, GRID_SIDES)]
+
+
+ROWS += on_grid("C1", "Java producers", "volume", ("overload", "random"), {"rate": "ratio>=0.45", PER_BYTE: "value<=2.1"})
+ROWS += on_grid("C1", "one Java producer", "volume", ("overload", "random", 1), {"rate": "", PER_BYTE: ""})
 for disk in ("volume", "card"):
-    for kind, name in (("random", "random"), ("json", "JSON")):
-        ROWS += on_disk("D2", f"Java producer, {name} records", (disk, "overload", kind), {"rate": "ratio>=0.65", PER_BYTE: "value<=1.4"})
-ROWS += on_disk("D3", "10 records/s of 200 B", ("card", "trickle", False), {PER_DAY: "value<=4.5"})
+    ROWS += on_grid("C2", "Java producers, JSON", disk, ("overload", "json"), {"rate": "ratio>=0.65", PER_BYTE: "value<=1.4"})
+for disk in ("volume", "small volume"):
+    ROWS += on_grid("C4", "librdkafka in bulk", disk, ("bulk",), {"rate": "ratio>=0.75", PER_BYTE: "value<=1.15"})
+ROWS += on_grid("C5", "0.3 of its rate with retention", "volume", ("offered",), {"p99": "value<=100000"})
+ROWS += on_grid("C6", "5 MB/s", "volume", ("light",), {"device requests": "", PER_BYTE: ""}, (100,), (2, 16, 64))
+ROWS += on_disk("D3", "10 records/s of 200 B", (Cell("card"), "trickle", False), {PER_DAY: "value<=4.5"})
 ROWS += on_disk(
-    "D3", "the same with a sync interval", ("card", "trickle", True), {PER_DAY: "value<=0.6"}, dict.fromkeys(UNSYNCED_SIDES, "every 10 s")
+    "D3", "the same with a sync interval", (Cell("card"), "trickle", True), {PER_DAY: "value<=0.6"}, dict.fromkeys(UNSYNCED_SIDES, "every 10 s")
 )
-ROWS += on_disk("D3", "ten idle consumers", ("card", "idle"), {PER_DAY: "value<=0.1"}, UNSYNCED_SIDES)
-ROWS += on_disk("D4", "a fifth of its rate with retention", ("card", "paced"), {"p99": "ratio<=5"})
+ROWS += on_disk("D3", "ten idle consumers", (Cell("card"), "idle"), {PER_DAY: "value<=0.1"}, UNSYNCED_SIDES)
+ROWS += on_disk("D4", "a fifth of its rate with retention", (Cell("card"), "paced"), {"p99": "ratio<=5"})
 ROWS += [entry("D5", "three idle nodes with 100 partitions", LINKS, "value<=1", program_case="idle", figure="traffic")]
 for apart in ("2", "30"):
     ROWS += [

@@ -7,14 +7,18 @@
  *
  *   BOOTSTRAP TOPIC LEAD_IN SECONDS produce RATE BYTES random|json    Produce keyed records. A latency counts from the time at which
  *                                                                     the record was due, and only after the lead-in.
+ *   BOOTSTRAP TOPIC LEAD_IN SECONDS pipe RATE BYTES random|json N     The same with N producers and a consumer. A latency ends when
+ *                                                                     the consumer has the record.
  *   BOOTSTRAP TOPIC LEAD_IN SECONDS idle CONSUMERS                    Poll with one group for each consumer, which commits every 5 s.
  */
 import java.time.Duration;
 import java.util.*;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.locks.LockSupport;
+import java.util.stream.*;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.*;
+import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.*;
 
 public class DiskLoad {
@@ -23,7 +27,9 @@ public class DiskLoad {
 
     final String bootstrap, topic;
     final long leadInSeconds, seconds;
+    final LongStream.Builder latencies = LongStream.builder(); // In microseconds. Only one thread adds to them.
     volatile boolean isCounting, isStopping;
+    volatile long recordCount = Long.MAX_VALUE; // Known once all records are sent.
 
     DiskLoad(String[] words) {
         bootstrap = words[0];
@@ -71,34 +77,72 @@ public class DiskLoad {
         }
     }
 
-    String produce(long rate, int valueBytes, boolean isJson) throws Exception {
+    // Read every record. Its key is the time at which it was due, or is negative during the lead-in.
+    void consume(CountDownLatch isReady) {
+        try (var consumer = new KafkaConsumer<>(Map.<String, Object>of("bootstrap.servers", bootstrap), new LongDeserializer(),
+                                                new ByteBufferDeserializer())) {
+            var partitions = consumer.partitionsFor(topic).stream().map(info -> new TopicPartition(topic, info.partition())).toList();
+            consumer.assign(partitions);
+            partitions.forEach(consumer::position);
+            isReady.countDown();
+            for (long count = 0; count < recordCount;) {
+                for (var record : consumer.poll(Duration.ofMillis(100))) {
+                    addLatency(record.key());
+                    count++;
+                }
+            }
+        }
+    }
+
+    void addLatency(long key) {
+        if (key > 0) {
+            latencies.add((System.nanoTime() - key) / 1000);
+        }
+    }
+
+    List<KafkaProducer<Long, byte[]>> connect(int count) throws Exception {
+        // Synced Kafka on the card needs about the default two minutes to work off a producer's full buffer. All buffers together have
+        // the default size of one.
+        Map<String, Object> settings =
+                Map.of("bootstrap.servers", bootstrap, "delivery.timeout.ms", 600_000, "buffer.memory", (32L << 20) / count);
+        var producers = new ArrayList<KafkaProducer<Long, byte[]>>();
+        while (producers.size() < count) {
+            var producer = new KafkaProducer<>(settings, new LongSerializer(), new ByteArraySerializer());
+            producer.send(new ProducerRecord<>(topic, 0L, new byte[1])).get();
+            producers.add(producer);
+        }
+        return producers;
+    }
+
+    String produce(long rate, int valueBytes, boolean isJson, int producerCount, boolean hasConsumer) throws Exception {
         var random = new Random(1);
         var values = new byte[POOL_BYTES / valueBytes][];
         Arrays.setAll(values, index -> isJson ? jsonValue(random, valueBytes) : randomValue(random, valueBytes));
-        var latencies = java.util.stream.LongStream.builder();
-        var timer = new Thread(this::keepTime);
-        long bytes = 0;
-        // Synced Kafka on the card needs about the default two minutes to work off the producer's full buffer.
-        Map<String, Object> settings = Map.of("bootstrap.servers", bootstrap, "delivery.timeout.ms", 600_000);
-        try (var producer = new KafkaProducer<>(settings, new LongSerializer(), new ByteArraySerializer())) {
-            producer.send(new ProducerRecord<>(topic, 0L, values[0])).get();
-            timer.start();
-            for (long count = 0, startNs = System.nanoTime(); !isStopping; count++) {
-                long dueNs = startNs + count * 1_000_000_000 / rate;
-                while (dueNs > System.nanoTime()) {
-                    LockSupport.parkNanos(dueNs - System.nanoTime());
-                }
-                byte[] value = values[(int) (count % values.length)];
-                boolean isCounted = isCounting;
-                bytes += isCounted ? value.length : 0;
-                producer.send(new ProducerRecord<>(topic, count, value), (result, error) -> {
-                    exitOn(error);
-                    if (isCounted) {
-                        latencies.add((System.nanoTime() - dueNs) / 1000);
-                    }
-                });
+        var producers = connect(producerCount);
+        var isReady = new CountDownLatch(1);
+        Thread timer = new Thread(this::keepTime), consumer = new Thread(hasConsumer ? () -> consume(isReady) : isReady::countDown);
+        consumer.start();
+        isReady.await();
+        timer.start();
+        long bytes = 0, count = 0;
+        for (long startNs = System.nanoTime(); !isStopping; count++) {
+            long dueNs = startNs + count * 1_000_000_000 / rate;
+            while (dueNs > System.nanoTime()) {
+                LockSupport.parkNanos(dueNs - System.nanoTime());
             }
+            byte[] value = values[(int) (count % values.length)];
+            long key = isCounting ? dueNs : -dueNs;
+            bytes += key > 0 ? value.length : 0;
+            producers.get((int) (count % producerCount)).send(new ProducerRecord<>(topic, key, value), (result, error) -> {
+                exitOn(error);
+                if (!hasConsumer) {
+                    addLatency(key);
+                }
+            });
         }
+        recordCount = count;
+        producers.forEach(KafkaProducer::close);
+        consumer.join();
         timer.join();
         long[] sorted = latencies.build().sorted().toArray();
         return String.format(Locale.ROOT, "{\"bytes\":%d,\"p50\":%d,\"p99\":%d,\"worst\":%d}", bytes, sorted[sorted.length / 2],
@@ -142,7 +186,13 @@ public class DiskLoad {
             String[] words = commands.nextLine().split(" ");
             var load = new DiskLoad(words);
             int number = Integer.parseInt(words[5]);
-            System.out.println(words[4].equals("idle") ? load.idle(number) : load.produce(number, Integer.parseInt(words[6]), words[7].equals("json")));
+            if (words[4].equals("idle")) {
+                System.out.println(load.idle(number));
+                continue;
+            }
+            boolean isPipe = words[4].equals("pipe");
+            int producerCount = isPipe ? Integer.parseInt(words[8]) : 1;
+            System.out.println(load.produce(number, Integer.parseInt(words[6]), words[7].equals("json"), producerCount, isPipe));
         }
     }
 }

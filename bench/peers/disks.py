@@ -1,42 +1,68 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The experiments behind rows D1 to D4: one node on a modeled disk (test/harness/modeled_disk.py). bench/run calls measure().
+"""The experiments behind rows C1 to C6, D3 and D4: nodes on modeled disks (test/harness/modeled_disk.py). bench/run calls measure().
 
 Each run of each side starts a new server on a new disk, and measures the load there. For the figures of a used node, it then
 measures the load again with a new topic. Before that, the node has taken more than its disk can write for one or two runs.
 """
 
 import collections
+import concurrent.futures
 import contextlib
+import functools
+import json
 import statistics
-import tempfile
 import time
-from pathlib import Path
 
 import apache_kafka
+import harness
 import modeled_disk
 from cluster import tail
 from common import programs
+from compat.programs import build_commit
 from peers import kafka
 
-MODELS = {"volume": modeled_disk.VOLUME, "card": modeled_disk.CARD}
+MODELS = {
+    "volume": modeled_disk.VOLUME._replace(size_bytes=100 << 30),
+    "small volume": modeled_disk.VOLUME._replace(size_bytes=12 << 30),
+    "card": modeled_disk.CARD,
+}
+RELEASES = {"0.3.0": "a2be14e33", "0.4.0": "cd3c866e"}  # Their commits.
 SIDES = {"io_uring": kafka.OURS, "POSIX backend": kafka.POSIX, "Kafka": kafka.UNSYNCED, "synced Kafka": kafka.SYNCED}
+SIDES |= dict.fromkeys(RELEASES, kafka.OURS)
+# Where an experiment runs: each node has its own disk, and believes that it has that many cores.
+Cell = collections.namedtuple("Cell", "model nodes partitions cores", defaults=(1, 16, 2))
+# Two cores cannot fill three volumes, so their time passes this much more slowly. The figures are converted back.
+CLUSTER_SLOWDOWN = 4
 NEW, USED = "new", "used"
-SECONDS, LEAD_IN_SECONDS, PARTITIONS = 60, 20, 16
+SECONDS, LEAD_IN_SECONDS = 60, 20
+PRODUCERS = 4  # With so many, their requests in flight do not limit the rate.
 OVERLOAD, RECORD_BYTES = 1.25, 1000  # The producer offers this multiple of the device's rate.
 TRICKLE_PER_S, TRICKLE_BYTES, SYNC_INTERVAL_MS, IDLE_CONSUMERS = 10, 200, 10_000, 10
 # D4 produces at a fifth of the device's rate. A partition rolls every 21 s, and retention deletes its previous segment soon after.
 PACED_SHARE, PACED_PARTITIONS, RETENTION = 0.2, 4, {"segment.bytes": str(16 << 20), "retention.bytes": str(1 << 20)}
+# C5 offers this share of the device's rate, and C6 this many bytes per second.
+OFFERED_SHARE, LIGHT_BYTES_PER_S = 0.3, 5_000_000
 # A server has written what it had deferred once the device has been nearly idle for QUIET_SECONDS.
 QUIET_SECONDS, QUIET_SHARE, SAMPLE_SECONDS = 2, 0.1, 0.25
 SECONDS_PER_DAY = 86400
 
 
-class Node:
-    """The server of @side on the new @disk. Each public method is a load, which returns its figures by name."""
+class Nodes:
+    """The @servers of @side, on new disks whose time is slowed by @slowdown. Each public method is a load, which returns its figures by
+    name. The figures of disks are per node."""
 
-    def __init__(self, clients, side, servers, disk):
-        self.clients, self.side, self.servers, self.disk = clients, side, servers, disk
+    def __init__(self, clients, side, servers, cell, slowdown):
+        self.clients, self.side, self.servers, self.cell, self.slowdown = clients, side, servers, cell, slowdown
         self.seconds = clients.options.seconds or SECONDS
+        self.model = servers.disks[0].model
+
+    def _counts(self):
+        totals = map(sum, zip(*(disk.counts() for disk in self.servers.disks)))
+        return modeled_disk.Counts(*(total / self.cell.nodes for total in totals))
+
+    def _sync(self):
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            list(pool.map(modeled_disk.ModeledDisk.sync, self.servers.disks))
 
     @contextlib.contextmanager
     def _topic(self, partition_count, configs=None):
@@ -44,69 +70,92 @@ class Node:
         with self.servers.topic(partition_count, configs) as topic:
             self._drain()
             yield topic
-        self.disk.trim()
+        for disk in self.servers.disks:
+            disk.trim()
 
     def _drain(self):
-        """Sync the file system, and wait for the writes that the server has deferred. Return how long the device was busy with both."""
+        """Sync the file systems, and wait for the writes that the servers have deferred. Return how long the devices were busy with both."""
         begin = time.monotonic()
-        self.disk.sync()
+        self._sync()
         end = time.monotonic()
         while time.monotonic() < end + QUIET_SECONDS:
-            before = self.disk.counts()
+            before = self._counts()
             time.sleep(SAMPLE_SECONDS)
-            if (self.disk.counts() - before).written_bytes > QUIET_SHARE * SAMPLE_SECONDS * self.disk.model.bytes_per_s:
+            if (self._counts() - before).written_bytes > QUIET_SHARE * SAMPLE_SECONDS * self.model.bytes_per_s:
                 end = time.monotonic()
-        self.disk.sync()
+        self._sync()
         return end - begin
 
     def _requests(self, counts, seconds):
-        return {"requests_per_s": round((counts.reads + counts.writes) / seconds, 1), "flushes_per_s": round(counts.flushes / seconds, 1)}
+        seconds /= self.slowdown
+        return {
+            "requests_per_s": round((counts.reads + counts.writes) / seconds, 1),
+            "flushes_per_s": round(counts.flushes / seconds, 1),
+            "busy": round(counts.busy_ns / 1e9 / self.slowdown / seconds, 2),
+        }
 
     def _throughput(self, payload_bytes, seconds, before, more):
-        """Return the figures of a load that was acknowledged after @seconds. The device had the counts @before it."""
+        """Return the figures of a load that was acknowledged after @seconds. The devices had the counts @before it."""
         seconds += self._drain()
-        counts = self.disk.counts() - before
+        counts = self._counts() - before
         more = more | self._requests(counts, seconds)
         return {
             "rate": more
-            | kafka.figure(payload_bytes / seconds, "bytes/s")
-            | {"against": "the device", "against_value": self.disk.model.bytes_per_s},
+            | kafka.figure(payload_bytes / seconds * self.slowdown, "bytes/s")
+            | {"against": "the device", "against_value": self.model.bytes_per_s * self.slowdown},
             "bytes written per byte": more | kafka.figure(counts.written_bytes / payload_bytes, "bytes/byte"),
         }
 
     def _steady(self, topic, *load):
-        """Run a @load of DiskLoad.java after a lead-in. Return its results, and what the device has received meanwhile."""
+        """Run a @load of DiskLoad.java after a lead-in. Return its results, and what the devices have received meanwhile."""
         self.clients.ask_java(self.servers.bootstrap, topic, min(self.seconds, LEAD_IN_SECONDS), self.seconds, *load)
-        before = self.disk.counts()
+        before = self._counts()
         self.clients.ask_java()
-        counts = self.disk.counts() - before
-        return self.clients.ask_java() | self._requests(counts, self.seconds), counts
+        counts = self._counts() - before
+        line = self.clients.ask_java()
+        latencies = {name: line[name] / self.slowdown for name in ("p50", "p99", "worst") if name in line}
+        return line | latencies | self._requests(counts, self.seconds), counts
 
     def _per_day(self, topic, *load):
         line, counts = self._steady(topic, *load)
         return {"written per day": line | kafka.figure(counts.written_bytes / self.seconds * SECONDS_PER_DAY / 1e9, "GB")}
 
     def bulk(self):
-        with self._topic(PARTITIONS) as topic:
-            before = self.disk.counts()
+        with self._topic(self.cell.partitions) as topic:
+            before = self._counts()
             figures = self.clients.client(self.servers, topic, "bulk, 1 KB", self.seconds)
             return self._throughput(figures["all records"]["value"] * RECORD_BYTES, figures["total time"]["value"], before, {})
 
-    def overload(self, kind, configs=None):
-        rate = round(OVERLOAD * self.disk.model.bytes_per_s / RECORD_BYTES)
-        with self._topic(PARTITIONS, configs) as topic:
-            before = self.disk.counts()
-            self.clients.ask_java(self.servers.bootstrap, topic, 0, self.seconds, "produce", rate, RECORD_BYTES, kind)
-            begin, before_ns = time.monotonic(), kafka.cpu_ns_of(self.clients.java.pid)
+    def overload(self, kind, producers=PRODUCERS, configs=None):
+        rate = round(OVERLOAD * self.model.bytes_per_s / RECORD_BYTES)
+        with self._topic(self.cell.partitions, configs) as topic:
+            self.clients.ask_java(self.servers.bootstrap, topic, 0, self.seconds, "pipe", rate, RECORD_BYTES, kind, producers)
+            before, begin, before_ns = self._counts(), time.monotonic(), kafka.cpu_ns_of(self.clients.java.pid)
             self.clients.ask_java()
             cores = (kafka.cpu_ns_of(self.clients.java.pid) - before_ns) / 1e9 / self.seconds
             payload_bytes = self.clients.ask_java()["bytes"]
             return self._throughput(payload_bytes, time.monotonic() - begin, before, {"client_cores": round(cores, 2)})
 
     def wear_in(self):
-        """Make the node a used one. With the sync policy `batch`, all records pass through the WAL, which then has all its files."""
+        """Make the nodes used ones. With the sync policy `batch`, all records pass through the WAL, which then has all its files."""
         for _ in range(2):
-            self.overload("random", None if self.servers.is_kafka else {"pyralog.sync": "batch"})
+            self.overload("random", 1, None if self.servers.is_kafka else {"pyralog.sync": "batch"})
+
+    def offered(self):
+        """Return the latency from the producers to the consumer, while retention deletes."""
+        rate = round(OFFERED_SHARE * self.model.bytes_per_s / RECORD_BYTES)
+        retention = {name: str(int(value) * self.slowdown) for name, value in kafka.RETENTION.items()}
+        with self._topic(self.cell.partitions, retention) as topic:
+            line, _ = self._steady(topic, "pipe", rate, RECORD_BYTES, "random", PRODUCERS)
+        return {"p99": line | kafka.figure(line["p99"], "us")}
+
+    def light(self):
+        with self._topic(self.cell.partitions) as topic:
+            line, counts = self._steady(topic, "pipe", LIGHT_BYTES_PER_S // self.slowdown // RECORD_BYTES, RECORD_BYTES, "random", 1)
+        return {
+            "device requests": line | kafka.figure(line["requests_per_s"], "requests/s"),
+            "bytes written per byte": line | kafka.figure(counts.written_bytes / line["bytes"], "bytes/byte"),
+        }
 
     def trickle(self, has_sync_interval):
         configs = {"flush.ms": str(SYNC_INTERVAL_MS)}
@@ -120,10 +169,10 @@ class Node:
             return self._per_day(topic, "idle", IDLE_CONSUMERS)
 
     def paced(self):
-        bytes_per_s = PACED_SHARE * self.disk.model.bytes_per_s
-        tail.fill(self.disk.place / "durable")
+        bytes_per_s = PACED_SHARE * self.model.bytes_per_s
+        tail.fill(self.servers.disks[0].place / "durable")
         with self._topic(PACED_PARTITIONS, RETENTION) as topic:
-            bare_ms = statistics.median(tail.durable_writes(self.disk.place / "durable", bytes_per_s / 4, 3))  # They must not queue.
+            bare_ms = statistics.median(tail.durable_writes(self.servers.disks[0].place / "durable", bytes_per_s / 4, 3))  # They must not queue.
             # With its headers, a record has the size of the bare write. It exceeds batch.size, so the producer does not linger.
             line, _ = self._steady(topic, "produce", round(bytes_per_s / tail.BATCH_BYTES), tail.BATCH_BYTES - 200, "random")
         return {"p99": line | kafka.figure(line["p99"], "us") | {"against": "a bare durable write", "against_value": round(1000 * bare_ms)}}
@@ -131,26 +180,30 @@ class Node:
 
 def run_side(clients, side, experiment, ages):
     """Run @experiment on a new server of @side, and return its figures for each of @ages."""
-    model, name, *arguments = experiment
-    with contextlib.ExitStack() as stack:
-        place = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=clients.directory)))
-        disk = stack.enter_context(contextlib.closing(modeled_disk.ModeledDisk(place / "disk", MODELS[model])))
-        servers = stack.enter_context(kafka.Servers(kafka.UNSYNCED if side == kafka.SYNCED else side, 1, disk.place))
+    cell, name, *arguments = experiment
+    slowdown = clients.options.slowdown or (CLUSTER_SLOWDOWN if cell.nodes > 1 else 1)
+    mount = functools.partial(modeled_disk.ModeledDisk, model=MODELS[cell.model].slowed(slowdown))
+    settings = {key: json.loads(value) for key, value in (text.split("=", 1) for text in clients.options.set)}
+    system = kafka.UNSYNCED if SIDES[side] == kafka.SYNCED else SIDES[side]
+    with kafka.Servers(system, cell.nodes, clients.directory, mount=mount, overrides=settings) as servers:
+        for node in () if servers.is_kafka else servers.cluster.nodes.values():
+            node.see_cores(cell.cores)
+            node.program = build_commit(RELEASES[side], "release") if side in RELEASES else None
         servers.cluster.launch()
-        node, figures = Node(clients, side, servers, disk), {}
+        nodes, figures = Nodes(clients, SIDES[side], servers, cell, slowdown), {}
         if NEW in ages:
-            figures[NEW] = getattr(node, name)(*arguments)
+            figures[NEW] = getattr(nodes, name)(*arguments)
         if USED in ages:
             if NEW not in ages or name not in ("bulk", "overload"):
-                node.wear_in()
-            figures[USED] = getattr(node, name)(*arguments)
+                nodes.wear_in()
+            figures[USED] = getattr(nodes, name)(*arguments)
         return figures
 
 
 def measure(entries, options, build, log):
     """Run the experiments of @entries. Yield each entry with its runs, like kafka.measure()."""
     apache_kafka.install()
-    programs.execute(["ninja", "-C", build, modeled_disk.PROGRAM])
+    programs.execute(["ninja", "-C", build, modeled_disk.PROGRAM, harness.MORE_CORES])
     groups = collections.defaultdict(list)
     for entry in entries:
         groups[entry["on_disk"]].append(entry)
@@ -160,7 +213,7 @@ def measure(entries, options, build, log):
             runs = {entry["side"]: [] for entry in group}
             for number in range(options.runs):
                 for side, figures in runs.items():
-                    log(f"{group[0]['row']}: {', '.join(map(str, experiment))}: {side}: run {number + 1}")
-                    figures.append(run_side(clients, SIDES[side], experiment, {entry["age"] for entry in group if entry["side"] == side}))
+                    log(f"{group[0]['row']}: {', '.join(map(str, (*experiment[0], *experiment[1:])))}: {side}: run {number + 1}")
+                    figures.append(run_side(clients, side, experiment, {entry["age"] for entry in group if entry["side"] == side}))
             for entry in group:
                 yield entry, [(figures[entry["age"]][entry["figure"]] | {"sync": entry["sync"]}, None) for figures in runs[entry["side"]]]

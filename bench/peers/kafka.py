@@ -82,9 +82,12 @@ def batch_of(count, value_bytes):
 
 
 class Servers(contextlib.ExitStack):
-    """A cluster of @count nodes of Pyralog or Kafka, ready to be launched, and the means to control and observe it."""
+    """A cluster of @count nodes of Pyralog or Kafka, ready to be launched, and the means to control and observe it.
 
-    def __init__(self, side, count, directory, apart_ms=0):
+    @mount, if given, is called with each data directory, and returns the disk that it has mounted there. @overrides are more settings
+    for Pyralog."""
+
+    def __init__(self, side, count, directory, apart_ms=0, mount=None, overrides=None):
         super().__init__()
         self.numbers, self.is_kafka = range(1, count + 1), side == UNSYNCED
         if self.is_kafka:
@@ -98,6 +101,10 @@ class Servers(contextlib.ExitStack):
             }
             self.cluster = self.enter_context(apache_kafka.Cluster(count, settings, apache_kafka.JVM_FOR_BENCHMARKS, directory))
             relay = self.relay_brokers() if apart_ms else None
+            self.disks = [mount(self.cluster.directory / f"data{number}") for number in self.numbers] if mount else []
+            for disk in self.disks:
+                self.callback(disk.close)
+                (disk.place / "lost+found").rmdir()  # Kafka would take it for a partition.
             self.cluster.format()
             self.addresses = {number: str(port) for number, port in self.cluster.ports.items()}
         else:
@@ -105,7 +112,11 @@ class Servers(contextlib.ExitStack):
             self.callback(shutil.rmtree, place, ignore_errors=True)
             settings = {"storage.delete_grace_ms": 0}  # Otherwise the topics of finished measurements would fill the disk.
             settings |= {"storage.backend": "posix"} if side == POSIX else {}
+            settings |= overrides or {}
             self.cluster = self.enter_context(harness.Cluster(count, settings, with_proxy=bool(apart_ms), keep=place))
+            if mount:
+                self.cluster.disks |= {number: mount(node.data) for number, node in self.cluster.nodes.items()}
+            self.disks = list(self.cluster.disks.values())
             relay = self.cluster.network
             self.addresses = {number: node.kafka_address for number, node in self.cluster.nodes.items()}
         self.bootstrap = ",".join(self.addresses.values())

@@ -11,9 +11,10 @@ TARGET = "src/cli/pyralog"
 SOURCES = ("bench", "bindings", "configs", "docs", "examples", "include", "packaging", "src", "test", "tools")
 
 
-def build(tree):
-    """Build the source @tree without optimization, which is quicker, and return its program."""
-    subprocess.run(["meson", "setup", "-Dbuildtype=plain", "-Dc_args=-w", "-Dtests=disabled", "build"], cwd=tree, stdout=2, check=True)
+def build(tree, build_type="plain"):
+    """Build the source @tree, and return its program. By default it is not optimized, which is quicker."""
+    options = [f"-Dbuildtype={build_type}", "-Dc_args=-w", "-Dtests=disabled"]
+    subprocess.run(["meson", "setup", *options, "build"], cwd=tree, stdout=2, check=True)
     subprocess.run(["ninja", "--quiet", "-C", "build", TARGET], cwd=tree, stdout=2, check=True)
     return tree / "build" / TARGET
 
@@ -25,16 +26,17 @@ def empty_tree(name):
     return tree
 
 
-def build_commit(commit):
+def build_commit(commit, build_type="plain"):
     """Return the program of @commit, which is built on first use, or None if the git history lacks that commit."""
-    program, git = harness.ROOT / "build" / f"pyralog-{commit}" / "build" / TARGET, ["git", "-C", harness.ROOT]
+    name = f"{commit}-{build_type}"
+    program, git = harness.ROOT / "build" / f"pyralog-{name}" / "build" / TARGET, ["git", "-C", harness.ROOT]
     if program.exists():
         return program
     if not shutil.which("git") or subprocess.run([*git, "cat-file", "-e", commit], capture_output=True, check=False).returncode != 0:
         return None
-    tree = empty_tree(commit)
+    tree = empty_tree(name)
     subprocess.run(["tar", "-x"], input=subprocess.check_output([*git, "archive", commit]), cwd=tree, check=True)
-    return build(tree)
+    return build(tree, build_type)
 
 
 def edit(path, pattern, replacement):

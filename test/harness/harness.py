@@ -45,6 +45,7 @@ READY_SECONDS_MAX = 120
 STOP_SECONDS_MAX = 60
 POLL_S = 0.02
 POLL_S_MAX = 0.1  # Many conditions start a process, so a long wait polls less often.
+MORE_CORES = "test/harness/more_cores.so"
 LOG_TAIL_LINES = 30
 PASSWORD = "a password for tests"
 EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_NOLOGFLUSH = 0x8004587D, 2
@@ -240,7 +241,12 @@ class Node:
         self.environment = dict(os.environ)
         self.process, self.log_position = None, 0  # Log file position at the last launch.
         self.control_group = None
+        self.program = None  # Another version to run instead of this build.
         self.crashes_ns = []  # Times at which the node was killed.
+
+    def see_cores(self, count):
+        """From its next start on, make the node believe that it has @count cores."""
+        self.environment |= {"LD_PRELOAD": str(program().parents[2] / MORE_CORES), "PYRALOG_TEST_CORES": str(count)}
 
     def forget_wal(self):
         """Remove the WAL's copies of old records, as later writes would. The node must have stopped cleanly."""
@@ -281,7 +287,7 @@ class Node:
         return [line for line in lines if "shard_blocked" in line]
 
     def launch(self, other_program=None):
-        words = [other_program or program(), "serve", "--config", self.config]
+        words = [other_program or self.program or program(), "serve", "--config", self.config]
         if self.control_group:
             words = [*self.control_group.prefix(), *words]
         if shutil.which("setpriv"):

@@ -40,7 +40,7 @@ enum {
 };
 
 struct counts {
-    uint64_t reads, writes, flushes, read_bytes, written_bytes;
+    uint64_t reads, writes, flushes, read_bytes, written_bytes, busy_ns;
 };
 
 /* A read, write or flush that waits for its response. */
@@ -108,8 +108,10 @@ static void enqueue(struct disk *disk, struct pending request)
     uint64_t transfer_ns = MAX(operations * NS_PER_S / disk->operations_per_s,
                                (uint64_t)request.bytes * NS_PER_S / disk->bytes_per_s);
     bool is_flush = request.opcode == FUSE_FSYNC;
+    uint64_t busy_ns = is_flush ? disk->flush_ns : transfer_ns;
 
-    disk->free_ns = MAX(disk->free_ns, now_ns()) + (is_flush ? disk->flush_ns : transfer_ns);
+    disk->counts->busy_ns += busy_ns;
+    disk->free_ns = MAX(disk->free_ns, now_ns()) + busy_ns;
     request.due_ns = disk->free_ns + (is_flush ? 0 : disk->latency_ns);
     disk->pending[disk->end++ % PENDING_MAX] = request;
 }

@@ -21,15 +21,23 @@ import failing_disk
 import harness
 
 PROGRAM = "test/harness/modeled_disk"
-Model = collections.namedtuple("Model", "operations_per_s bytes_per_s latency_us flush_us size_bytes")
+
+
+class Model(collections.namedtuple("Model", "operations_per_s bytes_per_s latency_us flush_us size_bytes")):
+    def slowed(self, factor):
+        """Return a device on which everything takes @factor times as long."""
+        rates = (self.operations_per_s // factor, self.bytes_per_s // factor)
+        return Model(*rates, self.latency_us * factor, self.flush_us * factor, self.size_bytes)
+
+
 VOLUME = Model(3000, 125 << 20, 600, 0, 32 << 30)  # A default cloud volume, which has no volatile cache.
 CARD = Model(500, 15 << 20, 500, 3000, 16 << 30)  # The flash card of a gateway.
 
 
-class Counts(collections.namedtuple("Counts", "reads writes flushes read_bytes written_bytes")):
+class Counts(collections.namedtuple("Counts", "reads writes flushes read_bytes written_bytes busy_ns")):
     """The requests that a device has received: struct counts of modeled_disk.c."""
 
-    LAYOUT = struct.Struct("5Q")
+    LAYOUT = struct.Struct("6Q")
 
     def __sub__(self, earlier):
         return Counts(*(now - before for now, before in zip(self, earlier)))

@@ -185,7 +185,7 @@ class Cluster:
         )
         # This is all that StorageTool writes for a broker that is not a controller.
         for number in self.ports.keys() - {self.controller_id}:
-            (self.directory / f"data{number}").mkdir()
+            (self.directory / f"data{number}").mkdir(exist_ok=True)
             write_properties(
                 self.directory / f"data{number}" / "meta.properties", {"version": 1, "cluster.id": CLUSTER_ID, "node.id": number}
             )
