@@ -18,10 +18,20 @@ void disk_scheduler_on_append(struct disk_scheduler *scheduler, uint64_t now_ns)
     }
 }
 
-uint64_t disk_scheduler_bytes_per_s(const struct disk_scheduler *scheduler)
+static uint64_t estimate_of(const struct disk_scheduler *scheduler)
 {
     uint64_t measured = scheduler ? atomic_load(&scheduler->bytes_per_s) : 0;
-    return measured > 0 ? measured : DISK_BYTES_PER_S_MAX;
+    return measured > 0 ? measured : DISK_FAST_BYTES_PER_S;
+}
+
+bool disk_scheduler_is_slow(const struct disk_scheduler *scheduler)
+{
+    return estimate_of(scheduler) < DISK_SLOW_BYTES_PER_S;
+}
+
+uint64_t disk_scheduler_bytes_per_s(const struct disk_scheduler *scheduler)
+{
+    return MIN(estimate_of(scheduler), DISK_BYTES_PER_S_MAX);
 }
 
 /* The estimate moves by a limited fraction, so that one stall cannot spoil it. It rises faster than
@@ -31,10 +41,10 @@ void disk_scheduler_on_write(struct disk_scheduler *scheduler, uint64_t bytes, u
     if (bytes < DISK_STEP_BYTES_MIN) {
         return; /* It shows the device's latency, and not its speed. */
     }
-    uint64_t rate = disk_scheduler_bytes_per_s(scheduler);
+    uint64_t rate = estimate_of(scheduler);
     uint64_t sample = bytes * NS_PER_S / MAX(spent_ns, 1U);
     uint64_t lowest = MAX(rate - (rate / 16), DISK_BYTES_PER_S_MIN);
-    uint64_t highest = MIN(rate + (rate / 4), DISK_BYTES_PER_S_MAX);
+    uint64_t highest = MIN(rate + (rate / 4), DISK_FAST_BYTES_PER_S);
     rate = MAX(sample, lowest);
     rate = MIN(rate, highest);
     atomic_store(&scheduler->bytes_per_s, rate); /* Another shard's update may be lost. */

@@ -10,8 +10,9 @@
  *      | flush | zero-fill | flush | fsync | compaction |      free
  *      now                                              free_ns
  *
- * The scheduler measures the device by the time that paced writes take. A slot is DISK_SLOT_FACTOR
- * times as long as its step will occupy the device, and a slow device gets smaller writes.
+ * The scheduler measures the device by the time that paced writes and large WAL writes take. That
+ * is the only estimate of its speed. A slot is DISK_SLOT_FACTOR times as long as its step will
+ * occupy the device, and a slow device gets smaller writes.
  *
  * Each reservation states the backlog of its work, from 0 to BACKLOG_FULL. A larger backlog
  * shortens both the slot and the wait for it, so the rate settles where the work keeps up. Nothing
@@ -31,10 +32,14 @@
 /* Without a backlog, background work gets a quarter of the device's time. At half of the full
  * backlog, it gets all of it. */
 #define DISK_SLOT_FACTOR 4U
-/* The range of measured speeds. A device that is faster, or not measured yet, counts as the
- * fastest, because it may only be filling a cache of its own. */
+/* The range of speeds that pacing assumes. A device that is faster, or not measured yet, counts as
+ * the fastest, because it may only be filling a cache of its own. */
 #define DISK_BYTES_PER_S_MAX UINT64_C(128000000)
 #define DISK_BYTES_PER_S_MIN UINT64_C(8000000)
+/* A device below DISK_SLOW_BYTES_PER_S is slow: a core compresses twice as fast, and one shard can
+ * fill it. The estimate starts at DISK_FAST_BYTES_PER_S, and never exceeds that. */
+#define DISK_SLOW_BYTES_PER_S UINT64_C(200000000)
+#define DISK_FAST_BYTES_PER_S UINT64_C(400000000)
 /* A paced write occupies the device for about DISK_STEP_NS, but is never smaller than
  * DISK_STEP_BYTES_MIN. */
 #define DISK_STEP_NS        UINT64_C(9000000)
@@ -55,10 +60,13 @@ uint32_t backlog_of(uint64_t amount, uint64_t limit);
 /** Record that records were appended at @now_ns. */
 void disk_scheduler_on_append(struct disk_scheduler *scheduler, uint64_t now_ns);
 
-/** Record that a paced write of @bytes took @spent_ns. */
+/** Record that a write of @bytes took @spent_ns. */
 void disk_scheduler_on_write(struct disk_scheduler *scheduler, uint64_t bytes, uint64_t spent_ns);
 
-/** Return the measured speed of the device. @scheduler may be NULL. */
+/** Return whether the device was measured to be slow. @scheduler may be NULL. */
+bool disk_scheduler_is_slow(const struct disk_scheduler *scheduler);
+
+/** Return the speed of the device that pacing assumes. @scheduler may be NULL. */
 uint64_t disk_scheduler_bytes_per_s(const struct disk_scheduler *scheduler);
 
 /** Return the largest size for a paced write, which is a power of two. */

@@ -84,7 +84,8 @@ enum metadata_record_kind {
 enum feature_level {
     FEATURE_LEVEL_NONE = 0, /* The cluster's record is not known yet. */
     FEATURE_LEVEL_MIN = 5,
-    FEATURE_LEVEL_MAX = FEATURE_LEVEL_MIN
+    FEATURE_LEVEL_COMPRESSED_WAL = 6,
+    FEATURE_LEVEL_MAX = FEATURE_LEVEL_COMPRESSED_WAL
 };
 
 /* The cluster's identity. */

@@ -30,6 +30,7 @@
 #include "node/replica/rpc.h"
 #include "node/service/accounting.h"
 #include "node/service/backlog.h"
+#include "node/shard/feature_level.h"
 #include "partition/cleanup/cleanup.h"
 #include "segment/file_write.h"
 
@@ -186,6 +187,9 @@ void broker_step(struct broker_shard *broker)
     broker->turns++;
     if (broker->manager) {
         cluster_clock_step(broker, broker->manager->node_list.nodes);
+    }
+    if (service_has_feature(broker, FEATURE_LEVEL_COMPRESSED_WAL)) {
+        shard_allow_compression(broker->shard);
     }
     disk_space_step(broker);
     shard_step(broker->shard);

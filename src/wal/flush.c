@@ -16,6 +16,7 @@
 #include "base/assert.h"
 #include "base/histogram.h"
 #include "base/mutant.h"
+#include "wal/compress.h"
 #include "wal/internal.h"
 
 /* -- Flush list and buffer pool -- */
@@ -297,6 +298,8 @@ void wal_flush_close(struct wal *wal)
     if (!wal->queue_first) {
         wal->queue_first = flush;
     }
+    wal->average_flush_bytes -= wal->average_flush_bytes / WAL_AVERAGED_FLUSHES;
+    wal->average_flush_bytes += flush->header.bytes / WAL_AVERAGED_FLUSHES;
     wal->counters.flushes++;
     wal->counters.bytes_written += flush->header.bytes;
     wal_bypass_sync(wal, flush);
@@ -471,6 +474,39 @@ static void repeat_add(struct wal *wal, const struct wal_entry *entry)
     repeat->entry.parts[1] = (struct bytes){0};
 }
 
+static bool should_compress(const struct wal *wal, const struct wal_entry *entry)
+{
+    bool is_one_batch = entry->kind == WAL_ENTRY_APPEND && entry->parts[1].count == 0;
+
+    return is_one_batch && wal->may_compress && disk_scheduler_is_slow(wal->options.scheduler);
+}
+
+/* Add @entry to @flush, and return the size that it has there. */
+static uint64_t flush_add_entry(struct wal *wal,
+                                struct wal_flush *flush,
+                                const struct wal_entry *entry)
+{
+    const struct bytes_mut payload = {flush->data + flush->used + WAL_ENTRY_HEADER_BYTES,
+                                      entry->parts[0].count};
+    size_t compressed_bytes =
+        should_compress(wal, entry) ? wal_compress(entry->parts[0], payload) : 0;
+    struct wal_entry compressed;
+    uint8_t flags = 0;
+
+    if (compressed_bytes > 0) {
+        compressed = *entry;
+        compressed.parts[0] = (struct bytes){payload.data, compressed_bytes};
+        compressed.checked_bytes = (uint32_t)compressed_bytes;
+        entry = &compressed;
+        flags = WAL_ENTRY_COMPRESSED;
+    }
+    uint64_t bytes = wal_entry_bytes(entry);
+    wal_entry_encode(entry, flags, flush->seed, flush->data, flush->used);
+    flush->used += (uint32_t)bytes;
+    flush->entry_count++;
+    return bytes;
+}
+
 /* Add a second copy of @entry to @flush, in the next block that the first copy does not touch. */
 static void flush_add_copy(struct wal *wal, struct wal_flush *flush, const struct wal_entry *entry)
 {
@@ -510,15 +546,13 @@ enum pyr_err wal_flush_append(struct wal *wal,
     }
     struct wal_flush *flush = wal->gathering;
     ASSERT(flush->used + wanted <= flush->capacity);
-    wal_entry_encode(entry, 0, flush->seed, flush->data, flush->used);
+    uint64_t stored_bytes = flush_add_entry(wal, flush, entry);
     if (is_repeated) {
         repeat_add(wal, entry);
     }
     if (entry->kind != WAL_ENTRY_CHECKPOINT) {
         wal_summary_add(wal->summary, entry, flush->header.sequence);
     }
-    flush->used += (uint32_t)bytes;
-    flush->entry_count++;
     if (is_doubled) {
         flush_add_copy(wal, flush, entry);
     }
@@ -530,6 +564,7 @@ enum pyr_err wal_flush_append(struct wal *wal,
     *ret_position = wal->entries_end;
     wal->counters.entries++;
     wal->counters.bytes_entries += bytes;
+    wal->counters.bytes_saved += bytes - stored_bytes;
     return PYR_OK;
 }
 

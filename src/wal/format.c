@@ -212,7 +212,7 @@ uint64_t wal_entry_bytes(const struct wal_entry *entry)
 
 static uint8_t *put_part(uint8_t *data, struct bytes part)
 {
-    if (part.count > 0) {
+    if (part.count > 0 && part.data != data) {
         memcpy(data, part.data, part.count);
     }
     return data + part.count;

@@ -96,7 +96,8 @@ enum wal_entry_flag {
      * truncate a log, reset it, or raise the lowest leader epoch that the replica accepts. The
      * copy of a doubled append, and the padding before it, are in the same WAL write. */
     WAL_ENTRY_REPEAT = 1 << 0,
-    WAL_ENTRY_ONLY_COPY = 1 << 1, /* See `is_only_copy` in struct wal_entry. */
+    WAL_ENTRY_ONLY_COPY = 1 << 1,  /* See `is_only_copy` in struct wal_entry. */
+    WAL_ENTRY_COMPRESSED = 1 << 2, /* The payload of this append is compressed (compress.h). */
 };
 
 /* Identifies a WAL; the source of its checksum seeds. */
@@ -219,7 +220,8 @@ uint64_t wal_entry_seed(const struct wal_identity *identity,
 uint64_t wal_entry_bytes(const struct wal_entry *entry);
 
 /** Encode @entry at offset @at of @flush, the buffer of one WAL write, which must have space there
- * for wal_entry_bytes(). @seed is the checksum seed for that write, from wal_entry_seed(). */
+ * for wal_entry_bytes(). @seed is the checksum seed for that write, from wal_entry_seed(). The
+ * payload may already be in its place. */
 void wal_entry_encode(const struct wal_entry *entry,
                       uint8_t flags,
                       uint64_t seed,

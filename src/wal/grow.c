@@ -17,8 +17,10 @@
  *
  * Each write of zeros is a job of its own and waits for the disk scheduler, until appends have used
  * up half of the zeroed space. If an entry does not fit, its file grows at once, and only by as
- * much as the entry needs. The space for a large entry is allocated but not zeroed, because zeros
- * would cost as much as the entry itself, and save only one update of the metadata.
+ * much as the entry needs.
+ *
+ * Zeros cost as much as the flush that overwrites them, and save it one update of the metadata. So
+ * the space for large flushes is only allocated, and only a little ahead, in case the load falls.
  *
  * On a disk with little free space, files stay short, and the WAL moves to the next one earlier. As
  * the disk fills, the same job shrinks the files: it first records the new length in the header.
@@ -83,6 +85,11 @@ struct wal_file *wal_growth_awaited_file(const struct wal *wal)
     return NULL;
 }
 
+static bool are_flushes_large(const struct wal *wal)
+{
+    return wal->average_flush_bytes >= WAL_UNZEROED_FLUSH_BYTES;
+}
+
 /* Return the file to extend ahead of the write position, or NULL. Also set the length that the file
  * needs, and the backlog for the disk scheduler. */
 static struct wal_file *choose_file(const struct wal *wal,
@@ -92,6 +99,9 @@ static struct wal_file *choose_file(const struct wal *wal,
     uint64_t most = wal_growth_bytes_max(wal);
     /* WAL positions start at one file's size, so the difference is the total written so far. */
     uint64_t ahead = MIN(wal->link.position - wal->identity.file_bytes, most + most / 2);
+    if (are_flushes_large(wal)) {
+        ahead = MIN(ahead, WAL_UNZEROED_AHEAD_BYTES);
+    }
     uint64_t needed = 2 * WAL_GROWTH_HEADROOM_BYTES;
     uint64_t end =
         (uint64_t)wal_file_position_of(&wal->identity, wal->link.position) + MAX(ahead, needed);
@@ -274,7 +284,8 @@ void wal_growth_start(struct wal *wal)
     }
     uint64_t most = wal_growth_bytes_max(wal);
     struct wal_file *file = wal_growth_awaited_file(wal);
-    if (file && file->bytes_wanted - file->bytes > WAL_UNZEROED_BYTES_MIN) {
+    if (file &&
+        (are_flushes_large(wal) || file->bytes_wanted - file->bytes > WAL_UNZEROED_BYTES_MIN)) {
         start_step(wal, file, file->bytes_wanted, ZEROS_NONE);
         return;
     }
@@ -295,8 +306,10 @@ void wal_growth_start(struct wal *wal)
     uint64_t now_ns = io_now_mono_ns(wal->io);
     uint64_t unit = wal->options.file_bytes_initial;
 
-    if (growth->is_disk_full ||
-        !disk_scheduler_is_pacing(wal->options.scheduler, backlog, now_ns)) {
+    if (are_flushes_large(wal) && !growth->is_disk_full) {
+        start_step(wal, file, MIN(file->bytes + WAL_UNZEROED_AHEAD_BYTES, most), ZEROS_NONE);
+    } else if (growth->is_disk_full ||
+               !disk_scheduler_is_pacing(wal->options.scheduler, backlog, now_ns)) {
         start_unpaced_step(wal, file, bytes, most);
     } else if (has_slot(wal, backlog, now_ns)) {
         start_step(wal, file, MIN(file->bytes + unit, most), wal_zero_bytes(&wal->identity));

@@ -255,8 +255,11 @@ bool wal_inspect_entry(struct wal_inspect *inspect, struct wal_inspect_entry *re
     if (!wal_replay_entry(&inspect->replay, &view)) {
         return false;
     }
+    if (wal_replay_expand(&inspect->replay, &view, NULL) != PYR_OK) {
+        inspect->replay.entry.entry.parts[0].count = 0;
+    }
     *ret_entry = (struct wal_inspect_entry){
-        .entry = view.entry,
+        .entry = inspect->replay.entry.entry,
         .is_repeat = (view.flags & WAL_ENTRY_REPEAT) != 0,
         .position = inspect->replay.entry.position,
     };

@@ -132,6 +132,7 @@ struct wal {
     enum wal_state state;
     struct pyr_error reason; /* Why the WAL failed. */
     struct wal_counters counters;
+    bool may_compress; /* See wal_allow_compression(). */
 
     /* Files. */
     struct wal_files files;
@@ -184,6 +185,7 @@ struct wal {
     uint32_t extent_bytes;
     /* The WAL position just past the last write that is closed to new entries. */
     uint64_t tail_end;
+    uint32_t average_flush_bytes; /* A moving average. */
     uint32_t in_flight;
     uint32_t bypass_running;   /* The sum over all flushes. */
     struct wal_flush *staging; /* The buffer that takes the next blocks, or NULL. */

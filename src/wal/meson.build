@@ -4,6 +4,7 @@ wal_lib = static_library('wal',
   'check.c',
   'checkpoint.c',
   'files.c',
+  'compress.c',
   'flush.c',
   'format.c',
   'grow.c',
@@ -17,6 +18,6 @@ wal_lib = static_library('wal',
   'wal.c',
   'replay_reader.c',
   'summary.c',
-  include_directories: includes, dependencies: [base_dep, io_dep], kwargs: module)
+  include_directories: includes, dependencies: [base_dep, io_dep, dep_lz4], kwargs: module)
 wal_dep = declare_dependency(link_with: wal_lib, include_directories: includes,
-  dependencies: [base_dep, io_dep])
+  dependencies: [base_dep, io_dep, dep_lz4])

@@ -5,6 +5,8 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
+#include "io/grow.h"
+#include "wal/compress.h"
 #include "wal/summary.h"
 
 /* What replay found where it expected the next WAL flush (one group-commit write). */
@@ -32,6 +34,9 @@ void wal_replay_deinit(struct wal_replay *replay)
 {
     ASSERT(replay->at <= replay->end || replay->end == 0);
 
+    if (replay->expanded) {
+        io_free(replay->options.files->io, replay->expanded);
+    }
     wal_window_deinit(&replay->window);
     *replay = (struct wal_replay){0};
 }
@@ -783,6 +788,32 @@ bool wal_replay_entry(struct wal_replay *replay, struct wal_entry_view *ret_view
     return true;
 }
 
+enum pyr_err wal_replay_expand(struct wal_replay *replay,
+                               const struct wal_entry_view *view,
+                               struct pyr_error *reterr)
+{
+    if (view->entry.kind != WAL_ENTRY_APPEND || (view->flags & WAL_ENTRY_COMPRESSED) == 0) {
+        return PYR_OK;
+    }
+    const struct wal_files *files = replay->options.files;
+    const struct bytes payload = view->entry.parts[0];
+    size_t bytes = wal_expanded_bytes(payload);
+
+    if (!IO_RESERVE(files->io, &replay->expanded, &replay->expanded_capacity, bytes)) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory replaying the WAL in '%s'",
+                       files->dir);
+    }
+    if (bytes == 0 || !wal_expand(payload, (struct bytes_mut){replay->expanded, bytes})) {
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "the entry at position %llu of the WAL in '%s' has a valid checksum, but "
+                       "cannot be decompressed",
+                       (unsigned long long)replay->entry.position, files->dir);
+    }
+    replay->entry.entry.parts[0] = (struct bytes){replay->expanded, bytes};
+    replay->entry.entry.checked_bytes = (uint32_t)bytes;
+    return PYR_OK;
+}
+
 /* Fail if the WAL records a newer checkpoint than the checkpoint file holds. That file was then
  * rolled back, and the WAL files that it needs may have been recycled. */
 static enum pyr_err mark_check(const struct wal_replay *replay,
@@ -836,6 +867,7 @@ enum pyr_err wal_replay_entry_next(struct wal_replay *replay,
         if (view.entry.kind == WAL_ENTRY_CHECKPOINT) {
             TRY(mark_check(replay, &view, reterr));
         } else if (!replay->entry.is_repeat || is_promise_after_hole) {
+            TRY(wal_replay_expand(replay, &view, reterr));
             replay->report.entries++;
             *ret_entry = &replay->entry;
             break;

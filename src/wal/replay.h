@@ -98,6 +98,8 @@ struct wal_replay {
     uint32_t at;  /* Offset of the next entry. */
     uint32_t end; /* Where the entries end. */
     struct wal_replay_entry entry;
+    uint8_t *expanded; /* The payload of `entry`, if that was compressed. */
+    size_t expanded_capacity;
     struct wal_replay_report report;
     /* State of the search for intact WAL writes past the point where replay stopped. */
     const struct wal_file *scan_file; /* NULL: done. */
@@ -148,6 +150,12 @@ MUST_CHECK enum pyr_err wal_replay_flush(struct wal_replay *replay,
  * is none. Checkpoint entries are not skipped, nor are entries that were repeated from the previous
  * flush in case that flush gets damaged. */
 bool wal_replay_entry(struct wal_replay *replay, struct wal_entry_view *ret_view);
+
+/** If the entry @view, which was just read, is compressed, give replay->entry its original
+ * payload. */
+MUST_CHECK enum pyr_err wal_replay_expand(struct wal_replay *replay,
+                                          const struct wal_entry_view *view,
+                                          struct pyr_error *reterr);
 
 /** Return the next entry that was appended with wal_append(), or NULL at the end of the valid data.
  * Errors as for wal_replay_next(). Blocks. */

@@ -326,6 +326,11 @@ void wal_set_low_space(struct wal *wal, bool is_low_space)
     wal->files.is_low_space = is_low_space;
 }
 
+void wal_allow_compression(struct wal *wal)
+{
+    wal->may_compress = true;
+}
+
 bool wal_can_flush(const struct wal *wal)
 {
     return wal->in_flight < wal->options.depth;

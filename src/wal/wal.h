@@ -4,8 +4,8 @@
  * durable together.
  *
  * The WAL is a sequence of flushes: block-aligned writes that each hold a group of entries. Its
- * files are filled with zeros before use and recycled after a checkpoint, so a commit never changes
- * a file's length or extents. wal_append() copies an entry into the flush that is gathering
+ * files are allocated before use and recycled after a checkpoint, so a commit never changes a
+ * file's length. wal_append() copies an entry into the flush that is gathering
  * entries, and wal_kick() submits flushes to the device. While `depth` flushes are in flight the
  * next one keeps gathering, which gives group commit without a timer.
  *
@@ -382,6 +382,9 @@ void wal_kick(struct wal *wal);
 /** While @is_low_space is true, do not create or grow WAL files. Any freed disk space is then left
  * for segment files, because writing segments lets the WAL recycle its own files. */
 void wal_set_low_space(struct wal *wal, bool is_low_space);
+
+/** Let @wal compress batches while its device is slow. Version 0.4.0 cannot replay those. */
+void wal_allow_compression(struct wal *wal);
 
 /** Tell @wal that its part of the disk has @bytes free. Its files then keep to a small share of
  * that, unless an entry needs more, and shrink as the disk fills. */

@@ -20,6 +20,13 @@
  * Ordinary WAL writes are smaller. */
 #define WAL_UNZEROED_BYTES_MIN (2 * MIB)
 
+/* Neither is any new space while flushes have this size, on average over about
+ * WAL_AVERAGED_FLUSHES. Files then grow when less than WAL_UNZEROED_AHEAD_BYTES are left, and by
+ * that much. */
+#define WAL_UNZEROED_FLUSH_BYTES (64 * KIB)
+#define WAL_AVERAGED_FLUSHES     16
+#define WAL_UNZEROED_AHEAD_BYTES (8 * MIB)
+
 /* Spare WAL files that appends may not use, so that a full WAL can still be checkpointed. The first
  * spare takes non-append entries, such as truncations. The second is only for the entry that
  * completes a checkpoint, after which older files can be reused. */

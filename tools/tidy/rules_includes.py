@@ -128,7 +128,7 @@ LIBRARY_MODULES = {
     "xxhash.h": ["base"],
     "isa-l.h": ["base"],
     "isa-l/": ["base", "record"],
-    "lz4.h": ["record"],
+    "lz4.h": ["record", "wal"],
     "lz4frame.h": ["record"],
     "lz4hc.h": ["record"],
     "zlib.h": ["record", "profile", "cli"],

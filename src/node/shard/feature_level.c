@@ -5,6 +5,9 @@
 
 enum feature_level feature_level_of_version(uint32_t version)
 {
+    if (version >= 12) {
+        return FEATURE_LEVEL_COMPRESSED_WAL;
+    }
     return version >= WIRE_VERSION_MIN ? FEATURE_LEVEL_MIN : FEATURE_LEVEL_NONE;
 }
 

@@ -182,6 +182,11 @@ uint64_t shard_written_bytes(const struct shard *shard)
     return counters.bytes_entries + counters.bytes_bypassed;
 }
 
+void shard_allow_compression(struct shard *shard)
+{
+    wal_allow_compression(shard->wal);
+}
+
 bool shard_can_flush(const struct shard *shard)
 {
     return wal_can_flush(shard->wal);

@@ -134,6 +134,9 @@ void shard_age_cache(struct shard *shard);
  * nothing, if a WAL write is in progress. */
 bool shard_release_buffers(struct shard *shard);
 
+/** Let the WAL of @shard compress batches; see wal_allow_compression(). */
+void shard_allow_compression(struct shard *shard);
+
 /** Return the number of deleted logs whose directories still exist. */
 uint32_t shard_partitions_deleted(const struct shard *shard);
 

@@ -244,6 +244,10 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
         err = identity_start(&node->dir, (struct node_id){node->number + 1}, cluster->seed_count,
                              &node->identity, reterr);
     }
+    /* Half of the disks count as slow, so that their WALs compress. */
+    if ((cluster->options.seed + (uint64_t)node->number) % 2 == 0) {
+        node->dir.scheduler.bytes_per_s = DISK_BYTES_PER_S_MAX;
+    }
     node->referrals = (struct referrals){0};
     node->node = (struct broker_node){
         .features = cluster->options.features ? *cluster->options.features : all_features,

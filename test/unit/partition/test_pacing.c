@@ -52,18 +52,22 @@ TEST(disk_scheduler, follows_the_measured_speed)
     disk_scheduler_on_write(&disk, 1 << 20, 5000 * MS); /* One stall changes little. */
     CHECK_INT(disk_scheduler_step_bytes(&disk), 1 << 20);
 
-    write_to_card(&disk, 50);
+    CHECK(!disk_scheduler_is_slow(&disk));
 
+    write_to_card(&disk, 60);
+
+    CHECK(disk_scheduler_is_slow(&disk));
     CHECK_INT(disk_scheduler_step_bytes(&disk), 128 << 10);
     disk_scheduler_on_append(&disk, 0);
     CHECK(disk_scheduler_reserve(&disk, 128 << 10, 0, 0) == 0);
     CHECK(disk.free_ns == 8 * MS * DISK_SLOT_FACTOR);
     CHECK_INT(disk_scheduler_backlog_by_age(&disk, 700 * MS, 1000 * MS), BACKLOG_FULL / 10);
 
-    for (int index = 0; index < 10; index++) {
+    for (int index = 0; index < 15; index++) {
         disk_scheduler_on_write(&disk, 128 << 10, 0);
     }
-    CHECK(disk.bytes_per_s == DISK_BYTES_PER_S_MAX);
+    CHECK(disk_scheduler_bytes_per_s(&disk) == DISK_BYTES_PER_S_MAX);
+    CHECK(!disk_scheduler_is_slow(&disk));
 }
 
 static struct partition *open_log(struct shard_fixture *fixture, uint64_t cache_bytes)

@@ -3,6 +3,7 @@
 wal_tests = static_library('wal_tests',
   'wal_case.c',
   'test_check.c',
+  'test_compress.c',
   'test_flush.c',
   'test_format.c',
   'test_grow.c',

@@ -282,6 +282,28 @@ TEST(growth, may_be_interrupted_between_two_writes_of_zeros)
     wal_case_deinit(&c);
 }
 
+TEST(growth, writes_no_zeros_for_large_flushes)
+{
+    struct disk_scheduler disk;
+    struct wal_case c;
+    start_paced(&c, &disk);
+    while (c.wal->average_flush_bytes < WAL_UNZEROED_FLUSH_BYTES || c.wal->is_preparing) {
+        wal_case_wait(&c, wal_case_append(&c, "load", 256 * KIB));
+    }
+    uint64_t step_count = c.wal->counters.growth_steps;
+
+    while (c.wal->active->generation < 4) {
+        wal_case_wait(&c, wal_case_append(&c, "load", 256 * KIB));
+        CHECK(!c.wal->is_preparing || c.wal->growth.step.may_skip_zeros ||
+              c.wal->counters.growth_steps == step_count);
+    }
+
+    CHECK(c.wal->counters.growth_steps > step_count);
+    wal_case_kill(&c);
+    wal_case_start(&c);
+    wal_case_deinit(&c);
+}
+
 /* Filling a spare at once would stall appends, and the WAL may never need it. */
 TEST(growth, leaves_a_new_spare_short)
 {
