@@ -18,11 +18,22 @@ static void run_seed(uint64_t seed, struct fuzz_result *ret_result)
     }
 }
 
+static bool has_all_damage(const uint64_t *counts)
+{
+    for (int count = FUZZ_COUNT_damage_flips; count <= FUZZ_COUNT_records_lost; count++) {
+        if (counts[count] == 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
 TEST(repair_profile, loses_only_records_without_a_copy_and_says_so)
 {
     uint64_t counts[FUZZ_COUNT_END] = {0};
 
-    for (uint64_t seed = 1; seed <= case_scale(SEEDS); seed++) {
+    for (uint64_t seed = 1; seed <= case_scale(SEEDS) || (seed <= SEEDS && !has_all_damage(counts));
+         seed++) {
         struct fuzz_result result;
         run_seed(case_seed(seed), &result);
         for (int count = 0; count < FUZZ_COUNT_END; count++) {
@@ -31,8 +42,8 @@ TEST(repair_profile, loses_only_records_without_a_copy_and_says_so)
     }
     for (int count = FUZZ_COUNT_damage_flips; count <= FUZZ_COUNT_records_lost; count++) {
         print_message("%s: %" PRIu64 "\n", fuzz_count_name((enum fuzz_count)count), counts[count]);
-        CHECK_REACHED(counts[count] > 0);
     }
+    CHECK_REACHED(has_all_damage(counts));
     CHECK_REACHED(counts[FUZZ_COUNT_repairs] > 0);
 }
 

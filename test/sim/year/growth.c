@@ -21,7 +21,9 @@ static const struct {
     [LOGS] = {"bytes in segments", 96 * KIB},
     [FILES] = {"files", 30},
     [OBJECTS] = {"objects in the store", 10},
-    [RESTART_BYTES] = {"bytes read by a restart", 1 * MIB},
+    /* The means of two weeks differ by up to 1 MiB either way, depending on how full the WAL
+     * was. */
+    [RESTART_BYTES] = {"bytes read by a restart", 2 * MIB},
     [RESTART_OPS] = {"file operations of a restart", 1000},
 };
 

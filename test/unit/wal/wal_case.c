@@ -149,15 +149,16 @@ enum pyr_err wal_case_try_append(struct wal_case *c,
     CHECK(bytes <= sizeof dots);
     memset(dots, '.', bytes);
     size_t count = strlen(text);
+    memcpy(dots, text, count);
     struct wal_entry entry = {
         .kind = WAL_ENTRY_APPEND,
         .log = {{9}},
         .offset = (int64_t)c->number,
         .epoch = 3,
         .number = c->number,
-        .parts = {bytes_of_text(text), {dots, bytes > count ? bytes - count : 0}},
+        .parts = {{dots, MAX(bytes, count)}},
     };
-    entry.checked_bytes = (uint32_t)(entry.parts[0].count + entry.parts[1].count);
+    entry.checked_bytes = (uint32_t)entry.parts[0].count;
     struct wal_need need = {WAL_NEED_DURABLE_NOW, 0};
     enum pyr_err err = wal_append(c->wal, &entry, need, ret_position, &c->error);
     c->number += err == PYR_OK ? 1 : 0;
