@@ -290,15 +290,19 @@ TEST(loss, a_gap_among_transactions_can_be_accepted_and_reveals_no_aborted_recor
     CHECK_REACHED(aborted_count > 0);
 }
 
-/* Return a position within the first batch of @kind in the first segment, whose file is @path. */
-static int64_t find_batch(struct workload *load, enum batch_kind kind, char path[PATH_BYTES_MAX])
+/* Return a position within the first batch of @kind in the segment with the raw @offset, whose file
+ * is @path. */
+static int64_t find_batch_in(struct workload *load,
+                             int64_t offset,
+                             enum batch_kind kind,
+                             char path[PATH_BYTES_MAX])
 {
     struct sim_disk *disk = cluster_sim_disk(load->fixture.cluster, 0);
     uint8_t block[BLOCK_BYTES];
     uint32_t number = 0;
 
     fixture_run_s(&load->fixture, 2);
-    fixture_find_segment(&load->fixture, 0, path);
+    fixture_find_segment(&load->fixture, offset, path);
     CHECK_INT(disk_find(disk, path, &number), 0);
     size_t count = disk_read(disk, number, 0, (struct bytes_mut){block, sizeof block});
     for (struct batch_iter iter = {.rest = {block, count}}; batch_iter_next(&iter);) {
@@ -308,6 +312,11 @@ static int64_t find_batch(struct workload *load, enum batch_kind kind, char path
     }
     fail_msg("'%s' has no such batch", path);
     return -1;
+}
+
+static int64_t find_batch(struct workload *load, enum batch_kind kind, char path[PATH_BYTES_MAX])
+{
+    return find_batch_in(load, 0, kind, path);
 }
 
 /* Abort a transaction of one record. Return a position within its marker, in the file @path. */
@@ -425,6 +434,10 @@ TEST(loss, a_transaction_whose_last_marker_is_lost_does_not_merge_with_the_next)
         CHECK_INT(txn_client_call(&load.client, &writer->request), KAFKA_KAFKA_STORAGE_ERROR);
         fixture_run_s(&load.fixture, 20);
         CHECK(strstr(load.fixture.message, "also aborts any transaction"));
+        const struct wire_message fill = {
+            .kind = WIRE_FILL_LOSS,
+            .as.fill_loss = {.log = load.fixture.log, .batches = fixture_value_at(0)}};
+        CHECK_INT(fixture_ask(&load.fixture, fill).as.outcome.error, PYR_ERR_UNSUPPORTED);
         if (is_transient) {
             fixture_inflict(&load.fixture, path, DAMAGE_BIT, position);
             fixture_run_s(&load.fixture, 20);
@@ -463,6 +476,40 @@ TEST(loss, a_transaction_that_ended_in_a_gap_stays_aborted_if_the_next_began_the
     CHECK_INT(read_committed(&load, 0, 1), -1);
     txn_client_deinit(&load.client);
     cluster_sim_destroy(load.fixture.cluster);
+}
+
+/* Abort a transaction of the first segment in the second one. Return a position within its marker,
+ * in the file @path. */
+static int64_t write_late_abort(struct workload *load, char path[PATH_BYTES_MAX])
+{
+    write_record(load, &load->writers[0]);
+    load->fixture.end++;
+    fixture_produce(&load->fixture, SEGMENT_RECORDS + 1);
+    end_transaction(load, &load->writers[0], false);
+    load->fixture.end++;
+    fixture_produce(&load->fixture, BLOCK_RECORDS);
+    return find_batch_in(load, SEGMENT_RECORDS + BLOCK_RECORDS, BATCH_MARKER, path);
+}
+
+/* LOS-3: the first segment loses no record, but its rewrite needs a snapshot. */
+TEST(loss, a_lost_marker_is_reported_although_earlier_damage_waits_for_it)
+{
+    static struct workload load;
+    struct fixture *fixture = &load.fixture;
+    char paths[2][PATH_BYTES_MAX];
+    workload_start(&load, 1);
+    int64_t marker = write_late_abort(&load, paths[1]);
+    int64_t internal = find_batch(&load, BATCH_INTERNAL, paths[0]);
+    fixture_stop(fixture);
+    lose_snapshot(fixture, paths[0]);
+
+    fixture_inflict(fixture, paths[0], DAMAGE_BIT, internal);
+    fixture_inflict(fixture, paths[1], DAMAGE_BIT, marker);
+    fixture_resume(fixture);
+
+    CHECK_INT(fixture_accept_loss(fixture), 1);
+    CHECK(fixture->has_aborted);
+    workload_finish(&load, 0);
 }
 
 TEST(loss, records_before_a_transaction_without_an_outcome_can_be_read)
