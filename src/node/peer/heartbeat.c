@@ -709,7 +709,8 @@ static bool proves_revert(const struct peer *peer,
      * disk. Each replica checks what that has lost. */
     bool was_replaced = response->incarnation_seen != 0 && peer->has_agreed;
 
-    return was_replaced || response->turn_seen > pair->out.sequence;
+    return was_replaced || response->turn_seen > pair->out.sequence ||
+           response->list_version > pair->out.version;
 }
 
 /* Handle the heartbeat @response from the peer shard of @pair. @message is the message that

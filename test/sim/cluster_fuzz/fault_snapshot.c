@@ -12,7 +12,11 @@
 
 #include "sim/cluster_fuzz/fuzz_internal.h"
 
-enum { NODES_MIN = 3 };
+enum {
+    NODES_MIN = 3,
+    /* Heartbeats prove a revert only if some were sent after the snapshot (durability.md). */
+    AGE_TIMEOUTS_MIN = 2,
+};
 
 void fuzz_options_add_snapshots(struct fuzz_options *options)
 {
@@ -45,7 +49,10 @@ void snapshots_take(struct fuzz *fuzz, int32_t number)
 
 bool snapshots_may_revert(const struct fuzz *fuzz, int32_t number)
 {
-    return fuzz->disks.snapshot_ns[number] > 0;
+    uint64_t taken_ns = fuzz->disks.snapshot_ns[number];
+    uint64_t age_ns = cluster_sim_now_ns(fuzz->cluster) - taken_ns;
+
+    return taken_ns > 0 && age_ns >= AGE_TIMEOUTS_MIN * fuzz->options->timeout_ns;
 }
 
 void snapshots_revert(struct fuzz *fuzz, int32_t number)

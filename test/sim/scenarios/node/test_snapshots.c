@@ -193,6 +193,26 @@ TEST(snapshots, a_reverted_process_exits_although_its_node_has_restarted_since)
     }
 }
 
+/* BEA-4. The reverted process soon sends a heartbeat with the same number, but an older offset. */
+TEST(snapshots, a_reverted_process_exits_although_only_one_heartbeat_has_followed)
+{
+    struct scene scene;
+    scene_start(&scene, 12);
+    int32_t leader = await_leader(&scene);
+    CHECK(cluster_sim_snapshot(scene.cluster, leader));
+    CHECK_INT(ask_produce(scene.cluster, leader, &scene.log, "b").offset, 5);
+    const struct replica *follower = replica_on(&scene, (leader + 1) % NODES);
+    while (replica_status(follower).committed < replica_status(replica_on(&scene, leader)).end) {
+        cluster_sim_run(scene.cluster, NS_PER_MS);
+    }
+
+    revert(&scene, leader);
+    wait_s(&scene, 2);
+
+    CHECK(strstr(scene.exit_message, "reverted to a snapshot"));
+    scene_end(&scene);
+}
+
 /* RPL-11. The peers have restarted, and so have forgotten the heartbeats. */
 TEST(snapshots, a_running_replica_stops_if_a_peer_has_seen_more_of_it)
 {
