@@ -178,17 +178,16 @@ static bool accept_peer_snapshot(struct replica *replica, struct bytes payload)
     return true;
 }
 
-/* Call when no peer has a snapshot. If the snapshot or log files were lost, rebuild the state
- * without them. */
+/* Call when no peer has a snapshot. Build the state from what is left. Any damage that this skips
+ * is examined again once the configuration is known (damage_queue.c). */
 static void repair_forgo_snapshot(struct replica *replica)
 {
     const struct replica_repair *repair = replica->repair;
 
-    if (segment_is_reconstructed(&repair->view.info)) {
-        replica->forgoes_snapshot = true;
+    replica->forgoes_snapshot = true;
+    if (repair->view.segment) {
         repair_leave_damage(replica, repair->offset);
-    } else if (replica->lacks_snapshot) {
-        replica->forgoes_snapshot = true;
+    } else {
         repair_release_buffers(replica);
         damage_queue_postpone(replica);
     }
