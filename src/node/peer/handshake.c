@@ -51,6 +51,7 @@ void handshake_on_message(struct broker_shard *broker, const struct wire_message
                           .incarnation = sender->incarnation,
                           .incarnation_max = incarnation_max,
                           .has_agreed = peer->has_agreed,
+                          .first_number = peer->first_number,
                           .boot_id = sender->boot_id,
                           .shard_count = hello->shard_count,
                           .version = version};

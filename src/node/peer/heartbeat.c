@@ -96,6 +96,7 @@ void heartbeat_remove_peer(struct broker_shard *broker, struct peer *peer)
     for (uint32_t index = 0; index < peer->pair_count; index++) {
         heartbeats_out_deinit(&peer->pairs[index].out);
         heartbeats_in_deinit(&peer->pairs[index].in);
+        peer->first_number = MAX(peer->first_number, peer->pairs[index].out.sequence);
     }
     io_free(broker->io, peer->pairs);
     peer->pairs = NULL;
@@ -357,7 +358,7 @@ void heartbeat_add_peer(struct broker_shard *broker, struct peer *peer)
     for (uint32_t index = 0; index < pair_count; index++) {
         struct heartbeat_pair *pair = &peer->pairs[index];
         pair->shard = index * peer->shard_stride + broker->index % peer->shard_stride;
-        heartbeats_out_init(&pair->out, broker->io, node->boot_id);
+        heartbeats_out_init(&pair->out, broker->io, MAX(peer->first_number, node->boot_id / 4 + 1));
         heartbeats_in_init(&pair->in, broker->io);
         pair_reset_timeout(broker, pair);
     }

@@ -13,9 +13,10 @@
  * pending rows. A heartbeat that hit its size limit does not count: it may have left this row out.
  *
  * Heartbeat sequence numbers and row versions start from a random number chosen at startup, so
- * values from before a restart are recognized. The current time is added to it, because a list is
- * created again when the peer restarts. The new peer process may already have received a heartbeat
- * of the old list, and would ignore all heartbeats with lower numbers.
+ * values from before a restart are recognized. A list is created again when the peer restarts, and
+ * continues the numbers of the old one. The new peer process may already have received a heartbeat
+ * of the old list, and would ignore all heartbeats with lower numbers. No clock is involved, so a
+ * reverted process has lower numbers than it had later (BEA-4).
  */
 #include "node/peer/heartbeat_list.h"
 
@@ -154,11 +155,11 @@ static void touch(struct heartbeats_out *out, uint32_t number)
     }
 }
 
-void heartbeats_out_init(struct heartbeats_out *out, struct io *io, uint64_t boot_id)
+void heartbeats_out_init(struct heartbeats_out *out, struct io *io, uint64_t first)
 {
-    uint64_t first = (boot_id >> 2) + 1 + io_now_mono_ns(io);
+    ASSERT(first > 0);
+
     *out = (struct heartbeats_out){.io = io,
-                                   .boot_id = boot_id,
                                    .sequence_first = first,
                                    .sequence = first,
                                    .version_first = first,
@@ -173,7 +174,7 @@ void heartbeats_out_deinit(struct heartbeats_out *out)
 {
     log_map_clear(&out->row_index);
     io_free(out->io, out->rows);
-    heartbeats_out_init(out, out->io, out->boot_id);
+    heartbeats_out_init(out, out->io, MAX(out->sequence, out->version) + 1);
 }
 
 enum pyr_err heartbeats_out_lead(struct heartbeats_out *out,

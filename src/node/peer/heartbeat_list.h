@@ -76,7 +76,6 @@ struct heartbeats_out_row {
  * how much of it the peer has acknowledged. The fields are private. */
 struct heartbeats_out {
     struct io *io;
-    uint64_t boot_id;
     uint64_t sequence_first;
     uint64_t sequence;
     uint64_t version_first;
@@ -106,11 +105,11 @@ struct heartbeats_out {
     uint32_t unled_count;
 };
 
-/** Initialize @out with an empty list. @boot_id is a random number that identifies this run of the
- * node. Does not allocate. */
-void heartbeats_out_init(struct heartbeats_out *out, struct io *io, uint64_t boot_id);
+/** Initialize @out with an empty list. Its sequence numbers and versions start at @first. Does not
+ * allocate. */
+void heartbeats_out_init(struct heartbeats_out *out, struct io *io, uint64_t first);
 
-/** Free the memory of @out. */
+/** Free the memory of @out. It becomes an empty list whose numbers are higher than all before. */
 void heartbeats_out_deinit(struct heartbeats_out *out);
 
 /** Add or update @led in the list of logs that this shard leads, which heartbeats send to the peer.

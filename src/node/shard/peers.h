@@ -38,6 +38,7 @@ struct peer {
      * not tracked. */
     struct heartbeat_pair *pairs;
     uint32_t pair_count;
+    uint64_t first_number; /* New pairs number their heartbeats from here on, or 0 at first. */
     /* The greatest common divisor of the two nodes' shard counts. Of the peer's shards, only every
      * `shard_stride`-th one can have partitions in common with this shard. */
     uint32_t shard_stride;

@@ -25,13 +25,14 @@ struct pair {
     struct io *io;
     struct heartbeats_out out;
     struct heartbeats_in in;
+    uint64_t boot_id; /* Of the sender. */
     uint64_t now_ns;
     uint32_t rows_max; /* Per heartbeat. */
 };
 
 static void make_pair(struct pair *pair)
 {
-    *pair = (struct pair){.now_ns = 1000, .rows_max = ROWS_MAX};
+    *pair = (struct pair){.boot_id = 1, .now_ns = 1000, .rows_max = ROWS_MAX};
     pair->io = case_io();
     heartbeats_out_init(&pair->out, pair->io, 12345);
     heartbeats_in_init(&pair->in, pair->io);
@@ -71,9 +72,9 @@ static void receive_heartbeat(struct pair *pair, struct msg *msg)
 {
     bool is_new = false;
     pair->now_ns += 10;
-    CHECK_INT(heartbeats_in_apply(&pair->in, &msg->heartbeat, pair->out.boot_id, pair->now_ns,
-                                  &is_new, NULL),
-              PYR_OK);
+    CHECK_INT(
+        heartbeats_in_apply(&pair->in, &msg->heartbeat, pair->boot_id, pair->now_ns, &is_new, NULL),
+        PYR_OK);
     for (uint32_t index = 0; index < msg->heartbeat.led_count; index++) {
         heartbeats_in_follow(&pair->in, &msg->leds[index].log, msg->leds[index].epoch, true, 0);
     }
@@ -155,12 +156,8 @@ TEST(heartbeats, of_a_new_list_follow_those_of_the_old_one)
     lead(&pair, 1, 1025, 5);
     exchange(&pair, &msg);
     exchange(&pair, &msg);
-    uint64_t end_ns = io_now_mono_ns(pair.io) + 1000;
-    while (io_now_mono_ns(pair.io) < end_ns) {
-    }
 
     heartbeats_out_deinit(&pair.out);
-    heartbeats_out_init(&pair.out, pair.io, 12345);
     lead(&pair, 2, 1025, 5);
     exchange(&pair, &msg);
 
@@ -214,7 +211,7 @@ TEST(heartbeats, report_logs_that_are_not_followed)
     send_heartbeat(&pair, &msg);
     bool is_new = false;
     CHECK_INT(
-        heartbeats_in_apply(&pair.in, &msg.heartbeat, pair.out.boot_id, pair.now_ns, &is_new, NULL),
+        heartbeats_in_apply(&pair.in, &msg.heartbeat, pair.boot_id, pair.now_ns, &is_new, NULL),
         PYR_OK);
     heartbeats_in_build_response(&pair.in, &msg.heartbeat, msg.exceptions, ROWS_MAX, &msg.response);
     CHECK(heartbeats_out_on_response(&pair.out, &msg.response));
@@ -275,6 +272,7 @@ TEST(heartbeats, resend_the_list_after_a_restart)
     struct wire_heartbeat_response old = msg.response;
     heartbeats_out_deinit(&pair.out);
     heartbeats_out_init(&pair.out, pair.io, 99999999);
+    pair.boot_id++;
     lead(&pair, 2, 1025, 5);
     CHECK(!heartbeats_out_on_response(&pair.out, &old)); /* BEA-3 */
     exchange(&pair, &msg);
@@ -299,7 +297,7 @@ TEST(heartbeats, survive_allocations_that_fail)
         struct heartbeats_heard heard;
 
         io_testing_fail_allocation(pair.io, nth);
-        CHECK_INT(heartbeats_in_apply(&pair.in, &msg.heartbeat, pair.out.boot_id, 5, &is_new, NULL),
+        CHECK_INT(heartbeats_in_apply(&pair.in, &msg.heartbeat, pair.boot_id, 5, &is_new, NULL),
                   PYR_ERR_NO_MEMORY);
         CHECK(!heartbeats_in_heard(&pair.in, &log, &heard));
 
@@ -370,8 +368,8 @@ static bool deliver_heartbeat(struct world *world, struct msg *msg)
 {
     bool is_new = false;
     struct heartbeats_in *in = &world->pair.in;
-    CHECK_INT(heartbeats_in_apply(in, &msg->heartbeat, world->pair.out.boot_id,
-                                  ++world->pair.now_ns, &is_new, NULL),
+    CHECK_INT(heartbeats_in_apply(in, &msg->heartbeat, world->pair.boot_id, ++world->pair.now_ns,
+                                  &is_new, NULL),
               PYR_OK);
     uint32_t turn = 0;
     while (world->sent_ns[turn] != msg->heartbeat.sent_ns) {

@@ -193,6 +193,22 @@ TEST(snapshots, a_reverted_process_exits_although_its_node_has_restarted_since)
     }
 }
 
+/* BEA-4 */
+TEST(snapshots, a_reverted_process_exits_although_its_peers_have_restarted_while_it_ran)
+{
+    struct scene scene;
+    scene_start(&scene, 13);
+    CHECK(cluster_sim_snapshot(scene.cluster, 0));
+    restart(&scene, 1);
+    restart(&scene, 2);
+
+    revert(&scene, 0);
+    wait_s(&scene, 1);
+
+    CHECK(strstr(scene.exit_message, "reverted to a snapshot"));
+    scene_end(&scene);
+}
+
 /* BEA-4. The reverted process soon sends a heartbeat with the same number, but an older offset. */
 TEST(snapshots, a_reverted_process_exits_although_only_one_heartbeat_has_followed)
 {
