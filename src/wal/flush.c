@@ -412,7 +412,9 @@ static bool gathering_has_space(const struct wal *wal,
         is_full = flush->bypass_count == WAL_BYPASS_WRITES_MAX ||
                   flush->bypass_bytes + block_bytes > wal_bypass_group_bytes(wal);
     }
-    return flush->used + bytes <= MIN(left, flush->capacity) && !is_full;
+    /* A device splits a write at a power of two, and a small rest would cost a whole request. */
+    uint64_t bytes_max = MIN(wal->options.flush_bytes_target, flush->capacity);
+    return flush->used + bytes <= MIN(left, bytes_max) && !is_full;
 }
 
 enum pyr_err wal_flush_begin(struct wal *wal,
