@@ -18,7 +18,7 @@ import harness
 import modeled_disk
 from cluster import tail
 from common import programs
-from compat.programs import build_commit
+from compat.programs import RELEASES, build_commit
 from peers import kafka
 
 MODELS = {
@@ -26,7 +26,6 @@ MODELS = {
     "small volume": modeled_disk.VOLUME._replace(size_bytes=12 << 30),
     "card": modeled_disk.CARD,
 }
-RELEASES = {"0.3.0": "a2be14e33", "0.4.0": "cd3c866e"}  # Their commits.
 SIDES = {"io_uring": kafka.OURS, "POSIX backend": kafka.POSIX, "Kafka": kafka.UNSYNCED, "synced Kafka": kafka.SYNCED}
 SIDES |= dict.fromkeys(RELEASES, kafka.OURS)
 # Where an experiment runs: each node has its own disk, and believes that it has that many cores.

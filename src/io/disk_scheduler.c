@@ -1,9 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "io/disk_scheduler.h"
 
+#include <errno.h>
+#include <string.h>
+
 #include "base/assert.h"
 #include "base/bytes.h"
+#include "base/limits.h"
 #include "base/time_units.h"
+#include "io/full_io.h"
 
 uint32_t backlog_of(uint64_t amount, uint64_t limit)
 {
@@ -48,6 +53,32 @@ void disk_scheduler_on_write(struct disk_scheduler *scheduler, uint64_t bytes, u
     rate = MAX(sample, lowest);
     rate = MIN(rate, highest);
     atomic_store(&scheduler->bytes_per_s, rate); /* Another shard's update may be lost. */
+}
+
+void disk_scheduler_probe(struct disk_scheduler *scheduler, struct io *io, const char *path)
+{
+    /* The estimate needs a dozen writes to fall from fast to slow. */
+    enum { WRITE_COUNT = 16, WRITE_BYTES = 1 << 20 };
+
+    struct io_file *file = NULL;
+    uint8_t *data = io_alloc(io, WRITE_BYTES, BLOCK_BYTES);
+    int error =
+        data ? io_open(io, path, IO_OPEN_WRITE | IO_OPEN_CREATE | IO_OPEN_DIRECT, &file) : ENOMEM;
+
+    if (error == 0) {
+        error = io_remove(io, path);
+    }
+    for (int64_t index = 0; error == 0 && index < WRITE_COUNT; index++) {
+        memset(data, (int)index + 1, WRITE_BYTES); /* Some devices skip zeros. */
+        uint64_t start_ns = io_now_mono_ns(io);
+        error =
+            io_write_whole(io, file, (struct bytes){data, WRITE_BYTES}, index * WRITE_BYTES, true);
+        if (error == 0) {
+            disk_scheduler_on_write(scheduler, WRITE_BYTES, io_now_mono_ns(io) - start_ns);
+        }
+    }
+    io_close(io, file);
+    io_free(io, data);
 }
 
 uint64_t disk_scheduler_step_bytes(const struct disk_scheduler *scheduler)

@@ -21,7 +21,8 @@
  * Invariants:
  *   SCH-1  A step waits at most DISK_WAIT_NS_MAX, and not at all if its backlog is full.
  *
- * Threads: any thread. The scheduler only computes times. A zeroed struct is ready for use.
+ * Threads: any thread. Except for the probe, the scheduler only computes times. A zeroed struct is
+ * ready for use.
  */
 #pragma once
 
@@ -48,6 +49,8 @@
 #define DISK_IDLE_NS        UINT64_C(50000000) /* The disk is idle this long after an append. */
 #define BACKLOG_FULL        1000U
 
+struct io;
+
 struct disk_scheduler {
     _Atomic uint64_t free_ns;     /* The end of the last reserved slot. */
     _Atomic uint64_t idle_ns;     /* When the disk counts as idle, unless another append arrives. */
@@ -62,6 +65,10 @@ void disk_scheduler_on_append(struct disk_scheduler *scheduler, uint64_t now_ns)
 
 /** Record that a write of @bytes took @spent_ns. */
 void disk_scheduler_on_write(struct disk_scheduler *scheduler, uint64_t bytes, uint64_t spent_ns);
+
+/** Measure the device by writing a few MiB to the temporary file @path. After a failure, the
+ * estimate stays as it is. Blocks. */
+void disk_scheduler_probe(struct disk_scheduler *scheduler, struct io *io, const char *path);
 
 /** Return whether the device was measured to be slow. @scheduler may be NULL. */
 bool disk_scheduler_is_slow(const struct disk_scheduler *scheduler);

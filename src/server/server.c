@@ -189,6 +189,28 @@ static enum pyr_err apply_memory_plan(struct server *server, struct pyr_error *r
     return PYR_OK;
 }
 
+/* Give a new data directory one shard if its device is slow. One shard can fill such a device, and
+ * each further one would split the writes to the WAL into more requests. */
+static enum pyr_err fit_shards_to_device(struct server *server, struct pyr_error *reterr)
+{
+    struct dir *dir = &server->dir;
+    char path[PATH_BYTES_MAX];
+
+    if (!dir->is_new || dir->shards == 1 || server->options.config->node.shards > 0) {
+        return PYR_OK;
+    }
+    dir_path(dir, "wal/probe", path);
+    disk_scheduler_probe(&dir->scheduler, server->io, path);
+    if (!disk_scheduler_is_slow(&dir->scheduler)) {
+        return PYR_OK;
+    }
+    LOG(server->options.logger, LOGGER_INFO, "disk_is_slow",
+        LOGGER_STRING("text",
+                      "this node has one shard, because its disk writes less than 200 MB/s; "
+                      "if pyralog why --deep finds that shard too busy, set storage.shards"));
+    return dir_set_shards(dir, 1, dir->wal_generation, reterr);
+}
+
 /* Open the data directory, reshard it if needed, and increment the node's incarnation (its count of
  * process starts). */
 static enum pyr_err start_dir(struct server *server, struct pyr_error *reterr)
@@ -208,6 +230,7 @@ static enum pyr_err start_dir(struct server *server, struct pyr_error *reterr)
     server->is_dir_open = true;
     disk_space_configure(&server->disk, volume_bytes, config->disk_bytes_max,
                          config->reserve_bytes);
+    TRY(fit_shards_to_device(server, reterr));
     TRY(apply_memory_plan(server, reterr));
     return identity_start(&server->dir, (struct node_id){(int32_t)config->node_id},
                           (uint32_t)config->cluster_nodes.count, &server->identity, reterr);

@@ -5,6 +5,7 @@ import itertools
 import json
 import re
 import subprocess
+import sys
 import unittest
 
 import harness
@@ -13,17 +14,25 @@ import rdkafka
 from life_overload import unrequested_leader_changes
 from test_doctor import background, doctor
 
+sys.path.append(str(harness.ROOT / "test"))
+from compat.programs import RELEASES, build_commit  # noqa: E402
+
 OVERLOAD_S = 30
+FAST = modeled_disk.Model(1_000_000, 10 << 30, 0, 0, 32 << 30)
 LIMITS = {"disk_bandwidth", "disk_operations"}
 
 
 class SlowDisks(unittest.TestCase):
-    def start(self, count, model, partition_count):
+    def start(self, count, model, partition_count, cores=None, program=None):
         self.cluster = self.enterContext(harness.Cluster(count, with_proxy=False))
         try:
             modeled_disk.attach(self.cluster, model)
         except (OSError, subprocess.CalledProcessError):
             self.skipTest("a modeled disk needs root, a loop device and FUSE")
+        for node in self.cluster.nodes.values():
+            node.program = program
+            if cores:
+                node.see_cores(cores)
         self.cluster.start()
         self.cluster.type("topic", "create", "load", f"--partitions={partition_count}").check_returncode()
 
@@ -55,34 +64,58 @@ class SlowDisks(unittest.TestCase):
         with background(self.load("--size=100B", "--rate=1000", "--async=100", "--duration=5m")):
             harness.wait_for("the limit of operations is reported", lambda: self.limits() == {"disk_operations"})
 
-    def bypassed_bytes(self):
+    def metric(self, name):
         with self.cluster.nodes[1].get("/metrics", harness.READY_SECONDS_MAX) as response:
-            return sum(map(int, re.findall(rb"(?m)^\w*wal_bypassed_bytes_total\S* (\d+)", response.read())))
+            return sum(map(int, re.findall(rf"(?m)^\w*{name}\S* (\d+)", response.read().decode())))
 
-    def produce_and_crash(self, numbers):
-        """Produce batches of 16 KiB until many have bypassed the WAL, and kill the node. Return the acknowledged records' numbers by place."""
+    def produce_and_crash(self, numbers, metric):
+        """Produce batches of 16 KiB until @metric has counted many bytes, and kill the node. Return the acknowledged records' numbers by place."""
         reports = []
         with rdkafka.Producer(self.cluster.kafka_bootstrap, {"batch.size": 16384, "max.in.flight": 80}) as producer:
 
-            def has_bypassed():
+            def has_counted():
                 for _ in range(10):
                     for number in itertools.islice(numbers, 4000 - producer.pending_count):
                         producer.produce("load", b"%1000d" % number, partition=number % 16, tag=number)
                     reports.extend(producer.poll(0.1))
-                return self.bypassed_bytes() > 8 << 20
+                return self.metric(metric) > 8 << 20
 
-            harness.wait_for("small batches bypass the WAL", has_bypassed)
+            harness.wait_for(f"{metric} has risen", has_counted)
             self.cluster.kill(1)
             reports.extend(producer.poll())
         return {(report.partition, report.offset): report.tag for report in reports if not report.error}
 
-    def test_small_batches(self):
-        """on an overloaded card, small batches bypass the WAL, and a crash neither loses one nor reports a loss"""
+    def test_compression(self):
+        """on an overloaded card, the WAL compresses its batches, and a crash neither loses one nor reports a loss"""
         self.start(1, modeled_disk.CARD, 16)
         acknowledged, numbers = {}, itertools.count(1)
         for _ in range(3):
-            acknowledged |= self.produce_and_crash(numbers)
+            acknowledged |= self.produce_and_crash(numbers, "wal_compression_saved_bytes_total")
             self.cluster.start()
+        self.check_records(acknowledged)
+
+    def test_crashed_release(self):
+        """a node of 0.4.0 that crashed while small batches bypassed its WAL recovers, and reports no loss"""
+        if not (old_program := build_commit(RELEASES["0.4.0"])):
+            self.skipTest("the git history lacks version 0.4.0")
+        self.start(1, modeled_disk.CARD, 16, program=old_program)
+        acknowledged, numbers, node = {}, itertools.count(1), self.cluster.nodes[1]
+        for _ in range(3):
+            acknowledged |= self.produce_and_crash(numbers, "wal_bypassed_bytes_total")
+            node.program = None
+            self.cluster.start()
+            self.check_records(acknowledged)
+            self.cluster.stop(1)
+            node.program = old_program
+            self.cluster.start()
+
+    def test_shards(self):
+        """a new node with 16 cores takes one shard on a volume, and many on a fast disk"""
+        for model, is_slow in ((modeled_disk.VOLUME, True), (FAST, False)):
+            self.start(1, model, 1, cores=16)
+            self.assertEqual(len(list(self.cluster.nodes[1].data.glob("wal/*"))) == 1, is_slow)
+
+    def check_records(self, acknowledged):
         harness.wait_for("the node is healthy", lambda: self.cluster.type("why").returncode == 0)
 
         with rdkafka.Consumer(self.cluster.kafka_bootstrap, {"group.id": "check"}) as consumer:

@@ -8,6 +8,7 @@ import subprocess
 import harness
 
 TARGET = "src/cli/pyralog"
+RELEASES = {"0.3.0": "a2be14e33", "0.4.0": "cd3c866e"}  # Their commits.
 SOURCES = ("bench", "bindings", "configs", "docs", "examples", "include", "packaging", "src", "test", "tools")
 
 

@@ -511,7 +511,7 @@ enum pyr_err dir_set_shards(struct dir *dir,
                             struct pyr_error *reterr)
 {
     ASSERT(shards > 0);
-    ASSERT(wal_generation > dir->wal_generation);
+    ASSERT(wal_generation > dir->wal_generation || dir->is_new);
 
     struct dir changed = *dir;
     changed.shards = shards;
