@@ -709,9 +709,11 @@ static bool proves_revert(const struct peer *peer,
     /* A peer that objects from the start only shows that this process has started from an older
      * disk. Each replica checks what that has lost. */
     bool was_replaced = response->incarnation_seen != 0 && peer->has_agreed;
+    /* A late response to the process before this one has unrelated numbers (BEA-3). */
+    bool is_own = response->turn > pair->out.sequence_first && response->turn <= pair->out.sequence;
 
     return was_replaced || response->turn_seen > pair->out.sequence ||
-           response->list_version > pair->out.version;
+           (is_own && response->list_version > pair->out.version);
 }
 
 /* Handle the heartbeat @response from the peer shard of @pair. @message is the message that
