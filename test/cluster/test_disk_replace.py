@@ -439,6 +439,11 @@ class Memory(unittest.TestCase):
         with self.reverted_afterward(number):
             self.produce(RECORDS)
 
+        node = self.cluster.nodes[number]
+        self.assertNotEqual(node.process.wait(SECONDS_MAX), 0)  # BEA-4
+        self.assertIn("this machine was reverted to a snapshot", node.log.read_text())
+        self.cluster.launch(number)
+
         def is_blamed():
             problems = self.cluster.health.problems() or []
             return any(one["kind"] == "disk_rolled_back" and f"ode {number}" in one["what"] for one in problems)
@@ -450,7 +455,7 @@ class Memory(unittest.TestCase):
         self.assertEqual([int(line) for line in read.stdout.splitlines()], list(range(3 * RECORDS)), self.cluster.log_tail())
 
     def test_follower(self):
-        """disk: `why` blames a follower that resumes from a snapshot with its memory, and its advice loses nothing"""
+        """disk: a follower that resumes from a snapshot with its memory exits, and the advice of `why` then loses nothing"""
         self.check_revert(3)
 
     def test_leader(self):
