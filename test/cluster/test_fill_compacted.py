@@ -138,6 +138,9 @@ class FillCompacted(unittest.TestCase):
         self.write(KEYS[:40], "first-" + "1" * 100)
         self.write(DELETED, "second")
         self.compact_until(lambda data: data.count(b"first-") == 30)
+        # A log counts as compacted only once a whole compaction has ended. The start of the next one proves that.
+        self.write(UPDATED, "second")
+        self.compact_until(lambda data: data.count(b"first-") == 20)
         self.write(["last"], "3")
         self.cluster.stop()  # The write cache may still have the records from before the compaction.
         self.cluster.start()
