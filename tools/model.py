@@ -127,6 +127,9 @@ def healing_cases():
 
     found = [case_of("safe-healing", "", bounds) for bounds in HEALING_BOUNDS]
     found += [case_of("safe-old-disk", "", bounds, "OLD_DISK") for bounds in HEALING_BOUNDS[:2]]
+    found += [case_of("safe-new-voter", "", bounds, "NEW_VOTER") for bounds in ((3, 3, 1), (4, 3, 2))]
+    title = "survivors heal in an epoch below one that lost disks have granted"
+    found.append(case_of("mistake-heal-in-next-epoch", title, (4, 3, 2), "NEW_VOTER", "MISTAKE_HEAL_IN_NEXT_EPOCH"))
     for name, (bounds, title) in HEALING_MISTAKES.items():
         found.append(case_of("mistake-" + name.lower().replace("_", "-"), title, bounds, "MISTAKE_" + name))
     found.append(case_of("reach-healing", "a new disk leads, and commits", (3, 3, 2), "REACH_HEALING"))

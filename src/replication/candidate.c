@@ -68,6 +68,9 @@ static void tally_votes(struct consensus *consensus, uint64_t now_ns)
     ASSERT(consensus->campaign.is_prevote ||
            consensus->campaign.epoch == consensus->promised_epoch);
 
+    if (consensus->campaign.epoch <= force_reconfigure_fenced_epoch(consensus)) {
+        return; /* Voters were excluded during this campaign. Start over at the next timeout. */
+    }
     if (consensus->campaign.is_prevote) {
         if (quorum_decide_prevote(&consensus->set, consensus->campaign.responses) ==
             QUORUM_DECISION_YES) {
@@ -77,6 +80,7 @@ static void tally_votes(struct consensus *consensus, uint64_t now_ns)
     }
     if (quorum_decide_election(&consensus->set, consensus->campaign.responses) ==
         QUORUM_DECISION_YES) {
+        force_reconfigure_on_elected(consensus);
         leader_start(consensus, now_ns);
     }
 }
@@ -91,6 +95,7 @@ static bool choose_epoch(struct consensus *consensus)
     if (consensus->epoch_seen > above && epoch_is_plausible(consensus->epoch_seen, above)) {
         above = consensus->epoch_seen;
     }
+    above = MAX(above, force_reconfigure_fenced_epoch(consensus));
     return epoch_next(above, consensus->self.from.node, &consensus->campaign.epoch) == PYR_OK;
 }
 

@@ -343,6 +343,7 @@ struct consensus_forced {
     bool is_declared;  /* An operator has excluded them. Otherwise their nodes have new disks. */
     bool accepts_loss; /* The operator has accepted that records may be lost. */
     bool is_ending;    /* The exclusion ends with the membership change that is in progress. */
+    bool has_led;      /* This replica has won an election without these voters. */
     /* The quorums of `set` without any exclusion. */
     struct quorum_half configured[QUORUM_CONFIGURATIONS_MAX];
     /* Nodes that are not voters in this replica's (possibly stale) configuration, but asked for its

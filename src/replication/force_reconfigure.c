@@ -9,9 +9,12 @@
  * safe even if they learn of the losses at different times. The leader then replaces the lost
  * voters.
  *
- * During a membership change, the lost voters alone may have elected a new voter. That leader can
- * have a higher epoch than the survivors' commits, and lack them. It has committed nothing itself,
- * so a survivor deposes it instead of stopping (RPL-4).
+ * During a membership change, the lost voters alone may have elected a new voter, which the
+ * survivors do not know. With a higher epoch, that leader could replace what they commit. So they
+ * skip SKIPPED_ROUNDS election rounds, which fences it like any old leader.
+ *
+ * An old disk that returns can still elect itself in a higher epoch. It has committed nothing in
+ * that epoch, so a survivor deposes it instead of stopping (RPL-4).
  *
  * In all other cases, an operator must declare the voters lost (unsafe recovery).
  *
@@ -45,6 +48,11 @@
 
 #define QUORUM_REMAINS \
     "the remaining voters form a quorum and will elect a leader once they are reachable"
+
+/* More election rounds than the lost voters can have used since the last commit. A pre-vote needs a
+ * response from a survivor, which then gets the winner's epoch. So the lost voters advance unseen
+ * only by transfers of leadership, and a leader without a write quorum soon steps down. */
+enum { SKIPPED_ROUNDS = 1000 };
 
 /* Return a bitmask of the voters of @set that are excluded as lost. */
 static uint32_t excluded_mask(const struct consensus *consensus, const struct quorum_set *set)
@@ -116,15 +124,36 @@ void force_reconfigure_on_commit(struct consensus *consensus)
     }
 }
 
+/* Return whether voters are excluded although the others have every committed record. */
+static bool is_healing(const struct consensus_forced *forced)
+{
+    return forced->excluded_count > 0 && !forced->accepts_loss;
+}
+
+int32_t force_reconfigure_fenced_epoch(const struct consensus *consensus)
+{
+    /* Each replica skips only once, so that an unstable partition does not use up its rounds. */
+    if (!is_healing(&consensus->forced) || consensus->forced.has_led ||
+        MUTANT(heal_in_next_epoch)) {
+        return EPOCH_NONE;
+    }
+    int32_t round = epoch_round(epochs_position(&consensus->epochs).epoch) + SKIPPED_ROUNDS;
+    return epoch_of(MIN(round, EPOCH_ROUNDS_MAX), consensus->self.from.node);
+}
+
+void force_reconfigure_on_elected(struct consensus *consensus)
+{
+    consensus->forced.has_led = true;
+}
+
 bool force_reconfigure_outranks_leader(const struct consensus *consensus,
                                        int64_t offset,
                                        int64_t leader_commit)
 {
-    bool has_all_records = consensus->forced.excluded_count > 0 && !consensus->forced.accepts_loss;
     /* A survivor that only follows need not have an exclusion of its own. */
     bool is_leader_new = consensus->leader >= consensus->set.member_count;
 
-    return (has_all_records || is_leader_new) && offset < consensus->committed &&
+    return (is_healing(&consensus->forced) || is_leader_new) && offset < consensus->committed &&
            leader_commit <= offset;
 }
 
@@ -134,6 +163,9 @@ static void exclude_voters(struct consensus *consensus, uint32_t lost)
     struct consensus_forced *forced = &consensus->forced;
     ASSERT(lost != 0);
 
+    if (lost != excluded_mask(consensus, &consensus->set)) {
+        forced->has_led = false;
+    }
     forced->excluded_count = 0;
     for (int32_t number = 0; number < consensus->set.member_count; number++) {
         if ((lost >> number & 1) != 0) {

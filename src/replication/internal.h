@@ -327,6 +327,13 @@ void force_reconfigure_on_config(struct consensus *consensus);
 /** End this follower's exclusion if its leader has committed without one. */
 void force_reconfigure_on_commit(struct consensus *consensus);
 
+/** Return the epoch that this replica must exceed to lead, because excluded voters may have granted
+ * any up to it. Returns EPOCH_NONE if there is no such limit. */
+int32_t force_reconfigure_fenced_epoch(const struct consensus *consensus);
+
+/** Record that this replica has won an election. */
+void force_reconfigure_on_elected(struct consensus *consensus);
+
 /** Return whether this follower must depose its leader, which would replace the batches from
  * @offset on and has committed up to @leader_commit. */
 bool force_reconfigure_outranks_leader(const struct consensus *consensus,

@@ -13,8 +13,13 @@
  *   restart  a replica forgets its role and its exclusion
  *   replace  a leader makes the new disks voters, on all replicas at once
  *
- * With OLD_DISK, a lost disk goes on as if nothing had happened until it is replaced. That covers an
- * old disk that returns, and a new voter that only the lost disk has elected.
+ * With OLD_DISK, a lost disk goes on as if nothing had happened until it is replaced, like an old
+ * disk that returns. With NEW_VOTER, it goes on too, but grants no more votes, not even to itself.
+ * It then stands for a new voter that only lost disks have elected, and a restart also forgets the
+ * commit offset.
+ *
+ * A real survivor skips many rounds to get above the epochs that the excluded disks have granted.
+ * The model assumes that it skips enough.
  *
  * A log is a number with one octal digit per entry, which is the entry's epoch.
  *
@@ -24,8 +29,8 @@
  *
  * The model also checks MODEL-3.
  *
- * Defines: N (at most 4), W, EPOCHS, ENTRIES (at most 3), VICTIMS, OLD_DISK, and the bugs listed in
- * test/model/README.md.
+ * Defines: N (at most 4), W, EPOCHS, ENTRIES (at most 3), VICTIMS, OLD_DISK, NEW_VOTER, and the
+ * bugs listed in test/model/README.md.
  * Reference: docs/internals/model.md.
  */
 #ifndef N
@@ -69,6 +74,7 @@ typedef replica {
     byte role;
     byte commit;
     byte excluded; /* Bitmask of the voters that this replica does not count. */
+    byte granted;  /* A lost disk: its promised epoch at the time of the loss. */
     byte votes;    /* Candidate: bitmask of the grants. */
     byte acked[N]; /* Leader: entries acknowledged by each replica. */
 };
@@ -87,10 +93,17 @@ short committed;  /* For the properties: the first entry that was committed at e
 #endif
 SCRATCH byte k, j, at;
 
-#ifdef OLD_DISK
+#if defined(OLD_DISK) || defined(NEW_VOTER)
+#define LOST_DISKS_RUN
 #define RUNS(i) true
 #else
 #define RUNS(i) (!HAS_BIT(lost, i))
+#endif
+
+#ifdef NEW_VOTER
+#define VOTES(i) (!HAS_BIT(lost, i))
+#else
+#define VOTES(i) true
 #endif
 
 /* -- Quorums (quorum/joint.c) -- */
@@ -120,6 +133,13 @@ SCRATCH byte k, j, at;
 #define BLOCKS_WRITES(voters) (N - COUNT(voters) < W)
 #else
 #define BLOCKS_WRITES(voters) (N - COUNT(voters) < W && COUNT(voters) < W)
+#endif
+
+#define FENCES(i, v) (v >= N || !HAS_BIT(r[i].excluded, v) || r[i].promise > r[v % N].granted)
+#ifdef MISTAKE_HEAL_IN_NEXT_EPOCH
+#define FENCES_EXCLUDED(i) true
+#else
+#define FENCES_EXCLUDED(i) (FENCES(i, 0) && FENCES(i, 1))
 #endif
 
 /* -- Steps -- */
@@ -186,11 +206,22 @@ inline note_commit(i, end) {
     committed = MAX(committed, FIRST(r[i].log, end))
 }
 
+inline restart(i) {
+    printf("replica %d restarts\n", i);
+    set_role(i, FOLLOWER);
+#ifdef NEW_VOTER
+    r[i].commit = 0;
+#endif
+    r[i].excluded = 0
+}
+
 inline lose_disk(i) {
     printf("replica %d loses its disk\n", i);
     lost = lost | (1 << i);
     hit = hit | (1 << i);
-#ifndef OLD_DISK
+#ifdef LOST_DISKS_RUN
+    r[i].granted = r[i].promise
+#else
     set_role(i, FOLLOWER);
     r[i].log = 0;
     r[i].promise = 0;
@@ -219,6 +250,7 @@ inline replace_disks(l) {
             r[j].log = r[l].log;
             r[j].promise = r[l].promise;
             r[j].commit = 0;
+            r[j].granted = 0;
             for (k : 0 .. N - 1) {
                 r[k].acked[j] = 0
             }
@@ -233,14 +265,15 @@ inline replace_disks(l) {
 #define CAMPAIGN(e)                                                                                \
     STEP(e <= EPOCHS && r[_pid].promise < e && !HAS_BIT(used_epochs, e),                           \
          printf("replica %d campaigns for epoch %d\n", _pid, e); raise(_pid, e);                   \
-         used_epochs = used_epochs | (1 << e); r[_pid].role = CANDIDATE; r[_pid].votes = 1 << _pid)
+         used_epochs = used_epochs | (1 << e); r[_pid].role = CANDIDATE;                        \
+         r[_pid].votes = VOTES(_pid) << _pid)
 
 #define IS_PEER(p) (p < N && p != _pid && RUNS(p))
 
 /* A vote counts only for a candidate that has the voter's committed entries (RPL-14). */
 #define GRANT(p)                                                                                   \
-    STEP(IS_PEER(p) && r[p % N].role == CANDIDATE && r[p % N].promise > r[_pid].promise &&         \
-             RANK(r[p % N].log) >= RANK(r[_pid].log) &&                                            \
+    STEP(IS_PEER(p) && VOTES(_pid) && r[p % N].role == CANDIDATE &&                                \
+             r[p % N].promise > r[_pid].promise && RANK(r[p % N].log) >= RANK(r[_pid].log) &&      \
              MATCHED(r[p % N].log, r[_pid].log) >= r[_pid].commit,                                 \
          printf("replica %d votes for %d\n", _pid, p); raise(_pid, r[p % N].promise);              \
          r[p % N].votes = r[p % N].votes | (1 << _pid))
@@ -268,13 +301,13 @@ end:
     APPEND(0) APPEND(1) APPEND(2) APPEND(3)
     COMMIT(1) COMMIT(2) COMMIT(3)
     EXCLUDE(1) EXCLUDE(2) EXCLUDE(3)
-    STEP(r[_pid].role == CANDIDATE && COUNTED(_pid, r[_pid].votes) >= ELECTION_QUORUM(_pid),
+    STEP(r[_pid].role == CANDIDATE && COUNTED(_pid, r[_pid].votes) >= ELECTION_QUORUM(_pid) &&
+             FENCES_EXCLUDED(_pid),
          printf("replica %d leads epoch %d\n", _pid, r[_pid].promise); set_role(_pid, LEADER);
          propose(_pid))
     STEP(r[_pid].role == LEADER && END(r[_pid].log) < ENTRIES,
          printf("replica %d proposes entry %d\n", _pid, END(r[_pid].log)); propose(_pid))
-    STEP(r[_pid].role != FOLLOWER || r[_pid].excluded != 0,
-         printf("replica %d restarts\n", _pid); set_role(_pid, FOLLOWER); r[_pid].excluded = 0)
+    STEP(r[_pid].role != FOLLOWER || r[_pid].excluded != 0, restart(_pid))
     STEP(_pid < VICTIMS && !HAS_BIT(hit, _pid), lose_disk(_pid))
     STEP(lost != 0 && MAY_REPLACE(_pid), replace_disks(_pid))
     od

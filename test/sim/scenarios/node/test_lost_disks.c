@@ -498,56 +498,117 @@ static void transfer(struct scene *scene, int32_t from, int32_t to)
     cluster_sim_run(scene->cluster, TURN_MS * NS_PER_MS);
 }
 
-/* Move the second replica from node @survivor to node @joiner. The survivor is cut off before it
- * gets the joint configuration. */
-static void move_unseen(struct scene *scene, int32_t leader, int32_t survivor, int32_t joiner)
+/* Put the node without a replica at the end of `order`, and return it. */
+static int32_t order_joiner_last(struct scene *scene)
 {
-    const struct consensus *consensus = consensus_on(scene, leader);
-    struct wire_replica_node nodes[] = {{.node = {leader + 1}}, {.node = {joiner + 1}}};
+    int32_t last = scene->rules.voter_count - 1;
+
+    for (int32_t index = 0; index < last; index++) {
+        int32_t number = scene->order[index];
+        if (!hosted_on(scene, number, &scene->log)) {
+            scene->order[index] = scene->order[last];
+            scene->order[last] = number;
+        }
+    }
+    return scene->order[last];
+}
+
+/* Cut or restore the links between the survivors and the nodes of `order` before them. */
+static void cut_survivors(struct scene *scene, int32_t lost_count, bool is_cut)
+{
+    for (int32_t lost = 0; lost < lost_count; lost++) {
+        for (int32_t index = lost_count; index < scene->rules.voter_count - 1; index++) {
+            cluster_sim_cut(scene->cluster, scene->order[lost], scene->order[index], is_cut);
+        }
+    }
+}
+
+/* Move the last replica to the last node of `order`. Only that node and the first @lost_count get
+ * the joint configuration. */
+static void move_unseen(struct scene *scene, int32_t lost_count)
+{
+    int32_t replicas = scene->rules.voter_count - 1;
+    int32_t joiner = scene->order[replicas];
+    const struct consensus *leader = consensus_on(scene, scene->order[0]);
+    struct wire_replica_node nodes[NODES_MAX];
     struct wire_message move = {.kind = WIRE_PARTITION_MOVE,
                                 .correlation = CLUSTER_SIM_POSTED,
                                 .as.partition_move = {.log = scene->log,
                                                       .nodes = nodes,
-                                                      .node_count = 2,
+                                                      .node_count = (uint32_t)replicas,
                                                       .timeout_ms = 5000}};
 
+    for (int32_t index = 0; index < replicas; index++) {
+        int32_t number = index < replicas - 1 ? scene->order[index] : joiner;
+        nodes[index] = (struct wire_replica_node){.node = {number + 1}};
+    }
     cluster_sim_post(scene->cluster, find_leader(scene, &scene->metadata), &move);
-    RUN_UNTIL(scene, consensus->set.half_count > 1);
-    cluster_sim_cut(scene->cluster, survivor, leader, true);
-    cluster_sim_cut(scene->cluster, survivor, joiner, true);
-    CHECK_INT(consensus_on(scene, survivor)->set.half_count, 1);
+    RUN_UNTIL(scene, leader->set.half_count > 1);
+    cut_survivors(scene, lost_count, true);
+    for (int32_t index = lost_count; index < replicas; index++) {
+        cluster_sim_cut(scene->cluster, scene->order[index], joiner, true);
+        CHECK_INT(consensus_on(scene, scene->order[index])->set.half_count, 1);
+    }
 }
 
-/* The lost disk has elected a new voter, whose epoch is above the one in which the survivor heals.
- * That leader has committed nothing, so the survivor must not stop for it. */
-TEST(lost_disks, a_survivor_outlasts_a_leader_that_only_the_lost_disk_has_elected)
+/* Return the survivor that has committed in its own epoch, or -1. */
+static int32_t find_healed(struct scene *scene, int32_t lost_count)
+{
+    for (int32_t index = lost_count; index < scene->rules.voter_count - 1; index++) {
+        if (consensus_is_established(consensus_on(scene, scene->order[index]))) {
+            return scene->order[index];
+        }
+    }
+    return -1;
+}
+
+/* Half of the disks elect a new voter several times, and are lost. The survivors meet it right
+ * after their first commit, which only their leader knows of. */
+static void check_unknown_leader(int32_t replicas, int32_t write_quorum)
 {
     struct scene scene;
-    /* The grace period lets the new voter lead until it meets the survivor. */
-    const struct cluster_sim_options options = {.nodes = 3, .silence_grace_ns = 5 * NS_PER_S};
-    scene_start_with(&scene, options, 2, 2, PYR_SYNC_ALWAYS);
-    int32_t lost = scene.order[0];
-    bool is_next_replica = hosted_on(&scene, scene.order[1], &scene.log) != NULL;
-    int32_t survivor = scene.order[is_next_replica ? 1 : 2];
-    int32_t joiner = scene.order[is_next_replica ? 2 : 1];
-    move_unseen(&scene, lost, survivor, joiner);
-    transfer(&scene, lost, joiner);
-    transfer(&scene, joiner, lost);
-    transfer(&scene, lost, joiner);
-    cluster_sim_crash(scene.cluster, lost);
-    cluster_sim_disk_replace(scene.cluster, lost);
-    cluster_sim_cut(scene.cluster, survivor, lost, false);
-    cluster_sim_start(scene.cluster, lost);
-    const struct consensus *healed = consensus_on(&scene, survivor);
-    RUN_UNTIL(&scene, consensus_is_established(healed));
-    CHECK(healed->promised_epoch < consensus_on(&scene, joiner)->promised_epoch);
+    int32_t lost_count = replicas / 2;
+    /* The grace period lets the new voter lead until it meets the survivors. */
+    const struct cluster_sim_options options = {.nodes = replicas + 1,
+                                                .silence_grace_ns = 5 * NS_PER_S};
+    scene_start_with(&scene, options, replicas, write_quorum, PYR_SYNC_ALWAYS);
+    int32_t joiner = order_joiner_last(&scene);
+    move_unseen(&scene, lost_count);
+    transfer(&scene, scene.order[0], joiner);
+    transfer(&scene, joiner, scene.order[0]);
+    transfer(&scene, scene.order[0], joiner);
+    replace_disks(&scene, 0, lost_count);
+    cut_survivors(&scene, lost_count, false);
+    RUN_UNTIL(&scene, find_healed(&scene, lost_count) >= 0);
+    int32_t healed = find_healed(&scene, lost_count);
+    const struct quorum_position committed = epochs_position(&consensus_on(&scene, healed)->epochs);
     CHECK_INT(consensus_on(&scene, joiner)->role, CONSENSUS_LEADER);
 
-    cluster_sim_cut(scene.cluster, survivor, joiner, false);
-    wait_s(&scene, 15);
+    int32_t met =
+        scene.order[lost_count] == healed ? scene.order[replicas - 1] : scene.order[lost_count];
+    if (met != healed) {
+        cluster_sim_cut(scene.cluster, met, healed, true);
+    }
+    cluster_sim_cut(scene.cluster, met, joiner, false);
+    wait_s(&scene, 2);
 
-    CHECK(healed->role != CONSENSUS_STOPPED);
-    CHECK_INT(append(&scene, 'z'), 2);
+    CHECK(epochs_contain(&consensus_on(&scene, met)->epochs, committed));
+    if (met != healed) {
+        cluster_sim_cut(scene.cluster, met, healed, false);
+        cluster_sim_cut(scene.cluster, joiner, healed, false);
+    }
+    wait_s(&scene, 15);
+    CHECK(append(&scene, 'z') >= write_quorum);
     expect_records(&scene);
     cluster_sim_destroy(scene.cluster);
+}
+
+TEST(lost_disks, a_survivor_outlasts_a_leader_that_only_the_lost_disk_has_elected)
+{
+    check_unknown_leader(2, 2);
+}
+
+TEST(lost_disks, survivors_fence_a_leader_that_only_lost_disks_have_elected)
+{
+    check_unknown_leader(4, 3);
 }
