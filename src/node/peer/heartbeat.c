@@ -702,18 +702,17 @@ static void receive_heartbeat(struct broker_shard *broker,
 
 /* Return whether @response from @peer shows that this process was reverted to a snapshot
  * (BEA-4). */
-static bool proves_revert(const struct peer *peer,
+static bool proves_revert(const struct broker_shard *broker,
+                          const struct peer *peer,
                           const struct heartbeat_pair *pair,
                           const struct wire_heartbeat_response *response)
 {
     /* A peer that objects from the start only shows that this process has started from an older
      * disk. Each replica checks what that has lost. */
-    bool was_replaced = response->incarnation_seen != 0 && peer->has_agreed;
-    /* A late response to the process before this one has unrelated numbers (BEA-3). */
-    bool is_own = response->turn > pair->out.sequence_first && response->turn <= pair->out.sequence;
+    bool was_replaced =
+        response->incarnation_seen > broker->node->identity->incarnation && peer->has_agreed;
 
-    return was_replaced || response->turn_seen > pair->out.sequence ||
-           (is_own && response->list_version > pair->out.version);
+    return was_replaced || heartbeats_out_was_reverted(&pair->out, response);
 }
 
 /* Handle the heartbeat @response from the peer shard of @pair. @message is the message that
@@ -725,7 +724,7 @@ static void receive_response(struct broker_shard *broker,
 {
     struct peer *peer = broker_find_peer(broker, message->sender.node);
 
-    if (proves_revert(peer, pair, response) && !MUTANT(reverted_process_goes_on)) {
+    if (proves_revert(broker, peer, pair, response) && !MUTANT(reverted_process_goes_on)) {
         broker->heartbeats.revert_witness = message->sender.node;
         return;
     }

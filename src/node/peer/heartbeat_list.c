@@ -325,6 +325,22 @@ static void free_acked_removals(struct heartbeats_out *out, uint64_t before)
     }
 }
 
+/* Return whether @number, which a peer has seen, follows @own. A response can also be meant for an
+ * earlier process of this node, whose numbers are from another random range. */
+static bool is_later(uint64_t number, uint64_t own)
+{
+    const uint64_t distance_max = UINT64_C(1) << 36;
+
+    return number > own && number - own < distance_max;
+}
+
+bool heartbeats_out_was_reverted(const struct heartbeats_out *out,
+                                 const struct wire_heartbeat_response *response)
+{
+    return is_later(response->turn_seen, out->sequence) ||
+           is_later(response->list_version, out->version);
+}
+
 bool heartbeats_out_on_response(struct heartbeats_out *out,
                                 const struct wire_heartbeat_response *response)
 {

@@ -155,6 +155,11 @@ bool heartbeats_out_expand(const struct heartbeats_out *out,
 /** Return the sequence number of the last heartbeat that was built. */
 uint64_t heartbeats_out_sequence(const struct heartbeats_out *out);
 
+/** Return whether @response shows that the peer has a heartbeat or a list that @out has yet to
+ * send (BEA-4). */
+bool heartbeats_out_was_reverted(const struct heartbeats_out *out,
+                                 const struct wire_heartbeat_response *response);
+
 /** Process the heartbeat @response. Return false if it is stale. Otherwise the caller must notify
  * the local replica of each log in response->exceptions (the logs for which the peer does not
  * follow this node). */

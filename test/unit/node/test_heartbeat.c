@@ -274,7 +274,11 @@ TEST(heartbeats, resend_the_list_after_a_restart)
     heartbeats_out_init(&pair.out, pair.io, 99999999);
     pair.boot_id++;
     lead(&pair, 2, 1025, 5);
-    CHECK(!heartbeats_out_on_response(&pair.out, &old)); /* BEA-3 */
+    CHECK(!heartbeats_out_on_response(&pair.out, &old));  /* BEA-3 */
+    old.list_version = old.turn_seen = UINT64_C(1) << 60; /* Meant for yet another process. */
+    CHECK(!heartbeats_out_was_reverted(&pair.out, &old));
+    old.turn_seen = pair.out.sequence + 1;
+    CHECK(heartbeats_out_was_reverted(&pair.out, &old)); /* BEA-4 */
     exchange(&pair, &msg);
     CHECK(!heartbeats_in_heard(&pair.in, &log, &heard));
     log = log_of(2);
