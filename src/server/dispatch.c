@@ -148,10 +148,17 @@ static void send_rejection(const struct network *network,
     transport_buffer_release(frame);
 }
 
+static uint32_t lane_of_shard(uint32_t index)
+{
+    return TRANSPORT_LANE_CONTROL + 1 + index;
+}
+
 /* Give @worker a copy of @frame. Return false if memory runs out or its mailbox is full. */
 static bool post_copy(const struct network *network, struct worker *worker, struct bytes frame)
 {
-    struct transport_buffer *copy = transport_buffer_acquire(network->transport, frame.count);
+    /* Use the worker's own pool. All shards would otherwise release their heartbeats to one. */
+    uint32_t lane = lane_of_shard((uint32_t)(worker - network->workers));
+    struct transport_buffer *copy = transport_lane_acquire(network->transport, lane, frame.count);
     if (!copy) {
         return false;
     }
@@ -501,7 +508,8 @@ static void log_event(void *ctx, enum event_level level, const char *event, cons
 
 struct broker_env network_broker_env(struct network *network, uint32_t index)
 {
-    network->shards[index] = (struct network_shard){.network = network, .lane = index + 1};
+    network->shards[index] =
+        (struct network_shard){.network = network, .lane = lane_of_shard(index)};
     return (struct broker_env){.ctx = &network->shards[index],
                                .buffer_acquire = buffer_acquire,
                                .buffer_release = buffer_release,
