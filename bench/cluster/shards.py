@@ -11,21 +11,29 @@ rate, and the costs of all nodes together per 1,000 records. Each figure is the 
     messages        messages to a shard from another shard, or from another node
     file ops        reads, writes and syncs
 
+    handovers       times that a mutex passed to another thread, including those inside nng (row C8 only)
+    hottest         the same for the one mutex of each node that has the most
+
 The costs can be compared even if the machine has fewer cores than shards. Use --dir=/dev/shm to leave out the device.
 """
 
+import collections
 import contextlib
 import json
 import re
 import statistics
+import struct
 import tempfile
 import time
 from pathlib import Path
 
 import harness
+import preload
 from common.programs import LOAD, SECONDS, execute
 
 SHARD_COUNTS = (1, 2, 4, 8)
+SCALED_SHARD_COUNTS = (1, 2, 4, 16, 64)
+RECORDS_PER_SHARD_S = 40  # Two cores can serve that for three nodes with 64 shards.
 LOCKS = r'\{site="(?!mailbox|job_queue)'
 METRICS = {
     "lock waits": ("waits_total" + LOCKS, 1),
@@ -50,8 +58,16 @@ def read_costs(node):
     }
 
 
+def read_locks(node):
+    """Return the handovers of each mutex of @node, if it counts them."""
+    path = node.directory / "locks"
+    rows = struct.iter_unpack("4Q", path.read_bytes() if path.exists() else b"")
+    return collections.Counter({mutex: handovers for mutex, _, _, handovers in rows})
+
+
 def measure(cluster, load, seconds):
     before = [read_costs(node) for node in cluster.nodes.values()]
+    locks_before = [read_locks(node) for node in cluster.nodes.values()]
     records = json.loads(
         execute(
             [
@@ -63,11 +79,12 @@ def measure(cluster, load, seconds):
             ]
         )
     )["append"]["records"]
+    locks = [read_locks(node) - old for node, old in zip(cluster.nodes.values(), locks_before)]
     after = [read_costs(node) for node in cluster.nodes.values()]
-    return {
-        "records/s": records / seconds,
-        **{name: sum(new[name] - old[name] for old, new in zip(before, after)) * 1000 / records for name in before[0]},
-    }
+    totals = {name: sum(new[name] - old[name] for old, new in zip(before, after)) for name in before[0]}
+    if all(locks):
+        totals |= {"handovers": sum(one.total() for one in locks), "hottest": sum(max(one.values()) for one in locks)}
+    return {"records/s": records / seconds, **{name: total * 1000 / records for name, total in totals.items()}}
 
 
 def compare(options, node_count, load_of):
@@ -105,4 +122,38 @@ def replicated(options):
     compare(options, 3, lambda _: "--threads=2 --async=32 --batch=10")
 
 
+def scale(options, node_count, settings):
+    """Print the costs with up to 64 shards, each of which has one partition and the same load."""
+    for shards in SCALED_SHARD_COUNTS:
+        with (
+            tempfile.TemporaryDirectory(dir=options.dir) as directory,
+            harness.Cluster(
+                node_count, {"storage.shards": shards, **settings, **options.settings}, with_proxy=False, keep=Path(directory, "nodes")
+            ) as cluster,
+        ):
+            for node in cluster.nodes.values():
+                preload.give(node, preload.LOCKS)
+            cluster.start()
+            cluster.type("topic", "create", "load", f"--partitions={shards}").check_returncode()
+            load = f"--rate={RECORDS_PER_SHARD_S * shards} --async={4 * shards}"
+            _, *runs = [measure(cluster, load, options.seconds or SECONDS) for _ in range(1 + options.runs)]
+        print(json.dumps({"shards": shards, **{name: round(statistics.median(run[name] for run in runs)) for name in runs[0]}}))
+
+
+def one_node(options):
+    """One node."""
+    scale(options, 1, {})
+
+
+def three_nodes(options):
+    """Three nodes."""
+    scale(options, 3, {})
+
+
+def three_nodes_without_nng(options):
+    """Three nodes with network.backend=socket."""
+    scale(options, 3, {"network.backend": "socket"})
+
+
+SCALING_SCENARIOS = [one_node, three_nodes, three_nodes_without_nng]
 SCENARIOS = [single_records, growing_load, batches, replicated]

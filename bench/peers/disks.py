@@ -14,8 +14,8 @@ import statistics
 import time
 
 import apache_kafka
-import harness
 import modeled_disk
+import preload
 from cluster import tail
 from common import programs
 from compat.programs import RELEASES, build_commit
@@ -186,7 +186,7 @@ def run_side(clients, side, experiment, ages):
     system = kafka.UNSYNCED if SIDES[side] == kafka.SYNCED else SIDES[side]
     with kafka.Servers(system, cell.nodes, clients.directory, mount=mount, overrides=settings) as servers:
         for node in () if servers.is_kafka else servers.cluster.nodes.values():
-            node.see_cores(cell.cores)
+            preload.give(node, preload.CORES % cell.cores)
             node.program = build_commit(RELEASES[side], "release") if side in RELEASES else None
         servers.cluster.launch()
         nodes, figures = Nodes(clients, SIDES[side], servers, cell, slowdown), {}
@@ -202,7 +202,7 @@ def run_side(clients, side, experiment, ages):
 def measure(entries, options, build, log):
     """Run the experiments of @entries. Yield each entry with its runs, like kafka.measure()."""
     apache_kafka.install()
-    programs.execute(["ninja", "-C", build, modeled_disk.PROGRAM, harness.MORE_CORES])
+    programs.execute(["ninja", "-C", build, modeled_disk.PROGRAM])
     groups = collections.defaultdict(list)
     for entry in entries:
         groups[entry["on_disk"]].append(entry)

@@ -10,6 +10,7 @@ import unittest
 
 import harness
 import modeled_disk
+import preload
 import rdkafka
 from life_overload import unrequested_leader_changes
 from test_doctor import background, doctor
@@ -32,7 +33,7 @@ class SlowDisks(unittest.TestCase):
         for node in self.cluster.nodes.values():
             node.program = program
             if cores:
-                node.see_cores(cores)
+                preload.give(node, preload.CORES % cores)
         self.cluster.start()
         self.cluster.type("topic", "create", "load", f"--partitions={partition_count}").check_returncode()
 

@@ -45,7 +45,6 @@ READY_SECONDS_MAX = 120
 STOP_SECONDS_MAX = 60
 POLL_S = 0.02
 POLL_S_MAX = 0.1  # Many conditions start a process, so a long wait polls less often.
-MORE_CORES = "test/harness/more_cores.so"
 LOG_TAIL_LINES = 30
 PASSWORD = "a password for tests"
 EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_NOLOGFLUSH = 0x8004587D, 2
@@ -243,10 +242,6 @@ class Node:
         self.control_group = None
         self.program = None  # Another version to run instead of this build.
         self.crashes_ns = []  # Times at which the node was killed.
-
-    def see_cores(self, count):
-        """From its next start on, make the node believe that it has @count cores."""
-        self.environment |= {"LD_PRELOAD": str(program().parents[2] / MORE_CORES), "PYRALOG_TEST_CORES": str(count)}
 
     def forget_wal(self):
         """Remove the WAL's copies of old records, as later writes would. The node must have stopped cleanly."""

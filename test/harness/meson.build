@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # Shared by the tests that start real processes: test/cli, test/cluster, test/chaos and test/install.
 programs = [program_pyralog, program_load, program_sim, executable('modeled_disk', 'modeled_disk.c', dependencies: base_dep)]
-programs += shared_module('more_cores', 'more_cores.c', name_prefix: '', override_options: ['b_sanitize=none'])
 python_runner = files('run.py')
 # These tests mostly wait, so their priority starts them before the tests that compute.
 cluster_test = {'protocol': 'tap', 'priority': 1}

@@ -261,6 +261,58 @@ WRAP_WAIT(ppoll, (void *fds, unsigned long count, const void *timeout, const voi
 WRAP_WAIT(io_uring_submit, (void *ring), ring)
 WRAP_WAIT(io_uring_enter2, (int fd, int count, int waits, int flags, void *argument, size_t bytes), fd, count, waits, flags, argument, bytes)
 """
+# The node sees this many cores. Its threads still run on the real ones.
+CORES = """#define _GNU_SOURCE
+#include <sched.h>
+int sched_getaffinity(pid_t pid, size_t bytes, cpu_set_t *cores)
+{
+    CPU_ZERO_S(bytes, cores);
+    for (int core = 0; core < %d; core++) {
+        CPU_SET_S(core, bytes, cores);
+    }
+    return 0;
+}
+"""
+# The file "locks" in the node's directory has a row for each mutex: its address, its last owner, the code that first took it, and
+# how often it has passed to another thread.
+LOCKS = """#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <fcntl.h>
+#include <pthread.h>
+#include <sys/mman.h>
+#include <unistd.h>
+enum { ROWS = 1 << 16 };
+static struct { _Atomic unsigned long mutex, owner, caller, handovers; } *rows;
+__attribute__((constructor)) static void map_rows(void)
+{
+    int fd = open("locks", O_RDWR | O_CREAT | O_TRUNC, 0600);
+    rows = ftruncate(fd, ROWS * sizeof *rows) ? NULL : mmap(NULL, ROWS * sizeof *rows, PROT_WRITE, MAP_SHARED, fd, 0);
+}
+static void count(unsigned long mutex, unsigned long caller)
+{
+    for (unsigned long probe = 0; rows && probe < 16; probe++) {
+        unsigned long found = 0, index = ((mutex * 0x9e3779b97f4a7c15 >> 40) + probe) % ROWS;
+        if (__atomic_compare_exchange_n(&rows[index].mutex, &found, mutex, 0, 0, 0) || found == mutex) {
+            rows[index].caller = found ? rows[index].caller : caller;
+            rows[index].handovers += found && rows[index].owner != pthread_self();
+            rows[index].owner = pthread_self();
+            return;
+        }
+    }
+}
+#define WRAP(name) int name(pthread_mutex_t *mutex) \\
+{ \\
+    static int (*_Atomic real)(pthread_mutex_t *); \\
+    real = real ? real : dlsym(RTLD_NEXT, #name); \\
+    int error = real(mutex); \\
+    if (error == 0) { \\
+        count((unsigned long)mutex, (unsigned long)__builtin_return_address(0)); \\
+    } \\
+    return error; \\
+}
+WRAP(pthread_mutex_lock)
+WRAP(pthread_mutex_trylock)
+"""
 
 
 def give(node, source):
