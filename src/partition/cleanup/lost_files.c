@@ -33,6 +33,9 @@ static void recreate_apply(struct shard *shard, struct work *work)
     } else if (job->has_changed) {
         partition->has_restored_file = true;
     }
+    if (job->has_changed) {
+        partition->has_recreated_files = true;
+    }
     if (job->has_changed && job->pinned_end > 0) {
         /* Batches that bypassed the WAL were in the lost file, and may now exist only in the
          * cache. */

@@ -38,7 +38,7 @@
  *   LOS-4  batches from a backup are restored to a compacted segment only if they were compacted as
  *          far as the log is. The sender compacts them, because only its backup may still have the
  *          tombstones that the log has purged.
- *   LOS-5  a state that was built around batches that a peer may still supply can lack a whole
+ *   LOS-5  a state that was built around batches that may still come back can lack a whole
  *          transaction. It yields no marker, no last stable offset and no snapshot.
  */
 #include <inttypes.h>

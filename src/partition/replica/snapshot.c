@@ -324,6 +324,8 @@ static enum pyr_err skip_gap(struct replica *replica, const struct segment_gap *
         damage_queue_add(replica, gap->offset);
         damage_queue_add_gap(replica, gap->offset);
     }
+    /* If a file is truncated, its last block can still come back from memory. */
+    segment_recreate_request(replica->partition->segments);
     partition_state_skip(&replica->state, gap->offset_end, gap->offset_end - gap->record_end.value);
     return apply_log(replica, gap->offset_end);
 }
@@ -395,6 +397,7 @@ static enum pyr_err build_start(struct replica *replica)
     replica->snapshot_awaited = (struct quorum_position){0};
     replica->counts.state_builds++;
     replica->has_closed_gap = false;
+    replica->partition->has_recreated_files = false;
     file_write_free(&replica->write);
     build = io_alloc(replica->state.io, sizeof *build, _Alignof(struct state_build));
     if (!build) {
@@ -494,14 +497,16 @@ static void forgo_missed_snapshot(struct replica *replica)
  * and those have since been repaired or removed. */
 static bool has_outlived_gap(const struct replica *replica)
 {
-    return replica->state.producers.gap_end > 0 && replica->has_closed_gap;
+    return replica->state.producers.gap_end > 0 &&
+           (replica->has_closed_gap || replica->partition->has_recreated_files);
 }
 
 bool replica_state_is_provisional(const struct replica *replica)
 {
-    bool has_unconfirmed_gap = replica->state.producers.gap_end > 0 &&
-                               replica->damage_queue.gaps != GAPS_CONFIRMED &&
-                               !MUTANT(unconfirmed_gap_is_trusted);
+    bool may_shrink = replica->damage_queue.gaps != GAPS_CONFIRMED ||
+                      segment_recreate_is_due(replica->partition->segments);
+    bool has_unconfirmed_gap =
+        replica->state.producers.gap_end > 0 && may_shrink && !MUTANT(unconfirmed_gap_is_trusted);
     return has_unconfirmed_gap || has_outlived_gap(replica);
 }
 

@@ -392,6 +392,29 @@ TEST(loss, a_transaction_stays_open_if_its_first_batch_comes_back_from_the_wal)
     CHECK(load.records[1].offset >= 0);
 }
 
+/* The state is built around the truncated end, and the last block then comes back from memory. */
+TEST(loss, a_transaction_stays_open_if_its_first_batch_comes_back_from_memory)
+{
+    static struct workload load;
+    struct fixture *fixture = &load.fixture;
+    char path[PATH_BYTES_MAX];
+    workload_start(&load, 1);
+    fixture_produce(fixture, BLOCK_RECORDS);
+    write_record(&load, &load.writers[0]);
+    fixture_run_s(fixture, 10);
+    fixture_find_segment(fixture, 0, path);
+    fixture_stop(fixture);
+    lose_snapshot(fixture, path);
+
+    cluster_sim_start(fixture->cluster, 0);
+    fixture_inflict(fixture, path, DAMAGE_CUT, 2000);
+    fixture_run_s(fixture, 3);
+    end_transaction(&load, &load.writers[0], false);
+    fixture_run_s(fixture, 1);
+
+    workload_finish(&load, 0);
+}
+
 TEST(loss, a_transaction_stays_committed_if_the_last_marker_is_lost)
 {
     static struct workload load;
