@@ -667,7 +667,11 @@ void loss_step(struct replica *replica)
     }
     struct partition *partition = replica->partition;
     if (is_loss_obsolete(replica)) {
+        bool is_left_to_leader = loss->state == LOSS_ACCEPTED;
         loss_free(replica); /* The next repair attempt checks whether any corruption remains. */
+        if (is_left_to_leader && !replica->repair) {
+            damage_queue_next(replica); /* The leader may be waiting for news of other damage. */
+        }
         return;
     }
     if (loss->state == LOSS_STORING) {
