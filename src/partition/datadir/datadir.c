@@ -23,13 +23,9 @@
 #include "io/full_io.h"
 #include "io/mirror.h"
 
-#define MARKER_COPY_NAME DIR_MARKER_NAME IO_MIRROR_SUFFIX
-#define FORMAT_VERSION   2
-#define STATE_NEW        "new"
-#define STATE_READY      "ready"
-#define MARKER_BYTES_MAX 1024
-#define LOCK_WAIT_NS     UINT64_C(1000000000)
-#define LOCK_RETRY_NS    UINT64_C(20000000)
+#define FORMAT_VERSION 2
+#define STATE_NEW      "new"
+#define STATE_READY    "ready"
 
 void dir_path(const struct dir *dir, const char *name, char *ret_path)
 {
@@ -93,147 +89,26 @@ uint32_t dir_shard_of(const char *name, uint32_t shards)
     return dir_shard_key(name) % shards;
 }
 
-/* What the directory contains before it is modified. */
-enum dir_content {
-    CONTENT_EMPTY, /* Nothing, or only what an interrupted first open left. */
-    CONTENT_STORE,
-    CONTENT_FOREIGN,
-};
-
-static enum pyr_err content_read(struct dir *dir,
-                                 enum dir_content *ret_content,
-                                 struct pyr_error *reterr)
-{
-    struct io_entries entries;
-    TRY(io_dir_list(dir->io, dir->path, &entries, reterr));
-
-    enum dir_content content = CONTENT_EMPTY;
-    for (size_t index = 0; index < entries.count; index++) {
-        const char *name = entries.rows[index].name;
-        if (strcmp(name, DIR_MARKER_NAME) == 0 || strcmp(name, MARKER_COPY_NAME) == 0) {
-            content = CONTENT_STORE;
-            break;
-        }
-        if (strcmp(name, DIR_LOCK_NAME) != 0 && !io_mirror_owns(DIR_MARKER_NAME, name)) {
-            content = CONTENT_FOREIGN;
-        }
-    }
-    io_entries_free(dir->io, &entries);
-    *ret_content = content;
-    return PYR_OK;
-}
-
-/* Create the directory and sync its parent; otherwise a power failure could lose the whole
- * store. */
-static enum pyr_err dir_create(struct dir *dir, struct pyr_error *reterr)
-{
-    int error = io_create_dir(dir->io, dir->path);
-    if (error == EACCES) {
-        return err_set(reterr, err_from_errno(error),
-                       "cannot create '%s': permission denied for user %u; create the directory "
-                       "and give it to that user",
-                       dir->path, io_user_id());
-    }
-    TRY(err_check_errno(reterr, error, "create directory '%s'", dir->path));
-    return io_dir_sync_parent(dir->io, dir->path, reterr);
-}
-
-/* Check that the directory is usable, creating it unless @must_exist is set. */
-static enum pyr_err dir_check(struct dir *dir, bool must_exist, struct pyr_error *reterr)
-{
-    struct io_stat stat;
-    int error = io_stat(dir->io, dir->path, &stat);
-    if (error == ENOENT && must_exist) {
-        return err_set(reterr, PYR_ERR_NOT_FOUND, "no directory at '%s'", dir->path);
-    }
-    if (error == ENOENT) {
-        return dir_create(dir, reterr);
-    }
-    TRY(err_check_errno(reterr, error, "stat '%s'", dir->path));
-    if (stat.kind != IO_KIND_DIR) {
-        return err_set(reterr, PYR_ERR_INVALID, "'%s' is not a directory", dir->path);
-    }
-    if (!stat.is_own) {
-        return err_set(reterr, PYR_ERR_FOREIGN,
-                       "directory '%s' belongs to another user; run as that user, or give it to "
-                       "this one: chown -R %u %s",
-                       dir->path, io_user_id(), dir->path);
-    }
-    return PYR_OK;
-}
-
-static enum pyr_err lock_acquire(struct dir *dir, struct io_loop *loop, struct pyr_error *reterr)
-{
-    char path[PATH_BYTES_MAX];
-    dir_path(dir, DIR_LOCK_NAME, path);
-    uint64_t deadline_ns = io_now_mono_ns(dir->io) + LOCK_WAIT_NS;
-    int64_t holder = 0;
-    int error = io_lock(dir->io, path, &holder, &dir->lock);
-    while (error == EWOULDBLOCK && io_now_mono_ns(dir->io) < deadline_ns) {
-        io_loop_wait(loop, io_now_mono_ns(dir->io) + LOCK_RETRY_NS);
-        error = io_lock(dir->io, path, &holder, &dir->lock);
-    }
-    if (error == EWOULDBLOCK) {
-        return err_set(reterr, PYR_ERR_LOCKED, "directory '%s' is open in process %" PRId64,
-                       dir->path, holder);
-    }
-    return err_check_errno(reterr, error, "lock '%s'", path);
-}
-
-static int marker_print(const struct dir *dir, char *text)
+static struct bytes marker_print(const struct dir *dir, char *text)
 {
     char id[2 * DIR_STORAGE_ID_BYTES + 1];
     dir_id_format(dir->storage_id, id);
-    int written = snprintf(text, MARKER_BYTES_MAX,
+    int written = snprintf(text, DIR_MARKER_BYTES_MAX,
                            "pyralog-store %d\nstorage %s\nshards %" PRIu32
                            "\nwal-generation %" PRIu32 "\nstate %s\ncreated-by %s\n",
                            FORMAT_VERSION, id, dir->shards, dir->wal_generation,
                            dir->is_new ? STATE_NEW : STATE_READY, dir->created_by);
     ASSERT(written > 0);
-    uint32_t crc = checksum_crc32c(0, (struct bytes){(const uint8_t *)text, (size_t)written});
-    int check = snprintf(text + written, MARKER_BYTES_MAX - (size_t)written, "check %08x\n", crc);
-    ASSERT(check > 0);
-    ASSERT(written + check < MARKER_BYTES_MAX);
-    return written + check;
+    return marker_add_checksum(text);
 }
 
 /* Atomically and durably replace the marker file that identifies the data directory. */
 static enum pyr_err marker_write(struct dir *dir, struct pyr_error *reterr)
 {
     const struct io_mirror mirror = {.io = dir->io, .dir = dir->path, .name = DIR_MARKER_NAME};
-    char text[MARKER_BYTES_MAX];
-    size_t bytes = (size_t)marker_print(dir, text);
+    char text[DIR_MARKER_BYTES_MAX];
 
-    return io_mirror_write(&mirror, (struct bytes){(const uint8_t *)text, bytes}, reterr);
-}
-
-/* If the line at *@cursor starts with "@key ", return the rest of it and advance *@cursor to the
- * next line. Otherwise return NULL. */
-static const char *line_value(char **cursor, const char *key)
-{
-    size_t key_bytes = strlen(key);
-    char *line = *cursor;
-    if (strncmp(line, key, key_bytes) != 0 || line[key_bytes] != ' ') {
-        return NULL;
-    }
-    char *end = strchr(line, '\n');
-    if (!end) {
-        return NULL;
-    }
-    *end = '\0';
-    *cursor = end + 1;
-    return line + key_bytes + 1;
-}
-
-static bool number_parse(const char *text, uint32_t *ret_number)
-{
-    if (!text || text[0] < '0' || text[0] > '9') {
-        return false;
-    }
-    char *end = NULL;
-    unsigned long long number = strtoull(text, &end, 10);
-    *ret_number = (uint32_t)number;
-    return *end == '\0' && number <= UINT32_MAX;
+    return io_mirror_write(&mirror, marker_print(dir, text), reterr);
 }
 
 bool dir_id_parse(const char *text, uint8_t *ret_id)
@@ -265,36 +140,22 @@ static bool state_parse(const char *text, bool *ret_is_new)
     return *ret_is_new || strcmp(text, STATE_READY) == 0;
 }
 
-/* Return whether the last line of @text is "check <crc of what is before it>". */
-static bool marker_checksum_matches(const char *text, size_t bytes)
-{
-    const char *check = strstr(text, "\ncheck ");
-    if (!check || strlen(text) != bytes) {
-        return false;
-    }
-    size_t covered = (size_t)(check + 1 - text);
-    uint32_t crc = checksum_crc32c(0, (struct bytes){(const uint8_t *)text, covered});
-    char expected[32];
-    (void)snprintf(expected, sizeof expected, "check %08x\n", crc);
-    return strcmp(text + covered, expected) == 0;
-}
-
 /* Parse the copy of the marker file at @path into @ctx, which is a struct dir. */
 static enum pyr_err marker_parse(void *ctx,
                                  struct bytes data,
                                  const char *path,
                                  struct pyr_error *reterr)
 {
-    ASSERT(data.count < MARKER_BYTES_MAX);
+    ASSERT(data.count < DIR_MARKER_BYTES_MAX);
 
     struct dir *dir = ctx;
-    char text[MARKER_BYTES_MAX] = {0};
+    char text[DIR_MARKER_BYTES_MAX] = {0};
     memcpy(text, data.data, data.count);
     bool is_intact = marker_checksum_matches(text, data.count);
     char *cursor = text;
     uint32_t version = 0;
     uint32_t shards = 0;
-    bool has_version = number_parse(line_value(&cursor, "pyralog-store"), &version);
+    bool has_version = marker_number_parse(marker_line_value(&cursor, "pyralog-store"), &version);
     if (has_version && version > FORMAT_VERSION) {
         return err_set(reterr, PYR_ERR_VERSION,
                        "directory '%s' has format %" PRIu32
@@ -308,11 +169,12 @@ static enum pyr_err marker_parse(void *ctx,
                        "version of Pyralog that wrote them",
                        dir->path, version);
     }
-    bool is_good = is_intact && has_version &&
-                   dir_id_parse(line_value(&cursor, "storage"), dir->storage_id) &&
-                   number_parse(line_value(&cursor, "shards"), &shards) &&
-                   number_parse(line_value(&cursor, "wal-generation"), &dir->wal_generation) &&
-                   state_parse(line_value(&cursor, "state"), &dir->is_new);
+    bool is_good =
+        is_intact && has_version &&
+        dir_id_parse(marker_line_value(&cursor, "storage"), dir->storage_id) &&
+        marker_number_parse(marker_line_value(&cursor, "shards"), &shards) &&
+        marker_number_parse(marker_line_value(&cursor, "wal-generation"), &dir->wal_generation) &&
+        state_parse(marker_line_value(&cursor, "state"), &dir->is_new);
     if (!is_good || shards == 0) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "marker file '%s' is damaged and has no intact copy; restore it from a "
@@ -324,7 +186,7 @@ static enum pyr_err marker_parse(void *ctx,
                        "directory '%s' has %" PRIu32 " shards; this program opens at most %d",
                        dir->path, shards, DIR_SHARDS_MAX);
     }
-    const char *created_by = line_value(&cursor, "created-by");
+    const char *created_by = marker_line_value(&cursor, "created-by");
     (void)snprintf(dir->created_by, sizeof dir->created_by, "%s", created_by ? created_by : "");
     dir->shards = shards;
     return PYR_OK;
@@ -341,7 +203,7 @@ static enum pyr_err read_marker_file(struct dir *dir, bool is_read_only, struct 
                                      .dir = dir->path,
                                      .name = DIR_MARKER_NAME,
                                      .is_read_only = is_read_only,
-                                     .bytes_max = MARKER_BYTES_MAX - 1,
+                                     .bytes_max = DIR_MARKER_BYTES_MAX - 1,
                                      .check = marker_parse,
                                      .ctx = dir};
     struct io_mirror_contents contents;
@@ -382,8 +244,8 @@ static enum pyr_err open_locked(struct dir *dir,
 {
     /* Another process may have created the store while this one waited for the lock. */
     enum dir_content content = CONTENT_FOREIGN;
-    TRY(content_read(dir, &content, reterr));
-    if (content == CONTENT_STORE) {
+    TRY(marked_dir_read_content(dir->io, dir->path, DIR_MARKER_NAME, &content, reterr));
+    if (content == CONTENT_MARKED) {
         TRY(read_marker_file(dir, options->is_read_only, reterr));
     } else {
         TRY(init_store(dir, options->shards, reterr));
@@ -439,9 +301,9 @@ enum pyr_err dir_open(struct io_loop *loop,
     }
     memcpy(dir.path, options->path, path_bytes + 1);
 
-    TRY(dir_check(&dir, options->must_exist, reterr));
+    TRY(marked_dir_check(dir.io, dir.path, options->must_exist, reterr));
     enum dir_content content = CONTENT_FOREIGN;
-    TRY(content_read(&dir, &content, reterr));
+    TRY(marked_dir_read_content(dir.io, dir.path, DIR_MARKER_NAME, &content, reterr));
     if (content == CONTENT_FOREIGN) {
         return err_set(reterr, PYR_ERR_FOREIGN,
                        "directory '%s' is not empty and is not a Pyralog store; choose another, "
@@ -451,10 +313,10 @@ enum pyr_err dir_open(struct io_loop *loop,
     if (content == CONTENT_EMPTY && options->must_exist) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "no Pyralog data in '%s'", dir.path);
     }
-    if (content == CONTENT_STORE) {
+    if (content == CONTENT_MARKED) {
         TRY(check_node_version(&dir, reterr));
     }
-    TRY(lock_acquire(&dir, loop, reterr)); /* FLD-2 */
+    TRY(marked_dir_lock(loop, dir.path, &dir.lock, reterr)); /* FLD-2 */
     enum pyr_err err = open_locked(&dir, options, reterr);
     if (err != PYR_OK) {
         dir_close(&dir);

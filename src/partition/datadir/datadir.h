@@ -35,11 +35,11 @@
 #include "base/own_topics.h"
 #include "io/disk_scheduler.h"
 #include "io/io.h"
+#include "partition/datadir/marked_dir.h"
 
 #define DIR_STORAGE_ID_BYTES  16
 #define DIR_VERSION_BYTES_MAX 32
 #define DIR_MARKER_NAME       "pyralog.store"
-#define DIR_LOCK_NAME         "lock"
 #define DIR_QUARANTINE_NAME   "quarantine"
 #define DIR_PEERS_NAME        "pyralog.peers"
 #define DIR_NODE_NAME         "pyralog.node"
