@@ -567,7 +567,8 @@ bool wal_prepare_begin(struct wal_files *files, uint64_t new_bytes, struct wal_p
     prepare->is_recycling = chosen && !chosen->is_lost;
     prepare->file = chosen ? chosen->file : NULL;
     prepare->zeros_start = 0;
-    prepare->zeros_end = (int64_t)new_bytes;
+    /* The replacement of a lost file has its length, which can be less than that of a new file. */
+    prepare->zeros_end = (int64_t)(chosen ? MIN(chosen->bytes, new_bytes) : new_bytes);
     prepare->err = PYR_OK;
     prepare->header = (struct wal_file_header){
         .identity = files->identity,
