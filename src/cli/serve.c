@@ -116,6 +116,13 @@ static void warn_of_file_system(const struct serving *serving)
         LOG(serving->logger, LOGGER_WARNING, "unsafe_file_system", LOGGER_STRING("path", dir),
             LOGGER_STRING("text", warning));
     }
+    const char *wal_dir = serving->settings->loaded.config.node.wal_dir;
+    if (wal_dir[0] != '\0' && host_file_system_warning(wal_dir)) {
+        LOG(serving->logger, LOGGER_WARNING, "unsafe_file_system", LOGGER_STRING("path", wal_dir),
+            LOGGER_STRING("text", "the WAL is on tmpfs, on NFS or in a container's own layer, so "
+                                  "acknowledged records can be lost; set storage.wal.dir to a "
+                                  "directory on a local or block disk"));
+    }
 }
 
 /* Reload the settings that can change at run time. */

@@ -9,12 +9,13 @@
 #include "io/mirror.h"
 #include "io/ops.h"
 
-void io_guard_start(const char *dir,
+void io_guard_start(enum io_guard_kind kind,
+                    const char *dir,
                     const char *marker_name,
                     const char *lock_name,
                     struct io_file *lock)
 {
-    struct io_guard *guard = &lock->io->guard;
+    struct io_guard *guard = &lock->io->guards[kind];
 
     int bytes = snprintf(guard->dir, sizeof guard->dir, "%s", dir);
     ASSERT(bytes > 0 && (size_t)bytes < sizeof guard->dir);
@@ -27,43 +28,45 @@ void io_guard_start(const char *dir,
 
 void io_guard_stop(struct io_file *lock)
 {
-    struct io_guard *guard = &lock->io->guard;
-
-    if (atomic_load(&guard->lock) == lock) {
-        atomic_store(&guard->lock, NULL);
+    for (enum io_guard_kind kind = 0; kind < IO_GUARD_KINDS; kind++) {
+        struct io_guard *guard = &lock->io->guards[kind];
+        if (atomic_load(&guard->lock) == lock) {
+            atomic_store(&guard->lock, NULL);
+        }
     }
 }
 
-static int guard_look_up(struct io *io, const char *name, const char *suffix, struct io_file *file)
+static int guard_look_up(struct io *io,
+                         const struct io_guard *guard,
+                         const char *name,
+                         const char *suffix,
+                         struct io_file *file)
 {
     char path[PATH_BYTES_MAX];
 
-    int bytes = snprintf(path, sizeof path, "%s/%s%s", io->guard.dir, name, suffix);
+    int bytes = snprintf(path, sizeof path, "%s/%s%s", guard->dir, name, suffix);
     ASSERT(bytes > 0 && (size_t)bytes < sizeof path);
     return io->ops->look_up(io, path, file);
 }
 
 /* Return 0 if the directory is the one in which @lock was taken, or else an errno value. */
-static int guard_identify(struct io *io, struct io_file *lock)
+static int guard_identify(struct io *io, const struct io_guard *guard, struct io_file *lock)
 {
-    const struct io_guard *guard = &io->guard;
-
-    if (guard_look_up(io, guard->marker_name, "", NULL) != 0) {
-        TRY_ERRNO(guard_look_up(io, guard->marker_name, IO_MIRROR_SUFFIX, NULL));
+    if (guard_look_up(io, guard, guard->marker_name, "", NULL) != 0) {
+        TRY_ERRNO(guard_look_up(io, guard, guard->marker_name, IO_MIRROR_SUFFIX, NULL));
     }
-    int error = guard_look_up(io, guard->lock_name, "", lock);
+    int error = guard_look_up(io, guard, guard->lock_name, "", lock);
     return error == ENOENT ? 0 : error;
 }
 
 /* Return 0, ESTALE if the directory is lost, or ENOMEM if the kernel could not tell. */
-static int guard_check(struct io *io, struct io_file *lock)
+static int guard_check(struct io *io, struct io_guard *guard, struct io_file *lock)
 {
-    struct io_guard *guard = &io->guard;
     if (atomic_load(&guard->is_lost)) {
         return ESTALE; /* IO-12 */
     }
     uint64_t start_ns = io_now_mono_ns(io);
-    int error = guard_identify(io, lock);
+    int error = guard_identify(io, guard, lock);
     if (error == 0) {
         atomic_store(&guard->confirmed_ns, start_ns);
         return 0;
@@ -76,21 +79,28 @@ static int guard_check(struct io *io, struct io_file *lock)
     return ESTALE;
 }
 
-int io_guard_check_path(struct io *io, const char *path)
+static bool guard_contains(const struct io_guard *guard, const char *path)
 {
-    struct io_file *lock = atomic_load(&io->guard.lock);
-    if (!lock) {
-        return 0;
-    }
-    size_t bytes = strlen(io->guard.dir);
-    bool is_inside =
-        strncmp(path, io->guard.dir, bytes) == 0 && (path[bytes] == '/' || path[bytes] == '\0');
-    return is_inside ? guard_check(io, lock) : 0;
+    size_t bytes = strlen(guard->dir);
+
+    return strncmp(path, guard->dir, bytes) == 0 && (path[bytes] == '/' || path[bytes] == '\0');
 }
 
-bool io_guard_is_lost(struct io *io, uint64_t age_ns_max)
+int io_guard_check_path(struct io *io, const char *path)
 {
-    struct io_guard *guard = &io->guard;
+    for (enum io_guard_kind kind = 0; kind < IO_GUARD_KINDS; kind++) {
+        struct io_guard *guard = &io->guards[kind];
+        struct io_file *lock = atomic_load(&guard->lock);
+        if (lock && guard_contains(guard, path)) {
+            return guard_check(io, guard, lock);
+        }
+    }
+    return 0;
+}
+
+bool io_guard_is_lost(struct io *io, enum io_guard_kind kind, uint64_t age_ns_max)
+{
+    struct io_guard *guard = &io->guards[kind];
     struct io_file *lock = atomic_load(&guard->lock);
     if (!lock) {
         return false;
@@ -98,5 +108,5 @@ bool io_guard_is_lost(struct io *io, uint64_t age_ns_max)
     if (io_now_mono_ns(io) < atomic_load(&guard->confirmed_ns) + age_ns_max) {
         return atomic_load(&guard->is_lost);
     }
-    return guard_check(io, lock) == ESTALE;
+    return guard_check(io, guard, lock) == ESTALE;
 }

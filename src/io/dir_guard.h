@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Keeps a process out of a data directory that is no longer its own.
+ * Keeps a process out of a data directory, or a WAL directory, that is no longer its own.
  *
  * Files are reached by path, and some are created again when they go missing. After the directory
  * was emptied, moved or unmounted, that would build a second store in its place, which no start
@@ -28,6 +28,8 @@
 #include "base/limits.h"
 #include "io/io.h"
 
+enum io_guard_kind { IO_GUARD_DATA, IO_GUARD_WAL, IO_GUARD_KINDS };
+
 /* A part of struct io. Only dir_guard.c uses the fields. */
 struct io_guard {
     struct io_file *_Atomic lock; /* The open lock file, or NULL if nothing is guarded. */
@@ -38,10 +40,11 @@ struct io_guard {
     _Atomic bool is_lost;
 };
 
-/** Guard the directory @dir instead of any earlier one. It holds the mirrored file @marker_name
- * (io/mirror.h), and the file @lock_name, which is open as @lock. The names and @lock must stay
- * valid until io_guard_stop(). */
-void io_guard_start(const char *dir,
+/** Guard the directory @dir instead of any earlier one of its @kind. It holds the mirrored file
+ * @marker_name (io/mirror.h), and the file @lock_name, which is open as @lock. The names and @lock
+ * must stay valid until io_guard_stop(). */
+void io_guard_start(enum io_guard_kind kind,
+                    const char *dir,
                     const char *marker_name,
                     const char *lock_name,
                     struct io_file *lock);
@@ -52,6 +55,6 @@ void io_guard_stop(struct io_file *lock);
 /** Return 0 if @path may be used, ESTALE if it is in a lost directory, or ENOMEM. For io.c. */
 MUST_CHECK int io_guard_check_path(struct io *io, const char *path);
 
-/** Return whether the guarded directory is lost. Rely on the last check if it is less than
+/** Return whether the guarded directory of @kind is lost. Rely on the last check if it is less than
  * @age_ns_max old. A serving shard may call this, because the kernel has the names in memory. */
-bool io_guard_is_lost(struct io *io, uint64_t age_ns_max);
+bool io_guard_is_lost(struct io *io, enum io_guard_kind kind, uint64_t age_ns_max);

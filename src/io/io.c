@@ -51,7 +51,9 @@ void io_init(struct io *io, const struct io_ops *ops, uint64_t seed)
     (void)pthread_mutex_init(&io->usage.lock, NULL);
     budget_init(io);
     io->expiry_clock = (struct expiry_clock){0};
-    atomic_init(&io->guard.lock, NULL);
+    for (enum io_guard_kind kind = 0; kind < IO_GUARD_KINDS; kind++) {
+        atomic_init(&io->guards[kind].lock, NULL);
+    }
     atomic_init(&io->allocations_until_failure, 0);
     io->block_watch = NULL;
     io->description[0] = 0;

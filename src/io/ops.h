@@ -198,7 +198,7 @@ struct io {
     struct usage_state usage;
     struct budget budget;
     struct expiry_clock expiry_clock;
-    struct io_guard guard;
+    struct io_guard guards[IO_GUARD_KINDS];
 };
 
 /* The part of an open file that all implementations share. */

@@ -55,17 +55,12 @@ static enum pyr_err child_run(struct tuner *tuner,
                               struct pyr_error *reterr)
 {
     /* The nodes must not use the files and services of the real ones. */
-    static const char *const isolated[] = {"tls.cert_file=",
-                                           "tls.key_file=",
-                                           "tls.ca_file=",
-                                           "tls.require_client_cert=false",
-                                           "auth.enabled=false",
-                                           "auth.admin_password_file=",
-                                           "log.audit_file=",
-                                           "tracing.otlp_url=",
-                                           "profiling.directory=",
-                                           "profiling.url=",
-                                           "storage.must_exist=false"};
+    static const char *const isolated[] = {"tls.cert_file=",       "tls.key_file=",
+                                           "tls.ca_file=",         "tls.require_client_cert=false",
+                                           "auth.enabled=false",   "auth.admin_password_file=",
+                                           "log.audit_file=",      "tracing.otlp_url=",
+                                           "profiling.directory=", "profiling.url=",
+                                           "storage.wal.dir=",     "storage.must_exist=false"};
     if (chdir(tuner->dir) != 0 || !freopen("node.json", "w", stdout) || fputs(text, stdout) < 0 ||
         fflush(stdout) != 0 || !freopen("/dev/null", "w", stdout)) {
         return err_set_errno(reterr, errno, "write to '%s'", tuner->dir);

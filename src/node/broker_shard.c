@@ -334,6 +334,7 @@ enum pyr_err broker_open(struct io_loop *loop,
     broker->loop = loop;
     broker->index = options->shard.index;
     shard.spare_bytes = disk_space_open(broker);
+    shard.wal_spare_bytes = broker->node->disk->wal_spare_bytes;
     broker->now_ns = io_now_mono_ns(io);
     broker->prng = prng_of(options->seed, 0);
     broker->tracing.options = options->tracing;

@@ -62,9 +62,13 @@ enum pyr_err shard_wal_open(struct io_loop *loop,
                             struct pyr_error *reterr)
 {
     char path[PATH_BYTES_MAX];
-    dir_wal_path(given->dir, wal_generation, given->index, path);
+    char checkpoint_path[PATH_BYTES_MAX];
+    dir_wal_files_path(given->dir, wal_generation, given->index, path);
+    dir_wal_path(given->dir, wal_generation, given->index, checkpoint_path);
     struct wal_options options = {.dir = path,
-                                  .scheduler = &given->dir->scheduler,
+                                  .checkpoint_dir = checkpoint_path,
+                                  .scheduler = dir_wal_scheduler(given->dir),
+                                  .segment_scheduler = &given->dir->scheduler,
                                   .shard = given->index,
                                   .may_create = may_create,
                                   .file_bytes = given->wal_file_bytes,
@@ -126,6 +130,9 @@ static enum pyr_err shard_start(struct shard *shard,
     if (options->spare_bytes > 0) {
         shard_set_space(shard, 0, 0, options->spare_bytes, false);
     }
+    if (options->wal_spare_bytes > 0) {
+        shard_set_wal_space(shard, options->wal_spare_bytes);
+    }
     TRY(recovery_run(shard, report, reterr));
     for (struct partition *at = shard->partitions; at; at = at->next) {
         /* Charge the segments' memory to the node for now; the topic's owner is known only once the
@@ -168,6 +175,10 @@ enum pyr_err shard_open(struct io_loop *loop,
     }
 
     struct shard_report report = {.was_clean = true};
+    if (options->reshard_report) {
+        memcpy(report.damage, options->reshard_report->damage, sizeof report.damage);
+        report.logs_with_loss = options->index == 0 ? options->reshard_report->logs_with_loss : 0;
+    }
     enum pyr_err err = shard_start(shard, &report, reterr);
     if (err != PYR_OK) {
         shard_free(shard);

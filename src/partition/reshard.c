@@ -17,6 +17,7 @@
 #include "io/mirror.h"
 #include "partition/cleanup/progress_file.h"
 #include "partition/datadir/ballast.h"
+#include "partition/datadir/wal_dir.h"
 #include "partition/shard/internal.h"
 
 /* The length to which unused WAL files shrink while the shards change. They grow again later. */
@@ -169,14 +170,12 @@ static bool is_wal_file(const char *name)
            strcmp(name, PROGRESS_FILE_NAME) == 0 || strcmp(name, PROGRESS_FILE_NEW_NAME) == 0;
 }
 
-/* Remove the WAL in wal/@name. Unknown files are kept, along with the directory. */
-static void remove_wal(struct dir *dir, const char *name)
+/* Remove the WAL in @root/@name. Unknown files are kept, along with the directory. */
+static void remove_wal(struct dir *dir, const char *root, const char *name)
 {
-    char wal[64 + 256];
     char path[PATH_BYTES_MAX];
     char file[PATH_BYTES_MAX + 256];
-    (void)snprintf(wal, sizeof wal, "wal/%s", name);
-    dir_path(dir, wal, path);
+    (void)snprintf(path, sizeof path, "%.900s/%.64s", root, name);
     struct io_entries entries;
     if (io_list(dir->io, path, &entries) != 0) {
         return;
@@ -191,12 +190,28 @@ static void remove_wal(struct dir *dir, const char *name)
     (void)!io_remove(dir->io, path); /* Fails if the directory contains unknown files (RSH-2). */
 }
 
-void reshard_remove_old_wals(struct dir *dir)
-{
-    ASSERT(dir->wal_generation > 0);
+/* The directories that can hold entries "<generation>.<shard>". */
+struct wal_roots {
+    char paths[3][PATH_BYTES_MAX];
+    size_t count;
+};
 
-    char path[PATH_BYTES_MAX];
-    dir_path(dir, "wal", path);
+static struct wal_roots list_wal_roots(const struct dir *dir)
+{
+    const struct wal_dir *const wal_dirs[] = {&dir->wal_dir, &dir->other_wal_dir};
+    struct wal_roots roots = {.count = 1};
+
+    dir_path(dir, "wal", roots.paths[0]);
+    for (size_t index = 0; index < COUNT_OF(wal_dirs); index++) {
+        if (wal_dirs[index]->lock) {
+            (void)snprintf(roots.paths[roots.count++], PATH_BYTES_MAX, "%s", wal_dirs[index]->path);
+        }
+    }
+    return roots;
+}
+
+static void remove_old_wals_in(struct dir *dir, const char *path)
+{
     struct io_entries entries;
     if (io_list(dir->io, path, &entries) != 0) {
         return;
@@ -209,7 +224,7 @@ void reshard_remove_old_wals(struct dir *dir)
                         parse_wal_name(entry->name, &wal_generation) &&
                         wal_generation != dir->wal_generation;
         if (is_other) {
-            remove_wal(dir, entry->name); /* RSH-2 */
+            remove_wal(dir, path, entry->name); /* RSH-2 */
             has_removed = true;
         }
     }
@@ -221,16 +236,24 @@ void reshard_remove_old_wals(struct dir *dir)
     }
 }
 
-/* Choose a generation number that no directory in wal/ uses. */
-static enum pyr_err choose_wal_generation(struct reshard *reshard, struct pyr_error *reterr)
+void reshard_remove_old_wals(struct dir *dir)
 {
-    const struct dir *dir = reshard->options.dir;
+    ASSERT(dir->wal_generation > 0);
 
-    char path[PATH_BYTES_MAX];
-    dir_path(dir, "wal", path);
+    const struct wal_roots roots = list_wal_roots(dir);
+    for (size_t index = 0; index < roots.count; index++) {
+        remove_old_wals_in(dir, roots.paths[index]);
+    }
+}
+
+/* Raise the new generation number above those of all directories in @path. */
+static enum pyr_err skip_generations_in(struct reshard *reshard,
+                                        const char *path,
+                                        struct pyr_error *reterr)
+{
     struct io_entries entries;
     TRY(io_dir_list(reshard->io, path, &entries, reterr));
-    uint32_t last = dir->wal_generation;
+    uint32_t last = reshard->wal_generation - 1;
     for (size_t index = 0; index < entries.count; index++) {
         uint32_t wal_generation = 0;
         if (parse_wal_name(entries.rows[index].name, &wal_generation) && wal_generation > last) {
@@ -243,6 +266,17 @@ static enum pyr_err choose_wal_generation(struct reshard *reshard, struct pyr_er
                        "cannot create a new WAL in '%s': the highest WAL number is in use", path);
     }
     reshard->wal_generation = last + 1;
+    return PYR_OK;
+}
+
+/* Choose a generation number that no directory uses. */
+static enum pyr_err choose_wal_generation(struct reshard *reshard, struct pyr_error *reterr)
+{
+    const struct wal_roots roots = list_wal_roots(reshard->options.dir);
+
+    for (size_t index = 0; index < roots.count; index++) {
+        TRY(skip_generations_in(reshard, roots.paths[index], reterr));
+    }
     return PYR_OK;
 }
 
@@ -376,7 +410,9 @@ enum pyr_err reshard_run(struct io_loop *loop,
     struct dir *dir = options->dir;
     ASSERT(dir->shards > 0);
 
-    if (shards == 0 || shards == dir->shards) {
+    bool moves_wal = dir->is_moving_wal;
+    shards = shards > 0 ? shards : dir->shards;
+    if (shards == dir->shards && !moves_wal) {
         return PYR_OK;
     }
     if (shards > DIR_SHARDS_MAX) {
@@ -392,6 +428,7 @@ enum pyr_err reshard_run(struct io_loop *loop,
     /* Preallocate as little as possible. The old shards take no more appends, so their WAL files
      * can shrink, which makes space for the records that are not in segments yet. */
     reshard.options.spare_bytes = 1;
+    reshard.options.wal_spare_bytes = 1;
     reshard.options.wal_file_bytes_initial = SHORT_WAL_FILE_BYTES;
     /* The new WALs are written before the old ones are removed, and the disk may be full. So
      * release the disk space that the ballast file reserves; the node allocates it again later. */
@@ -400,6 +437,10 @@ enum pyr_err reshard_run(struct io_loop *loop,
     }
     enum pyr_err err = switch_wals(&reshard, report, reterr);
     tables_free(&reshard);
+    if (err != PYR_OK && moves_wal) {
+        err_wrap(reterr, "move the WAL to storage.wal.dir");
+        return err;
+    }
     if (err != PYR_OK) {
         bool is_unchanged = dir->shards != shards || MUTANT(shards_stored_first);
         ASSERT(is_unchanged);
@@ -410,5 +451,9 @@ enum pyr_err reshard_run(struct io_loop *loop,
     ASSERT(dir->wal_generation == reshard.wal_generation);
     reshard_remove_old_wals(dir);
     report->was_resharded = true;
+    if (moves_wal) {
+        wal_dir_release_old(dir);
+        TRY(wal_dir_start(dir, reterr));
+    }
     return PYR_OK;
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Changes the number of shards of a data directory at startup.
+ * Changes the number of shards of a data directory at startup. The same steps move the WAL's files
+ * to another place (datadir/wal_dir.h).
  *
  * Each shard has its own WAL. A log's shard is derived from its name and the shard count
  * (datadir.h), so a new count moves most logs to another WAL. WAL records cannot be moved. But once
@@ -33,8 +34,8 @@
 #include "partition/lifecycle.h"
 
 /**
- * Redistribute the logs in the data directory options->dir over @shards shards. Does nothing if
- * @shards is 0 or the current count. Blocks.
+ * Redistribute the logs in the data directory options->dir over @shards shards, and move the WAL if
+ * dir_open() has prepared that. If @shards is 0, the count stays. Blocks.
  *
  * No shard may be open. @options are as for shard_open(), but the shard index is ignored. Recovery
  * results are added to @report, except the log and segment counts, which the next shard_open()

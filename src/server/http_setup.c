@@ -82,6 +82,7 @@ static void get_info(void *ctx, struct stats_node *ret_info)
     ret_info->client_address = server->node.client_address;
     ret_info->uptime_ns = io_now_mono_ns(server->io) - server->start_ns;
     ret_info->time_ms = io_now_wall_ms(server->io);
+    ret_info->wal_dir = server->dir.wal_dir.path;
     ret_info->unready_reason = unready_reason(server);
     ret_info->profiling_hz = pyr_profile_hz(server->profiler.continuous);
     ret_info->clients = clients.connections;
@@ -188,6 +189,7 @@ enum pyr_err server_start_http(struct server *server, struct pyr_error *reterr)
                                    .host = server->options.host,
                                    .recovery_ns = io_now_mono_ns(server->io) - server->start_ns,
                                    .data_dir = config->data_dir,
+                                   .wal_dir = config->wal_dir,
                                    .ctx = server,
                                    .get_info = get_info,
                                    .health = health_text,

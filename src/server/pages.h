@@ -24,6 +24,7 @@ struct pages {
     struct host host;
     uint64_t recovery_ns; /* How long the node took to open its data directory and shards. */
     const char *data_dir;
+    const char *wal_dir;
     void *ctx; /* Passed to the callbacks. */
     /** Fill the zeroed @ret_info, except for `process`, `is_ready` and `is_healthy`. Runs under
      * `lock`, so that the peers can be kept in one array for all requests. */

@@ -172,14 +172,20 @@ static enum pyr_err apply_memory_plan(struct server *server, struct pyr_error *r
         LOGGER_NUMBER("mib", plan->bytes_max / MIB), LOGGER_STRING("source", plan->source),
         LOGGER_NUMBER("write_cache_mib", plan->cache_bytes / MIB));
 
+    bool moves_wal = server->dir.is_moving_wal && !server->dir.is_new;
     server->reshard_report = (struct shard_report){.was_clean = true};
     struct shard_options options = shard_options_of(server, stored);
     enum pyr_err err = reshard_run(server->loop, &options, shards, &server->reshard_report, reterr);
-    if (err == PYR_ERR_DISK_FULL) {
+    if (err == PYR_ERR_DISK_FULL && shards != stored) {
         err_wrap(reterr, "cannot change the number of shards (not needed with the previous "
                          "memory limit and storage.shards)");
     }
     TRY(err);
+    if (moves_wal) {
+        const struct dir *dir = &server->dir;
+        LOG(server->options.logger, LOGGER_INFO, "wal_moved",
+            LOGGER_STRING("to", dir_has_wal_dir(dir) ? dir->wal_dir.path : dir->path));
+    }
     if (configured == 0 && shards != stored) {
         LOG(server->options.logger, LOGGER_WARNING, "shards_reduced", LOGGER_NUMBER("from", stored),
             LOGGER_NUMBER("to", shards),
@@ -211,8 +217,8 @@ static enum pyr_err fit_shards_to_device(struct server *server, struct pyr_error
     return dir_set_shards(dir, 1, dir->wal_generation, reterr);
 }
 
-/* Open the data directory, reshard it if needed, and increment the node's incarnation (its count of
- * process starts). */
+/* Open the data directory, increment the node's incarnation (its count of
+ * process starts), and reshard or move the WAL if needed. */
 static enum pyr_err start_dir(struct server *server, struct pyr_error *reterr)
 {
     const struct config_node *config = &server->options.config->node;
@@ -225,15 +231,17 @@ static enum pyr_err start_dir(struct server *server, struct pyr_error *reterr)
     const struct dir_options dir_options = {
         .path = config->data_dir,
         .must_exist = config->must_exist,
+        .wal_path = config->wal_dir,
         .shards = memory_plan_new_shards(&server->plan, config, volume_bytes)};
     TRY(dir_open(server->loop, &dir_options, &server->dir, reterr));
     server->is_dir_open = true;
     disk_space_configure(&server->disk, volume_bytes, config->disk_bytes_max,
                          config->reserve_bytes);
+    /* This comes first, because resharding runs recovery, which depends on the identity. */
+    TRY(identity_start(&server->dir, (struct node_id){(int32_t)config->node_id},
+                       (uint32_t)config->cluster_nodes.count, &server->identity, reterr));
     TRY(fit_shards_to_device(server, reterr));
-    TRY(apply_memory_plan(server, reterr));
-    return identity_start(&server->dir, (struct node_id){(int32_t)config->node_id},
-                          (uint32_t)config->cluster_nodes.count, &server->identity, reterr);
+    return apply_memory_plan(server, reterr);
 }
 
 /* Log what an acknowledgement means, and any warnings about the configuration. */
@@ -522,6 +530,7 @@ static enum pyr_err start_workers(struct server *server, struct pyr_error *reter
         .transport = server->network.transport,
         .logger = server->options.logger,
         .failed = worker_failed};
+    options.broker.shard.reshard_report = &server->reshard_report;
     for (uint32_t index = 0; index < server->dir.shards; index++) {
         options.broker.shard.index = index;
         options.broker.env = network_broker_env(&server->network, index);

@@ -41,6 +41,8 @@ static const struct metric node_table[] = {
      "Time since the node started or the store was opened."},
     {"pyralog_healthy", "is_healthy", NODE(is_healthy), "1 if /health returns 200."},
     {"pyralog_ready", "is_ready", NODE(is_ready), "1 if the node is ready to serve clients."},
+    {NULL, "wal_dir", NODE(wal_dir),
+     "The directory of the WAL's files; empty if they are in the data directory."},
     {NULL, "unready", NODE(unready_reason), "Why the node is not ready."},
     {NULL, "client_address", NODE(client_address), "Address for native clients."},
     {"pyralog_clients", "clients", NODE(clients), "Open client connections."},

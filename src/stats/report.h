@@ -22,6 +22,7 @@ struct stats_node {
     const char *cluster;
     const char *version;
     const char *client_address;
+    const char *wal_dir;
     const char *unready_reason; /* Empty if the node is ready. */
     bool is_ready;
     bool is_healthy;

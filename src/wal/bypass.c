@@ -55,7 +55,8 @@ void wal_bypass_cancel(struct wal *wal)
 uint64_t wal_bypass_group_bytes(const struct wal *wal)
 {
     uint64_t unit = wal->options.flush_bytes_target;
-    uint64_t bytes = disk_scheduler_bytes_per_s(wal->options.scheduler) * WAL_GROUP_MS / MS_PER_S;
+    uint64_t bytes =
+        disk_scheduler_bytes_per_s(wal->options.segment_scheduler) * WAL_GROUP_MS / MS_PER_S;
 
     return MIN(MAX(bytes, WAL_GROUP_SHARE_MIN * unit), WAL_GROUP_SHARE_MAX * unit);
 }

@@ -22,33 +22,40 @@ static void recreate_dir(struct io *io, const char *path)
     }
 }
 
-/* Recreate the WAL's directory, and the one that holds the WALs of all shards. */
-static void recreate_dirs(const struct wal *wal)
+/* Recreate the WAL's directory @dir, and the one that holds the WALs of all shards. */
+static void recreate_dirs(struct io *io, const char *dir)
 {
-    const char *slash = strrchr(wal->dir, '/');
+    const char *slash = strrchr(dir, '/');
     char parent[PATH_BYTES_MAX];
 
-    if (slash && slash > wal->dir) {
-        (void)snprintf(parent, sizeof parent, "%.*s", (int)(slash - wal->dir), wal->dir);
-        recreate_dir(wal->io, parent);
+    if (slash && slash > dir) {
+        (void)snprintf(parent, sizeof parent, "%.*s", (int)(slash - dir), dir);
+        recreate_dir(io, parent);
     }
-    recreate_dir(wal->io, wal->dir);
+    recreate_dir(io, dir);
 }
 
 static void check_run(struct io_job *job)
 {
     struct wal *wal = job->ctx;
     bool has_lost_any = false;
+    /* If the checkpoint's directory is gone, all files count as lost, even if they are elsewhere.
+     * Their replacement writes `checkpoint` and `run` again. */
+    bool has_lost_checkpoint = io_path_is_short(wal->io, wal->checkpoint_dir, 0);
 
     for (uint32_t index = 0; index < wal->files.count; index++) {
         struct wal_file *file = &wal->files.rows[index];
         char path[PATH_BYTES_MAX];
         wal_files_path(&wal->files, file->slot, path);
-        file->has_failed_check = io_path_is_short(wal->io, path, (int64_t)file->bytes);
+        file->has_failed_check =
+            has_lost_checkpoint || io_path_is_short(wal->io, path, (int64_t)file->bytes);
         has_lost_any |= file->has_failed_check;
     }
     if (has_lost_any) {
-        recreate_dirs(wal);
+        recreate_dirs(wal->io, wal->dir);
+    }
+    if (has_lost_checkpoint) {
+        recreate_dirs(wal->io, wal->checkpoint_dir);
     }
 }
 

@@ -304,7 +304,7 @@ enum pyr_err wal_checkpoint_begin(struct wal *wal,
            checkpoint.resume.position == wal->resume.position); /* CHK-1 */
     TRY(build_image(wal->io, &wal->identity, &checkpoint, &work->image, reterr));
     work->io = wal->io;
-    work->dir = wal->dir;
+    work->dir = wal->checkpoint_dir;
     work->resume = checkpoint.resume;
     work->state = WAL_CHECKPOINT_WRITING;
     work->err = PYR_OK;

@@ -606,14 +606,22 @@ void wal_flush_fail(struct wal *wal, const struct wal_file *file, const char *wh
  * its first write, or from the end of the previous flush if that is later. */
 static void measure_device(struct wal *wal, const struct wal_flush *flush)
 {
+    struct disk_scheduler *scheduler = wal->options.scheduler;
     uint64_t bytes = (uint64_t)flush->used + flush->bypass_bytes;
 
-    if (!wal->options.scheduler || !flush->needs_durable || bytes < WAL_MEASURED_BYTES_MIN) {
+    if (wal->options.segment_scheduler != scheduler && flush->bypass_bytes > 0) {
+        /* The flush has written to two devices, and has probably waited for the busier one. */
+        if (flush->bypass_bytes > flush->used) {
+            scheduler = wal->options.segment_scheduler;
+        }
+        bytes = MAX(flush->used, flush->bypass_bytes);
+    }
+    if (!scheduler || !flush->needs_durable || bytes < WAL_MEASURED_BYTES_MIN) {
         return;
     }
     uint64_t now_ns = io_now_mono_ns(wal->io);
     uint64_t start_ns = MAX(flush->first_write_ns, wal->measured_ns);
-    disk_scheduler_on_write(wal->options.scheduler, bytes, now_ns - start_ns);
+    disk_scheduler_on_write(scheduler, bytes, now_ns - start_ns);
     wal->measured_ns = now_ns;
 }
 

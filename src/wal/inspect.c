@@ -10,6 +10,7 @@
 struct wal_inspect {
     struct io *io;
     char dir[PATH_BYTES_MAX];
+    char checkpoint_dir[PATH_BYTES_MAX];
     struct wal_files files;
     struct wal_checkpoint checkpoint;
     struct wal_dual_file checkpoint_file;
@@ -47,13 +48,14 @@ static void classify_inspected_files(struct wal_inspect *inspect)
 
 static enum pyr_err inspect_read(struct wal_inspect *inspect, struct pyr_error *reterr)
 {
-    enum pyr_err err = wal_checkpoint_read(inspect->io, inspect->dir, NULL, &inspect->checkpoint,
-                                           &inspect->checkpoint_file, reterr);
+    enum pyr_err err = wal_checkpoint_read(inspect->io, inspect->checkpoint_dir, NULL,
+                                           &inspect->checkpoint, &inspect->checkpoint_file, reterr);
     if (err == PYR_ERR_NOT_FOUND) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "'%s/checkpoint' is missing", inspect->dir);
+        return err_set(reterr, PYR_ERR_CORRUPT, "'%s/checkpoint' is missing",
+                       inspect->checkpoint_dir);
     }
     TRY(err);
-    err = wal_run_read(inspect->io, inspect->dir, NULL, &inspect->run, reterr);
+    err = wal_run_read(inspect->io, inspect->checkpoint_dir, NULL, &inspect->run, reterr);
     inspect->is_run_readable = err == PYR_OK;
     if (err != PYR_OK && err != PYR_ERR_CORRUPT && err != PYR_ERR_NOT_FOUND) {
         return err;
@@ -74,6 +76,7 @@ static enum pyr_err inspect_read(struct wal_inspect *inspect, struct pyr_error *
 
 enum pyr_err wal_inspect_open(struct io *io,
                               const char *dir,
+                              const char *checkpoint_dir,
                               wal_verify_fn verify,
                               void *verify_ctx,
                               struct wal_inspect **ret_inspect,
@@ -85,6 +88,7 @@ enum pyr_err wal_inspect_open(struct io *io,
     }
     inspect->io = io;
     (void)snprintf(inspect->dir, sizeof inspect->dir, "%s", dir);
+    (void)snprintf(inspect->checkpoint_dir, sizeof inspect->checkpoint_dir, "%s", checkpoint_dir);
     enum pyr_err err = inspect_read(inspect, reterr);
     if (err != PYR_OK) {
         wal_inspect_close(inspect);
@@ -174,7 +178,7 @@ static bool has_bad_files(const struct wal_inspect *inspect,
         (void)snprintf(
             reason, PYR_ERROR_MESSAGE_MAX,
             "'%s/run' is missing, damaged or out of date (this file counts WAL restarts)",
-            inspect->dir);
+            inspect->checkpoint_dir);
         return true;
     }
     return false;

@@ -59,11 +59,13 @@ struct wal_inspect_end {
     char reason[PYR_ERROR_MESSAGE_MAX];
 };
 
-/** Open the WAL in @dir read-only. The callback @verify checks the payloads that carry their own
- * checksum; pass NULL to skip that check. Return PYR_ERR_CORRUPT if the WAL's checkpoint is
- * unreadable. The caller must call wal_inspect_close(). Blocks. */
+/** Open the WAL in @dir and @checkpoint_dir (see struct wal_options) read-only. The callback
+ * @verify checks the payloads that carry their own checksum; pass NULL to skip that check. Return
+ * PYR_ERR_CORRUPT if the WAL's checkpoint is unreadable. The caller must call wal_inspect_close().
+ * Blocks. */
 MUST_CHECK enum pyr_err wal_inspect_open(struct io *io,
                                          const char *dir,
+                                         const char *checkpoint_dir,
                                          wal_verify_fn verify,
                                          void *verify_ctx,
                                          struct wal_inspect **ret_inspect,

@@ -125,6 +125,7 @@ struct wal {
     struct io_loop *loop;
     struct io *io;
     char dir[PATH_BYTES_MAX];
+    char checkpoint_dir[PATH_BYTES_MAX];
     struct wal_options options; /* With defaults filled in. */
     struct wal_identity identity;
 

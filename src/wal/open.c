@@ -84,6 +84,9 @@ static struct wal_options options_default(const struct wal_options *given)
         options.file_bytes_initial ? options.file_bytes_initial : WAL_FILE_BYTES_INITIAL;
     ASSERT(options.file_bytes_initial % WAL_GROWTH_UNIT_BYTES == 0);
     options.files_max = options.files_max ? options.files_max : WAL_FILES_DEFAULT;
+    options.segment_scheduler =
+        options.segment_scheduler ? options.segment_scheduler : options.scheduler;
+    options.checkpoint_dir = options.checkpoint_dir ? options.checkpoint_dir : options.dir;
     options.depth = options.depth ? options.depth : WAL_DEPTH_DEFAULT;
     options.gather_count = options.gather_count ? options.gather_count : WAL_GATHER_DEFAULT;
     options.flush_bytes_target =
@@ -231,7 +234,7 @@ static enum pyr_err create_check(struct wal *wal, struct pyr_error *reterr)
             err = err_set(reterr, PYR_ERR_CORRUPT,
                           "'%s/run' is missing (this file counts WAL restarts), but the WAL "
                           "contains data",
-                          wal->dir);
+                          wal->checkpoint_dir);
         }
     }
     io_free(wal->io, block);
@@ -257,20 +260,20 @@ static enum pyr_err create_first_file(struct wal *wal, struct pyr_error *reterr)
     return wal->prepare.err;
 }
 
-static enum pyr_err create_dir(struct wal *wal, struct pyr_error *reterr)
+static enum pyr_err create_dir(struct wal *wal, const char *path, struct pyr_error *reterr)
 {
-    int error = io_create_dir(wal->io, wal->dir);
+    int error = io_create_dir(wal->io, path);
     if (error != 0 && error != EEXIST) {
-        return err_set_errno(reterr, error, "create directory '%s'", wal->dir);
+        return err_set_errno(reterr, error, "create directory '%s'", path);
     }
-    return io_dir_sync_parent(wal->io, wal->dir, reterr);
+    return io_dir_sync_parent(wal->io, path, reterr);
 }
 
 /* Create the WAL. The caller must close wal->files, even after an error. */
 static enum pyr_err create(struct wal *wal, struct pyr_error *reterr)
 {
     wal->identity.file_bytes = wal->options.file_bytes;
-    TRY(create_dir(wal, reterr));
+    TRY(create_dir(wal, wal->checkpoint_dir, reterr));
     TRY(open_files(wal, WAL_FILES_MIN, reterr));
     TRY(create_check(wal, reterr));
     if (wal->files.count == 0) {
@@ -283,31 +286,33 @@ static enum pyr_err create(struct wal *wal, struct pyr_error *reterr)
             .resume.position =
                 first->generation * wal->identity.file_bytes + WAL_FILE_DATA_POSITION,
         };
-        TRY(wal_checkpoint_write(wal->io, wal->dir, &wal->identity, &checkpoint, reterr));
+        TRY(wal_checkpoint_write(wal->io, wal->checkpoint_dir, &wal->identity, &checkpoint,
+                                 reterr));
     }
-    return wal_run_write(wal->io, wal->dir, &wal->identity, &(struct wal_run){0}, reterr);
+    return wal_run_write(wal->io, wal->checkpoint_dir, &wal->identity, &(struct wal_run){0},
+                         reterr);
 }
 
 /* -- Opening -- */
 
-static enum pyr_err dir_check(struct wal *wal, struct pyr_error *reterr)
+static enum pyr_err dir_check(struct wal *wal, const char *path, struct pyr_error *reterr)
 {
     struct io_stat stat;
-    int error = io_stat(wal->io, wal->dir, &stat);
+    int error = io_stat(wal->io, path, &stat);
     if (error == ENOENT && wal->options.may_create) {
         return PYR_OK;
     }
     if (error == ENOENT) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "the WAL directory '%s' is missing", wal->dir);
+        return err_set(reterr, PYR_ERR_CORRUPT, "the WAL directory '%s' is missing", path);
     }
-    TRY(err_check_errno(reterr, error, "cannot open the WAL directory '%s'", wal->dir));
+    TRY(err_check_errno(reterr, error, "cannot open the WAL directory '%s'", path));
     if (stat.kind != IO_KIND_DIR) {
-        return err_set(reterr, PYR_ERR_INVALID, "'%s' is not a directory", wal->dir);
+        return err_set(reterr, PYR_ERR_INVALID, "'%s' is not a directory", path);
     }
     if (stat.block_bytes > BLOCK_BYTES) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "'%s' is on a device with blocks of %u bytes; at most %d are supported",
-                       wal->dir, stat.block_bytes, BLOCK_BYTES);
+                       path, stat.block_bytes, BLOCK_BYTES);
     }
     return PYR_OK;
 }
@@ -332,12 +337,12 @@ static void files_classify(struct wal *wal)
 static enum pyr_err load_files(struct wal *wal, struct pyr_error *reterr)
 {
     struct wal_run run = {0};
-    enum pyr_err err = wal_run_read(wal->io, wal->dir, &wal->identity, &run, reterr);
+    enum pyr_err err = wal_run_read(wal->io, wal->checkpoint_dir, &wal->identity, &run, reterr);
     if (err == PYR_ERR_NOT_FOUND && wal->options.may_create) {
         err = create(wal, reterr);
         wal_files_close(&wal->files);
         if (err == PYR_OK) {
-            err = wal_run_read(wal->io, wal->dir, &wal->identity, &run, reterr);
+            err = wal_run_read(wal->io, wal->checkpoint_dir, &wal->identity, &run, reterr);
         }
     }
     wal->has_lost_run =
@@ -346,11 +351,11 @@ static enum pyr_err load_files(struct wal *wal, struct pyr_error *reterr)
         TRY(err);
     }
     struct wal_checkpoint checkpoint;
-    err = wal_checkpoint_read(wal->io, wal->dir, &wal->identity, &checkpoint, &wal->checkpoint_file,
-                              reterr);
+    err = wal_checkpoint_read(wal->io, wal->checkpoint_dir, &wal->identity, &checkpoint,
+                              &wal->checkpoint_file, reterr);
     if (err == PYR_ERR_NOT_FOUND) {
         /* A new WAL creates this file before `run`, so its absence is corruption. */
-        return err_set(reterr, PYR_ERR_CORRUPT, "'%s/checkpoint' is missing", wal->dir);
+        return err_set(reterr, PYR_ERR_CORRUPT, "'%s/checkpoint' is missing", wal->checkpoint_dir);
     }
     TRY(err);
     wal->run = run.run;
@@ -372,7 +377,13 @@ static enum pyr_err load(struct wal *wal, struct pyr_error *reterr)
 {
     TRY(options_check(&wal->options, reterr));
     wal->options.dir = wal->dir;
-    TRY(dir_check(wal, reterr));
+    wal->options.checkpoint_dir = wal->checkpoint_dir;
+    TRY(dir_check(wal, wal->checkpoint_dir, reterr));
+    if (strcmp(wal->dir, wal->checkpoint_dir) != 0) {
+        /* If this directory was deleted, replay finds that its files are missing. */
+        TRY(create_dir(wal, wal->dir, reterr));
+        TRY(dir_check(wal, wal->dir, reterr));
+    }
     TRY(load_files(wal, reterr));
     TRY(options_fit(wal, reterr));
     return memory_alloc(wal, reterr);
@@ -393,6 +404,8 @@ enum pyr_err wal_open(struct io_loop *loop,
     wal->options = options_default(options);
     wal_timers_init(wal);
     (void)snprintf(wal->dir, sizeof wal->dir, "%s", options->dir);
+    (void)snprintf(wal->checkpoint_dir, sizeof wal->checkpoint_dir, "%s",
+                   wal->options.checkpoint_dir);
     wal->identity.shard = options->shard;
     memcpy(wal->identity.storage_id, options->storage_id, WAL_STORAGE_ID_BYTES);
 
@@ -450,7 +463,7 @@ static void describe_damage(struct wal *wal)
                        wal->dir, damaged->slot);
     } else if (wal->has_lost_run) {
         (void)snprintf(report->damage, sizeof report->damage, "'%.120s/run' is missing or damaged",
-                       wal->dir);
+                       wal->checkpoint_dir);
     }
 }
 
@@ -486,7 +499,7 @@ enum pyr_err wal_renew(struct wal *wal, struct bytes body, struct pyr_error *ret
         .final_run = (uint32_t)wal->run,
         .body = body,
     };
-    TRY(wal_checkpoint_write(wal->io, wal->dir, &wal->identity, &checkpoint, reterr));
+    TRY(wal_checkpoint_write(wal->io, wal->checkpoint_dir, &wal->identity, &checkpoint, reterr));
     wal->checkpoint.number = checkpoint.number;
     wal->resume = checkpoint.resume;
     wal->resume_point_count = 0;
@@ -626,7 +639,7 @@ enum pyr_err wal_start(struct wal *wal, struct pyr_error *reterr)
             reterr, PYR_ERR_CORRUPT,
             "'%s/run' is out of date: it counts %llu WAL starts, but the WAL was written "
             "after start number %llu",
-            wal->dir, (unsigned long long)wal->run, (unsigned long long)wal->link.run);
+            wal->checkpoint_dir, (unsigned long long)wal->run, (unsigned long long)wal->link.run);
     }
     TRY(activate_files(wal, reterr));
     TRY(erase_torn_flush(wal, reterr));
@@ -635,7 +648,7 @@ enum pyr_err wal_start(struct wal *wal, struct pyr_error *reterr)
         .random = io_random_seed(wal->io),
         .files = wal->files.count,
     };
-    TRY(wal_run_write(wal->io, wal->dir, &wal->identity, &run, reterr));
+    TRY(wal_run_write(wal->io, wal->checkpoint_dir, &wal->identity, &run, reterr));
     wal->run = run.run; /* WAL-7 */
     wal->run_file = run;
     wal->tail_end = wal->replay.good_end;

@@ -29,7 +29,7 @@ static void count_new_file(struct wal *wal)
     if (!prepare->is_replacing) {
         wal->run_file.files++;
     }
-    enum pyr_err err = wal_run_write(prepare->io, prepare->dir, &prepare->header.identity,
+    enum pyr_err err = wal_run_write(prepare->io, wal->checkpoint_dir, &prepare->header.identity,
                                      &wal->run_file, &prepare->reason);
     /* Appends may be waiting for the file. The next file, or the next start, corrects the count. */
     bool may_skip = err == PYR_ERR_DISK_FULL || err_is_shortage(err);

@@ -223,7 +223,10 @@ struct histogram;
 
 struct wal_options {
     struct disk_scheduler *scheduler; /* Knows the device's speed. May be NULL. */
-    const char *dir;                  /* <data>/wal/<generation>.<shard>; the parent must exist. */
+    /* Knows the speed of the segments' device; NULL: `scheduler`. */
+    struct disk_scheduler *segment_scheduler;
+    const char *dir;            /* The directory of the `*.wal` files; its parent must exist. */
+    const char *checkpoint_dir; /* The same for `checkpoint` and `run`; NULL: `dir`. */
     uint8_t storage_id[WAL_STORAGE_ID_BYTES]; /* ID of the data directory; seeds every checksum. */
     uint32_t shard;
     bool may_create; /* Create the WAL if it is missing, instead of failing. */

@@ -64,6 +64,7 @@ modules = {
   'upgrade': ['UpgradeWithSchemas.test_backup', 'UpgradeWithSchemas.test_data_directory'],
   'users_cli': [],
   'wal_damage': [],
+  'wal_dir': [],
   'whole_transactions': [],
 }
 if dep_rdkafka.found()

@@ -578,6 +578,7 @@ def paces_handshakes(cluster):
 
 key("storage.backend", "posix", beside={"storage.backend": "uring"})(says("backend=posix"))
 key("storage.must_exist", True)(says("pyralog: serve: .*data"))
+key("storage.wal.dir", "/proc/wal")(says("storage.wal.dir: .*/proc/wal"))  # test_wal_dir.py has usable directories.
 key("storage.shards", 2, beside={"storage.shards": 1})(has_files("data/wal/*", 2))
 key("topics.defaults.segment_bytes", 16 * KIB)(has_files("data/t-0/*.log", 3, kib=10, times=5))
 

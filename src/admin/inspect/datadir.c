@@ -202,8 +202,9 @@ enum pyr_err offline_wal_open(const struct offline *offline,
                               struct pyr_error *reterr)
 {
     ASSERT(index < offline->dir.shards);
-    return wal_inspect_open(offline->io, offline->wals[index].dir, recovery_verify, NULL,
-                            ret_inspect, reterr);
+    return wal_inspect_open(offline->io, offline->wals[index].dir,
+                            offline->wals[index].checkpoint_dir, recovery_verify, NULL, ret_inspect,
+                            reterr);
 }
 
 /* Apply the entries of the current WAL flush (one group-commit write). */
@@ -232,16 +233,27 @@ static enum pyr_err apply_flush(struct offline *offline,
     return PYR_OK;
 }
 
+/* Set the paths of the WAL of shard @index. If its files cannot be used, look for them beside the
+ * checkpoint. They then count as missing, and the checkpoint is still read. */
+static void locate_wal(struct offline *offline, uint32_t index)
+{
+    const struct dir *dir = &offline->dir;
+    struct offline_wal *wal = &offline->wals[index];
+
+    dir_wal_path(dir, dir->wal_generation, index, wal->checkpoint_dir);
+    dir_wal_files_path(dir, dir->wal_generation, index, wal->dir);
+    if (dir->wal_dir_error.code != PYR_OK || io_path_is_short(offline->io, wal->dir, 0)) {
+        memcpy(wal->dir, wal->checkpoint_dir, sizeof wal->dir);
+    }
+}
+
 /* Read the WAL of shard @index to its end. */
 static enum pyr_err read_shard_wal(struct offline *offline,
                                    uint32_t index,
                                    struct pyr_error *reterr)
 {
     struct offline_wal *wal = &offline->wals[index];
-    char name[64];
-    (void)snprintf(name, sizeof name, "wal/%u.%u", (unsigned)offline->dir.wal_generation,
-                   (unsigned)index);
-    dir_path(&offline->dir, name, wal->dir);
+    locate_wal(offline, index);
     struct pyr_error error;
     enum pyr_err err = offline_wal_open(offline, index, &wal->inspect, &error);
     /* A corrupt WAL is not an error, because the segments can be read without it. */
@@ -272,6 +284,10 @@ static enum pyr_err read_shard_wal(struct offline *offline,
     }
     /* A corrupt WAL does not fail this call; the corruption is recorded in wal->end. */
     wal_inspect_end(wal->inspect, &wal->end);
+    if (offline->dir.wal_dir_error.code != PYR_OK) {
+        wal->end.is_corrupt = true;
+        memcpy(wal->end.reason, offline->dir.wal_dir_error.message, sizeof wal->end.reason);
+    }
     return PYR_OK;
 }
 

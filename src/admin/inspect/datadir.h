@@ -96,11 +96,13 @@ struct offline_log {
 
 /* The result of reading one shard's WAL. */
 struct offline_wal {
-    /* The WAL's reader, or NULL if the checkpoint is lost. Then only `end` and `dir` are set. */
+    /* The WAL's reader, or NULL if the checkpoint is lost. Then only `end` and the paths are
+     * set. */
     struct wal_inspect *inspect;
     struct wal_inspect_info info;
     struct wal_inspect_end end;
     char dir[PATH_BYTES_MAX];
+    char checkpoint_dir[PATH_BYTES_MAX];
     struct offline_missing missing;
     uint64_t flushes;
     uint64_t entries;

@@ -11,6 +11,7 @@
 #include "io/by_path.h"
 #include "io/expiry_clock.h"
 #include "io/mirror.h"
+#include "partition/datadir/wal_dir.h"
 #include "segment/repair/verify.h"
 
 struct verification {
@@ -92,7 +93,7 @@ static void wals_verify(struct verification *verification)
         if (wal->info.checkpoint_copies_bad > 0) {
             report(verification, NULL,
                    "'%s/checkpoint': one of its two copies is damaged; recovery will use the other",
-                   wal->dir);
+                   wal->checkpoint_dir);
         }
     }
 }
@@ -102,7 +103,7 @@ static void verify_placement(struct verification *verification, const struct off
 {
     const struct offline *offline = verification->offline;
     ASSERT(log->shard < offline->dir.shards);
-    const char *wal = offline->wals[log->shard].dir;
+    const char *wal = offline->wals[log->shard].checkpoint_dir;
     if (log->name_wanted[0] != '\0') {
         report(verification, log->name,
                "directory '%s/%s' has the wrong name: the checkpoint in '%s' lists its log as '%s'",
@@ -191,6 +192,9 @@ enum pyr_err offline_verify(const struct offline *offline,
     copies_verify(&verification, NULL, offline->dir.path, DIR_NODE_NAME);
     copies_verify(&verification, NULL, offline->dir.path, DIR_PEERS_NAME);
     copies_verify(&verification, NULL, offline->dir.path, EXPIRY_CLOCK_FILE_NAME);
+    if (dir_has_wal_dir(&offline->dir) && offline->dir.wal_dir_error.code == PYR_OK) {
+        copies_verify(&verification, NULL, offline->dir.wal_dir.path, WAL_DIR_MARKER_NAME);
+    }
     wals_verify(&verification);
     for (size_t index = 0; index < offline->log_count && err == PYR_OK; index++) {
         err = log_verify(&verification, &offline->logs[index], reterr);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `pyralog log repair`: calls pyr_log_repair() for each log of an embedded store.
+ * `pyralog log repair`: calls pyr_log_repair() for each log of an embedded store, or gives up the
+ * lost WAL directory of a node.
  */
 #include <inttypes.h>
 #include <pyralog/log.h>
@@ -11,37 +12,56 @@
 #include "admin/inspect/datadir.h"
 #include "base/json.h"
 #include "cli/commands.h"
+#include "partition/datadir/wal_dir.h"
 
 struct log_names {
     char (*rows)[LOG_NAME_BYTES_MAX];
     size_t count;
 };
 
-/* List the logs of the store at @path. The caller must free @ret_names->rows. */
-static enum pyr_err list_store_logs(const char *path,
+/* List the logs of the embedded store @offline. The caller must free @ret_names->rows. */
+static enum pyr_err list_store_logs(const struct offline *offline,
                                     struct log_names *ret_names,
                                     struct pyr_error *reterr)
 {
-    struct offline offline;
-    TRY(offline_open(path, &offline, reterr));
-
-    struct log_names names = {.rows = calloc(offline.log_count + 1, sizeof *names.rows)};
-    for (size_t index = 0; names.rows && index < offline.log_count; index++) {
-        if (!offline.logs[index].is_deleted) {
-            memcpy(names.rows[names.count++], offline.logs[index].name, sizeof *names.rows);
-        }
-    }
-    bool is_node = offline.dir.is_node;
-    offline_close(&offline);
-
-    *ret_names = names;
-    if (is_node) {
+    if (offline->dir.is_node) {
         return err_set(reterr, PYR_ERR_FOREIGN,
                        "'%s' belongs to a node, which repairs itself while it runs; start the "
                        "node, and run 'pyralog why'",
-                       path);
+                       offline->dir.path);
     }
+    struct log_names names = {.rows = calloc(offline->log_count + 1, sizeof *names.rows)};
+    for (size_t index = 0; names.rows && index < offline->log_count; index++) {
+        if (!offline->logs[index].is_deleted) {
+            memcpy(names.rows[names.count++], offline->logs[index].name, sizeof *names.rows);
+        }
+    }
+    *ret_names = names;
     return names.rows ? PYR_OK : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory");
+}
+
+static enum pyr_err give_up_wal_dir(const struct cli_session *session,
+                                    struct dir *dir,
+                                    struct pyr_error *reterr)
+{
+    const struct pyr_repair_options *options = session->options;
+    const struct wal_dir lost = dir->wal_dir;
+
+    if (!options->accept_loss) {
+        return err_set(reterr, dir->wal_dir_error.code, "%s", dir->wal_dir_error.message);
+    }
+    TRY(wal_dir_give_up(dir, reterr));
+    if (session->is_json) {
+        struct json json = json_start(stdout);
+        json_put_text(&json, "lost_wal_dir", lost.path);
+        json_finish(&json);
+        return PYR_OK;
+    }
+    (void)printf(
+        "gave up the WAL in %s\nStart the node with an empty directory in storage.wal.dir, or "
+        "without that setting.\nThen run 'pyralog why' to see whether records are lost.\n",
+        lost.path);
+    return PYR_OK;
 }
 
 static void print_repair(const char *name, const struct pyr_repair *repair, bool is_json)
@@ -96,9 +116,14 @@ static enum pyr_err log_repair_run(struct cli_session *session, struct pyr_error
     const char *path = session->args.operands[0];
     struct log_names names = {0};
     struct pyr_store *store = NULL;
+    struct offline offline;
 
-    enum pyr_err err = list_store_logs(path, &names, reterr);
-    if (err == PYR_OK) {
+    TRY(offline_open(path, &offline, reterr));
+    bool has_lost_wal_dir = offline.dir.wal_dir_error.code != PYR_OK;
+    enum pyr_err err = has_lost_wal_dir ? give_up_wal_dir(session, &offline.dir, reterr)
+                                        : list_store_logs(&offline, &names, reterr);
+    offline_close(&offline);
+    if (err == PYR_OK && !has_lost_wal_dir) {
         err = pyr_store_open(path, NULL, &store, reterr);
     }
     for (size_t index = 0; err == PYR_OK && index < names.count; index++) {
@@ -128,7 +153,11 @@ const struct args_command log_repair_command = {
         "Reads each log and table of the embedded store in DIR, which must not be in use. Damaged",
         "records are taken from a backup, or dropped. All other records keep their offsets, and",
         "the damaged bytes are moved to the log's quarantine directory. Without options, it lists",
-        "the first damaged offsets of each log. For a node, see pyralog topic accept-loss."),
+        "the first damaged offsets of each log. For a node, see pyralog topic accept-loss.",
+        "",
+        "If DIR belongs to a node whose storage.wal.dir is missing or stale, --accept-loss gives "
+        "up",
+        "that WAL, so that the node can start again."),
     OPTIONS(log_repair_table, struct pyr_repair_options),
     .operand = "DIR",
     .examples = LINES("pyralog log repair --backup=/mnt/backup ./data",

@@ -15,6 +15,9 @@ static void stat_json(const struct offline *offline)
     json_put_text(&json, "program", "pyralog log stat");
     json_put_int(&json, "format", 1);
     json_put_text(&json, "directory", offline->dir.path);
+    if (dir_has_wal_dir(&offline->dir)) {
+        json_put_text(&json, "wal_dir", offline->dir.wal_dir.path);
+    }
     json_put_hex(&json, "storage_id",
                  (struct bytes){offline->dir.storage_id, DIR_STORAGE_ID_BYTES});
     json_put_text(&json, "backend", io_describe(offline->io));
@@ -120,6 +123,9 @@ static void stat_text(const struct offline *offline)
     (void)printf("data directory %s\n  storage id  %s\n  backend     %s\n  shards      %" PRIu32
                  "\n",
                  offline->dir.path, id, io_describe(offline->io), offline->dir.shards);
+    if (dir_has_wal_dir(&offline->dir)) {
+        (void)printf("  WAL files   %s\n", offline->dir.wal_dir.path);
+    }
     if (offline->quarantined > 0) {
         (void)printf("  quarantine  %s\n", format_count(offline->quarantined).text);
     }

@@ -25,6 +25,9 @@
  * start. */
 #define BALLAST_BYTES_KEPT (64 * KIB)
 
+/* With less free space on its own device, the WAL may be unable to take the largest batch. */
+#define WAL_DEVICE_FREE_BYTES_MIN BATCH_BYTES_MAX
+
 static int64_t default_reserve(uint64_t total_bytes)
 {
     int64_t bytes = MAX((int64_t)(total_bytes / 64), RESERVE_BYTES_MIN);
@@ -109,11 +112,24 @@ static void measure_directory(const struct broker_node *node)
     space->walk_ns = io_now_mono_ns(node->dir->io) - start_ns;
 }
 
+static void measure_wal_device(const struct broker_node *node)
+{
+    struct io_space volume;
+
+    if (io_space(node->dir->io, node->dir->wal_dir.path, &volume) != 0) {
+        volume = (struct io_space){.free_bytes = AMOUNT_MAX};
+    }
+    node->disk->wal_spare_bytes = MAX(MIN(volume.free_bytes, AMOUNT_MAX), 1);
+}
+
 static void measure(const struct broker_node *node)
 {
     struct disk_space *space = node->disk;
     if (space->is_limited) {
         measure_directory(node);
+    }
+    if (dir_has_wal_dir(node->dir)) {
+        measure_wal_device(node);
     }
     int64_t flushed_bytes = space->flushed_bytes;
     struct io_space volume;
@@ -156,12 +172,28 @@ static void measure_run(struct io_job *job)
 
 /* -- The node's state, on shard 0 -- */
 
+static void warn_of_full_wal_device(struct broker_shard *broker)
+{
+    const struct dir *dir = broker->node->dir;
+    uint64_t free_bytes = broker->node->disk->wal_spare_bytes;
+    char text[PYR_ERROR_MESSAGE_MAX];
+
+    if (!dir_has_wal_dir(dir) || free_bytes >= (uint64_t)WAL_DEVICE_FREE_BYTES_MIN) {
+        return;
+    }
+    (void)snprintf(text, sizeof text,
+                   "the device of '%s' has %" PRIu64 " KiB free, so writes may be slow or fail",
+                   dir->wal_dir.path, free_bytes / KIB);
+    health_warn(broker, "wal_disk_full", text, broker->node->disk->measure_ns);
+}
+
 static void measure_done(struct io_job *job)
 {
     struct broker_shard *broker = job->ctx;
     struct disk_space *space = broker->node->disk;
     space->is_measuring = false;
     space->measured_bytes = disk_space_free_bytes(space);
+    warn_of_full_wal_device(broker);
 }
 
 /* Return whether the disk is getting full, so that tiered topics should delete their uploaded
@@ -271,6 +303,9 @@ void disk_space_step(struct broker_shard *broker)
     shard_set_space(broker->shard, space->total_bytes,
                     (uint64_t)default_reserve(space->total_bytes), spare_bytes(space),
                     is_below(space, disk_space_low_bytes(space)));
+    if (dir_has_wal_dir(broker->node->dir)) {
+        shard_set_wal_space(broker->shard, space->wal_spare_bytes);
+    }
     if (disk_space_state(broker, broker->node->self.node) == DISK_FULL) {
         shard_hurry_compaction(broker->shard);
     }

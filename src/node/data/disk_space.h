@@ -15,7 +15,8 @@
  * largest table.
  *
  * The free space is that of the file system, or the setting limits.disk minus the size of the data
- * directory, if that is less.
+ * directory, if that is less. A WAL directory does not count. Its device needs no reserve, because
+ * the WAL reuses its files, and keeps them short if space is scarce.
  *
  * Shard 0 measures the free space in a background job. Each shard subtracts what it has appended
  * since, and data that is still in a write cache counts as written. Nodes report their state in
@@ -61,6 +62,9 @@ struct disk_space {
     _Atomic int64_t budget_limit_bytes;
     _Atomic int64_t
         snapshot_bytes; /* The space that limits.disk_policy keeps free for snapshots. */
+    /* The free space on the device of the WAL directory. At least 1, or 0 if there is no WAL
+     * directory. */
+    _Atomic uint64_t wal_spare_bytes;
     _Atomic int64_t free_inodes;
     _Atomic int64_t total_inodes;
     /* How long it took to add up the sizes of the files in the data directory the last time. */

@@ -4,7 +4,8 @@
  * can read it. Its lines are, in order: the format version, the directory's unique id, the shard
  * count, the WAL generation (each shard's WAL is in wal/<generation>.<shard>), the state (`new`
  * until the WALs exist, then `ready`), the Pyralog version that created the directory, and a CRC32C
- * of the lines above. See marker_print().
+ * of the lines above. A store with a WAL directory has three more lines before that checksum. See
+ * marker_print().
  */
 #include "partition/datadir/datadir.h"
 
@@ -22,10 +23,14 @@
 #include "io/expiry_clock.h"
 #include "io/full_io.h"
 #include "io/mirror.h"
+#include "partition/datadir/wal_dir.h"
 
-#define FORMAT_VERSION 2
-#define STATE_NEW      "new"
-#define STATE_READY    "ready"
+/* Only a store with a WAL directory has the newer format, which version 0.4.0 refuses. */
+#define FORMAT_VERSION         2
+#define FORMAT_VERSION_WAL_DIR 3
+
+#define STATE_NEW   "new"
+#define STATE_READY "ready"
 
 void dir_path(const struct dir *dir, const char *name, char *ret_path)
 {
@@ -42,6 +47,22 @@ void dir_wal_path(const struct dir *dir, uint32_t wal_generation, uint32_t index
     char name[64];
     (void)snprintf(name, sizeof name, "wal/%" PRIu32 ".%" PRIu32, wal_generation, index);
     dir_path(dir, name, ret_path);
+}
+
+void dir_wal_files_path(const struct dir *dir,
+                        uint32_t wal_generation,
+                        uint32_t index,
+                        char *ret_path)
+{
+    bool is_in_new_place = dir->is_moving_wal && wal_generation > dir->wal_generation;
+    const char *root = is_in_new_place ? dir->other_wal_dir.path : dir->wal_dir.path;
+
+    if (root[0] == '\0') {
+        dir_wal_path(dir, wal_generation, index, ret_path);
+        return;
+    }
+    (void)snprintf(ret_path, PATH_BYTES_MAX, "%s/%" PRIu32 ".%" PRIu32, root, wal_generation,
+                   index);
 }
 
 bool dir_is_log_name(const char *name)
@@ -93,19 +114,29 @@ static struct bytes marker_print(const struct dir *dir, char *text)
 {
     char id[2 * DIR_STORAGE_ID_BYTES + 1];
     dir_id_format(dir->storage_id, id);
+    int version = dir_has_wal_dir(dir) ? FORMAT_VERSION_WAL_DIR : FORMAT_VERSION;
     int written = snprintf(text, DIR_MARKER_BYTES_MAX,
                            "pyralog-store %d\nstorage %s\nshards %" PRIu32
                            "\nwal-generation %" PRIu32 "\nstate %s\ncreated-by %s\n",
-                           FORMAT_VERSION, id, dir->shards, dir->wal_generation,
+                           version, id, dir->shards, dir->wal_generation,
                            dir->is_new ? STATE_NEW : STATE_READY, dir->created_by);
     ASSERT(written > 0);
+    if (dir_has_wal_dir(dir)) {
+        /* The counter has a fixed width, so that a start can overwrite the file (TWIN-4). */
+        dir_id_format(dir->wal_dir.id, id);
+        (void)snprintf(text + written, DIR_MARKER_BYTES_MAX - (size_t)written,
+                       "wal-dir %s\nwal-id %s\nwal-counter %010" PRIu32 "\n", dir->wal_dir.path, id,
+                       dir->wal_dir.counter);
+    }
     return marker_add_checksum(text);
 }
 
-/* Atomically and durably replace the marker file that identifies the data directory. */
-static enum pyr_err marker_write(struct dir *dir, struct pyr_error *reterr)
+enum pyr_err dir_write_marker(const struct dir *dir, struct pyr_error *reterr)
 {
-    const struct io_mirror mirror = {.io = dir->io, .dir = dir->path, .name = DIR_MARKER_NAME};
+    const struct io_mirror mirror = {.io = dir->io,
+                                     .dir = dir->path,
+                                     .name = DIR_MARKER_NAME,
+                                     .may_overwrite = dir_has_wal_dir(dir)};
     char text[DIR_MARKER_BYTES_MAX];
 
     return io_mirror_write(&mirror, marker_print(dir, text), reterr);
@@ -140,6 +171,18 @@ static bool state_parse(const char *text, bool *ret_is_new)
     return *ret_is_new || strcmp(text, STATE_READY) == 0;
 }
 
+/* Parse the lines at *@cursor that only FORMAT_VERSION_WAL_DIR has. */
+static bool parse_wal_dir_lines(char **cursor, struct wal_dir *ret_wal_dir)
+{
+    const char *path = marker_line_value(cursor, "wal-dir");
+    if (!path || path[0] != '/' || strlen(path) >= sizeof ret_wal_dir->path) {
+        return false;
+    }
+    memcpy(ret_wal_dir->path, path, strlen(path) + 1);
+    return dir_id_parse(marker_line_value(cursor, "wal-id"), ret_wal_dir->id) &&
+           marker_number_parse(marker_line_value(cursor, "wal-counter"), &ret_wal_dir->counter);
+}
+
 /* Parse the copy of the marker file at @path into @ctx, which is a struct dir. */
 static enum pyr_err marker_parse(void *ctx,
                                  struct bytes data,
@@ -156,11 +199,11 @@ static enum pyr_err marker_parse(void *ctx,
     uint32_t version = 0;
     uint32_t shards = 0;
     bool has_version = marker_number_parse(marker_line_value(&cursor, "pyralog-store"), &version);
-    if (has_version && version > FORMAT_VERSION) {
+    if (has_version && version > FORMAT_VERSION_WAL_DIR) {
         return err_set(reterr, PYR_ERR_VERSION,
                        "directory '%s' has format %" PRIu32
                        ", but this program supports only up to %d; use a newer version",
-                       dir->path, version, FORMAT_VERSION);
+                       dir->path, version, FORMAT_VERSION_WAL_DIR);
     }
     if (has_version && is_intact && version < FORMAT_VERSION) {
         return err_set(reterr, PYR_ERR_VERSION,
@@ -175,6 +218,11 @@ static enum pyr_err marker_parse(void *ctx,
         marker_number_parse(marker_line_value(&cursor, "shards"), &shards) &&
         marker_number_parse(marker_line_value(&cursor, "wal-generation"), &dir->wal_generation) &&
         state_parse(marker_line_value(&cursor, "state"), &dir->is_new);
+    const char *created_by = marker_line_value(&cursor, "created-by");
+    dir->wal_dir = (struct wal_dir){0};
+    if (is_good && version == FORMAT_VERSION_WAL_DIR) {
+        is_good = parse_wal_dir_lines(&cursor, &dir->wal_dir);
+    }
     if (!is_good || shards == 0) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "marker file '%s' is damaged and has no intact copy; restore it from a "
@@ -186,7 +234,6 @@ static enum pyr_err marker_parse(void *ctx,
                        "directory '%s' has %" PRIu32 " shards; this program opens at most %d",
                        dir->path, shards, DIR_SHARDS_MAX);
     }
-    const char *created_by = marker_line_value(&cursor, "created-by");
     (void)snprintf(dir->created_by, sizeof dir->created_by, "%s", created_by ? created_by : "");
     dir->shards = shards;
     return PYR_OK;
@@ -215,16 +262,21 @@ static enum pyr_err read_marker_file(struct dir *dir, bool is_read_only, struct 
 }
 
 /* Initialize @dir, which is locked and has no marker file yet, with a random id. */
-static enum pyr_err init_store(struct dir *dir, uint32_t shards, struct pyr_error *reterr)
+static enum pyr_err init_store(struct dir *dir,
+                               const struct dir_options *options,
+                               struct pyr_error *reterr)
 {
+    if (options->wal_path && options->wal_path[0] != '\0') {
+        TRY(wal_dir_check_new(dir, options->wal_path, reterr));
+    }
     uint64_t seeds[2] = {io_random_seed(dir->io), io_random_seed(dir->io)};
     memcpy(dir->storage_id, seeds, sizeof dir->storage_id);
-    dir->shards = shards > 0 ? shards : 1;
+    dir->shards = options->shards > 0 ? options->shards : 1;
     dir->wal_generation = 1;
     dir->is_new = true;
     (void)snprintf(dir->created_by, sizeof dir->created_by, "%s", PYR_VERSION);
 
-    return marker_write(dir, reterr);
+    return dir_write_marker(dir, reterr);
 }
 
 /* Create wal/. The marker file, which identifies the data directory as a Pyralog store, must be
@@ -239,6 +291,7 @@ static enum pyr_err create_wal_dir(struct dir *dir, struct pyr_error *reterr)
 }
 
 static enum pyr_err open_locked(struct dir *dir,
+                                struct io_loop *loop,
                                 const struct dir_options *options,
                                 struct pyr_error *reterr)
 {
@@ -248,8 +301,9 @@ static enum pyr_err open_locked(struct dir *dir,
     if (content == CONTENT_MARKED) {
         TRY(read_marker_file(dir, options->is_read_only, reterr));
     } else {
-        TRY(init_store(dir, options->shards, reterr));
+        TRY(init_store(dir, options, reterr));
     }
+    TRY(wal_dir_open(dir, loop, options, reterr));
     if (dir->is_new) {
         TRY(create_wal_dir(dir, reterr));
     }
@@ -317,13 +371,13 @@ enum pyr_err dir_open(struct io_loop *loop,
         TRY(check_node_version(&dir, reterr));
     }
     TRY(marked_dir_lock(loop, dir.path, &dir.lock, reterr)); /* FLD-2 */
-    enum pyr_err err = open_locked(&dir, options, reterr);
+    enum pyr_err err = open_locked(&dir, loop, options, reterr);
     if (err != PYR_OK) {
         dir_close(&dir);
         return err;
     }
     if (!options->is_read_only) {
-        io_guard_start(dir.path, DIR_MARKER_NAME, DIR_LOCK_NAME, dir.lock);
+        io_guard_start(IO_GUARD_DATA, dir.path, DIR_MARKER_NAME, DIR_LOCK_NAME, dir.lock);
     }
     char path[PATH_BYTES_MAX];
     dir_path(&dir, DIR_QUARANTINE_NAME, path);
@@ -334,6 +388,8 @@ enum pyr_err dir_open(struct io_loop *loop,
 
 void dir_close(struct dir *dir)
 {
+    wal_dir_close(dir->io, &dir->other_wal_dir);
+    wal_dir_close(dir->io, &dir->wal_dir);
     if (dir->lock) {
         io_guard_stop(dir->lock);
         io_close(dir->io, dir->lock);
@@ -343,16 +399,22 @@ void dir_close(struct dir *dir)
 
 enum pyr_err dir_check_own(const struct dir *dir, uint64_t age_ns_max, struct pyr_error *reterr)
 {
-    if (!io_guard_is_lost(dir->io, age_ns_max)) {
-        return PYR_OK;
+    if (io_guard_is_lost(dir->io, IO_GUARD_DATA, age_ns_max)) {
+        return err_set(
+            reterr, PYR_ERR_IO,
+            "data directory '%.150s' was deleted, emptied, moved, replaced or unmounted while "
+            "in use. Put it back or mount it again before the next start. If its data is "
+            "gone, start with an empty directory; unless other nodes have the data, then "
+            "restore a backup",
+            dir->path);
     }
-    return err_set(
-        reterr, PYR_ERR_IO,
-        "data directory '%.150s' was deleted, emptied, moved, replaced or unmounted while "
-        "in use. Put it back or mount it again before the next start. If its data is "
-        "gone, start with an empty directory; unless other nodes have the data, then "
-        "restore a backup",
-        dir->path);
+    if (io_guard_is_lost(dir->io, IO_GUARD_WAL, age_ns_max)) {
+        return err_set(reterr, PYR_ERR_IO,
+                       "WAL directory '%.150s' was deleted, emptied, moved, replaced or unmounted "
+                       "while in use. Put it back or mount it again before the next start",
+                       dir->wal_dir.path);
+    }
+    return PYR_OK;
 }
 
 enum pyr_err dir_set_ready(struct dir *dir, struct pyr_error *reterr)
@@ -362,7 +424,7 @@ enum pyr_err dir_set_ready(struct dir *dir, struct pyr_error *reterr)
     }
     struct dir changed = *dir;
     changed.is_new = false;
-    TRY(marker_write(&changed, reterr));
+    TRY(dir_write_marker(&changed, reterr));
     dir->is_new = false;
     return PYR_OK;
 }
@@ -378,7 +440,15 @@ enum pyr_err dir_set_shards(struct dir *dir,
     struct dir changed = *dir;
     changed.shards = shards;
     changed.wal_generation = wal_generation;
-    TRY(marker_write(&changed, reterr));
+    if (dir->is_moving_wal && wal_generation > dir->wal_generation) {
+        changed.is_moving_wal = false;
+        changed.wal_dir = dir->other_wal_dir;
+        changed.other_wal_dir = dir->wal_dir;
+    }
+    TRY(dir_write_marker(&changed, reterr));
+    dir->wal_dir = changed.wal_dir;
+    dir->other_wal_dir = changed.other_wal_dir;
+    dir->is_moving_wal = changed.is_moving_wal;
     dir->shards = shards;
     dir->wal_generation = wal_generation;
     return PYR_OK;

@@ -9,6 +9,8 @@
  *   <data>/<topic>-<partition>/      one log
  *   <data>/quarantine/               unexpected files; never deleted automatically
  *
+ * A node can keep the WALs' files in another directory (wal_dir.h).
+ *
  * A directory with a marker file is called a store; any other non-empty directory is never
  * modified. The marker file and the identity are mirrored (io/mirror.h). Resharding starts a new
  * generation of WALs.
@@ -24,7 +26,7 @@
  *   FLD-3  an unexpected file is moved to quarantine, never removed
  *   FLD-4  the marker file is durable before anything depends on it
  *   FLD-5  a shard accepts no write, and reports none as durable, once it has found its directory
- *          lost, which it does within DIR_CHECK_NS
+ *          or the WAL directory lost, which it does within DIR_CHECK_NS
  *   FLD-6  the directory of a node whose formats are too old is refused before anything is written
  *
  * Threads: the opening thread. See docs/reference/formats/datadir.md.
@@ -49,6 +51,16 @@
 #define DIR_NODE_VERSION_MIN 6
 #define DIR_NODE_BYTES_MAX   512
 
+#define WAL_DIR_PATH_BYTES_MAX 256
+
+/* A directory outside the data directory that holds the WALs' files (wal_dir.h). */
+struct wal_dir {
+    char path[WAL_DIR_PATH_BYTES_MAX]; /* Empty if the files are in the data directory. */
+    uint8_t id[DIR_STORAGE_ID_BYTES];
+    uint32_t counter; /* Advances at each start; 0 until the first one. */
+    struct io_file *lock;
+};
+
 /* An open data directory. */
 struct dir {
     struct io *io;
@@ -71,6 +83,15 @@ struct dir {
     /* Number of unexpected files that earlier runs moved to the quarantine/ subdirectory. */
     uint64_t quarantined_before;
     struct disk_scheduler scheduler; /* Schedules the background I/O of all shards. */
+
+    struct wal_dir wal_dir;
+    struct disk_scheduler wal_scheduler; /* For the device of `wal_dir`, if there is one. */
+    /* reshard_run() must move the WAL to `other_wal_dir`. Once pyralog.store names the new place,
+     * `other_wal_dir` is the old one. */
+    bool is_moving_wal;
+    struct wal_dir other_wal_dir;
+    /* Why `wal_dir` cannot be used. Only a read-only open succeeds in spite of that. */
+    struct pyr_error wal_dir_error;
 };
 
 struct dir_options {
@@ -79,6 +100,9 @@ struct dir_options {
     /* Do not repair the file pyralog.store if one of its two copies is damaged. */
     bool is_read_only;
     uint32_t shards; /* Number of shards of a new store; an existing store keeps its count. */
+    /* The setting storage.wal.dir, or NULL for a caller that has no such setting. A caller that
+     * sets it must call reshard_run() before it opens a shard. */
+    const char *wal_path;
 };
 
 /**
@@ -97,17 +121,21 @@ MUST_CHECK enum pyr_err dir_open(struct io_loop *loop,
 /** Release the lock. Accepts a zeroed @dir. */
 void dir_close(struct dir *dir);
 
-/** Fail with PYR_ERR_IO if the path of @dir no longer leads to this store (io/dir_guard.h). An
- * earlier check counts for @age_ns_max. Does not block. Thread-safe. */
+/** Fail with PYR_ERR_IO if the path of @dir or of its WAL directory no longer leads to this store
+ * (io/dir_guard.h). An earlier check counts for @age_ns_max. Does not block. Thread-safe. */
 MUST_CHECK enum pyr_err dir_check_own(const struct dir *dir,
                                       uint64_t age_ns_max,
                                       struct pyr_error *reterr);
+
+/** Atomically and durably replace pyralog.store with the values in @dir. Blocks. */
+MUST_CHECK enum pyr_err dir_write_marker(const struct dir *dir, struct pyr_error *reterr);
 
 /** Record durably that all WALs exist. From then on a missing WAL counts as corruption. Blocks. */
 MUST_CHECK enum pyr_err dir_set_ready(struct dir *dir, struct pyr_error *reterr);
 
 /** Durably update the data directory's pyralog.store file with the shard count @shards and with
- * @wal_generation, the number that names the current set of WAL directories. Blocks. */
+ * @wal_generation, the number that names the current set of WAL directories. If the WAL is moving,
+ * a new generation switches to its new place in the same write. Blocks. */
 MUST_CHECK enum pyr_err dir_set_shards(struct dir *dir,
                                        uint32_t shards,
                                        uint32_t wal_generation,
@@ -123,6 +151,25 @@ void dir_path(const struct dir *dir, const char *name, char *ret_path);
 /** Write the path of shard @index's WAL directory to @ret_path, as dir_path() does. @wal_generation
  * is a number in the directory's name that is raised whenever the shard count changes. */
 void dir_wal_path(const struct dir *dir, uint32_t wal_generation, uint32_t index, char *ret_path);
+
+/** Write the path of the directory with that WAL's `*.wal` files to @ret_path. It is that of
+ * dir_wal_path(), unless the WAL has a directory of its own. */
+void dir_wal_files_path(const struct dir *dir,
+                        uint32_t wal_generation,
+                        uint32_t index,
+                        char *ret_path);
+
+/** Return whether the WALs' files are outside of @dir. */
+static inline bool dir_has_wal_dir(const struct dir *dir)
+{
+    return dir->wal_dir.path[0] != '\0';
+}
+
+/** Return the scheduler of the device that holds the WALs' files. */
+static inline struct disk_scheduler *dir_wal_scheduler(struct dir *dir)
+{
+    return dir_has_wal_dir(dir) ? &dir->wal_scheduler : &dir->scheduler;
+}
 
 /** Return whether @name is valid for a log: a Kafka topic name followed by "-<partition>". */
 bool dir_is_log_name(const char *name);

@@ -76,7 +76,7 @@ enum pyr_err loss_scan_run(struct loss_scan *scan, uint64_t bytes, struct pyr_er
 {
     struct scan_job job = {
         .scan = scan,
-        .cursor = {.io = scan->view.io, .dir = scan->wal_dir, .log = scan->view.info.identity.log}};
+        .cursor = {.dir = scan->dir, .shard = scan->shard, .log = scan->view.info.identity.log}};
     enum pyr_err err = PYR_OK;
     ASSERT(scan->view.segment);
 
@@ -106,10 +106,11 @@ enum pyr_err loss_scan_begin(struct partition *partition,
         return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being written", partition->name);
     }
     *scan = (struct loss_scan){.view = view,
+                               .dir = shard->dir,
+                               .shard = shard->options.index,
                                .start = partition->record_start,
                                .offset = view.info.identity.offset_base,
                                .offset_end = view.info.end.offset};
-    dir_wal_path(shard->dir, shard->dir->wal_generation, shard->options.index, scan->wal_dir);
     return PYR_OK;
 }
 

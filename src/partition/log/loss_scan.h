@@ -26,7 +26,8 @@ struct loss_scan {
     int64_t offset_end; /* The raw offset at which the scan ends. The caller may lower it. */
     /* The WAL is known to have no copies of the batches between `offset` and this offset. */
     int64_t wal_offset;
-    char wal_dir[PATH_BYTES_MAX];
+    const struct dir *dir;
+    uint32_t shard; /* The index of the shard whose WAL may have copies. */
 
     /* Results. */
     struct segment_loss found;

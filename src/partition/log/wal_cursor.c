@@ -19,11 +19,22 @@ static bool read_next_entry(struct wal_cursor *cursor, struct wal_inspect_entry 
     return true;
 }
 
+static enum pyr_err open_wal(struct wal_cursor *cursor)
+{
+    const struct dir *dir = cursor->dir;
+    char path[PATH_BYTES_MAX];
+    char checkpoint_path[PATH_BYTES_MAX];
+
+    dir_wal_files_path(dir, dir->wal_generation, cursor->shard, path);
+    dir_wal_path(dir, dir->wal_generation, cursor->shard, checkpoint_path);
+    return wal_inspect_open(dir->io, path, checkpoint_path, NULL, NULL, &cursor->inspect,
+                            &cursor->error);
+}
+
 bool wal_cursor_next(struct wal_cursor *cursor)
 {
     if (!cursor->inspect && !cursor->is_at_end) {
-        cursor->is_at_end = wal_inspect_open(cursor->io, cursor->dir, NULL, NULL, &cursor->inspect,
-                                             &cursor->error) != PYR_OK;
+        cursor->is_at_end = open_wal(cursor) != PYR_OK;
         if (cursor->inspect) {
             wal_inspect_rewind(cursor->inspect);
         }
@@ -53,5 +64,5 @@ struct bytes wal_cursor_find(struct wal_cursor *cursor, int64_t offset)
 void wal_cursor_close(struct wal_cursor *cursor)
 {
     wal_inspect_close(cursor->inspect);
-    *cursor = (struct wal_cursor){.io = cursor->io, .dir = cursor->dir, .log = cursor->log};
+    *cursor = (struct wal_cursor){.dir = cursor->dir, .shard = cursor->shard, .log = cursor->log};
 }

@@ -8,12 +8,13 @@
  */
 #pragma once
 
+#include "partition/datadir/datadir.h"
 #include "wal/inspect.h"
 
 struct wal_cursor {
     /* Inputs. The other fields start as zeros. */
-    struct io *io;
-    const char *dir;
+    const struct dir *dir;
+    uint32_t shard;
     struct log_id log;
 
     /* The reader of the WAL's files; NULL until the first batch is needed. */

@@ -532,7 +532,8 @@ static enum pyr_err settle_log(struct partition *partition,
  * A transaction may have had records in any of them. */
 static void note_lost_node_state(struct shard *shard)
 {
-    bool has_lost_state = false;
+    const struct shard_report *earlier = shard->options.reshard_report;
+    bool has_lost_state = earlier && earlier->may_lack_node_state;
 
     for (const struct partition *at = shard->partitions; at; at = at->next) {
         has_lost_state |= at->holes.ends_at_hole;

@@ -181,20 +181,16 @@ static void rewind_wal_copies(void *ctx)
     wal_cursor_close(ctx);
 }
 
-/* Return a cursor over the appends of @log in the WAL of @shard. It borrows the buffer @dir. */
-static struct wal_cursor cursor_of_log(const struct shard *shard,
-                                       struct log_id log,
-                                       char dir[PATH_BYTES_MAX])
+/* Return a cursor over the appends of @log in the WAL of @shard. */
+static struct wal_cursor cursor_of_log(const struct shard *shard, struct log_id log)
 {
-    dir_wal_path(shard->dir, shard->dir->wal_generation, shard->options.index, dir);
-    return (struct wal_cursor){.io = shard->io, .dir = dir, .log = log};
+    return (struct wal_cursor){.dir = shard->dir, .shard = shard->options.index, .log = log};
 }
 
 /* Return whether the WAL alone can restore the log of @load. */
 static bool wal_has_whole_log(const struct log_load *load)
 {
-    char dir[PATH_BYTES_MAX];
-    struct wal_cursor cursor = cursor_of_log(load->shard, load->state.id, dir);
+    struct wal_cursor cursor = cursor_of_log(load->shard, load->state.id);
     struct intact_batch batch = {0};
     int64_t end = 0;
 
@@ -231,8 +227,7 @@ static enum pyr_err partition_segments_open(struct partition *partition,
     bool is_restarted = state->is_replicated && state->offset_end > 0 &&
                         state->offset_start == state->offset_end &&
                         state->segment_base == state->offset_end && state->segment_position == 0;
-    char wal_dir[PATH_BYTES_MAX];
-    struct wal_cursor cursor = cursor_of_log(shard, partition->id, wal_dir);
+    struct wal_cursor cursor = cursor_of_log(shard, partition->id);
     const struct segment_copies copies = {&cursor, next_wal_copy, rewind_wal_copies};
     struct recovery_point claim = {
         .offset_start = state->offset_start,

@@ -866,7 +866,11 @@ void shard_flush_step(struct shard *shard)
 {
     if (shard->flush.appended_seen != shard->position_end) {
         shard->flush.appended_seen = shard->position_end;
-        disk_scheduler_on_append(&shard->dir->scheduler, io_now_mono_ns(shard->io));
+        uint64_t append_ns = io_now_mono_ns(shard->io);
+        disk_scheduler_on_append(&shard->dir->scheduler, append_ns);
+        if (dir_has_wal_dir(shard->dir)) {
+            disk_scheduler_on_append(&shard->dir->wal_scheduler, append_ns);
+        }
     }
     shard_hurry_works(shard);
     flush_finish_all(shard);

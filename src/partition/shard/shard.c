@@ -307,6 +307,11 @@ struct shard_disk_use shard_disk_use(const struct shard *shard)
                                    .is_failing = shard->is_disk_full};
 }
 
+void shard_set_wal_space(struct shard *shard, uint64_t spare_bytes)
+{
+    wal_set_free_space(shard->wal, spare_bytes / shard->dir->shards);
+}
+
 void shard_set_space(struct shard *shard,
                      uint64_t total_bytes,
                      uint64_t reserve_bytes,
@@ -323,7 +328,9 @@ void shard_set_space(struct shard *shard,
     shard->files.allocate_bytes_max = step < SEGMENT_ALLOCATE_BYTES_MAX
                                           ? (int64_t)align_down(step, BLOCK_BYTES)
                                           : SEGMENT_ALLOCATE_BYTES_MAX;
-    wal_set_free_space(shard->wal, spare_bytes / shard->dir->shards);
+    if (!dir_has_wal_dir(shard->dir)) {
+        shard_set_wal_space(shard, spare_bytes);
+    }
     shard->disk_total_bytes = total_bytes;
     shard->disk_reserve_bytes = reserve_bytes;
     shard->disk_spare_bytes = MAX(spare_bytes / shard->dir->shards, 1);

@@ -64,11 +64,15 @@ struct shard_options {
     /* Optional: records append-to-durable latency. Must outlive the shard. */
     struct histogram *append_ns;
     struct histogram *flush_ns; /* Optional: records WAL write latency. Must outlive the shard. */
+    /* Optional: what recovery has found during reshard_run(). Damage that it has repaired counts
+     * as found by this start. */
+    const struct shard_report *reshard_report;
     /* Optional: handles SIGBUS when a memory-mapped segment cannot be read. */
     const struct segment_guard *map_guard;
     /* Disk space that all shards together may still use; 0 means unlimited. This initial value
      * applies until shard_set_space() is called. */
     uint64_t spare_bytes;
+    uint64_t wal_spare_bytes; /* The same for the WAL directory; 0 if there is none. */
     /* True if the operator has confirmed that a jump of the wall clock is real, so that retention
      * may go by the new time. */
     bool accepts_clock_step;
@@ -183,6 +187,10 @@ void shard_set_space(struct shard *shard,
                      uint64_t reserve_bytes,
                      uint64_t spare_bytes,
                      bool is_low);
+
+/** Tell @shard, whose WAL has a directory of its own, that the WALs of all shards together may
+ * still use @spare_bytes. */
+void shard_set_wal_space(struct shard *shard, uint64_t spare_bytes);
 
 /** Return the WAL position up to which everything has been written to the kernel. */
 uint64_t shard_written_position(const struct shard *shard);

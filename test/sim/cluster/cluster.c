@@ -17,6 +17,7 @@
 #include "io/testing.h"
 #include "io/usage.h"
 #include "node/peer/node_heartbeat.h"
+#include "partition/reshard.h"
 #include "partition/shard/internal.h"
 #include "sim/cluster/internal.h"
 
@@ -233,7 +234,9 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
 {
     struct cluster_sim *cluster = node->cluster;
     struct io_loop *loop = node->brokers[0].loop;
-    const struct dir_options options = {.path = DIR, .shards = node->broker_count};
+    const struct dir_options options = {.path = DIR,
+                                        .shards = node->broker_count,
+                                        .wal_path = node->wal_path ? node->wal_path : ""};
     node->dir = (struct dir){0};
     node->heartbeats = (struct heartbeat_outbox){0};
     uint64_t disk_bytes = cluster->options.disk_bytes;
@@ -247,6 +250,7 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
     /* Half of the disks count as slow, so that their WALs compress. */
     if ((cluster->options.seed + (uint64_t)node->number) % 2 == 0) {
         node->dir.scheduler.bytes_per_s = DISK_BYTES_PER_S_MAX;
+        node->dir.wal_scheduler.bytes_per_s = DISK_BYTES_PER_S_MAX;
     }
     node->referrals = (struct referrals){0};
     node->node = (struct broker_node){
@@ -293,13 +297,44 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
     return err;
 }
 
+static struct shard_options shard_options_of(struct cluster_sim_node *node, uint32_t index)
+{
+    uint64_t cache_bytes = node->cluster->options.cache_bytes;
+    cache_bytes = cache_bytes > 0 ? cache_bytes : 4 * MIB;
+    uint64_t scrub_ns = node->cluster->options.scrub_interval_ns;
+    struct shard_options shard = {.dir = &node->dir,
+                                  .index = index,
+                                  .cache_bytes_max = cache_bytes,
+                                  .buffer_time_ns = NS_PER_S,
+                                  .wal_file_bytes = cache_bytes / 16,
+                                  .wal_files_max = 16,
+                                  .bypass_bytes = BLOCK_BYTES,
+                                  .inline_from = node->cluster->options.inline_from,
+                                  .epochs_max = node->cluster->options.epochs_max,
+                                  .scrub_bytes_per_s = scrub_ns > 0 ? MIB : 0,
+                                  .scrub_interval_ns = scrub_ns,
+                                  .delete_grace_ns = node->cluster->options.grace_ns};
+    if (node->cluster->options.wal_file_bytes > 0) {
+        shard.wal_file_bytes = node->cluster->options.wal_file_bytes;
+    }
+    if (node->cluster->options.config) {
+        configure_shard(&shard, node->cluster->options.config);
+    }
+    return shard;
+}
+
+static enum pyr_err move_wal(struct cluster_sim_node *node, struct pyr_error *reterr)
+{
+    const struct shard_options options = shard_options_of(node, 0);
+
+    node->reshard_report = (struct shard_report){.was_clean = true};
+    return reshard_run(node->brokers[0].loop, &options, 0, &node->reshard_report, reterr);
+}
+
 static enum pyr_err broker_begin(struct cluster_sim_broker *broker, struct pyr_error *reterr)
 {
     struct cluster_sim_node *node = broker->node;
     struct shard_report report = {0};
-    uint64_t cache_bytes = node->cluster->options.cache_bytes;
-    cache_bytes = cache_bytes > 0 ? cache_bytes : 4 * MIB;
-    uint64_t scrub_ns = node->cluster->options.scrub_interval_ns;
     struct broker_options options = {.node = &node->node,
                                      .env = {.ctx = broker,
                                              .buffer_acquire = buffer_acquire,
@@ -311,24 +346,10 @@ static enum pyr_err broker_begin(struct cluster_sim_broker *broker, struct pyr_e
                                              .frame_release = frame_release,
                                              .post_shard_msg = shard_msg_post,
                                              .log_event = cluster_sim_log},
-                                     .shard = {.dir = &node->dir,
-                                               .index = broker->index,
-                                               .cache_bytes_max = cache_bytes,
-                                               .buffer_time_ns = NS_PER_S,
-                                               .wal_file_bytes = cache_bytes / 16,
-                                               .wal_files_max = 16,
-                                               .bypass_bytes = BLOCK_BYTES,
-                                               .inline_from = node->cluster->options.inline_from,
-                                               .epochs_max = node->cluster->options.epochs_max,
-                                               .scrub_bytes_per_s = scrub_ns > 0 ? MIB : 0,
-                                               .scrub_interval_ns = scrub_ns,
-                                               .delete_grace_ns = node->cluster->options.grace_ns},
+                                     .shard = shard_options_of(node, broker->index),
                                      .seed = prng_next(&node->cluster->prng)};
-    if (node->cluster->options.wal_file_bytes > 0) {
-        options.shard.wal_file_bytes = node->cluster->options.wal_file_bytes;
-    }
+    options.shard.reshard_report = &node->reshard_report;
     if (node->cluster->options.config) {
-        configure_shard(&options.shard, node->cluster->options.config);
         broker->counters = calloc(1, sizeof *broker->counters);
         ASSERT(broker->counters);
         options.counters = broker->counters;
@@ -432,6 +453,9 @@ enum pyr_err cluster_sim_try_start(struct cluster_sim *cluster,
         cluster->options.on_start(cluster->options.ctx, node->sim);
     }
     enum pyr_err err = node_begin(node, reterr);
+    if (err == PYR_OK) {
+        err = move_wal(node, reterr);
+    }
     for (uint32_t index = 0; index < node->broker_count && err == PYR_OK; index++) {
         err = broker_begin(&node->brokers[index], reterr);
     }
@@ -441,6 +465,9 @@ enum pyr_err cluster_sim_try_start(struct cluster_sim *cluster,
     if (err != PYR_OK) {
         node_close(node);
         return err;
+    }
+    if (node->dir.wal_generation > 1) {
+        reshard_remove_old_wals(&node->dir);
     }
     node->is_up = true;
     node->is_stopping = false;
@@ -458,6 +485,11 @@ void cluster_sim_start(struct cluster_sim *cluster, int32_t number)
         (void)fprintf(stderr, "# node %d failed to start: %s\n", number + 1, error.message);
     }
     ASSERT(err == PYR_OK);
+}
+
+void cluster_sim_set_wal_dir(struct cluster_sim *cluster, int32_t number, const char *path)
+{
+    cluster->nodes[number].wal_path = path;
 }
 
 void cluster_sim_configure(struct cluster_sim *cluster, int32_t count)

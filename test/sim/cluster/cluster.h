@@ -103,6 +103,9 @@ MUST_CHECK enum pyr_err cluster_sim_try_start(struct cluster_sim *cluster,
 /** List only the first @count nodes in the configuration of nodes that start from now on. */
 void cluster_sim_configure(struct cluster_sim *cluster, int32_t count);
 
+/** Set storage.wal.dir for the next starts of node @number. @path must outlive the cluster. */
+void cluster_sim_set_wal_dir(struct cluster_sim *cluster, int32_t number, const char *path);
+
 /** Crash node @number. Its disk keeps only what would survive a power failure. */
 void cluster_sim_crash(struct cluster_sim *cluster, int32_t number);
 

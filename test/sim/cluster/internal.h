@@ -84,7 +84,9 @@ struct cluster_sim_node {
     uint8_t versions_behind;        /* Peer protocol versions behind the newest. */
     int64_t wall_ms;                /* Wall clock offset. */
     int64_t ballast_bytes;          /* See cluster_sim_fill_state(). */
+    const char *wal_path;           /* The setting storage.wal.dir, or NULL for the default. */
     struct dir dir;
+    struct shard_report reshard_report;
     struct identity identity;
     struct view_publisher views;
     struct heartbeat_outbox heartbeats;

@@ -86,8 +86,23 @@ void sim_damage_delete(struct sim_disk *disk, const char *path)
 
     (void)snprintf(dir, sizeof dir, "%.*s", (int)(strrchr(path, '/') - path), path);
     if (disk_remove(disk, path) == 0) {
-        int errnum = disk_sync_dir(disk, dir);
+        int errnum = disk_sync_dir(disk, dir[0] != '\0' ? dir : "/");
         ASSERT(errnum == 0);
+    }
+}
+
+void sim_damage_delete_tree(struct sim_disk *disk, const char *path)
+{
+    char deepest[PATH_BYTES_MAX];
+    uint32_t number = 0;
+
+    while (disk_find(disk, path, &number) == 0) {
+        size_t bytes = (size_t)snprintf(deepest, sizeof deepest, "%s", path);
+        const char *name = NULL;
+        while (disk_is_dir(disk, number) && (name = disk_name(disk, number, 0, &number))) {
+            bytes += (size_t)snprintf(deepest + bytes, sizeof deepest - bytes, "/%s", name);
+        }
+        sim_damage_delete(disk, deepest);
     }
 }
 

@@ -38,6 +38,9 @@ struct bytes_mut sim_damage_read(struct sim_disk *disk, const char *path);
 /** Delete the file or empty directory @path durably, if it exists. */
 void sim_damage_delete(struct sim_disk *disk, const char *path);
 
+/** Delete @path and everything below it durably, if it exists. */
+void sim_damage_delete_tree(struct sim_disk *disk, const char *path);
+
 /** Delete all files of the segment whose .log is @path, except for second copies. */
 void sim_damage_delete_segment(struct sim_disk *disk, const char *path);
 

@@ -161,6 +161,7 @@ static const struct expected_key expected_keys[] = {
      INT64_C(1) << 40, "65535", "9223372036854775808"},
     {"storage.cache_config.max_buffer_time_ms", AT(node.max_buffer_time_ms), "\"1s\"", "0",
      "4294967295", 4294967295, "-1", "4294967296"},
+    {"storage.wal.dir", AT(node.wal_dir), "\"\"", "", "/wal", 4, NULL, NULL},
     {"storage.wal.file_bytes", AT(shard.wal_file_bytes), "\"64MiB\"", "64KiB", "1GiB", GIB, "61440",
      "1077936128"},
     {"storage.wal.files_max", AT(shard.wal_files_max), "16", "2", "1024", 1024, "1", "1025"},

@@ -24,11 +24,14 @@ static struct report_case *begin(void)
 {
     struct report_case *c = calloc(1, sizeof *c);
     assert_non_null(c);
-    c->report = (struct stats_report){
-        .node = {.cluster = "", .version = "", .client_address = "", .unready_reason = ""},
-        .shards = c->snapshots,
-        .shard_count = 2,
-        .partitions_max = STATS_LISTED_PARTITIONS_MAX};
+    c->report = (struct stats_report){.node = {.cluster = "",
+                                               .version = "",
+                                               .client_address = "",
+                                               .wal_dir = "",
+                                               .unready_reason = ""},
+                                      .shards = c->snapshots,
+                                      .shard_count = 2,
+                                      .partitions_max = STATS_LISTED_PARTITIONS_MAX};
     for (size_t shard = 0; shard < 2; shard++) {
         c->snapshots[shard] = (struct stats_snapshot){&c->counters[shard], &c->rows[shard]};
     }

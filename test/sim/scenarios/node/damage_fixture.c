@@ -652,6 +652,17 @@ void damage_fixture_start_with_epochs(struct damage_fixture *fixture,
     CHECK_INT(fixture->repair_count, 0);
 }
 
+void damage_fixture_move_wals(struct damage_fixture *fixture, const char *path)
+{
+    for (int32_t number = 0; number < fixture->nodes; number++) {
+        damage_fixture_shut_down(fixture, number);
+        cluster_sim_set_wal_dir(fixture->cluster, number, path);
+    }
+    cluster_sim_start_nodes(fixture->cluster, fixture->nodes);
+    run_ms(fixture, 10000);
+    check_ok(damage_fixture_check(fixture, false));
+}
+
 void damage_fixture_stop(struct damage_fixture *fixture)
 {
     cluster_sim_destroy(fixture->cluster);

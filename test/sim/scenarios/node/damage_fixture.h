@@ -51,6 +51,9 @@ void damage_fixture_start_with_epochs(struct damage_fixture *fixture,
                                       int32_t nodes,
                                       uint32_t epochs_max);
 
+/** Restart all nodes with @path as their storage.wal.dir. */
+void damage_fixture_move_wals(struct damage_fixture *fixture, const char *path);
+
 /** Free the cluster. */
 void damage_fixture_stop(struct damage_fixture *fixture);
 

@@ -92,7 +92,8 @@ static const struct file_kind kinds[] = {
     {"pyralog.node", "pyralog.node*", 0},
     {"pyralog.clock", "pyralog.clock*", 0},
     {"pyralog.peers", "pyralog.peers*", KIND_IS_OPTIONAL},
-    {"lock", "lock", KIND_IS_OPTIONAL},
+    {"pyralog.waldir", "wal/pyralog.waldir*", KIND_IS_OPTIONAL},
+    {"lock", "?(wal/)lock", KIND_IS_OPTIONAL},
     {"disk-history", "disk-history", KIND_IS_OPTIONAL},
     {"ballast", "ballast", KIND_IS_OPTIONAL},
 };
@@ -145,8 +146,12 @@ static struct damage_fixture fixture;
 
 static const struct file_kind *kind_of(const char *path)
 {
+    /* The files in the WAL directory /wal match like those in /data/wal. */
+    bool is_in_data = strncmp(path, "/data/", strlen("/data/")) == 0;
+    const char *name = path + strlen(is_in_data ? "/data/" : "/");
+
     for (size_t index = 0; index < COUNT_OF(kinds); index++) {
-        if (fnmatch(kinds[index].pattern, path + strlen("/data/"), FNM_EXTMATCH) == 0) {
+        if (fnmatch(kinds[index].pattern, name, FNM_EXTMATCH) == 0) {
             return &kinds[index];
         }
     }
@@ -565,11 +570,14 @@ static uint32_t run_moment(enum moment moment, const struct shortage *shortage)
     return failures;
 }
 
-static void run_matrix(int32_t nodes, uint32_t epochs_max)
+static void run_matrix(int32_t nodes, uint32_t epochs_max, const char *wal_path)
 {
     uint32_t failures = 0;
 
     damage_fixture_start_with_epochs(&fixture, nodes, epochs_max);
+    if (wal_path) {
+        damage_fixture_move_wals(&fixture, wal_path);
+    }
     CHECK(!damage_fixture_write(&fixture));
     cluster_sim_run(fixture.cluster, 1500 * NS_PER_MS); /* For the flush. */
     for (enum moment moment = 0; moment < MOMENTS; moment++) {
@@ -585,7 +593,7 @@ static void run_matrix(int32_t nodes, uint32_t epochs_max)
 /* SEG-20, SEG-21, SEG-22 */
 TEST(damage_matrix, one_node)
 {
-    run_matrix(1, 0);
+    run_matrix(1, 0, NULL);
 }
 
 SLOW_TEST(damage_matrix, one_node_that_runs_short_during_the_repair)
@@ -605,10 +613,20 @@ SLOW_TEST(damage_matrix, one_node_that_runs_short_during_the_repair)
 
 TEST(damage_matrix, three_nodes)
 {
-    run_matrix(3, 0);
+    run_matrix(3, 0, NULL);
 }
 
 SLOW_TEST(damage_matrix, three_nodes_with_forgotten_epochs)
 {
-    run_matrix(3, 2);
+    run_matrix(3, 2, NULL);
+}
+
+SLOW_TEST(damage_matrix, one_node_with_a_wal_directory)
+{
+    run_matrix(1, 0, "/wal");
+}
+
+SLOW_TEST(damage_matrix, three_nodes_with_wal_directories)
+{
+    run_matrix(3, 0, "/wal");
 }
