@@ -17,8 +17,8 @@ enum { LINE_BYTES = 512, STAT_SECTOR_BYTES = 512 };
 /* A number in a file of /proc or /sys. */
 struct fact {
     const char *name;
-    /* '#' stands for the cgroup, '*' for the interface of the default route, and '@' for the
-     * device of the data directory. */
+    /* '#' stands for the cgroup, '*' for the interface of the default route, '@' for the
+     * device of the data directory, and '&' for that of the WAL directory. */
     const char *path;
     const char *key; /* The start of the line. */
     int field;       /* The position of the number after the key, from 0. */
@@ -46,6 +46,9 @@ static const struct fact facts[] = {
     {"disk_busy_seconds", "/sys/dev/block/@/stat", "", 9, 0.001},
     {"disk_request_seconds", "/sys/dev/block/@/stat", "", 10,
      0.001}, /* The sum of their latencies. */
+    {"wal_disk_written_bytes", "/sys/dev/block/&/stat", "", 6, STAT_SECTOR_BYTES},
+    {"wal_disk_busy_seconds", "/sys/dev/block/&/stat", "", 9, 0.001},
+    {"wal_disk_request_seconds", "/sys/dev/block/&/stat", "", 10, 0.001},
     {"link_bytes_per_s", "/sys/class/net/*/speed", "", 0, 125000},
     {"link_sent_bytes", "/sys/class/net/*/statistics/tx_bytes", "", 0, 1},
     {"link_received_bytes", "/sys/class/net/*/statistics/rx_bytes", "", 0, 1},
@@ -80,17 +83,29 @@ static void line_find(const char *root,
     (void)fclose(file);
 }
 
-void host_put_facts(const char *root, const char *data_dir, struct json *json)
+/* Write the number of the device that holds @path to @ret_device, or "" if it is unknown. */
+static void find_device(const char *path, char ret_device[LINE_BYTES])
 {
-    char device[LINE_BYTES] = "";
     struct stat status;
-    if (stat(data_dir, &status) == 0) {
-        (void)snprintf(device, sizeof device, "%u:%u", major(status.st_dev), minor(status.st_dev));
+
+    ret_device[0] = '\0';
+    if (stat(path, &status) == 0) {
+        (void)snprintf(ret_device, LINE_BYTES, "%u:%u", major(status.st_dev), minor(status.st_dev));
     }
-    static const char marks[] = "#*@";
+}
+
+void host_put_facts(const char *root, const char *data_dir, const char *wal_dir, struct json *json)
+{
+    char device[LINE_BYTES];
+    char wal_device[LINE_BYTES];
+    find_device(data_dir, device);
+    find_device(wal_dir, wal_device);
+    json_put_uint(json, "wal_devices", wal_device[0] != '\0' && strcmp(wal_device, device) != 0);
+
+    static const char marks[] = "#*@&";
     char cgroup[LINE_BYTES];
     char link[LINE_BYTES];
-    const char *const values[] = {cgroup, link, device};
+    const char *const values[] = {cgroup, link, device, wal_device};
     line_find(root, "/proc/self/cgroup", "0::", "", cgroup);
     line_find(root, "/proc/net/route", "", "\t00000000\t", link);
     link[strcspn(link, "\t")] = '\0';

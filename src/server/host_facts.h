@@ -9,5 +9,5 @@
 
 /** Write each fact into the open object of @json. The value is null if the host does not offer
  * it. @root is prepended to the /proc and /sys paths; pass "" for the real ones. The disk is that
- * of @data_dir. Blocks briefly. */
-void host_put_facts(const char *root, const char *data_dir, struct json *json);
+ * of @data_dir, and that of @wal_dir, which may be empty. Blocks briefly. */
+void host_put_facts(const char *root, const char *data_dir, const char *wal_dir, struct json *json);

@@ -194,7 +194,7 @@ static enum pyr_err get_host(struct http_request *request, struct pyr_error *ret
     json_put_uint(&json, "cache_bytes", plan.cache_bytes);
     json_put_text(&json, "kernel", system.release);
     json_put_text(&json, "io_backend", io_describe(pages->io));
-    host_put_facts("", pages->data_dir, &json);
+    host_put_facts("", pages->data_dir, pages->wal_dir, &json);
     json_finish(&json);
     return PYR_OK;
 }

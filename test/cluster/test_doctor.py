@@ -59,6 +59,15 @@ EDITS = {
     "io_wait": {"machine_iowait_seconds": [0, 3], FSYNC + "_count": [0, 2], FSYNC + "_sum": [0, 0.02]},
     "disk_bandwidth": BUSY_DISK | {"disk_writes": [0, 500], "disk_written_bytes": [0, 125 * MIB]},
     "disk_operations": BUSY_DISK | {"disk_writes": [0, 3000], "disk_written_bytes": [0, 12 * MIB]},
+    "wal_disk_busy": {
+        "wal_devices": 1,
+        "wal_disk_busy_seconds": [0, 1],
+        "wal_disk_request_seconds": [0, 8],
+        "wal_disk_written_bytes": [0, 125 * MIB],
+        FSYNC + "_count": [0, 2],
+        FSYNC + "_sum": [0, 0.02],
+    },
+    "data_disk_busy": BUSY_DISK | {"wal_devices": 1, "disk_writes": [0, 500], "disk_written_bytes": [0, 125 * MIB]},
     "slow_recovery": {"recovery_seconds": 42},
     "compaction_heavy": {
         "pyralog_compaction_processed_bytes_total": [0, 100 * MIB],
@@ -319,6 +328,19 @@ class Doctor(unittest.TestCase):
         for kind in "cpu_stolen", "cpu_overheated":
             self.assertIn("cluster transfer --from=1", advice(EDITS[kind], {}))
             self.assertNotIn("transfer", advice(EDITS[kind], EDITS[kind]))
+
+    def test_wal_device_needs_a_second_copy(self):
+        """doctor: advises a device for the WAL only if the WAL is a large part of the writes"""
+        cluster = self.start({})
+        cluster.start()
+        pages = {path: page(cluster.nodes[1], path) for path in ("/debug/config", "/debug/host", "/metrics")}
+
+        def advice(wal_bytes):
+            edits = IDLE_HOST | EDITS["disk_bandwidth"] | {"wal_flush_bytes_total": [0, wal_bytes]}
+            return doctor(f"--http={self.replay([edit(pages, edits, turn) for turn in (0, 1)])}")[0]["change"]
+
+        self.assertIn("storage.wal.dir", advice(60 * MIB))
+        self.assertNotIn("storage.wal.dir", advice(10 * MIB))
 
     def test_long_sync_interval(self):
         """doctor: a write that waits for its sync interval is no sign of a hung disk, but one that the disk holds up is"""

@@ -91,6 +91,8 @@ static enum pyr_err read_pages(struct node_readings *node, FILE *reading)
     struct http_page page;
     TRY(read_json(node, "/debug/config", reading));
     TRY(read_json(node, "/debug/host", reading));
+    /* Version 0.4.0 lacks this fact. The values of all lines with the same name are added up. */
+    (void)fputs("wal_devices{source=\"default\"} 0\n", reading);
     TRY(http_port_get(&node->port, "/metrics?partitions=0", READINGS_TIMEOUT_MS, &page,
                       &node->error));
     (void)fputs(page.text, reading);
@@ -266,6 +268,13 @@ static double evaluate(struct outcome *outcome, const struct rule_operand *opera
         at += bytes;
     }
     return operand->is_rate ? total / elapsed_seconds(outcome->node) : total;
+}
+
+double readings_evaluate(const struct node_readings *node, const struct rule_operand *operand)
+{
+    struct outcome outcome = {.node = node};
+
+    return evaluate(&outcome, operand);
 }
 
 static struct formatted format_measure(enum rule_unit unit, double value)

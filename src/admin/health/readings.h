@@ -65,5 +65,8 @@ MUST_CHECK enum pyr_err readings_add_files(struct readings *readings,
  * for comparison. If a node cannot be read, its `error` is set. */
 void readings_take(struct readings *readings);
 
+/** Return the value of @operand for @node, or NaN if the node does not report it. */
+double readings_evaluate(const struct node_readings *node, const struct rule_operand *operand);
+
 /** Compare the last two sets of metrics of each node, and add the resulting advice to @findings. */
 void readings_advise(struct readings *readings, struct findings *findings);

@@ -65,6 +65,23 @@ static bool has_synced_writes(const struct diagnosis *diagnosis, const struct fi
     return false;
 }
 
+/* Return whether the WAL takes over a third of what the node of @finding writes to its disk. It
+ * takes half if every record is written twice. */
+static bool shares_disk_with_busy_wal(const struct diagnosis *diagnosis,
+                                      const struct finding *finding)
+{
+    const struct rule_operand wal_bytes = {.series = "wal_flush_bytes_total", .is_delta = true};
+    const struct rule_operand disk_bytes = {.series = "disk_written_bytes", .is_delta = true};
+
+    for (uint32_t index = 0; index < diagnosis->readings->count; index++) {
+        const struct node_readings *node = &diagnosis->readings->nodes[index];
+        if (node->port.address == finding->address) {
+            return 3 * readings_evaluate(node, &wal_bytes) > readings_evaluate(node, &disk_bytes);
+        }
+    }
+    return false;
+}
+
 struct remedy {
     const char *kind;
     bool (*helps)(const struct diagnosis *diagnosis, const struct finding *finding);

@@ -143,7 +143,7 @@ TEST(host, reports_the_counters_of_the_kernel)
     put(root, "sys/fs/cgroup/a/cpu.stat", "nr_periods 10\nnr_throttled 4\n");
     FILE *out = fmemopen(json, sizeof json, "w");
     struct json writer = json_start(out);
-    host_put_facts(root, root, &writer);
+    host_put_facts(root, root, "", &writer);
     CHECK_INT(fclose(out), 0);
 
     CHECK(
