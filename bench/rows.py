@@ -581,6 +581,9 @@ ROWS += on_grid("C1", "Java producers", "volume", ("overload", "random"), {"rate
 ROWS += on_grid("C1", "one Java producer", "volume", ("overload", "random", 1), {"rate": "", PER_BYTE: ""})
 for disk in ("volume", "card"):
     ROWS += on_grid("C2", "Java producers, JSON", disk, ("overload", "json"), {"rate": "ratio>=0.65", PER_BYTE: "value<=1.4"})
+for cell in itertools.product((1, 3), (16, 100), (2, 16)):
+    experiment = (Cell("volume", *cell, has_wal_disk=True), "overload", "random")
+    ROWS += on_disk("C3", "Java producers, WAL on a second volume", experiment, {"rate": "ratio>=0.8", PER_BYTE: ""}, OUR_SIDES)
 for disk in ("volume", "small volume"):
     ROWS += on_grid("C4", "librdkafka in bulk", disk, ("bulk",), {"rate": "ratio>=0.75", PER_BYTE: "value<=1.15"})
 ROWS += on_grid("C5", "0.3 of its rate with retention", "volume", ("offered",), {"p99": "value<=100000"})

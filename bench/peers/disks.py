@@ -28,8 +28,8 @@ MODELS = {
 }
 SIDES = {"io_uring": kafka.OURS, "POSIX backend": kafka.POSIX, "Kafka": kafka.UNSYNCED, "synced Kafka": kafka.SYNCED}
 SIDES |= dict.fromkeys(RELEASES, kafka.OURS)
-# Where an experiment runs: each node has its own disk, and believes that it has that many cores.
-Cell = collections.namedtuple("Cell", "model nodes partitions cores", defaults=(1, 16, 2))
+# Where an experiment runs: each node has its own disk, and believes that it has that many cores. It may have a second disk for its WAL.
+Cell = collections.namedtuple("Cell", "model nodes partitions cores has_wal_disk", defaults=(1, 16, 2, False))
 # Two cores cannot fill three volumes, so their time passes this much more slowly. The figures are converted back.
 CLUSTER_SLOWDOWN = 4
 NEW, USED = "new", "used"
@@ -48,7 +48,7 @@ SECONDS_PER_DAY = 86400
 
 class Nodes:
     """The @servers of @side, on new disks whose time is slowed by @slowdown. Each public method is a load, which returns its figures by
-    name. The figures of disks are per node."""
+    name. The figures of disks are per node, and add up its disks."""
 
     def __init__(self, clients, side, servers, cell, slowdown):
         self.clients, self.side, self.servers, self.cell, self.slowdown = clients, side, servers, cell, slowdown
@@ -184,7 +184,12 @@ def run_side(clients, side, experiment, ages):
     mount = functools.partial(modeled_disk.ModeledDisk, model=MODELS[cell.model].slowed(slowdown))
     settings = {key: json.loads(value) for key, value in (text.split("=", 1) for text in clients.options.set)}
     system = kafka.UNSYNCED if SIDES[side] == kafka.SYNCED else SIDES[side]
+    if cell.has_wal_disk:
+        settings["storage.wal.dir"] = lambda node: str(node.directory / "wal")
     with kafka.Servers(system, cell.nodes, clients.directory, mount=mount, overrides=settings) as servers:
+        for node in servers.cluster.nodes.values() if cell.has_wal_disk else ():
+            servers.disks.append(mount(node.directory / "wal"))
+            servers.cluster.disks[node.number, "wal"] = servers.disks[-1]  # The cluster closes it.
         for node in () if servers.is_kafka else servers.cluster.nodes.values():
             preload.give(node, preload.CORES % cell.cores)
             node.program = build_commit(RELEASES[side], "release") if side in RELEASES else None
