@@ -21,6 +21,11 @@ storage:
   size: 20Gi
   # The default is the cluster's default storage class.
   className: ""
+  # A second volume for the WAL, which takes half of the writes off the first; see docs/guides/kubernetes.md.
+  wal:
+    # Empty: the WAL stays on the first volume.
+    size: ""
+    className: ""
 
 # A node keeps within its memory limit. Kubernetes reserves that much, unless you request less.
 resources:

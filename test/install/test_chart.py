@@ -217,11 +217,20 @@ class Chart(EngineCase):
         for setting in (
             "replicaCount=1",
             "storage.size=20GB",
+            "storage.wal.size=4GB",
             "image.pullSecrets={login}",
             "outside.enabled=true,outside.host=one.example",
         ):
             with self.assertRaisesRegex(AssertionError, r"specifications of the schema|must contain %n"):
                 self.tool("helm", "template", "log", self.chart, "--set=image.repository=localhost/pyralog", f"--set={setting}")
+
+    def test_wal_volume(self):
+        """chart: storage.wal.size adds a claim, and the nodes keep their WAL on it"""
+        words = ("helm", "template", "log", self.chart, "--set=image.repository=localhost/pyralog")
+        self.assertNotIn("pyralog-wal", self.tool(*words))
+        manifest = self.tool(*words, "--set=storage.wal.size=8Gi")
+        for text in ("storage.wal.dir=/var/lib/pyralog-wal/", "{name: wal, mountPath: /var/lib/pyralog-wal}", "{storage: 8Gi}"):
+            self.assertIn(text, manifest)
 
     def test_deployment(self):
         """chart: declared topics and users exist when the pod is ready, and an upgrade adds to them"""

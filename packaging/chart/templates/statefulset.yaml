@@ -2,6 +2,7 @@
 {{- $host := include "pyralog.host" . }}
 {{- $own := replace "%n" "$(NODE)" $host }}
 {{- $secure := .Values.security.enabled }}
+{{- $wal := .Values.storage.wal | default dict }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -73,6 +74,9 @@ spec:
             {{- if .Values.deployment }}
             - --set=node.deployment_file=/etc/pyralog-deployment/deployment.json
             {{- end }}
+            {{- if $wal.size }}
+            - --set=storage.wal.dir=/var/lib/pyralog-wal/wal
+            {{- end }}
             {{- include "pyralog.settings" (dict "prefix" "" "section" .Values.settings) | trim | nindent 12 }}
           env:
             - name: NODE
@@ -106,6 +110,9 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/pyralog}
+            {{- if $wal.size }}
+            - {name: wal, mountPath: /var/lib/pyralog-wal}
+            {{- end }}
             {{- if .Values.deployment }}
             - {name: deployment, mountPath: /etc/pyralog-deployment, readOnly: true}
             {{- end }}
@@ -160,3 +167,14 @@ spec:
         {{- end }}
         resources:
           requests: {storage: {{ .Values.storage.size }}}
+    {{- if $wal.size }}
+    - metadata:
+        name: wal
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with $wal.className }}
+        storageClassName: {{ . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ $wal.size }}}
+    {{- end }}
