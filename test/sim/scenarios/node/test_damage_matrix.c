@@ -176,6 +176,10 @@ static bool choose_file(struct cell *cell)
         CHECK(count < FILES_MAX);
         (void)sim_disk_file(disk, index,
                             (struct bytes_mut){(uint8_t *)paths[count], sizeof paths[0]});
+        /* After a crash, the disk may list files of a removed directory, which no path reaches. */
+        if (disk_find(disk, paths[count], &(uint32_t){0}) != 0) {
+            continue;
+        }
         if (kind_of(paths[count]) == cell->kind && sim_damage_used_bytes(disk, paths[count]) > 0) {
             count++;
         }
