@@ -33,6 +33,10 @@ ASSERT_STATIC(STRUCTURE_BYTES + FIRST_SEND_BYTES + FIRST_RECEIVE_BYTES == SOCKET
  * doubles its rate in each. The measurement and the new window each take one to arrive. */
 enum { WINDOW_ROUND_TRIPS = 8 };
 
+/* Each write counts as queued until the buffer is measured. While memory is plentiful, a socket is
+ * charged this much ahead, so that small writes rarely need that system call. */
+#define SEND_AHEAD_BYTES ((uint64_t)(64 * KIB))
+
 /* One send buffer may take this part of what its account may take. */
 enum { SEND_SHARE = 8 };
 
@@ -316,6 +320,24 @@ static void grow_send_buffer(struct socket_memory *memory, uint64_t bytes)
     memory->has_send_grown = true;
 }
 
+static bool are_sends_a_burden(struct io *io, uint64_t added_bytes)
+{
+    uint64_t bytes = budget_read(io).uses[MEMORY_SEND_BUFFERS] + added_bytes;
+
+    return bytes > budget_fraction(io, FRACTION_UNSETTLED_SENDS);
+}
+
+static void charge_ahead(struct socket_memory *memory)
+{
+    bool is_needed = charged_send_bytes(memory) < SEND_AHEAD_BYTES;
+
+    if (is_needed && (memory->locks & SEND_LOCK) == 0 &&
+        !are_sends_a_burden(memory->io, SEND_AHEAD_BYTES) &&
+        SEND_AHEAD_BYTES <= send_limit(memory)) {
+        charge_send_buffer(memory, SEND_AHEAD_BYTES);
+    }
+}
+
 void socket_memory_before_write(struct socket_memory *memory, size_t bytes)
 {
     if (!lock_if_open(memory)) {
@@ -325,6 +347,7 @@ void socket_memory_before_write(struct socket_memory *memory, size_t bytes)
 
     if (memory->queued_bytes + added > charged_send_bytes(memory)) {
         memory->queued_bytes = measure_buffers(memory->fd).queued_bytes;
+        charge_ahead(memory);
     }
     if (memory->queued_bytes + added > charged_send_bytes(memory)) {
         grow_send_buffer(memory, added);
@@ -338,9 +361,7 @@ void socket_memory_after_write(struct socket_memory *memory)
     if (!lock_if_open(memory)) {
         return;
     }
-    struct io *io = memory->io;
-    if (memory->has_send_grown &&
-        budget_read(io).uses[MEMORY_SEND_BUFFERS] > budget_fraction(io, FRACTION_UNSETTLED_SENDS)) {
+    if (memory->has_send_grown && are_sends_a_burden(memory->io, 0)) {
         settle_send_buffer(memory);
     }
     memory->has_send_grown = false;
