@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "base/limits.h"
+#include "io/epoll_batch.h"
 #include "io/job_pool.h"
 #include "io/mailbox.h"
 #include "io/ops.h"
@@ -33,6 +34,9 @@ void loop_deinit(struct io_loop *loop)
     ASSERT(list_is_empty(&loop->mailboxes));
     ASSERT(!atomic_load(&loop->is_waiting));
     ASSERT(!loop->is_dispatching);
+    for (size_t index = 0; index < IO_WATCHES_MAX; index++) {
+        ASSERT(!loop->watches[index].batch);
+    }
 }
 
 /* -- Notification -- */
@@ -113,12 +117,23 @@ uint64_t loop_sleep_deadline_ns(struct io_loop *loop, uint64_t deadline_ns)
     return MIN(timer_ns, deadline_ns);
 }
 
+static bool has_collected_events(const struct loop_watch *watch)
+{
+    return watch->batch && watch->batch->count > 0;
+}
+
 bool loop_sleep_begin(struct io_loop *loop, uint64_t deadline_ns)
 {
     ASSERT(atomic_load(&loop->is_waiting));
 
     atomic_store(&loop->sleeper, 1);
     bool must_sleep = !loop_has_events(loop) && !atomic_load(&loop->is_woken); /* IO-5 */
+    for (size_t index = 0; index < IO_WATCHES_MAX; index++) {
+        const struct loop_watch *watch = &loop->watches[index];
+        if (watch->fd >= 0 && has_collected_events(watch)) {
+            must_sleep = false; /* IO-13 */
+        }
+    }
     if (must_sleep) {
         uint64_t until_ns = loop_sleep_deadline_ns(loop, deadline_ns);
         must_sleep = until_ns == IO_TIME_NEVER || until_ns > io_now_mono_ns(loop->io);
@@ -227,9 +242,22 @@ int io_loop_watch(struct io_loop *loop, uint32_t index, int fd)
     return 0;
 }
 
+void io_loop_collect(struct io_loop *loop, uint32_t index, struct epoll_batch *batch)
+{
+    ASSERT(!atomic_load(&loop->is_waiting));
+    ASSERT(index < IO_WATCHES_MAX);
+
+    struct loop_watch *watch = &loop->watches[index];
+    if (watch->batch && watch->batch != batch) {
+        loop->io->ops->end_collecting(loop, index);
+        watch->is_quiet = false;
+    }
+    watch->batch = batch;
+}
+
 bool io_loop_may_read(const struct io_loop *loop, uint32_t index)
 {
-    return !loop->watches[index].is_quiet;
+    return !loop->watches[index].is_quiet || has_collected_events(&loop->watches[index]);
 }
 
 uint64_t io_loop_timer_ns(const struct io_loop *loop)

@@ -37,12 +37,21 @@
 #include "base/list.h"
 #include "io/io.h"
 
+struct epoll_batch;
 struct job_pool;
 
 /* A descriptor that was passed to io_loop_watch. */
 struct loop_watch {
-    int fd;        /* -1: none. */
-    bool is_quiet; /* It was not readable when the last wait ended. */
+    int fd;                    /* -1: none. */
+    bool is_quiet;             /* It was not readable when the last wait ended. */
+    struct epoll_batch *batch; /* See io_loop_collect. May be NULL. */
+};
+
+/* The data of an epoll event that is not a pointer of the descriptor's owner. */
+enum {
+    LOOP_EVENT_IGNORED,
+    LOOP_EVENT_WATCH, /* Plus the index of a watch whose descriptor is readable. */
+    LOOP_EVENT_TAGS = LOOP_EVENT_WATCH + IO_WATCHES_MAX,
 };
 
 struct io_loop {

@@ -178,6 +178,10 @@ struct io_ops {
      * thread waits. Idempotent; never blocks. NULL in the simulator. */
     int (*prepare_watch)(struct io_loop *loop);
 
+    /* Return once the kernel stores no more events in the batch of the watch @index. Called by the
+     * loop's owner while no thread waits. NULL in the simulator. */
+    void (*end_collecting)(struct io_loop *loop, uint32_t index);
+
     /* Start a job that is not already running. Called by the loop's owner. Never blocks. */
     void (*job_start)(struct io_loop *loop, struct io_job *job);
 };

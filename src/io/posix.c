@@ -14,6 +14,10 @@
  *
  * A background operation is executed by the job pool instead, so it never delays the others.
  *
+ * A loop that watches descriptors sleeps in ppoll. If it collects the events of the last one
+ * (epoll_batch.h), it adds its eventfd and the other descriptors to that epoll set, and sleeps
+ * there.
+ *
  * Errors are reported in the operation; only EINTR is retried.
  *
  * Threads: the queue has its own lock, since the submitter and the waiter may be different threads.
@@ -22,6 +26,7 @@
 #include <limits.h>
 #include <linux/futex.h>
 #include <pthread.h>
+#include <semaphore.h>
 #include <sys/eventfd.h>
 #include <sys/syscall.h>
 #include <time.h>
@@ -30,9 +35,13 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/time_units.h"
+#include "io/epoll_batch.h"
 #include "io/loop.h"
 #include "io/mutex.h"
 #include "io/system.h"
+
+/* The index of the watch in whose epoll set the loop can sleep. */
+enum { HOST_WATCH = IO_WATCHES_MAX - 1 };
 
 /* What the thread in io_loop_wait is doing. */
 enum waiter_state {
@@ -48,13 +57,19 @@ struct posix_loop {
     /* An eventfd that wakes the thread waiting in this event loop. It is -1 until the loop is first
      * asked to watch a file descriptor. */
     _Atomic int wake_fd;
+    int host_fd;                /* The epoll set that has `wake_fd`, or -1. */
+    int nested_fds[HOST_WATCH]; /* The other watched descriptors in that set, or -1. */
+    bool lacks_epoll_wait;      /* The kernel has refused to sleep in that set. */
+    /* Idle workers sleep here. A condition variable would cost each wake-up another system call. */
+    sem_t arrived;
 
     struct io_mutex lock; /* Guards all below. */
-    pthread_cond_t arrived;
-    struct io_op *first; /* Queued operations, oldest first. */
+    struct io_op *first;  /* Queued operations, oldest first. */
     struct io_op *last;
     enum waiter_state waiter;
+    uint32_t queued_count;
     uint32_t workers_idle;
+    uint32_t workers_woken; /* Those that were woken, and have yet to look at the queue. */
     bool is_stopping;
     uint32_t worker_count;
     pthread_t workers[IO_WORKERS_MAX];
@@ -123,15 +138,23 @@ static struct io_op *queue_pop(struct posix_loop *loop)
         loop->first = op->next;
         loop->last = loop->first ? loop->last : NULL;
         op->next = NULL;
+        loop->queued_count--;
     }
     return op;
 }
 
-/* Wake a worker if the queue is not empty. The lock is held. */
-static void wake_worker(struct posix_loop *loop)
+/* Release the lock, and wake a worker if a queued operation has none yet. */
+static void unlock_and_wake_worker(struct posix_loop *loop)
 {
-    if (loop->first && loop->workers_idle > 0) {
-        (void)pthread_cond_signal(&loop->arrived);
+    bool must_wake = loop->queued_count > loop->workers_woken && loop->workers_idle > 0;
+
+    if (must_wake) {
+        loop->workers_idle--;
+        loop->workers_woken++;
+    }
+    io_mutex_unlock(&loop->lock);
+    if (must_wake) {
+        (void)sem_post(&loop->arrived);
     }
 }
 
@@ -144,12 +167,15 @@ static void *worker_run(void *ctx)
         struct io_op *op = queue_pop(loop);
         if (!op) {
             loop->workers_idle++;
-            io_mutex_wait(&loop->lock, &loop->arrived, IO_TIME_NEVER);
-            loop->workers_idle--;
+            io_mutex_unlock(&loop->lock);
+            while (sem_wait(&loop->arrived) != 0) {
+                ASSERT(errno == EINTR);
+            }
+            io_mutex_lock(&loop->lock);
+            loop->workers_woken--;
             continue;
         }
-        wake_worker(loop); /* Each woken worker wakes the next if work remains. */
-        io_mutex_unlock(&loop->lock);
+        unlock_and_wake_worker(loop); /* Each woken worker wakes the next if work remains. */
         execute(loop, op);
         io_mutex_lock(&loop->lock);
     }
@@ -167,7 +193,10 @@ static void posix_loop_destroy(struct io_loop *base)
     io_mutex_lock(&loop->lock);
     ASSERT(!loop->first); /* IO-1 */
     loop->is_stopping = true;
-    (void)pthread_cond_broadcast(&loop->arrived);
+    for (; loop->workers_idle > 0; loop->workers_idle--) {
+        loop->workers_woken++;
+        (void)sem_post(&loop->arrived);
+    }
     io_mutex_unlock(&loop->lock);
     for (uint32_t index = 0; index < loop->worker_count; index++) {
         (void)pthread_join(loop->workers[index], NULL);
@@ -175,7 +204,7 @@ static void posix_loop_destroy(struct io_loop *base)
     if (loop->wake_fd >= 0) {
         (void)close(loop->wake_fd);
     }
-    (void)pthread_cond_destroy(&loop->arrived);
+    (void)sem_destroy(&loop->arrived);
     io_mutex_deinit(&loop->lock);
     io_free(base->io, loop);
 }
@@ -191,8 +220,12 @@ static int posix_loop_create(struct io *io,
     loop_init(&loop->base, io);
     loop->helps = options->helps_while_waiting;
     loop->wake_fd = -1;
+    loop->host_fd = -1;
+    for (size_t index = 0; index < HOST_WATCH; index++) {
+        loop->nested_fds[index] = -1;
+    }
     io_mutex_init(&loop->lock, io, USAGE_SITE_EVENT_LOOP);
-    (void)pthread_cond_init(&loop->arrived, NULL);
+    (void)sem_init(&loop->arrived, 0, 0);
 
     uint32_t wanted = MIN(options->ops_max, IO_WORKERS_MAX);
     for (uint32_t index = 0; index < wanted; index++) {
@@ -225,11 +258,13 @@ static void posix_submit(struct io_loop *base, struct io_op *op)
         loop->first = op;
     }
     loop->last = op;
+    loop->queued_count++;
     bool wake_waiter = loop->helps && loop->waiter == WAITER_ASLEEP;
     if (!loop->helps || loop->waiter == WAITER_BUSY) {
-        wake_worker(loop);
+        unlock_and_wake_worker(loop);
+    } else {
+        io_mutex_unlock(&loop->lock);
     }
-    io_mutex_unlock(&loop->lock);
     if (wake_waiter) {
         loop_notify(base);
     }
@@ -240,8 +275,101 @@ static void posix_flush(struct io_loop *base)
     struct posix_loop *loop = posix_of(base);
 
     io_mutex_lock(&loop->lock);
-    wake_worker(loop);
-    io_mutex_unlock(&loop->lock);
+    unlock_and_wake_worker(loop);
+}
+
+/* -- Sleeping in a watched epoll set -- */
+
+/* Replace the descriptor *@added in the epoll set @host by @fd. Either may be -1. */
+static bool replace_in_set(int host, int *added, int fd, uint64_t tag)
+{
+    struct epoll_event event = {.events = EPOLLIN, .data.u64 = tag};
+
+    if (*added >= 0 && *added != fd) {
+        (void)epoll_ctl(host, EPOLL_CTL_DEL, *added, NULL);
+        *added = -1;
+    }
+    if (*added != fd && epoll_ctl(host, EPOLL_CTL_ADD, fd, &event) == 0) {
+        *added = fd;
+    }
+    return *added == fd;
+}
+
+/* Add everything that ends a sleep to the epoll set @host. Return false if the kernel refuses. */
+static bool join_set(struct posix_loop *loop, int host)
+{
+    if (loop->host_fd < 0) {
+        /* The eventfd need not be read, because each write produces an edge. */
+        struct epoll_event event = {.events = EPOLLIN | EPOLLET, .data.u64 = LOOP_EVENT_IGNORED};
+        if (epoll_ctl(host, EPOLL_CTL_ADD, loop->wake_fd, &event) != 0) {
+            return false;
+        }
+        loop->host_fd = host;
+    }
+    for (uint32_t index = 0; index < HOST_WATCH; index++) {
+        int fd = loop->base.watches[index].fd;
+        if (!replace_in_set(host, &loop->nested_fds[index], fd, LOOP_EVENT_WATCH + index)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void leave_set(struct posix_loop *loop)
+{
+    if (loop->host_fd < 0) {
+        return;
+    }
+    for (uint32_t index = 0; index < HOST_WATCH; index++) {
+        (void)replace_in_set(loop->host_fd, &loop->nested_fds[index], -1, 0);
+    }
+    (void)epoll_ctl(loop->host_fd, EPOLL_CTL_DEL, loop->wake_fd, NULL);
+    loop->host_fd = -1;
+}
+
+static void posix_end_collecting(struct io_loop *loop, uint32_t index)
+{
+    if (index == HOST_WATCH) {
+        leave_set(posix_of(loop));
+    }
+}
+
+/* Sleep until @until_ns, and collect the events of HOST_WATCH. Return false if that is
+ * impossible. */
+static bool sleep_collecting(struct posix_loop *loop, uint64_t until_ns)
+{
+    struct loop_watch *watches = loop->base.watches;
+    struct epoll_batch *batch = watches[HOST_WATCH].batch;
+    if (!batch || watches[HOST_WATCH].fd < 0 || loop->lacks_epoll_wait) {
+        return false;
+    }
+    ASSERT(batch->count == 0); /* IO-13 */
+
+    int count = -1;
+    if (join_set(loop, watches[HOST_WATCH].fd)) {
+        count =
+            kernel_epoll_wait_until(loop->host_fd, batch->events, EPOLL_BATCH_EVENTS_MAX, until_ns);
+    }
+    if (count < 0 && errno == EINTR) {
+        return true;
+    }
+    if (count < 0) {
+        loop->lacks_epoll_wait = true;
+        leave_set(loop);
+        return false;
+    }
+    batch->count = (uint32_t)count;
+    batch->is_current = true;
+    for (uint32_t index = 0; index < IO_WATCHES_MAX; index++) {
+        watches[index].is_quiet = watches[index].fd >= 0;
+    }
+    for (uint32_t row = 0; row < batch->count; row++) {
+        uint64_t tag = batch->events[row].data.u64;
+        if (tag >= LOOP_EVENT_WATCH && tag < LOOP_EVENT_TAGS) {
+            watches[tag - LOOP_EVENT_WATCH].is_quiet = false;
+        }
+    }
+    return true;
 }
 
 /* -- Waiting -- */
@@ -250,6 +378,9 @@ static void posix_flush(struct io_loop *base)
  * instead of a condition variable because io_loop_wake() may run in a signal handler. */
 static void sleep_until(struct io_loop *loop, uint64_t until_ns)
 {
+    if (sleep_collecting(posix_of(loop), until_ns)) {
+        return;
+    }
     if (posix_of(loop)->wake_fd >= 0) {
         kernel_sleep_watching(posix_of(loop)->wake_fd, loop->watches, until_ns);
         return;
@@ -286,8 +417,7 @@ static bool execute_inline(struct posix_loop *loop, uint64_t deadline_ns)
     io_mutex_lock(&loop->lock);
     struct io_op *op = queue_pop(loop);
     loop->waiter = WAITER_BUSY;
-    wake_worker(loop);
-    io_mutex_unlock(&loop->lock);
+    unlock_and_wake_worker(loop);
     if (op) {
         execute(loop, op);
     }
@@ -300,11 +430,10 @@ static void posix_wait(struct io_loop *base, uint64_t deadline_ns)
 
     if (!execute_inline(loop, deadline_ns)) {
         io_mutex_lock(&loop->lock);
-        wake_worker(loop);
         loop->waiter = WAITER_ASLEEP;
         bool must_sleep = loop_sleep_begin(base, deadline_ns);
         bool has_work = loop->helps && loop->first;
-        io_mutex_unlock(&loop->lock);
+        unlock_and_wake_worker(loop);
         if (must_sleep && !has_work) {
             sleep_until(base, loop_sleep_deadline_ns(base, deadline_ns));
         }
@@ -315,8 +444,7 @@ static void posix_wait(struct io_loop *base, uint64_t deadline_ns)
     io_mutex_lock(&loop->lock);
     loop->waiter = WAITER_NONE;
     /* Wake a worker for operations that were submitted while this thread was leaving the wait. */
-    wake_worker(loop);
-    io_mutex_unlock(&loop->lock);
+    unlock_and_wake_worker(loop);
 }
 
 static int posix_prepare_watch(struct io_loop *base)
@@ -347,4 +475,5 @@ const struct io_ops posix_ops = {
     .reap = posix_reap,
     .kick = posix_kick,
     .prepare_watch = posix_prepare_watch,
+    .end_collecting = posix_end_collecting,
 };

@@ -67,15 +67,32 @@ int64_t kernel_now_wall_ms(struct io *io)
     return (int64_t)now.tv_sec * MS_PER_S + now.tv_nsec / NS_PER_MS;
 }
 
+static uint64_t ns_until(uint64_t until_ns)
+{
+    uint64_t now_ns = kernel_now_mono_ns(NULL);
+
+    return until_ns > now_ns ? until_ns - now_ns : 0;
+}
+
 /* Wait like ppoll(), which ignores the descriptor -1. */
 static int poll_until(struct pollfd *rows, size_t count, uint64_t until_ns)
 {
-    uint64_t now_ns = kernel_now_mono_ns(NULL);
-    uint64_t left_ns = until_ns > now_ns ? until_ns - now_ns : 0;
+    uint64_t left_ns = ns_until(until_ns);
     struct timespec left = {.tv_sec = (time_t)(left_ns / NS_PER_S),
                             .tv_nsec = (long)(left_ns % NS_PER_S)};
 
     return ppoll(rows, count, until_ns == IO_TIME_NEVER ? NULL : &left, NULL);
+}
+
+int kernel_epoll_wait_until(int fd, struct epoll_event *events, int count_max, uint64_t until_ns)
+{
+    uint64_t left_ns = ns_until(until_ns);
+    /* The kernel's timespec has 64-bit fields on every architecture. */
+    const int64_t left[] = {(int64_t)(left_ns / NS_PER_S), (int64_t)(left_ns % NS_PER_S)};
+
+    /* Older C libraries have no wrapper. */
+    return (int)syscall(SYS_epoll_pwait2, fd, events, count_max,
+                        until_ns == IO_TIME_NEVER ? NULL : left, NULL, 0);
 }
 
 void kernel_sleep_until(uint64_t until_ns)

@@ -67,6 +67,11 @@ void kernel_sleep_until(uint64_t until_ns);
 
 struct loop_watch;
 
+struct epoll_event;
+
+/** Like epoll_wait, but until the time @until_ns. Needs Linux 5.11. */
+int kernel_epoll_wait_until(int fd, struct epoll_event *events, int count_max, uint64_t until_ns);
+
 /** Sleep until @until_ns, or until the eventfd @wake_fd or one of the IO_WATCHES_MAX @watches is
  * readable. Set `is_quiet` in those that are not. */
 void kernel_sleep_watching(int wake_fd, struct loop_watch *watches, uint64_t until_ns);

@@ -6,7 +6,8 @@
  * Operations beyond ops_max wait in a list, and both ring queues are larger than ops_max, so
  * neither can overflow. One lock guards the ring, slots and list; the thread in io_loop_wait does
  * not hold it while asleep. One system call submits the new operations and then sleeps. A read of
- * an eventfd is in the ring during every sleep, so writing to that eventfd wakes the thread.
+ * an eventfd is in the ring during every sleep, so writing to that eventfd wakes the thread. So
+ * is a poll of each watched descriptor, or an epoll_wait that collects its events (epoll_batch.h).
  *
  * Error handling:
  *   short transfer          reported; io/full_io.h resumes it at a block boundary
@@ -24,6 +25,7 @@
 #include <liburing.h>
 #include <poll.h>
 #include <pthread.h>
+#include <string.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
 
@@ -32,6 +34,7 @@
 #include "base/mutant.h"
 #include "base/time_units.h"
 #include "io/affinity.h"
+#include "io/epoll_batch.h"
 #include "io/file_posix.h"
 #include "io/loop.h"
 #include "io/mutex.h"
@@ -42,8 +45,11 @@
 /* The user_data of the polls on the descriptors that were passed to io_loop_watch() start here. */
 #define WATCH_SLOT (WAKE_SLOT - IO_WATCHES_MAX)
 
+/* The user_data of the request that cancels one of those. */
+#define CANCEL_SLOT (WATCH_SLOT - 1)
+
 /* The ring's entries besides those of the slots. */
-#define OWN_ENTRIES (1 + IO_WATCHES_MAX)
+#define OWN_ENTRIES (2 + IO_WATCHES_MAX)
 
 /* Maximum bytes per operation; the kernel's own limit is just below 2 GiB. */
 #define TRANSFER_BYTES_MAX (1U << 30)
@@ -51,6 +57,7 @@
 /* From Linux 6.15, which is newer than the liburing of Debian 12. */
 #define URING_FEAT_NO_IOWAIT  (1U << 17)
 #define URING_ENTER_NO_IOWAIT (1U << 7)
+#define URING_OP_EPOLL_WAIT   59
 
 enum {
     REISSUES_MAX = 64, /* Retries of one operation after transient errors. */
@@ -70,6 +77,9 @@ struct slot {
     int32_t next_free;
 };
 
+/* The request that the ring has for a watched descriptor. */
+enum watch_request { REQUEST_NONE, REQUEST_POLL, REQUEST_EPOLL_WAIT };
+
 struct uring_loop {
     struct io_loop base;
 
@@ -83,7 +93,8 @@ struct uring_loop {
     bool is_wake_armed;
     uint64_t wake_value; /* Target of the eventfd read. */
     int wake_fd;
-    bool is_watch_armed[IO_WATCHES_MAX];
+    enum watch_request watch_requests[IO_WATCHES_MAX];
+    bool lacks_epoll_wait; /* The kernel has refused URING_OP_EPOLL_WAIT. */
     uint32_t slot_count;
     struct slot slots[];
 };
@@ -178,19 +189,30 @@ static void wake_arm(struct uring_loop *loop)
     loop->is_wake_armed = true;
 }
 
-/* Keep a poll of each watched descriptor in the ring. The lock is held. */
+/* Keep a request for each watched descriptor in the ring. The lock is held. */
 static void watches_arm(struct uring_loop *loop)
 {
     for (uint32_t index = 0; index < IO_WATCHES_MAX; index++) {
-        int fd = loop->base.watches[index].fd;
-        if (fd < 0 || loop->is_watch_armed[index]) {
+        const struct loop_watch *watch = &loop->base.watches[index];
+        struct epoll_batch *batch = watch->batch;
+        uint32_t space = EPOLL_BATCH_EVENTS_MAX - (batch ? batch->count : 0);
+        bool can_arm = watch->fd >= 0 && space > 0;
+        if (batch) {
+            batch->is_current = can_arm && !loop->lacks_epoll_wait;
+        }
+        if (!can_arm || loop->watch_requests[index] != REQUEST_NONE) {
             continue;
         }
         struct io_uring_sqe *sqe = io_uring_get_sqe(&loop->ring);
         ASSERT(sqe);
-        io_uring_prep_poll_add(sqe, fd, POLLIN);
+        if (batch && !loop->lacks_epoll_wait) {
+            io_uring_prep_rw(URING_OP_EPOLL_WAIT, sqe, watch->fd, batch->incoming, space, 0);
+            loop->watch_requests[index] = REQUEST_EPOLL_WAIT;
+        } else {
+            io_uring_prep_poll_add(sqe, watch->fd, POLLIN);
+            loop->watch_requests[index] = REQUEST_POLL;
+        }
         io_uring_sqe_set_data64(sqe, WATCH_SLOT + index);
-        loop->is_watch_armed[index] = true;
     }
 }
 
@@ -252,13 +274,30 @@ static void slot_result(struct uring_loop *loop, uint32_t index, int32_t result)
     slot_complete(loop, index, 0, slot->is_syncing ? slot->count : (size_t)result);
 }
 
+static void watch_result(struct uring_loop *loop, uint32_t index, int32_t result)
+{
+    struct epoll_batch *batch = loop->base.watches[index].batch;
+    bool was_collecting = loop->watch_requests[index] == REQUEST_EPOLL_WAIT;
+
+    loop->watch_requests[index] = REQUEST_NONE;
+    if (was_collecting && result > 0) {
+        size_t bytes = (size_t)result * sizeof *batch->incoming;
+        ASSERT(batch->count + (uint32_t)result <= EPOLL_BATCH_EVENTS_MAX);
+        memcpy(batch->events + batch->count, batch->incoming, bytes);
+        memset(batch->incoming, 0, bytes);
+        batch->count += (uint32_t)result;
+    } else if (was_collecting && result != -ECANCELED) {
+        loop->lacks_epoll_wait = true;
+    }
+}
+
 static void reap_one(struct uring_loop *loop, const struct io_uring_cqe *cqe)
 {
     if (cqe->user_data == WAKE_SLOT) {
         loop->is_wake_armed = false;
     } else if (cqe->user_data >= WATCH_SLOT) {
-        loop->is_watch_armed[cqe->user_data - WATCH_SLOT] = false;
-    } else {
+        watch_result(loop, (uint32_t)(cqe->user_data - WATCH_SLOT), cqe->res);
+    } else if (cqe->user_data != CANCEL_SLOT) {
         slot_result(loop, (uint32_t)cqe->user_data, cqe->res);
     }
 }
@@ -472,10 +511,10 @@ static void uring_wait(struct io_loop *base, uint64_t deadline_ns)
     }
     reap_and_refill(loop);
 
-    /* A poll that the kernel has taken completes as soon as its descriptor is readable. */
+    /* A request that the kernel has taken completes as soon as its descriptor is readable. */
     bool is_submitted = !loop->is_dead && io_uring_sq_ready(&loop->ring) == 0;
     for (size_t index = 0; index < IO_WATCHES_MAX; index++) {
-        base->watches[index].is_quiet = is_submitted && loop->is_watch_armed[index];
+        base->watches[index].is_quiet = is_submitted && loop->watch_requests[index] != REQUEST_NONE;
     }
     io_mutex_unlock(&loop->lock);
 }
@@ -492,6 +531,24 @@ static int uring_prepare_watch(struct io_loop *base)
 {
     (void)base;
     return 0;
+}
+
+static void uring_end_collecting(struct io_loop *base, uint32_t index)
+{
+    struct uring_loop *loop = uring_of(base);
+
+    io_mutex_lock(&loop->lock);
+    if (loop->watch_requests[index] == REQUEST_EPOLL_WAIT && !loop->is_dead) {
+        struct io_uring_sqe *sqe = io_uring_get_sqe(&loop->ring);
+        ASSERT(sqe);
+        io_uring_prep_cancel64(sqe, WATCH_SLOT + index, 0);
+        io_uring_sqe_set_data64(sqe, CANCEL_SLOT);
+    }
+    while (loop->watch_requests[index] == REQUEST_EPOLL_WAIT && !loop->is_dead) {
+        submit_and_sleep(loop, IO_TIME_NEVER, false);
+        reap(loop);
+    }
+    io_mutex_unlock(&loop->lock);
 }
 
 /* -- Creating and destroying -- */
@@ -602,4 +659,5 @@ const struct io_ops uring_ops = {
     .reap = uring_reap,
     .kick = uring_kick,
     .prepare_watch = uring_prepare_watch,
+    .end_collecting = uring_end_collecting,
 };

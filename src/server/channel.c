@@ -312,6 +312,7 @@ static void close_now(struct channel *channel)
     cancel_read(channel);
     /* Closing is not enough if a forked process has a copy of the descriptor. */
     (void)epoll_ctl(processor->epoll, EPOLL_CTL_DEL, channel->stream.fd, NULL);
+    epoll_batch_forget(&processor->batch, channel);
     channel_stream_end_tls(&channel->stream);
     socket_memory_close(&channel->socket);
     if (channel->is_reset) {

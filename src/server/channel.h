@@ -20,6 +20,7 @@
 #pragma once
 
 #include "base/list.h"
+#include "io/epoll_batch.h"
 #include "node/service/client_memory.h"
 #include "server/channel_limits.h"
 #include "server/channel_stream.h"
@@ -120,6 +121,7 @@ struct processor {
     struct socket_server *server;
     struct broker_shard *broker;
     int epoll;
+    struct epoll_batch batch;
     bool is_stopping;
     struct list channels;      /* All, oldest first. */
     struct list readable;      /* Channels that wait for their turn to read. */

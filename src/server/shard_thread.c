@@ -8,6 +8,7 @@
 #include "base/assert.h"
 #include "base/time_units.h"
 #include "io/affinity.h"
+#include "io/epoll_batch.h"
 #include "io/process.h"
 #include "io/system.h"
 #include "monitor/host/feature.h"
@@ -113,6 +114,11 @@ static void publish_stats(struct worker *worker, uint64_t now_ns)
     stats_publish(slot, now_ns);
 }
 
+static uint32_t lane_of(const struct worker *worker)
+{
+    return worker->options.broker.shard.index + 1;
+}
+
 /* Set whether the sockets of @kind wake this worker's event loop. */
 static void watch_sockets(struct worker *worker, enum socket_kind kind, bool is_watched)
 {
@@ -129,10 +135,25 @@ static void ignore_sockets(struct worker *worker)
     watch_sockets(worker, PEER_SOCKETS, false);
 }
 
+/* Let the waits return the events of the sockets, which saves a system call in each iteration. */
+static void collect_events(struct worker *worker)
+{
+    io_loop_collect(worker->loop, CLIENT_SOCKETS, processor_batch(worker->options.processor));
+    io_loop_collect(worker->loop, PEER_SOCKETS,
+                    transport_batch(worker->options.transport, lane_of(worker)));
+}
+
+static void stop_collecting_events(struct worker *worker)
+{
+    io_loop_collect(worker->loop, CLIENT_SOCKETS, NULL);
+    io_loop_collect(worker->loop, PEER_SOCKETS, NULL);
+}
+
 /* Report the fatal @error, then discard all incoming messages. Never returns. */
 static void fail(struct worker *worker, const struct pyr_error *error)
 {
     ASSERT(error->code != PYR_OK);
+    stop_collecting_events(worker);
     atomic_store(&worker->has_failed, true);
     worker->options.failed(worker->options.ctx, worker->options.broker.shard.index, error);
     (void)sem_post(&worker->reached); /* Unblock worker_await. */
@@ -158,11 +179,6 @@ static void wait_for_work(struct worker *worker)
     watch_sockets(worker, CLIENT_SOCKETS, is_watched);
     watch_sockets(worker, PEER_SOCKETS, true);
     io_loop_wait(worker->loop, MIN(clients_ns, deadline_ns));
-}
-
-static uint32_t lane_of(const struct worker *worker)
-{
-    return worker->options.broker.shard.index + 1;
 }
 
 static void run_shard(struct worker *worker)
@@ -314,7 +330,13 @@ static void work(struct worker *worker)
     worker->peers_fd = transport_enable_inline_poll(worker->options.transport, lane_of(worker));
     processor_start(worker->options.processor, worker->broker);
     set_state(worker, WORKER_RUNNING);
-    run_until(worker, WORKER_QUIET);
+    while (atomic_load(&worker->wanted) < WORKER_QUIET) {
+        collect_events(worker);
+        run_iteration(worker);
+    }
+    /* The transport's own thread will poll again, and must not miss an event. */
+    stop_collecting_events(worker);
+    run_shard(worker);
     if (processor_sees_kafka_clients(worker->options.processor)) {
         broker_stay_listed(worker->broker);
     }

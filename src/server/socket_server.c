@@ -17,7 +17,7 @@
 #include "transport/socket_address.h"
 
 /* Events and new connections per event loop iteration. */
-enum { EVENTS_MAX = 256, ACCEPTS_MAX = 64 };
+enum { ACCEPTS_MAX = 64 };
 
 /* One iteration reads at most this many bytes, so that clients cannot delay heartbeats. Each system
  * call and each request counts as some bytes too. */
@@ -217,9 +217,9 @@ static void admit(struct processor *processor, struct channel *channel)
 
 void processor_poll(struct processor *processor)
 {
-    struct epoll_event events[EVENTS_MAX];
-    int count = epoll_wait(processor->epoll, events, EVENTS_MAX, 0);
-    for (int index = 0; index < count; index++) {
+    struct epoll_event events[EPOLL_BATCH_EVENTS_MAX];
+    uint32_t count = epoll_batch_take(&processor->batch, processor->epoll, events);
+    for (uint32_t index = 0; index < count; index++) {
         struct channel_stream *stream = events[index].data.ptr;
         uint32_t flags = events[index].events;
         stream->has_hung_up |= (flags & (EPOLLRDHUP | EPOLLHUP | EPOLLERR)) != 0;
@@ -413,6 +413,11 @@ void processor_stop(struct processor *processor)
             channel_finish(channel, CHANNEL_ENDING_MS / 2, "the node is stopping");
         }
     }
+}
+
+struct epoll_batch *processor_batch(struct processor *processor)
+{
+    return &processor->batch;
 }
 
 int processor_fd(const struct processor *processor)

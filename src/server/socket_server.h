@@ -32,6 +32,7 @@
 #include "server/logger.h"
 #include "transport/transport.h"
 
+struct epoll_batch;
 struct socket_server;
 struct socket_set;
 struct processor;
@@ -101,6 +102,10 @@ void processor_start(struct processor *processor, struct broker_shard *broker);
 
 /** Return a descriptor that is readable while the sockets of @processor have new events. */
 int processor_fd(const struct processor *processor);
+
+/** Return the batch in which the shard may collect the events of processor_fd
+ * (io/epoll_batch.h). */
+struct epoll_batch *processor_batch(struct processor *processor);
 
 /** Return the time by which @processor must run even without events. */
 uint64_t processor_deadline_ns(struct processor *processor);

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "io/epoll_batch.h"
 #include "io/io.h"
 #include "io/mutex.h"
 #include "io/system.h"
@@ -40,6 +41,8 @@ struct poller {
     struct io_mutex lock; /* Held during poller_poll_once. Guards the fields below. */
     pthread_cond_t returned;
     _Atomic bool is_borrowed;
+    _Atomic bool is_parked;   /* The poller's own thread has stopped polling for the borrower. */
+    struct epoll_batch batch; /* The borrower's. */
 };
 
 /* -- Queuing watches for the polling thread -- */
@@ -227,24 +230,23 @@ static void poller_serve_kicks(struct poller *poller)
 
 /* Wait for epoll events and return their count. Do not sleep if a socket is already queued for
  * service in poller->kicked. */
-static uint32_t poller_wait(struct poller *poller, struct epoll_event *events, bool may_sleep)
+static uint32_t poller_wait(struct poller *poller, struct epoll_event *events)
 {
     atomic_store(&poller->is_asleep, true);
-    bool is_awake = !may_sleep || atomic_load(&poller->kicked) ||
-                    atomic_load(&poller->is_stopping) || atomic_load(&poller->is_borrowed);
+    bool is_awake = atomic_load(&poller->kicked) || atomic_load(&poller->is_stopping) ||
+                    atomic_load(&poller->is_borrowed);
     int count = epoll_wait(poller->epoll, events, POLLER_EVENTS_MAX, is_awake ? 0 : -1);
-    atomic_store(&poller->is_asleep, false);
     ASSERT(count >= 0 || errno == EINTR);
     return count > 0 ? (uint32_t)count : 0;
 }
 
-static void poller_serve(struct poller *poller, bool may_sleep)
+static void poller_serve(struct poller *poller, const struct epoll_event *events, uint32_t count)
 {
-    struct epoll_event events[POLLER_EVENTS_MAX];
-    uint32_t count = poller_wait(poller, events, may_sleep);
-
+    atomic_store(&poller->is_asleep, false);
     for (uint32_t i = 0; i < count; i++) {
-        watch_dispatch(events[i].data.ptr, edges_of(events[i].events));
+        if (epoll_event_has_pointer(&events[i])) {
+            watch_dispatch(events[i].data.ptr, edges_of(events[i].events));
+        }
     }
     poller_serve_kicks(poller);
 }
@@ -254,20 +256,23 @@ static void poller_park(struct poller *poller)
 {
     io_mutex_lock(&poller->lock);
     while (poller->is_borrowed) {
+        atomic_store(&poller->is_parked, true);
         io_mutex_wait(&poller->lock, &poller->returned, IO_TIME_NEVER);
     }
+    atomic_store(&poller->is_parked, false);
     io_mutex_unlock(&poller->lock);
 }
 
 static void *poller_run(void *arg)
 {
     struct poller *poller = arg;
+    struct epoll_event events[POLLER_EVENTS_MAX];
 
     while (!atomic_load(&poller->is_stopping)) {
         if (atomic_load(&poller->is_borrowed)) {
             poller_park(poller);
         }
-        poller_serve(poller, true);
+        poller_serve(poller, events, poller_wait(poller, events));
     }
     return NULL;
 }
@@ -283,16 +288,23 @@ int poller_borrow(struct poller *poller)
     return poller->epoll;
 }
 
+struct epoll_batch *poller_batch(struct poller *poller)
+{
+    return atomic_load(&poller->is_parked) ? &poller->batch : NULL;
+}
+
 bool poller_poll_once(struct poller *poller)
 {
     io_mutex_lock(&poller->lock);
     bool is_borrowed = poller->is_borrowed;
-    if (is_borrowed) {
-        poller_serve(poller, false);
+    /* POLL-2: a caller that was stalled during poller_return may have collected more events. */
+    if (is_borrowed || poller->batch.count > 0) {
+        struct epoll_event events[EPOLL_BATCH_EVENTS_MAX];
+        poller_serve(poller, events, epoll_batch_take(&poller->batch, poller->epoll, events));
         /* The caller is polling in place of the poller thread and is about to sleep. From here on,
          * new work must wake the caller. */
         atomic_store(&poller->is_asleep, true);
-        if (atomic_load(&poller->kicked)) {
+        if (atomic_load(&poller->kicked) || !is_borrowed) {
             poller_wake(poller);
         }
     }

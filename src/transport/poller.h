@@ -33,6 +33,7 @@
 
 #include "base/err.h"
 
+struct epoll_batch;
 struct io;
 struct poller;
 
@@ -68,6 +69,10 @@ void poller_destroy(struct poller *poller);
 /** Take over polling from the poller's thread. Call poller_poll_once whenever the returned
  * descriptor is readable. */
 int poller_borrow(struct poller *poller);
+
+/** Return the batch in which the borrower may collect the events of the descriptor, or NULL until
+ * the poller's thread has stopped polling. Stop collecting, and poll once, before poller_return. */
+struct epoll_batch *poller_batch(struct poller *poller);
 
 /** Handle pending events without blocking. Return false if the poller's thread has taken over
  * again. Only for the thread that called poller_borrow. */

@@ -533,6 +533,11 @@ int transport_enable_inline_poll(struct transport *transport, uint32_t lane)
     return fd;
 }
 
+struct epoll_batch *transport_batch(struct transport *transport, uint32_t lane)
+{
+    return poller_batch(poller_of(transport, lane));
+}
+
 bool transport_poll(struct transport *transport, uint32_t lane)
 {
     return poller_poll_once(poller_of(transport, lane));

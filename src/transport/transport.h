@@ -56,6 +56,7 @@
 #include "base/node_id.h"
 #include "transport/transport_limits.h"
 
+struct epoll_batch;
 struct io;
 struct tls_context;
 struct tls_session;
@@ -371,6 +372,11 @@ int transport_enable_inline_poll(struct transport *transport, uint32_t lane);
 /** Read and deliver available frames. Return false once the transport is stopping and no more calls
  * are needed. Only for the thread that called transport_enable_inline_poll, outside callbacks. */
 bool transport_poll(struct transport *transport, uint32_t lane);
+
+/** Return the batch in which that thread may collect the events of @lane (io/epoll_batch.h), or
+ * NULL if it may not yet. It must stop collecting, and call transport_poll, before
+ * transport_stop. */
+struct epoll_batch *transport_batch(struct transport *transport, uint32_t lane);
 
 /* -- Counters -- */
 

@@ -39,8 +39,9 @@ def run_rounds(cluster):
 
 
 class SocketCalls(unittest.TestCase):
-    def check(self, node_count, backend, sends_max, receives_max, waits_max):
-        cluster = self.enterContext(harness.Cluster(node_count, {**SETTINGS, "network.backend": backend}, with_proxy=False))
+    def check(self, node_count, backend, sends_max, receives_max, waits_max, storage="auto"):
+        settings = {**SETTINGS, "network.backend": backend, "storage.backend": storage}
+        cluster = self.enterContext(harness.Cluster(node_count, settings, with_proxy=False))
         for node in cluster.nodes.values():
             preload.give(node, preload.SOCKET_CALLS)
         cluster.start()
@@ -52,6 +53,7 @@ class SocketCalls(unittest.TestCase):
         self.assertIn(sends, range(2, sends_max + 1))
         self.assertIn(receives, range(1, receives_max + 1))
         self.assertIn(waits, range(1, waits_max + 1))
+        cluster.stop()
 
     def test_one_node(self):
         """socket calls: a node needs about one send and one receive per request, however many records it has"""
@@ -64,3 +66,7 @@ class SocketCalls(unittest.TestCase):
     def test_nng_backend(self):
         """socket calls: replication through nng takes no more calls than plain sockets"""
         self.check(3, "nng", sends_max=9, receives_max=9, waits_max=20)
+
+    def test_posix_backend(self):
+        """socket calls: without io_uring, the wait itself returns the events of other nodes' sockets"""
+        self.check(3, "nng", sends_max=9, receives_max=9, waits_max=13, storage="posix")

@@ -156,7 +156,10 @@ SHARDS = """#define _GNU_SOURCE
 #include <sys/epoll.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
+#include <sys/syscall.h>
+#define syscall variadic_syscall
 #include <unistd.h>
+#undef syscall
 enum { ROWS = 4099 };
 static _Atomic unsigned long (*rows)[3];
 static __thread int shard = -1;
@@ -193,6 +196,15 @@ int io_uring_enter2(unsigned fd, unsigned count, unsigned waits, unsigned flags,
     stall();
     return real(fd, count, waits, flags, argument, bytes);
 }
+long syscall(long number, long a, long b, long c, long d, long e, long f)
+{
+    static long (*_Atomic real)(long, ...);
+    real = real ? real : dlsym(RTLD_NEXT, "syscall");
+    if (number == SYS_epoll_pwait2) {
+        stall();
+    }
+    return real(number, a, b, c, d, e, f);
+}
 static int count(pthread_mutex_t *mutex, int error)
 {
     for (unsigned long key = (unsigned long)mutex, at = key; !error && (shard == 0 || shard == 1); at++) {
@@ -222,7 +234,10 @@ SOCKET_CALLS = """#define _GNU_SOURCE
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/uio.h>
+#include <sys/syscall.h>
+#define syscall variadic_syscall
 #include <unistd.h>
+#undef syscall
 static _Atomic unsigned long *calls;
 __attribute__((constructor)) static void map_calls(void)
 {
@@ -247,6 +262,15 @@ WRAP(1, read, (int fd, void *data, size_t bytes), data, bytes)
 WRAP(1, readv, (int fd, const struct iovec *parts, int count), parts, count)
 WRAP(1, recv, (int fd, void *data, size_t bytes, int flags), data, bytes, flags)
 WRAP(1, recvmsg, (int fd, struct msghdr *message, int flags), message, flags)
+long syscall(long number, long a, long b, long c, long d, long e, long f)
+{
+    static long (*_Atomic real)(long, ...);
+    real = real ? real : dlsym(RTLD_NEXT, "syscall");
+    if (number == SYS_epoll_pwait2 && calls) {
+        calls[2]++;
+    }
+    return real(number, a, b, c, d, e, f);
+}
 #define WRAP_WAIT(name, parameters, ...) int name parameters \\
 { \\
     static int (*_Atomic real) parameters; \\

@@ -20,6 +20,7 @@
 #include "base/limits.h"
 #include "base/time_units.h"
 #include "io/affinity.h"
+#include "io/epoll_batch.h"
 #include "io/file_posix.h"
 #include "io/full_io.h"
 #include "io/io.h"
@@ -757,6 +758,83 @@ static void *feed(void *ctx)
         CHECK_INT(write(feeder->fd, "a", 1), 1);
     }
     return NULL;
+}
+
+/* An epoll set with one edge-triggered pipe, whose events a loop collects. */
+struct collected {
+    int epoll;
+    int pipe_fds[2];
+    struct epoll_batch batch;
+};
+
+static void collected_open(struct collected *set, struct io_loop *loop, uint32_t index)
+{
+    struct epoll_event event = {.events = EPOLLIN | EPOLLET, .data.ptr = set};
+
+    *set = (struct collected){.epoll = epoll_create1(EPOLL_CLOEXEC)};
+    CHECK_INT(pipe2(set->pipe_fds, O_CLOEXEC | O_NONBLOCK), 0);
+    CHECK_INT(epoll_ctl(set->epoll, EPOLL_CTL_ADD, set->pipe_fds[0], &event), 0);
+    CHECK_INT(io_loop_watch(loop, index, set->epoll), 0);
+    io_loop_collect(loop, index, &set->batch);
+}
+
+/* Return the number of new events of @set, as its owner would find them after a wait. */
+static uint32_t collected_take(struct collected *set, struct io_loop *loop, uint32_t index)
+{
+    struct epoll_event events[EPOLL_BATCH_EVENTS_MAX];
+
+    uint32_t count =
+        io_loop_may_read(loop, index) ? epoll_batch_take(&set->batch, set->epoll, events) : 0;
+    CHECK(count == 0 || events[0].data.ptr == set);
+    return count;
+}
+
+TEST(io_loop_collect, delivers_each_edge_once_and_none_that_was_forgotten)
+{
+    struct file_case fixture = fixture_create(true);
+    struct io_loop *loop = fixture.loop;
+    static struct collected sets[IO_WATCHES_MAX];
+    uint64_t end_ns = io_now_mono_ns(fixture.io) + HANG_NS;
+    for (uint32_t index = 0; index < IO_WATCHES_MAX; index++) {
+        collected_open(&sets[index], loop, index);
+    }
+
+    for (uint32_t index = 0; index < IO_WATCHES_MAX; index++) {
+        struct collected *set = &sets[index];
+        for (int is_reaped_early = 0; is_reaped_early <= 1; is_reaped_early++) {
+            io_loop_wait(loop, io_now_mono_ns(fixture.io) + NS_PER_MS);
+            CHECK_INT(collected_take(set, loop, index), 0);
+            CHECK_INT(write(set->pipe_fds[1], "a", 1), 1);
+            if (is_reaped_early) {
+                (void)io_loop_dispatch(loop);
+            }
+            io_loop_wait(loop, end_ns); /* IO-13 */
+            CHECK_INT(collected_take(set, loop, index), 1);
+        }
+
+        io_loop_wait(loop, io_now_mono_ns(fixture.io) + NS_PER_MS);
+        CHECK_INT(write(set->pipe_fds[1], "a", 1), 1);
+        io_loop_collect(loop, index, NULL);
+        CHECK_INT(collected_take(set, loop, index), 1);
+
+        io_loop_collect(loop, index, &set->batch);
+        CHECK_INT(write(set->pipe_fds[1], "a", 1), 1);
+        io_loop_wait(loop, end_ns);
+        CHECK_INT(epoll_ctl(set->epoll, EPOLL_CTL_DEL, set->pipe_fds[0], NULL), 0);
+        epoll_batch_forget(&set->batch, set);
+        CHECK_INT(collected_take(set, loop, index), 0);
+    }
+    CHECK(io_now_mono_ns(fixture.io) < end_ns);
+
+    for (uint32_t index = 0; index < IO_WATCHES_MAX; index++) {
+        io_loop_collect(loop, index, NULL);
+    }
+    file_case_destroy(&fixture);
+    for (uint32_t index = 0; index < IO_WATCHES_MAX; index++) {
+        (void)close(sets[index].epoll);
+        (void)close(sets[index].pipe_fds[0]);
+        (void)close(sets[index].pipe_fds[1]);
+    }
 }
 
 /* A node's thread waits for the disk and the network in one call, and must wake for either. */
