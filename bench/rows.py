@@ -33,7 +33,7 @@ microseconds.
 
 import itertools
 
-from cluster import forward
+from cluster import forward, system_calls
 from cluster.links import LATENCY_LOADS
 from cluster.nodes import READ_RECORDS
 from common.programs import FORWARD, LINKS, LOAD, SQL, TAIL, TCP
@@ -57,6 +57,12 @@ def served(row, count, name, case, aim="", **more):
     """Return an entry measured on @count real nodes."""
     nodes = "one node" if count == 1 else "three nodes, W = 2"
     return entry(row, f"{nodes}, {name or case}", "bench_node", aim, **{"program_case": case, "nodes": count, "is_warmed_up": True, **more})
+
+
+def beside_bare(row, count, name, case, aim="", **more):
+    """Return an entry that compares @count real nodes with as many minimal processes (cluster/bare.h)."""
+    bare = "a bare server" if count == 1 else "a bare replicator"
+    return served(row, count, name, case, aim, peer=("bench_node", f"{case}, {bare}"), against=bare, **more)
 
 
 HUNDREDS, THOUSANDS = "batches of 100, 8 in flight", "batches of 1000, 8 in flight"
@@ -144,17 +150,17 @@ ROWS = [
     entry("validate", "1 KiB records, validated", "bench_validate"),
     entry("validate", "100-byte records in LZ4, validated", "bench_validate"),
     served("P1", 1, "1 producer, p50", "1 producer", "<=1.15", figure="1 producer, p50"),
-    served("P1", 1, "", "64 producers", "ratio>=0.85", peer=("bench_node", "64 producers, a bare server"), against="a bare server"),
-    served("P1", 3, "1 producer, p50", "1 producer", "<=1.5", figure="1 producer, p50"),
+    beside_bare("P1", 1, "", "64 producers", "ratio>=0.85"),
+    beside_bare("P1", 3, "1 producer, p50", "1 producer", "<=1.3", figure="1 producer, p50"),
     served("P1", 3, "", "64 producers"),
-    served("P2", 1, "", HUNDREDS, "ratio>=0.4"),
-    served("P2", 1, f"{HUNDREDS}, new WAL", HUNDREDS, is_warmed_up=False),
-    served("P2", 3, "", HUNDREDS, "ratio>=0.4"),
-    served("P2", 3, f"{HUNDREDS}, new WALs", HUNDREDS, is_warmed_up=False),
+    beside_bare("P2", 1, "", HUNDREDS, "ratio>=0.4"),
+    beside_bare("P2", 1, f"{HUNDREDS}, new WAL", HUNDREDS, is_warmed_up=False),
+    beside_bare("P2", 3, "", HUNDREDS, "ratio>=0.4"),
+    beside_bare("P2", 3, f"{HUNDREDS}, new WALs", HUNDREDS, is_warmed_up=False),
     served("P3", 1, "", "a burst of batches of 1000"),
-    served("P3", 1, f"{THOUSANDS}, for 60 s", THOUSANDS, "ratio>=0.8", seconds=60, is_warmed_up=False),
-    served("P3", 1, "", THOUSANDS, "ratio>=0.8"),
-    served("P3", 3, "", THOUSANDS, "ratio>=0.8"),
+    beside_bare("P3", 1, f"{THOUSANDS}, for 60 s", THOUSANDS, "ratio>=0.8", seconds=60, is_warmed_up=False),
+    beside_bare("P3", 1, "", THOUSANDS, "ratio>=0.8"),
+    beside_bare("P3", 3, "", THOUSANDS, "ratio>=0.8"),
     served("P3", 1, "", "device bytes per byte appended", "value<=1.2"),
     served("P3", 1, "", "cache flushes per batch", "value<=0.5"),
     served("P4", 1, "one record at a random place", "single reads", "<=1.15", figure="p50"),
@@ -588,6 +594,21 @@ for disk in ("volume", "small volume"):
     ROWS += on_grid("C4", "librdkafka in bulk", disk, ("bulk",), {"rate": "ratio>=0.75", PER_BYTE: "value<=1.15"})
 ROWS += on_grid("C5", "0.3 of its rate with retention", "volume", ("offered",), {"p99": "value<=100000"})
 ROWS += on_grid("C6", "5 MB/s", "volume", ("light",), {"device requests": "", PER_BYTE: ""}, (100,), (2, 16, 64))
+ROWS += [
+    served(
+        "C7",
+        3,
+        f"{backend}, system calls {unit}, {age}",
+        system_calls.CASE,
+        aim,
+        figure=f"{unit}, {age}",
+        is_warmed_up=False,
+        settings={**system_calls.SETTINGS, "storage.backend": backend},
+    )
+    for backend, calls_max in (("uring", 18), ("posix", 30))
+    for age in system_calls.AGES
+    for unit, aim in (("per record", f"value<={calls_max}"), ("per second besides", ""))
+]
 ROWS += on_disk("D3", "10 records/s of 200 B", (Cell("card"), "trickle", False), {PER_DAY: "value<=4.5"})
 ROWS += on_disk(
     "D3", "the same with a sync interval", (Cell("card"), "trickle", True), {PER_DAY: "value<=0.6"}, dict.fromkeys(UNSYNCED_SIDES, "every 10 s")

@@ -4,7 +4,11 @@
  *
  * It runs in its own process, reads all pending requests, makes them durable with one write, and
  * responds. It implements just enough of the protocol for bench_node's clients, with no ordering,
- * offsets, replication or validation. Each connection has one request in flight.
+ * offsets or validation.
+ *
+ * With several replicas, it is a bare replicator. The leader forwards the requests to its
+ * followers, which are such servers too, before it writes them. It responds once it has written a
+ * request, and so has any one follower.
  *
  * Threads: one owner.
  */
@@ -14,14 +18,18 @@
 
 #include "common/bench.h"
 
+enum { BARE_REPLICAS_MAX = 3 };
+
 struct bare {
-    pid_t process;
-    char address[32]; /* "127.0.0.1:<port>". */
+    uint32_t replicas;
+    bool writes_new_blocks; /* See device_open_new(). */
+    pid_t processes[BARE_REPLICAS_MAX];
+    char address[32]; /* The leader's, as "127.0.0.1:<port>". */
 };
 
-/** Start the server, with its file in the directory of @options, or exit. Stop it with
- * bare_stop(). */
+/** Start the processes that the first two fields of @bare describe, with their files in the
+ * directory of @options, or exit. Stop them with bare_stop(). */
 void bare_start(struct bare *bare, const struct bench_options *options);
 
-/** Stop the server and remove its file. */
-void bare_stop(const struct bare *bare, const struct bench_options *options);
+/** Stop the processes, which frees their files. */
+void bare_stop(const struct bare *bare);

@@ -3,10 +3,10 @@
  * What throughput and latency do a node's clients see?
  *
  * Connections to one log's leader each keep some batches in flight, and send another after each
- * response. One thread drives them all, to leave the CPU to the node. A single producer is compared
- * with one durable write plus one round trip, or two with replication. Batches are compared with
- * bare durable writes of the bytes in flight, divided among the replicas. The first second is not
- * counted, and each response's durable replica count is checked.
+ * response. One thread drives them all, to leave the CPU to the node. A single producer on one
+ * node is compared with one durable write plus one round trip. Other cases also run against a bare
+ * server or replicator (bare.h). The first second is not counted, and each response's durable
+ * replica count is checked.
  *
  * bench/cluster/nodes.py starts the nodes and sets these variables:
  *
@@ -391,10 +391,7 @@ static double load_run(const struct bench_options *options,
     return bench_rate(run.response_count * load.records, span_ns);
 }
 
-static void measure(const char *name,
-                    const struct bench_options *options,
-                    struct load load,
-                    double best)
+static void measure(const char *name, const struct bench_options *options, struct load load)
 {
     struct histogram *latency = bench_histogram();
     double rate = load_run(options, load, latency);
@@ -402,9 +399,7 @@ static void measure(const char *name,
                                        .value = rate,
                                        .unit = "records/s",
                                        .sync = bench_setting("PYRALOG_SYNC"),
-                                       .latency = latency,
-                                       .against = best > 0 ? "bare writes, for all copies" : NULL,
-                                       .against_value = best});
+                                       .latency = latency});
     free(latency);
 }
 
@@ -449,56 +444,104 @@ static uint64_t write_ns(const struct bench_options *options, double percent)
     return found_ns;
 }
 
-/* Return the records per second of bare durable writes into new blocks, if each is as large as the
- * batches that @load has in flight, and each node writes every record once. */
-static double device_rate(const struct bench_options *options, struct load load)
-{
-    size_t batch_bytes = batch_of(load.records).count;
-    size_t bytes = batch_bytes * load.window / BLOCK_BYTES * BLOCK_BYTES;
-    uint64_t count = DEVICE_FILE_BYTES / bytes;
-    uint64_t spent_ns = 0;
-    struct device device;
-
-    device_open_new(&device, options);
-    for (uint64_t index = 0; index < count; index++) {
-        spent_ns += device_write(&device, bytes);
-    }
-    device_close(&device, options);
-    double record_bytes = (double)batch_bytes / load.records;
-    return bench_rate(count * bytes, spent_ns) /
-           (record_bytes * strtod(bench_setting("PYRALOG_COPIES"), NULL));
-}
+static const struct load ONE_PRODUCER = {.clients = 1, .records = 1, .window = 1};
 
 static void one(const char *name, const struct bench_options *options)
 {
     struct histogram *latency = bench_histogram();
-    bool is_alone = strcmp(bench_setting("PYRALOG_COPIES"), "1") == 0;
-    uint64_t best_ns = write_ns(options, 50) + (ping_ns() * (is_alone ? 1 : 2));
     struct bench_result figure = {.name = name,
                                   .unit = "records/s",
                                   .sync = bench_setting("PYRALOG_SYNC"),
                                   .latency = latency};
-    figure.value =
-        load_run(options, (struct load){.clients = 1, .records = 1, .window = 1}, latency);
+    figure.value = load_run(options, ONE_PRODUCER, latency);
     bench_print(&figure);
     figure.name = "1 producer, p50";
     figure.value = (double)histogram_percentile(latency, 50) / 1e3;
     figure.unit = "us";
-    figure.against = is_alone ? "device write + round trip" : "device write + two round trips";
-    figure.against_value = (double)best_ns / 1e3;
+    if (strcmp(bench_setting("PYRALOG_COPIES"), "1") == 0) {
+        figure.against = "device write + round trip";
+        figure.against_value = (double)(write_ns(options, 50) + ping_ns()) / 1e3;
+    }
     bench_print(&figure);
     free(latency);
 }
 
-static void many(const char *name, const struct bench_options *options)
+static void one_latency(const char *name, const struct bench_options *options)
 {
-    measure(name, options, (struct load){.clients = CLIENTS_MAX, .records = 1, .window = 1}, 0);
+    struct histogram *latency = bench_histogram();
+    (void)load_run(options, ONE_PRODUCER, latency);
+    bench_print(&(struct bench_result){.name = name,
+                                       .value = (double)histogram_percentile(latency, 50) / 1e3,
+                                       .unit = "us"});
+    free(latency);
 }
 
-/* Run the same clients against the minimal server (bare.h), for an upper bound. */
-static void many_bare(const char *name, const struct bench_options *options)
+/* Print the number of all appended records, for system_calls.py. */
+static void count_records(const char *name, const struct bench_options *options, uint64_t pace_ns)
 {
-    struct bare bare;
+    struct histogram *latency = bench_histogram();
+    struct load load = ONE_PRODUCER;
+    load.pace_ns = pace_ns;
+    (void)load_run(options, load, latency);
+    bench_print(
+        &(struct bench_result){.name = name, .value = (double)responses_total, .unit = "records"});
+    free(latency);
+}
+
+static void one_count(const char *name, const struct bench_options *options)
+{
+    count_records(name, options, 0);
+}
+
+/* This pace keeps the nodes from going idle, so their timers run as under load. */
+static void one_slow_count(const char *name, const struct bench_options *options)
+{
+    count_records(name, options, 12 * NS_A_MS);
+}
+
+static void many(const char *name, const struct bench_options *options)
+{
+    measure(name, options, (struct load){.clients = CLIENTS_MAX, .records = 1, .window = 1});
+}
+
+static void batches(const char *name, const struct bench_options *options)
+{
+    measure(name, options, (struct load){.clients = 1, .records = 100, .window = WINDOW});
+}
+
+static void many_batches(const char *name, const struct bench_options *options)
+{
+    measure(name, options, (struct load){.clients = 16, .records = 100, .window = WINDOW});
+}
+
+/* Send 100,000 records/s: eight connections, each with one batch every 8 ms. */
+static void paced_batches(const char *name, const struct bench_options *options)
+{
+    const struct load load = {.clients = 8, .records = 100, .window = 1, .pace_ns = 8 * NS_A_MS};
+    measure(name, options, load);
+}
+
+static void large_batches(const char *name, const struct bench_options *options)
+{
+    const struct load load = {.clients = 1, .records = 1000, .window = WINDOW};
+    measure(name, options, load);
+}
+
+/* A burst fits in the cache, so only the WAL write counts. */
+static void burst(const char *name, const struct bench_options *options)
+{
+    const struct load load = {.clients = 1, .records = 1000, .window = WINDOW, .is_burst = true};
+    measure(name, options, load);
+}
+
+/* Run @run_case against the minimal processes of bare.h, for an upper bound. */
+static void run_bare(const char *name,
+                     const struct bench_options *options,
+                     void (*run_case)(const char *name, const struct bench_options *options),
+                     bool writes_new_blocks)
+{
+    struct bare bare = {.replicas = strstr(name, "replicator") ? BARE_REPLICAS_MAX : 1,
+                        .writes_new_blocks = writes_new_blocks};
     bare_start(&bare, options);
     if (setenv("PYRALOG_NODE", bare.address, 1) != 0 ||
         setenv("PYRALOG_LOG", "00000000000000000000000000000000", 1) != 0 ||
@@ -506,39 +549,28 @@ static void many_bare(const char *name, const struct bench_options *options)
         setenv("PYRALOG_ACKS", "all", 1) != 0) {
         bench_fail("setenv: %s", strerror(errno));
     }
-    many(name, options);
-    bare_stop(&bare, options);
+    run_case(name, options);
+    bare_stop(&bare);
 }
 
-static void batches(const char *name, const struct bench_options *options)
+static void one_bare(const char *name, const struct bench_options *options)
 {
-    const struct load load = {.clients = 1, .records = 100, .window = WINDOW};
-    measure(name, options, load, device_rate(options, load));
+    run_bare(name, options, one_latency, false);
 }
 
-static void many_batches(const char *name, const struct bench_options *options)
+static void many_bare(const char *name, const struct bench_options *options)
 {
-    measure(name, options, (struct load){.clients = 16, .records = 100, .window = WINDOW}, 0);
+    run_bare(name, options, many, false);
 }
 
-/* Send 100,000 records/s: eight connections, each with one batch every 8 ms. */
-static void paced_batches(const char *name, const struct bench_options *options)
+static void batches_bare(const char *name, const struct bench_options *options)
 {
-    const struct load load = {.clients = 8, .records = 100, .window = 1, .pace_ns = 8 * NS_A_MS};
-    measure(name, options, load, 0);
+    run_bare(name, options, batches, true);
 }
 
-static void large_batches(const char *name, const struct bench_options *options)
+static void large_batches_bare(const char *name, const struct bench_options *options)
 {
-    const struct load load = {.clients = 1, .records = 1000, .window = WINDOW};
-    measure(name, options, load, device_rate(options, load));
-}
-
-/* A burst fits in the cache, so only the WAL write counts. */
-static void burst(const char *name, const struct bench_options *options)
-{
-    const struct load load = {.clients = 1, .records = 1000, .window = WINDOW, .is_burst = true};
-    measure(name, options, load, device_rate(options, load));
+    run_bare(name, options, large_batches, true);
 }
 
 /* Append records one by one, and let @load read them. */
@@ -663,11 +695,18 @@ int main(int argument_count, char **arguments)
 {
     static const struct bench_case cases[] = {
         {"1 producer", one},
+        {"1 producer, a bare replicator", one_bare},
+        {"records of 1 producer", one_count},
+        {"records of 1 slow producer", one_slow_count},
         {"64 producers", many},
         {"64 producers, a bare server", many_bare},
         {"batches of 100, 8 in flight", batches},
+        {"batches of 100, 8 in flight, a bare server", batches_bare},
+        {"batches of 100, 8 in flight, a bare replicator", batches_bare},
         {"16 producers, batches of 100", many_batches},
         {"batches of 1000, 8 in flight", large_batches},
+        {"batches of 1000, 8 in flight, a bare server", large_batches_bare},
+        {"batches of 1000, 8 in flight, a bare replicator", large_batches_bare},
         {"100,000 records/s by batches of 100", paced_batches},
         {"a burst of batches of 1000", burst},
         {"single reads", single_reads},

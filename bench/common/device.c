@@ -34,12 +34,15 @@ void device_open_new(struct device *device, const struct bench_options *options)
     }
     *device = (struct device){.fd = fd,
                               .fd_cached = fd_cached,
+                              .end = DEVICE_FILE_BYTES,
+                              .is_growing = true,
                               .buffer = bench_memory(DEVICE_WRITE_BYTES_MAX)};
 }
 
 void device_open(struct device *device, const struct bench_options *options)
 {
     device_open_new(device, options);
+    device->is_growing = false;
     for (uint64_t position = 0; position < DEVICE_FILE_BYTES; position += DEVICE_WRITE_BYTES_MAX) {
         if (pwrite(device->fd, device->buffer, DEVICE_WRITE_BYTES_MAX, (off_t)position) !=
             (ssize_t)DEVICE_WRITE_BYTES_MAX) {
@@ -84,7 +87,13 @@ static uint64_t device_advance(struct device *device, size_t bytes_count)
     ASSERT(bytes_count <= DEVICE_WRITE_BYTES_MAX);
     ASSERT(bytes_count % BLOCK_BYTES == 0);
 
-    if (device->position + bytes_count > DEVICE_FILE_BYTES) {
+    bool is_at_end = device->position + bytes_count > device->end;
+    if (is_at_end && device->is_growing) {
+        if (fallocate(device->fd, 0, (off_t)device->end, (off_t)DEVICE_FILE_BYTES) != 0) {
+            bench_fail("allocate blocks on the device: %s", strerror(errno));
+        }
+        device->end += DEVICE_FILE_BYTES;
+    } else if (is_at_end) {
         device->position = 0;
     }
     uint64_t position = device->position;

@@ -10,6 +10,7 @@
  */
 #pragma once
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -25,6 +26,8 @@ struct device {
     int fd;            /* Opened with O_DIRECT. */
     int fd_cached;     /* Opened without O_DIRECT. */
     uint64_t position; /* Position of the next write. */
+    uint64_t end;      /* End of the allocated blocks. */
+    bool is_growing;   /* At `end`, allocate more blocks instead of starting over. */
     uint8_t *buffer;   /* DEVICE_WRITE_BYTES_MAX random bytes. */
 };
 
@@ -32,7 +35,8 @@ struct device {
  * device_close(). */
 void device_open(struct device *device, const struct bench_options *options);
 
-/** Like device_open(), but only allocate the file's blocks, as a log does for a new segment. */
+/** Like device_open(), but always write to newly allocated blocks, as a log does in its
+ * segments. */
 void device_open_new(struct device *device, const struct bench_options *options);
 
 /** Return how many cache flushes the disk that holds "<dir>" has done, for all processes. */

@@ -11,7 +11,7 @@ import threading
 import time
 from pathlib import Path
 
-from cluster import forward, instructions, links, tail
+from cluster import forward, instructions, links, system_calls, tail
 from tables import sql
 
 ROOT = Path(__file__).resolve().parent.parent.parent
@@ -86,6 +86,8 @@ def run(name, case, options, environment=None, seconds=None, wrapper=()):
         return instructions.run(BUILD / "bench" / name, case)
     if name == TCP:
         return run_tcp(seconds)
+    if case == system_calls.CASE:
+        return list(system_calls.run(execute, [BUILD / "bench" / name, f"--seconds={seconds}"], environment))
     words = [*wrapper, BUILD / "bench" / name, f"--case={case}", f"--dir={options.dir}", f"--seconds={seconds}"]
     if name == LINKS:
         words = ["unshare", "--map-root-user", "--net", sys.executable, links.__file__, options.dir, str(seconds), case]

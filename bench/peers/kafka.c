@@ -2,9 +2,9 @@
 /*
  * What does a librdkafka client get from a cluster, and how much of the servers' CPU does it use?
  *
- * The same program runs against Pyralog and against Apache Kafka. Producers are idempotent and use
- * acks=all, only acknowledged records count, and the first second is not counted. kafka.py creates
- * the topic and sets these variables:
+ * The same program runs against Pyralog and against Apache Kafka. Producers use acks=all, and are
+ * idempotent except in the paced case. Only acknowledged records count, and the first second is not
+ * counted. kafka.py creates the topic and sets these variables:
  *
  *   PYRALOG_BOOTSTRAP=127.0.0.1:9092    the cluster
  *   PYRALOG_TOPIC=bench                 the topic
@@ -121,7 +121,10 @@ static void producer_open(struct producer *producer, struct load load)
                                   .value = bench_memory(load.value_bytes),
                                   .latency = bench_histogram()};
     rd_kafka_conf_t *config = rd_kafka_conf_new();
-    configure(config, "enable.idempotence", "true");
+    /* An idempotent librdkafka spins while five records of a partition are in flight. With a pace,
+     * its latency would mostly be that of the client. */
+    configure(config, "enable.idempotence", load.pace_ns > 0 ? "false" : "true");
+    configure(config, "acks", "all");
     configure(config, "linger.ms", load.linger_ms);
     if (load.batch_records) {
         configure(config, "batch.num.messages", load.batch_records);

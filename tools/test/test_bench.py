@@ -140,6 +140,9 @@ class TestBench(unittest.TestCase):
         if program == bench.programs.instructions.PROGRAM:
             self.assertTrue(case.isdigit())
             return
+        if case == bench.programs.system_calls.CASE:
+            self.assertIn(figure_name.rpartition(", ")[2], bench.programs.system_calls.AGES)
+            return
         name, _, settings = case.partition(":")
         for word in (name, figure_name or name, *re.findall(r"(\w+)=", settings)):
             self.assertIn(f'"{word}"', source_of(program))
