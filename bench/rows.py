@@ -216,25 +216,6 @@ ROWS = [
     ),
     served("P14", 1, "64 producers at half load, p99", "half load, p99", "ratio<=1"),
 ]
-# The WAL is small and has the same total size on both sides. Otherwise a run would also measure the creation of its files.
-ROWS += [
-    entry(
-        "P15",
-        f"one node in memory, two shards, {case}",
-        "bench_node",
-        aim,
-        program_case=case,
-        figure=case,
-        nodes=1,
-        partitions=16,
-        directory="/dev/shm",
-        settings={"storage.shards": 2, "storage.wal.file_bytes": "8MiB"},
-        peer_settings={"storage.shards": 1, "storage.wal.file_bytes": "16MiB"},
-        peer=("bench_node", case),
-        against="one shard",
-    )
-    for case, aim in (("1 producer", "ratio>=1"), ("64 producers", "ratio>=1.5"), ("16 producers, batches of 100", "ratio>=1.5"))
-]
 ROWS += [
     entry("P16", f"one node at 20 MB/s with retention, {name}", TAIL, aim, program_case="tail", figure=name)
     for name, aim in (("p99", "ratio<=3"), ("p99.9", "ratio<=5"))

@@ -23,7 +23,7 @@
 /* Neither is any new space while flushes have this size, on average over about
  * WAL_AVERAGED_FLUSHES. Files then grow when less than WAL_UNZEROED_AHEAD_BYTES are left, and by
  * that much. */
-#define WAL_UNZEROED_FLUSH_BYTES (64 * KIB)
+#define WAL_UNZEROED_FLUSH_BYTES (192 * KIB)
 #define WAL_AVERAGED_FLUSHES     16
 #define WAL_UNZEROED_AHEAD_BYTES (8 * MIB)
 
