@@ -360,3 +360,69 @@ struct node_id *wire_leader_hint(struct wire_message *response)
     struct node_id *leader = wire_field_find(response, "leader", WIRE_TYPE_NODE);
     return leader ? leader : wire_field_find(response, "controller", WIRE_TYPE_NODE);
 }
+
+/* -- Bodies without strings or arrays -- */
+
+size_t wire_scalars_bytes(const struct wire_body *body, uint8_t version)
+{
+    static const struct wire_message blank;
+    ASSERT(body->put);
+
+    if (wire_is_fixed(body, version)) {
+        return body->fixed_bytes;
+    }
+    size_t bytes = 0;
+    struct wire_walk walk;
+    const char *place;
+    const struct wire_field *field;
+    wire_walk_begin(&walk, body, &blank.as, version);
+    while ((field = wire_walk_next(&walk, &place)) != NULL) {
+        bytes += field->bytes;
+    }
+    return bytes;
+}
+
+void wire_scalars_put(const struct wire_body *body,
+                      uint8_t version,
+                      const void *value,
+                      uint8_t *out)
+{
+    ASSERT(body->put);
+
+    if (wire_is_fixed(body, version)) {
+        body->put(value, out);
+        return;
+    }
+    struct wire_walk walk;
+    const char *place;
+    const struct wire_field *field;
+    wire_walk_begin(&walk, body, value, version);
+    while ((field = wire_walk_next(&walk, &place)) != NULL) {
+        wire_value_put(field->bytes, place, out);
+        out += field->bytes;
+    }
+}
+
+bool wire_scalars_get(const struct wire_body *body,
+                      uint8_t version,
+                      const uint8_t *data,
+                      void *value)
+{
+    ASSERT(body->put);
+
+    if (wire_is_fixed(body, version)) {
+        return body->get(data, value);
+    }
+    struct wire_walk walk;
+    const char *place;
+    const struct wire_field *field;
+    memset(value, 0, body->bytes);
+    wire_walk_begin(&walk, body, value, version);
+    while ((field = wire_walk_next(&walk, &place)) != NULL) {
+        if (!wire_value_get(field->type, field->bytes, data, bytes_unconst(place))) {
+            return false;
+        }
+        data += field->bytes;
+    }
+    return true;
+}

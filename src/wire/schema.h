@@ -76,6 +76,24 @@ static inline bool wire_is_fixed(const struct wire_body *body, uint8_t version)
     return body->put && version <= WIRE_VERSION && body->versions >> version <= 1;
 }
 
+/* These three functions take a @body without strings or arrays, in any @version. */
+
+/** Return the encoded size of @body. */
+size_t wire_scalars_bytes(const struct wire_body *body, uint8_t version);
+
+/** Encode the struct @value to @out. */
+void wire_scalars_put(const struct wire_body *body,
+                      uint8_t version,
+                      const void *value,
+                      uint8_t *out);
+
+/** Decode @data to the struct @value, whose other fields become 0. Return false if a field is
+ * invalid. */
+bool wire_scalars_get(const struct wire_body *body,
+                      uint8_t version,
+                      const uint8_t *data,
+                      void *value);
+
 /* A message body or array element type with its help text, for the protocol reference page. */
 struct wire_entry {
     const struct wire_body *body;

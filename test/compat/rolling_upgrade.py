@@ -147,6 +147,8 @@ class Scenario:
             )
         rows = self.cluster.type("kv", "scan", "users", "--json").stdout.splitlines()
         assert [int(json.loads(row)["value"]) for row in rows] == list(range(keys.result()))
+        for node in self.cluster.nodes.values():
+            assert "frame_refused" not in node.log.read_text(), f"node {node.number} did not understand a message"
         assert has_raised_level or not must_raise_level, "the feature level has not risen"
         if has_raised_level:
             self.check_no_rollback()

@@ -20,8 +20,8 @@ enum { BUNDLE_BYTES_MAX = 16 << 10, BUNDLE_BATCH_BYTES_MAX = 4 << 10 };
  * sent on its own. */
 size_t bundle_message_bytes(const struct wire_message *message, uint8_t version);
 
-/** Write @message to @out, which has space for bundle_message_bytes(). */
-void bundle_put(const struct wire_message *message, uint8_t *out);
+/** Write @message in protocol @version to @out, which has space for bundle_message_bytes(). */
+void bundle_put(const struct wire_message *message, uint8_t version, uint8_t *out);
 
 /** Remove the first message from *@rest, the untrusted payload of a bundle (several replication
  * messages in one frame), and store it in @message. The caller must first set the version and

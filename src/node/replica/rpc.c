@@ -101,7 +101,7 @@ static bool gather(struct broker_shard *broker,
     if (bytes == 0 || !bundle->data) {
         return false;
     }
-    bundle_put(message, bundle->data + bundle->bytes);
+    bundle_put(message, peer->version, bundle->data + bundle->bytes);
     bundle->bytes += (uint32_t)bytes;
     return true;
 }

@@ -179,17 +179,17 @@ static struct wire_message wire_form(enum consensus_message_kind kind, const cha
     return message;
 }
 
-TEST(bundle, returns_its_messages_in_order)
+static void check_bundle(uint8_t version)
 {
     static uint8_t data[FRAME_BYTES];
     const struct wire_message sent[] = {wire_form(CONSENSUS_APPEND, "batches"),
                                         wire_form(CONSENSUS_APPEND_RESPONSE, ""),
                                         wire_form(CONSENSUS_APPEND, "")};
-    struct wire_message found = {.version = WIRE_VERSION};
+    struct wire_message found = {.version = version};
     struct bytes rest = {data, 0};
     for (size_t index = 0; index < COUNT_OF(sent); index++) {
-        bundle_put(&sent[index], data + rest.count);
-        rest.count += bundle_message_bytes(&sent[index], WIRE_VERSION);
+        bundle_put(&sent[index], version, data + rest.count);
+        rest.count += bundle_message_bytes(&sent[index], version);
     }
 
     for (size_t index = 0; index < COUNT_OF(sent); index++) {
@@ -202,6 +202,13 @@ TEST(bundle, returns_its_messages_in_order)
               0);
     }
     CHECK(rest.count == 0 && !bundle_take(&rest, &found));
+}
+
+TEST(bundle, returns_its_messages_in_order_in_every_version)
+{
+    for (uint8_t version = WIRE_VERSION_MIN; version <= WIRE_VERSION; version++) {
+        check_bundle(version);
+    }
 }
 
 TEST(bundle, takes_only_small_appends_and_responses)
@@ -220,7 +227,7 @@ TEST(bundle, rejects_truncated_and_forged_messages)
     const struct wire_message append = wire_form(CONSENSUS_APPEND, "batches");
     struct wire_message found = {.version = WIRE_VERSION};
     size_t bytes = bundle_message_bytes(&append, WIRE_VERSION);
-    bundle_put(&append, data);
+    bundle_put(&append, WIRE_VERSION, data);
 
     for (size_t count = 0; count < bytes; count++) {
         CHECK(!bundle_take(&(struct bytes){data, count}, &found));
