@@ -247,8 +247,8 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
         err = identity_start(&node->dir, (struct node_id){node->number + 1}, cluster->seed_count,
                              &node->identity, reterr);
     }
-    /* Half of the disks count as slow, so that their WALs compress. */
-    if ((cluster->options.seed + (uint64_t)node->number) % 2 == 0) {
+    if (cluster->options.has_slow_disks &&
+        (cluster->options.seed + (uint64_t)node->number) % 2 == 0) {
         node->dir.scheduler.bytes_per_s = DISK_BYTES_PER_S_MAX;
         node->dir.wal_scheduler.bytes_per_s = DISK_BYTES_PER_S_MAX;
     }

@@ -64,6 +64,7 @@ struct cluster_sim_options {
      * Otherwise it runs one after each frame. */
     bool reads_bursts;
     bool takes_snapshots;       /* Allow cluster_sim_snapshot(), which makes allocations slower. */
+    bool has_slow_disks;        /* Half of the disks count as slow, so that their WALs compress. */
     bool can_grow;              /* See struct broker_node. */
     struct remote_options tier; /* Likewise; see sim/io/object_store.h. */
     /* If this is set, the nodes take their timeouts, sizes and defaults from it, as real ones do,

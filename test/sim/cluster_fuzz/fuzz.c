@@ -700,6 +700,7 @@ static void fuzz_begin(struct fuzz *fuzz)
                                           .on_log = on_log,
                                           .on_exit = on_node_exit,
                                           .ctx = fuzz};
+    cluster.has_slow_disks = true;
     cluster.takes_snapshots = options->weights[FUZZ_FAULT_revert] > 0;
     /* In half of the runs, every log but a shard's first starts without a directory. */
     cluster.inline_from = cluster.seed % 2 == 0 ? 2 : 0;

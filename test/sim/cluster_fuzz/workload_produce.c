@@ -177,7 +177,7 @@ static bool stream_begin(struct fuzz *fuzz,
 {
     bool is_there = response->error == PYR_OK && response->topic_count == 1 &&
                     response->topics[0].partition_count > 0;
-    if (!is_there) {
+    if (!is_there || fuzz->stream_count == STREAMS_MAX) { /* Others may have taken the last. */
         return false;
     }
     const struct wire_topic *topic = &response->topics[0];

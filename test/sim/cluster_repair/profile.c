@@ -111,6 +111,7 @@ static void run_begin(struct run *run)
     options.wal_file_bytes = run_chance(run, 50) ? 64 * KIB : 256 * KIB;
     options.metadata_segment_bytes = run_chance(run, 50) ? 4 * KIB : 0;
     options.epochs_max = run_chance(run, 30) ? (uint32_t)prng_between(&run->prng, 1, 4) : 0;
+    options.has_slow_disks = true;
     run->cluster = cluster_sim_create(&options);
     run->client = (struct txn_client){.cluster = run->cluster,
                                       .nodes = run->nodes,

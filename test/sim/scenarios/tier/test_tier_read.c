@@ -269,10 +269,10 @@ TEST(tier_read, finds_a_local_record_by_time_during_an_outage)
     struct tiered *fixture = tiered_start((struct cluster_sim_options){0});
     int64_t times[RECORDS / 2];
     CHECK_INT(tiered_create(fixture, 1, "remote.storage.enable=true segment.bytes=4096"), PYR_OK);
+    int64_t start_ms = io_now_wall_ms(cluster_sim_broker(fixture->cluster, 0, 0)->io);
     for (size_t index = 0; index < COUNT_OF(times); index++) {
         tiered_run(fixture, 50);
-        fixture->end = times[index] =
-            io_now_wall_ms(cluster_sim_broker(fixture->cluster, 0, 0)->io);
+        fixture->end = times[index] = start_ms + 50 * (int64_t)index;
         CHECK_INT(tiered_produce(fixture, 1), PYR_OK);
     }
     tiered_run(fixture, 5000);
