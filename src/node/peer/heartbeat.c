@@ -353,12 +353,15 @@ void heartbeat_add_peer(struct broker_shard *broker, struct peer *peer)
                            "out of memory tracking heartbeats of node %d", peer->member.node.value);
         return;
     }
+    /* Number the heartbeats so that the first one is timed. */
+    uint64_t first =
+        align_up(MAX(peer->first_number, node->boot_id / 4) + 2, RTT_SAMPLE_PERIOD) - 1;
     peer->pair_count = pair_count;
     peer->heard_ns = broker->now_ns;
     for (uint32_t index = 0; index < pair_count; index++) {
         struct heartbeat_pair *pair = &peer->pairs[index];
         pair->shard = index * peer->shard_stride + broker->index % peer->shard_stride;
-        heartbeats_out_init(&pair->out, broker->io, MAX(peer->first_number, node->boot_id / 4 + 1));
+        heartbeats_out_init(&pair->out, broker->io, first);
         heartbeats_in_init(&pair->in, broker->io);
         pair_reset_timeout(broker, pair);
     }
