@@ -40,8 +40,9 @@ def run(execute, bench_node, environment):
         if age == "used":
             nodes.append(environment["PYRALOG_NODE"], WARM_UP_RECORDS)
             time.sleep(SETTLE_SECONDS)
-        slow_records, slow_calls = count_per_second(execute, [*bench_node, "--case=records of 1 slow producer"], environment)
+        # In this order, background work that is left from the warm-up can only raise the result.
         records, calls = count_per_second(execute, [*bench_node, "--case=records of 1 producer"], environment)
+        slow_records, slow_calls = count_per_second(execute, [*bench_node, "--case=records of 1 slow producer"], environment)
         if records < RATE_RATIO_MIN * slow_records:
             raise harness.ClusterError(f"cannot tell calls per record from calls per second at only {records:.0f} records/s")
         per_record = (calls - slow_calls) / (records - slow_records)
