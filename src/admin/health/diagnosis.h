@@ -163,6 +163,25 @@ enum { FORECAST_MS_MAX = 7 * 24 * 3600 * 1000 };
     (void)finding_add((diagnosis)->findings, &diagnosis_rules[rule], node, \
                       FINDING_VALUES(__VA_ARGS__))
 
+/* Partitions that have the same problem. */
+struct partition_group {
+    const struct snapshot_partition *first;
+    char names[4 * LOG_NAME_BYTES_MAX]; /* The partitions' names, such as "orders-0, orders-1". */
+    uint32_t count;
+    uint64_t since_ms; /* Longest time that any of these partitions has been leaderless. */
+    uint32_t failed_elections;
+};
+
+/** Add @partition to @group. */
+void partition_group_add(struct partition_group *group, const struct snapshot_partition *partition);
+
+/** Return the partition names of @group: "orders-0, orders-1 and 7 more". */
+struct phrase partition_group_name(const struct partition_group *group);
+
+/** Return the leader of @partition in the earlier snapshot, or NULL. */
+const struct view_replica *partition_leader_before(const struct diagnosis *diagnosis,
+                                                   const struct snapshot_partition *partition);
+
 /** Return @partition as it was in the earlier snapshot, or NULL if it was created since. */
 const struct snapshot_partition *partition_before(const struct diagnosis *diagnosis,
                                                   const struct snapshot_partition *partition);

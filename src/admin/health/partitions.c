@@ -99,10 +99,8 @@ const struct snapshot_partition *partition_before(const struct diagnosis *diagno
     return before && log_id_equal(&before->row->log, &partition->row->log) ? before : NULL;
 }
 
-/* Return the leader of @partition in @diagnosis->before, the earlier of the two cluster snapshots,
- * or NULL. */
-static const struct view_replica *leader_before(const struct diagnosis *diagnosis,
-                                                const struct snapshot_partition *partition)
+const struct view_replica *partition_leader_before(const struct diagnosis *diagnosis,
+                                                   const struct snapshot_partition *partition)
 {
     const struct snapshot_partition *before = partition_before(diagnosis, partition);
     return before ? view_find_leader(before) : NULL;
@@ -116,7 +114,7 @@ bool replica_awaits_repair(const struct view_replica *replica)
 
 bool replica_is_in_sync(const struct diagnosis *diagnosis, const struct view_replica *replica)
 {
-    const struct view_replica *leader = leader_before(diagnosis, replica->partition);
+    const struct view_replica *leader = partition_leader_before(diagnosis, replica->partition);
     /* A replica that has caught up with the current leader also counts as in sync. The leader may
      * have changed since the earlier snapshot, and the new one's log can be shorter. */
     bool has_caught_up = !leader || replica->status.end >= leader->status.end ||
@@ -182,15 +180,6 @@ enum stop_impact stop_impact_of(const struct diagnosis *diagnosis,
 }
 
 /* -- Message formatting -- */
-
-/* Partitions that have the same problem. */
-struct group {
-    const struct snapshot_partition *first;
-    char names[4 * LOG_NAME_BYTES_MAX]; /* The partitions' names, such as "orders-0, orders-1". */
-    uint32_t count;
-    uint64_t since_ms; /* Longest time that any of these partitions has been leaderless. */
-    uint32_t failed_elections;
-};
 
 /* Return whether @replica has lost its data and the partition has no leader to restore it. Such a
  * replica is missing from its node, or is rejoining as a non-voter after a disk replacement. Always
@@ -426,7 +415,7 @@ static bool has_same_problem(const struct view *view,
            copies_needed(one) == copies_needed(other);
 }
 
-static void group_add(struct group *group, const struct snapshot_partition *partition)
+void partition_group_add(struct partition_group *group, const struct snapshot_partition *partition)
 {
     size_t bytes = strlen(group->names);
     if (group->count++ < NAMED_MAX) {
@@ -440,8 +429,7 @@ static void group_add(struct group *group, const struct snapshot_partition *part
     }
 }
 
-/* Return the partition names of @group: "orders-0, orders-1 and 7 more". */
-static struct phrase name_group(const struct group *group)
+struct phrase partition_group_name(const struct partition_group *group)
 {
     struct phrase phrase = {""};
 
@@ -583,11 +571,12 @@ static int32_t find_node_without_files(const struct view *view,
 
 /* -- Findings -- */
 
-static struct phrase describe_leaderless(const struct view *view, const struct group *group)
+static struct phrase describe_leaderless(const struct view *view,
+                                         const struct partition_group *group)
 {
     struct phrase phrase = {""};
 
-    phrase_add(&phrase, "%s %s no leader", name_group(group).text,
+    phrase_add(&phrase, "%s %s no leader", partition_group_name(group).text,
                group->count == 1 ? "has" : "have");
     if (group->since_ms > 0) {
         phrase_add(&phrase, ", for %s", format_span(group->since_ms).text);
@@ -617,7 +606,8 @@ static enum rule_id rule_of_election(const struct view *view,
                                                 : RULE_ELECTION_LACKS_COPY;
 }
 
-static void report_leaderless(const struct diagnosis *diagnosis, const struct group *group)
+static void report_leaderless(const struct diagnosis *diagnosis,
+                              const struct partition_group *group)
 {
     const struct view *view = diagnosis->now;
     const struct snapshot_partition *partition = group->first;
@@ -653,7 +643,8 @@ static void report_leaderless(const struct diagnosis *diagnosis, const struct gr
     }
 }
 
-static void report_under_quorum(const struct diagnosis *diagnosis, const struct group *group)
+static void report_under_quorum(const struct diagnosis *diagnosis,
+                                const struct partition_group *group)
 {
     const struct view *view = diagnosis->now;
     const struct snapshot_partition *partition = group->first;
@@ -663,8 +654,8 @@ static void report_under_quorum(const struct diagnosis *diagnosis, const struct 
                             : "The write quorum is";
 
     REPORT(diagnosis, has_stopped_voter(partition) ? RULE_APPENDS_LACK_REPLICAS : RULE_NO_APPENDS,
-           no_node, name_group(group).text, group->count == 1 ? "rejects" : "reject", limit,
-           plural(needed, "replica").text, name_available(view, partition).text,
+           no_node, partition_group_name(group).text, group->count == 1 ? "rejects" : "reject",
+           limit, plural(needed, "replica").text, name_available(view, partition).text,
            name_needed(view, partition, needed).text);
 }
 
@@ -693,7 +684,7 @@ static void put_obstacle(const struct view_node *node,
 
 /* Report with @rule that too few replicas of the partitions in @group can store records. */
 static void report_lack_of_disks(const struct diagnosis *diagnosis,
-                                 const struct group *group,
+                                 const struct partition_group *group,
                                  enum rule_id rule)
 {
     const struct view *view = diagnosis->now;
@@ -715,7 +706,7 @@ static void report_lack_of_disks(const struct diagnosis *diagnosis,
         }
         put_obstacle(node, replica, &causes, &remedies);
     }
-    REPORT(diagnosis, rule, no_node, name_group(group).text,
+    REPORT(diagnosis, rule, no_node, partition_group_name(group).text,
            group->count == 1 ? "rejects" : "reject", plural(needed, "replica").text, causes.text,
            remedies.text);
 }
@@ -725,7 +716,7 @@ static void report_group(const struct diagnosis *diagnosis, uint32_t index)
 {
     const struct view *view = diagnosis->now;
     const struct snapshot_partition *one = &view->partitions[index];
-    struct group group = {.first = one};
+    struct partition_group group = {.first = one};
     for (uint32_t other = diagnosis->first; other < index; other++) {
         if (has_same_problem(view, one, &view->partitions[other]) &&
             partition_before(diagnosis, &view->partitions[other])) {
@@ -734,14 +725,14 @@ static void report_group(const struct diagnosis *diagnosis, uint32_t index)
     }
     for (; index < diagnosis->first + diagnosis->count; index++) {
         if (has_same_problem(view, one, &view->partitions[index])) {
-            group_add(&group, &view->partitions[index]);
+            partition_group_add(&group, &view->partitions[index]);
         }
     }
     enum trouble trouble = trouble_of(view, one);
     if (trouble == TROUBLE_LEADER) {
         report_leaderless(diagnosis, &group);
     } else if (trouble == TROUBLE_COPYING) {
-        REPORT(diagnosis, RULE_APPENDS_AWAIT_COPIES, no_node, name_group(&group).text,
+        REPORT(diagnosis, RULE_APPENDS_AWAIT_COPIES, no_node, partition_group_name(&group).text,
                group.count == 1 ? "rejects" : "reject");
     } else if (trouble == TROUBLE_READS) {
         report_lack_of_disks(diagnosis, &group, RULE_READS_LACK_DISKS);
@@ -787,7 +778,7 @@ static void report_stalled_appends(const struct diagnosis *diagnosis,
                                    const struct snapshot_partition *partition)
 {
     const struct view_replica *leader = view_find_leader(partition);
-    const struct view_replica *before = leader_before(diagnosis, partition);
+    const struct view_replica *before = partition_leader_before(diagnosis, partition);
     bool is_stuck = leader && before && leader->status.committed == before->status.committed &&
                     before->status.end > before->status.committed;
     /* If the topic's sync policy delays fsync, records stay uncommitted until the next fsync is
@@ -806,102 +797,11 @@ static void report_stalled_appends(const struct diagnosis *diagnosis,
            format_printable(partition->topic->name).text);
 }
 
-/* Return whether the disk of @node is nearly or completely full, and a significant part of it holds
- * data that has yet to be uploaded to the object store. */
-static bool backlog_fills_node(const struct view *view, const struct view_node *node)
-{
-    uint64_t bytes = 0;
-    for (uint32_t index = 0; node->counters.is_disk_low && index < view->partition_count; index++) {
-        const struct view_replica *leader = view_find_leader(&view->partitions[index]);
-        if (leader && leader->status.is_upload_delayed &&
-            view_replica(leader->partition, node->row->node)) {
-            bytes += leader->status.backlog_bytes;
-        }
-    }
-    return bytes > node->counters.disk_free_bytes / 4;
-}
-
-bool backlog_fills_disk(const struct view *view)
-{
-    for (uint32_t index = 0; index < view->response->node_count; index++) {
-        if (backlog_fills_node(view, &view->nodes[index])) {
-            return true;
-        }
-    }
-    return false;
-}
-
-static enum rule_id rule_of_uploads(const struct view_node *node, bool fills_disk)
-{
-    if (node->status.upload_cause == CAUSE_WRONG_STORE) {
-        return RULE_STORE_WRONG;
-    }
-    if (node->status.upload_cause == CAUSE_FOREIGN_STORE) {
-        return RULE_STORE_FOREIGN;
-    }
-    return fills_disk ? RULE_BACKLOG_FILLS_DISKS : RULE_UPLOAD_DELAYED;
-}
-
-/* Report the tiered partitions that @node leads and does not upload in time. */
-static void report_uploads(const struct diagnosis *diagnosis,
-                           const struct view_node *node,
-                           bool fills_disk)
-{
-    struct group group = {.count = 0};
-    uint64_t bytes = 0;
-    uint64_t age_ms = 0;
-    bool is_growing = false;
-    uint64_t left_ms = node->counters.disk_time_left_ns / NS_PER_MS;
-    for (uint32_t index = diagnosis->first; index < diagnosis->first + diagnosis->count; index++) {
-        const struct view_replica *leader = view_find_leader(&diagnosis->now->partitions[index]);
-        bool is_led_here = leader && node_id_equal(leader->node, node->row->node);
-        if (!is_led_here || !leader->status.is_upload_delayed) {
-            continue;
-        }
-        const struct view_replica *before = leader_before(diagnosis, leader->partition);
-        if (before && before->status.end < leader->status.end) {
-            is_growing = true;
-        }
-        group_add(&group, leader->partition);
-        bytes += leader->status.backlog_bytes;
-        age_ms = MAX(age_ms, leader->status.backlog_ms);
-    }
-    if (group.count == 0) {
-        return;
-    }
-    const char *error = node->status.upload_error;
-    struct phrase what = {""};
-    phrase_add(&what, "Node %" PRId32 " %s %s", node->row->node.value,
-               error[0] ? "cannot upload" : "is behind in uploading", name_group(&group).text);
-    if (bytes > 0) {
-        phrase_add(&what, ": %s is waiting, and the oldest record has waited %s",
-                   format_bytes(bytes).text, format_span(age_ms).text);
-    }
-    phrase_add(&what, "%s", fills_disk ? ". The backlog is filling the disks." : ".");
-    struct phrase forecast = {""};
-    if (is_growing && left_ms > 0 && left_ms < FORECAST_MS_MAX) {
-        phrase_add(&forecast, " At the current rate, the node's disk will be full in %s.",
-                   format_span(left_ms).text);
-    }
-    const char *cause = error[0] ? error
-                                 : "The object store is slow, a transaction is still open, or old "
-                                   "records are being uploaded for the first time";
-    REPORT(diagnosis, rule_of_uploads(node, fills_disk), node->row->node, what.text, cause,
-           forecast.text);
-}
-
-void diagnose_uploads(const struct diagnosis *diagnosis, bool fills_disk)
-{
-    for (uint32_t index = 0; index < diagnosis->now->response->node_count; index++) {
-        report_uploads(diagnosis, &diagnosis->now->nodes[index], fills_disk);
-    }
-}
-
 /* Warn of the partitions that have one replica, although other nodes could hold more. */
 static void report_single_replicas(const struct diagnosis *diagnosis)
 {
     const struct view *view = diagnosis->now;
-    struct group group = {.count = 0};
+    struct partition_group group = {.count = 0};
     uint32_t node_count = 0;
 
     for (uint32_t index = 0; index < view->response->node_count; index++) {
@@ -913,11 +813,11 @@ static void report_single_replicas(const struct diagnosis *diagnosis)
         const struct snapshot_partition *partition = &view->partitions[index];
         /* The cluster adds replicas to its internal topics by itself. */
         if (partition->row->replica_count == 1 && !topic_is_own(partition->topic->name)) {
-            group_add(&group, partition);
+            partition_group_add(&group, partition);
         }
     }
     if (node_count > 1 && group.count > 0) {
-        REPORT(diagnosis, RULE_SINGLE_REPLICA, no_node, name_group(&group).text,
+        REPORT(diagnosis, RULE_SINGLE_REPLICA, no_node, partition_group_name(&group).text,
                group.count == 1 ? "has" : "have", format_count(node_count).text,
                format_count(MIN(node_count, 3)).text);
     }
@@ -940,17 +840,17 @@ static bool awaits_new_disk(const struct snapshot_partition *partition, struct n
 /* Report the partitions whose leaders have not counted @node since a forced election. */
 static void report_reduced_quorums(const struct diagnosis *diagnosis, struct node_id node)
 {
-    struct group group = {.count = 0};
+    struct partition_group group = {.count = 0};
 
     for (uint32_t index = diagnosis->first; index < diagnosis->first + diagnosis->count; index++) {
         const struct snapshot_partition *partition = &diagnosis->now->partitions[index];
         const struct snapshot_partition *before = partition_before(diagnosis, partition);
         if (before && awaits_new_disk(before, node) && awaits_new_disk(partition, node)) {
-            group_add(&group, partition);
+            partition_group_add(&group, partition);
         }
     }
     if (group.count > 0) {
-        REPORT(diagnosis, RULE_QUORUM_REDUCED, node, name_group(&group).text);
+        REPORT(diagnosis, RULE_QUORUM_REDUCED, node, partition_group_name(&group).text);
     }
 }
 
