@@ -104,6 +104,11 @@ class Loss(unittest.TestCase):
         )
         self.empty(1, 2)  # The client contacts these empty nodes first.
         self.wait_why("only node 3 is available", "Node 1 is up but has lost its replica", "cluster elect --without=1,2")
+        for scope in [], ["orders"]:
+            said = self.cluster.type("why", "--json", *scope).stdout
+            self.assertIn("__meta-0 has no leader", json.loads(said)["findings"][0]["what"])
+            self.assertEqual(said.count("__meta-0 has no leader"), 1)
+            self.assertNotIn("still being created", said)
         harness.wait_for(
             "why says the same of a topic without records",
             lambda: any(
@@ -128,6 +133,46 @@ class Loss(unittest.TestCase):
         self.succeed("topic", "create", "more")
         self.succeed("produce", "orders", lines="b\n")
         self.assertEqual(self.succeed("consume", "orders"), "a\nb\n")
+
+    def test_only_replica(self):
+        """loss: if the disk of an only replica is rolled back and then replaced, each command names the way on"""
+        node, backup = self.cluster.nodes[1], self.cluster.directory / "backup"
+        snapshot = self.cluster.directory / "snapshot"
+        self.succeed("topic", "create", "--partitions=3", "--replicas=1", "orders")
+        for number in range(3):
+            self.succeed("produce", f"-p{number}", "orders", lines=f"{number}\n")
+        rows = harness.wait_for("node 1's replica", lambda: [row for row in node.status()["partitions"] if row["topic"] == "orders"])
+        lost = rows[0]["partition"]
+        self.succeed("backup", "create", backup)
+        self.cluster.stop(1)
+        shutil.copytree(node.data, snapshot)
+        self.cluster.launch(1)
+        self.succeed("topic", "create", "later")
+        self.succeed("produce", "later", lines="a\n")
+        harness.wait_for("all replicas are in sync", lambda: self.cluster.health.problems() == [], SECONDS_MAX)
+        self.cluster.stop(1)
+        shutil.rmtree(node.data)
+        snapshot.rename(node.data)
+        self.cluster.launch(1)
+        self.wait_why(f"it has the only replica of orders-{lost}.", f"not serving the only replica of orders-{lost}: reads")
+
+        self.cluster.stop(1)
+        shutil.rmtree(node.data)
+        self.cluster.launch(1)
+        self.wait_why("No replica has survived", "pyralog topic delete orders")
+        for words in "elect --without=1", "elect --without=1 --accept-loss --json orders", "remove 1":
+            refused = self.cluster.type("cluster", *words.split())
+            self.assertEqual(refused.returncode, 1)
+            self.assertRegex(refused.stdout + refused.stderr, f"orders-{lost}.*no replica.* has survived")
+        self.succeed("topic", "alter", "--replication-factor=3", "orders")
+        self.wait_why("No replica has survived")
+
+        others = sorted({"0", "1", "2"} - {str(lost)})
+        self.assertEqual(sorted(self.succeed("consume", f"--partition={','.join(others)}", "orders").split()), others)
+        self.cluster.health.follow_advice()
+        self.succeed("backup", "restore", "--topic=orders", "--replicas=3", backup)
+        self.succeed("produce", f"-p{lost}", "orders", lines="3\n")
+        self.assertEqual(sorted(self.succeed("consume", "orders").split()), ["0", "1", "2", "3"])
 
     def test_advice_after_forced_election(self):
         """loss: after a forced election, `why` reports the reduced quorum, and warns against the old disks"""

@@ -80,6 +80,7 @@ static void check_snapshots(const struct diagnosis *diagnosis)
     ASSERT(diagnosis->first + diagnosis->count <= diagnosis->now->partition_count + 1);
 
     *diagnosis->findings = (struct findings){.count = 0};
+    diagnose_lost_metadata(diagnosis);
     /* If data that awaits its upload to the object store is filling a disk, report the delayed
      * uploads first, because they are the cause of the disk problem. */
     if (fills_disk) {

@@ -130,6 +130,10 @@ uint32_t partition_election_quorum(const struct snapshot_partition *partition);
 bool partition_may_lose_records(const struct view *view,
                                 const struct snapshot_partition *partition);
 
+/** Return whether no replica of @partition has survived: each one is empty, and waits for a copy
+ * from a leader. Not even a forced election can give such a partition a leader. */
+bool partition_is_lost(const struct snapshot_partition *partition);
+
 /** Return whether @replica appears able to vote and accept records. */
 bool replica_serves(const struct view *view, const struct view_replica *replica);
 
@@ -193,6 +197,13 @@ void diagnose_uploads(const struct diagnosis *diagnosis, bool fills_disk);
 /** Return whether data that waits for its upload to the object store takes much of the space on a
  * disk that is nearly or completely full. */
 bool backlog_fills_disk(const struct view *view);
+
+/** Report the metadata log, selected or not, if lost disks keep it from electing a leader. No other
+ * partition gets its replicas back until it has one. */
+void diagnose_lost_metadata(const struct diagnosis *diagnosis);
+
+/** Return whether the metadata log has no leader. */
+bool metadata_lacks_leader(const struct view *view);
 
 /** Find the problems of the nodes that host the selected partitions. */
 void diagnose_nodes(const struct diagnosis *diagnosis);

@@ -412,22 +412,62 @@ static void affected_add(struct affected *affected, const struct snapshot_partit
     }
 }
 
+static struct phrase name_affected(struct affected affected)
+{
+    struct phrase names = {""};
+
+    phrase_add(&names, "%s", affected.first->name);
+    if (affected.count > 1) {
+        phrase_add(&names, " and of %s", plural(affected.count - 1, "other partition").text);
+    }
+    return names;
+}
+
 static void report_affected(const struct diagnosis *diagnosis,
                             struct affected affected,
                             enum rule_id rule,
                             const struct view_node *node)
 {
-    struct phrase names = {""};
+    if (affected.count > 0) {
+        REPORT(diagnosis, rule, node->row->node, name_affected(affected).text,
+               view_replica(affected.first, node->row->node)->status.error);
+    }
+}
 
-    if (affected.count == 0) {
-        return;
+/* Return a sentence that names the partitions, selected or not, of which only @node has a
+ * replica. */
+static struct phrase describe_only_replicas(const struct view *view, struct node_id node)
+{
+    struct partition_group group = {.count = 0};
+    struct phrase phrase = {""};
+
+    for (uint32_t index = 0; index < view->partition_count; index++) {
+        const struct snapshot_partition *partition = &view->partitions[index];
+        if (partition->row->replica_count == 1 &&
+            node_id_equal(view_voter(partition, 0)->node, node)) {
+            partition_group_add(&group, partition);
+        }
     }
-    phrase_add(&names, "%s", affected.first->name);
-    if (affected.count > 1) {
-        phrase_add(&names, " and of %s", plural(affected.count - 1, "other partition").text);
+    if (group.count == 0) {
+        phrase_add(&phrase, "The node has no partition with only one replica.");
+    } else {
+        phrase_add(&phrase, "Do not delete that directory: it has the only replica of %s.",
+                   partition_group_name(&group).text);
     }
-    REPORT(diagnosis, rule, node->row->node, names.text,
-           view_replica(affected.first, node->row->node)->status.error);
+    return phrase;
+}
+
+/* Like report_affected, for a @rule that tells the operator to replace the data directory. */
+static void report_unusable_disk(const struct diagnosis *diagnosis,
+                                 struct affected affected,
+                                 enum rule_id rule,
+                                 struct node_id node)
+{
+    if (affected.count > 0) {
+        REPORT(diagnosis, rule, node, name_affected(affected).text,
+               view_replica(affected.first, node)->status.error,
+               describe_only_replicas(diagnosis->now, node).text);
+    }
 }
 
 /* Report the topics of @node that the other nodes have lost together with their metadata. */
@@ -452,6 +492,8 @@ static bool report_lost_writes(const struct diagnosis *diagnosis, const struct v
     const struct view *view = diagnosis->now;
     struct affected rolled_back = {0};
     struct affected ahead = {0};
+    struct affected alone = {0}; /* The partitions without another replica. */
+    bool has_metadata_stopped = false;
 
     for (uint32_t index = 0; index <= view->partition_count; index++) {
         const struct snapshot_partition *partition = &view->partitions[index];
@@ -465,14 +507,25 @@ static bool report_lost_writes(const struct diagnosis *diagnosis, const struct v
             affected_add(&rolled_back, partition);
         } else if (has_lost_records(replica)) {
             affected_add(&ahead, partition);
+        } else if (partition->all_replica_count == 1) {
+            affected_add(&alone, partition);
+        }
+        if (partition == view->meta) {
+            has_metadata_stopped = replica->status.role == REPORTED_STOPPED;
         }
     }
-    report_affected(diagnosis, rolled_back, RULE_DISK_ROLLED_BACK, node);
-    report_affected(diagnosis, ahead, RULE_RECORDS_LOST, node);
+    if (rolled_back.count == 0 && ahead.count == 0) {
+        return false;
+    }
+    report_unusable_disk(diagnosis, rolled_back, RULE_DISK_ROLLED_BACK, node->row->node);
+    report_unusable_disk(diagnosis, ahead, RULE_RECORDS_LOST, node->row->node);
     if (ahead.count > 0) {
         report_lost_topics(diagnosis, node);
     }
-    return rolled_back.count > 0 || ahead.count > 0;
+    if (has_metadata_stopped) { /* NOD-6 */
+        report_affected(diagnosis, alone, RULE_ONLY_REPLICA_UNUSABLE, node);
+    }
+    return true;
 }
 
 static void report_replica_problems(const struct diagnosis *diagnosis, const struct view_node *node)
@@ -492,7 +545,9 @@ static void report_replica_problems(const struct diagnosis *diagnosis, const str
             affected_add(&damaged, partition);
         }
     }
-    report_affected(diagnosis, missing, RULE_REPLICA_MISSING, node);
+    bool awaits_metadata = metadata_lacks_leader(diagnosis->now);
+    report_affected(diagnosis, missing,
+                    awaits_metadata ? RULE_REPLICA_AWAITS_METADATA : RULE_REPLICA_MISSING, node);
     report_affected(diagnosis, unconfirmed, RULE_REPLICA_UNCONFIRMED, node);
     report_affected(diagnosis, damaged, RULE_REPLICA_REPAIRING, node);
 }

@@ -200,6 +200,18 @@ static bool has_lost_replica(const struct view_replica *replica)
            partition->row->leaving_count == 0;
 }
 
+bool partition_is_lost(const struct snapshot_partition *partition)
+{
+    for (uint32_t index = 0; index < partition->all_replica_count; index++) {
+        const struct view_replica *replica = &partition->replicas[index];
+        /* A replica that does not respond may still have the records. */
+        if (!replica->has_response || !replica->status.is_joining || replica->status.is_written) {
+            return false;
+        }
+    }
+    return partition->leader.value == 0;
+}
+
 static bool is_available(const struct view *view, const struct view_replica *replica)
 {
     return replica_serves(view, replica) && !has_lost_replica(replica);
@@ -396,6 +408,29 @@ static bool recovers_by_itself(const struct view *view, const struct snapshot_pa
            !partition_may_lose_records(view, partition);
 }
 
+bool metadata_lacks_leader(const struct view *view)
+{
+    return view->meta && view->meta->leader.value == 0;
+}
+
+/* Return whether the metadata log has lost so many replicas that it cannot elect a leader, even if
+ * all nodes are up. */
+static bool metadata_lacks_disks(const struct view *view)
+{
+    uint32_t intact_count = 0;
+
+    if (!metadata_lacks_leader(view)) {
+        return false;
+    }
+    for (uint32_t index = 0; index < view->meta->row->replica_count; index++) {
+        if (!has_lost_replica(view_voter(view->meta, index))) {
+            intact_count++;
+        }
+    }
+    return intact_count < view->meta->row->replica_count &&
+           intact_count < partition_election_quorum(view->meta);
+}
+
 static bool has_same_problem(const struct view *view,
                              const struct snapshot_partition *one,
                              const struct snapshot_partition *other)
@@ -403,6 +438,10 @@ static bool has_same_problem(const struct view *view,
     enum trouble trouble = trouble_of(view, one);
     bool names_disks = trouble == TROUBLE_DISKS || trouble == TROUBLE_READS;
 
+    /* The advice for lost partitions names their topic. */
+    if (partition_is_lost(one) || partition_is_lost(other)) {
+        return partition_is_lost(one) && partition_is_lost(other) && one->topic == other->topic;
+    }
     return (one == view->meta) == (other == view->meta) && trouble == trouble_of(view, other) &&
            (!names_disks || unwritable_nodes(view, one) == unwritable_nodes(view, other)) &&
            unavailable_nodes(view, one) == unavailable_nodes(view, other) &&
@@ -517,12 +556,14 @@ static struct phrase name_needed(const struct view *view,
 /* Return a sentence for each node that is up but has lost its replica of @partition. */
 static struct phrase name_lost_replicas(const struct snapshot_partition *partition)
 {
+    /* A replica that a reassignment is adding looks like a lost one. */
+    const char *state = partition->row->is_moving ? "has no complete copy" : "has lost its replica";
     struct phrase phrase = {""};
 
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         if (has_lost_replica(&partition->replicas[index])) {
-            phrase_add(&phrase, " Node %" PRId32 " is up but has lost its replica.",
-                       partition->replicas[index].node.value);
+            phrase_add(&phrase, " Node %" PRId32 " is up but %s.",
+                       partition->replicas[index].node.value, state);
         }
     }
     return phrase;
@@ -582,8 +623,9 @@ static struct phrase describe_leaderless(const struct view *view,
         phrase_add(&phrase, ", for %s", format_span(group->since_ms).text);
     }
     phrase_add(&phrase, "%s",
-               group->first == view->meta ? ": topics cannot be created or changed."
-                                          : ": reads and writes fail.");
+               group->first == view->meta
+                   ? ": topics cannot be created or changed, and no replica can be replaced."
+                   : ": reads and writes fail.");
     return phrase;
 }
 
@@ -623,7 +665,11 @@ static void report_leaderless(const struct diagnosis *diagnosis,
     if (group->failed_elections > 0) {
         phrase_add(&failures, ", and %" PRIu32 " elections have failed", group->failed_elections);
     }
-    if ((serving < needed || unopened.value > 0) && limited.value > 0) {
+    if (partition_is_lost(partition)) {
+        bool is_internal = partition == view->meta || topic_is_own(partition->topic->name);
+        REPORT(diagnosis, is_internal ? RULE_INTERNAL_PARTITION_LOST : RULE_PARTITION_LOST, no_node,
+               what.text, format_printable(partition->topic->name).text);
+    } else if ((serving < needed || unopened.value > 0) && limited.value > 0) {
         REPORT(diagnosis, RULE_ELECTION_LACKS_FILES, limited, what.text);
     } else if (unopened.value > 0) {
         REPORT(diagnosis, RULE_ELECTION_AWAITS_REPLICA, unopened, what.text);
@@ -732,8 +778,9 @@ static void report_group(const struct diagnosis *diagnosis, uint32_t index)
     if (trouble == TROUBLE_LEADER) {
         report_leaderless(diagnosis, &group);
     } else if (trouble == TROUBLE_COPYING) {
-        REPORT(diagnosis, RULE_APPENDS_AWAIT_COPIES, no_node, partition_group_name(&group).text,
-               group.count == 1 ? "rejects" : "reject");
+        REPORT(diagnosis,
+               metadata_lacks_leader(view) ? RULE_COPIES_AWAIT_METADATA : RULE_APPENDS_AWAIT_COPIES,
+               no_node, partition_group_name(&group).text, group.count == 1 ? "rejects" : "reject");
     } else if (trouble == TROUBLE_READS) {
         report_lack_of_disks(diagnosis, &group, RULE_READS_LACK_DISKS);
     } else if (trouble == TROUBLE_DISKS) {
@@ -812,7 +859,8 @@ static void report_single_replicas(const struct diagnosis *diagnosis)
     for (uint32_t index = diagnosis->first; index < diagnosis->first + diagnosis->count; index++) {
         const struct snapshot_partition *partition = &view->partitions[index];
         /* The cluster adds replicas to its internal topics by itself. */
-        if (partition->row->replica_count == 1 && !topic_is_own(partition->topic->name)) {
+        bool is_internal = topic_is_own(partition->topic->name);
+        if (partition->row->replica_count == 1 && !is_internal && !partition_is_lost(partition)) {
             partition_group_add(&group, partition);
         }
     }
@@ -854,12 +902,24 @@ static void report_reduced_quorums(const struct diagnosis *diagnosis, struct nod
     }
 }
 
+void diagnose_lost_metadata(const struct diagnosis *diagnosis)
+{
+    const struct view *view = diagnosis->now;
+    struct partition_group group = {.first = view->meta};
+
+    if (metadata_lacks_disks(view)) {
+        partition_group_add(&group, view->meta);
+        report_leaderless(diagnosis, &group);
+    }
+}
+
 void diagnose_partitions(const struct diagnosis *diagnosis)
 {
     const struct view *view = diagnosis->now;
 
     for (uint32_t index = diagnosis->first; index < diagnosis->first + diagnosis->count; index++) {
-        if (trouble_of(view, &view->partitions[index]) != TROUBLE_NONE &&
+        bool is_reported = &view->partitions[index] == view->meta && metadata_lacks_disks(view);
+        if (!is_reported && trouble_of(view, &view->partitions[index]) != TROUBLE_NONE &&
             partition_before(diagnosis, &view->partitions[index])) {
             report_group(diagnosis, index);
         }

@@ -41,6 +41,13 @@ static const char recent_topics_hint[] =
     "Recently created topics become visible only after the metadata log has a leader.\n"
     "Once it has one, run 'pyralog why' and repeat this command if a partition has no leader.\n";
 
+static const char partition_lost_hint[] =
+    "cannot elect a leader, because no replica has survived. Run pyralog why, and see Lost "
+    "partition in docs/guides/recovery.md";
+static const char no_survivor_hint[] =
+    "cannot elect a leader, because each replica is on a node that is down or named by --without. "
+    "Start one of them; if all their disks are lost, see Lost partition in docs/guides/recovery.md";
+
 /* Parse a list of node IDs such as "2,3". */
 static enum pyr_err nodes_parse(struct elect_options *options, struct pyr_error *reterr)
 {
@@ -52,6 +59,29 @@ static enum pyr_err nodes_parse(struct elect_options *options, struct pyr_error 
         options->nodes[options->node_count++].node = (struct node_id){(int32_t)node};
     }
     return PYR_OK;
+}
+
+/* Print the response @text of the replica of @partition on @node. If no replica could be asked,
+ * @node is 0, and @text is the reason. */
+static void print_outcome(const struct cli_session *session,
+                          const struct snapshot_partition *partition,
+                          struct node_id node,
+                          bool is_done,
+                          const char *text)
+{
+    if (session->is_json) {
+        struct json json = json_start(stdout);
+        json_put_text(&json, "log", partition->name);
+        json_put_int(&json, "node", node.value);
+        json_put_bool(&json, "is_done", is_done);
+        json_put_text(&json, is_done ? "message" : "error", text);
+        json_finish(&json);
+    } else if (node.value == 0) {
+        (void)printf("%s: %s\n", partition->name, text);
+    } else {
+        (void)printf("%s: node %" PRId32 "%s%s\n", partition->name, node.value,
+                     is_done ? " continues without them: " : ": ", text);
+    }
 }
 
 /* Send the forced election request to the replica of @partition on @node. Return whether the
@@ -76,17 +106,7 @@ static bool send_force_request(struct cli_session *session,
         is_done ? call.response.as.log_response.message : bytes_of_text(error.message);
     char text[sizeof error.message];
     (void)snprintf(text, sizeof text, "%.*s", (int)reason.count, (const char *)reason.data);
-    if (session->is_json) {
-        struct json json = json_start(stdout);
-        json_put_text(&json, "log", partition->name);
-        json_put_int(&json, "node", node.value);
-        json_put_bool(&json, "is_done", is_done);
-        json_put_text(&json, is_done ? "message" : "error", text);
-        json_finish(&json);
-    } else {
-        (void)printf("%s: node %" PRId32 "%s%s\n", partition->name, node.value,
-                     is_done ? " continues without them: " : ": ", text);
-    }
+    print_outcome(session, partition, node, is_done, text);
     client_call_release(session->client, &call);
     return is_done;
 }
@@ -144,6 +164,31 @@ static enum pyr_err check_nodes_are_lost(const struct elect_options *options,
     return PYR_OK;
 }
 
+static bool is_survivor(const struct elect_options *options,
+                        const struct view *view,
+                        const struct view_replica *replica)
+{
+    const struct view_node *node = view_find_node(view, replica->node);
+
+    return node && node->is_up && !is_named(options, replica->node);
+}
+
+/* Return why no replica of @partition can be asked to force an election, or NULL if one can. */
+static const char *find_obstacle(const struct elect_options *options,
+                                 const struct view *view,
+                                 const struct snapshot_partition *partition)
+{
+    if (partition_is_lost(partition)) {
+        return partition_lost_hint;
+    }
+    for (uint32_t index = 0; index < partition->all_replica_count; index++) {
+        if (is_survivor(options, view, &partition->replicas[index])) {
+            return NULL;
+        }
+    }
+    return no_survivor_hint;
+}
+
 /* Send the forced election request to the surviving replicas of @partition. Return whether any
  * accepted it. */
 static bool partition_elect(struct cli_session *session,
@@ -151,10 +196,14 @@ static bool partition_elect(struct cli_session *session,
                             const struct view *view,
                             const struct snapshot_partition *partition)
 {
+    const char *obstacle = find_obstacle(options, view, partition);
+    if (obstacle) {
+        print_outcome(session, partition, (struct node_id){0}, false, obstacle);
+        return false;
+    }
     bool is_done = false;
     for (uint32_t index = 0; index < partition->all_replica_count; index++) {
-        const struct view_node *node = view_find_node(view, partition->replicas[index].node);
-        if (node && node->is_up && !is_named(options, partition->replicas[index].node)) {
+        if (is_survivor(options, view, &partition->replicas[index])) {
             is_done |=
                 send_force_request(session, options, partition, partition->replicas[index].node);
         }
@@ -177,7 +226,8 @@ static enum pyr_err elect(struct cli_session *session, const char *name, struct 
         const struct snapshot_partition *partition = &view->partitions[index];
         if (partition->leader.value == 0) {
             TRY(check_nodes_are_lost(options, view, partition, reterr));
-            may_lose |= partition_may_lose_records(view, partition);
+            may_lose |= !find_obstacle(options, view, partition) &&
+                        partition_may_lose_records(view, partition);
         }
     }
     if (may_lose && !options->accepts_loss) {
@@ -233,7 +283,9 @@ const struct args_command cluster_elect_command = {
         "Forces leaderless partitions to elect a leader by excluding permanently lost nodes",
         "from the vote. Records stored only on those nodes are lost. Without a topic, applies to",
         "every leaderless partition and the metadata log. A node forgets the exclusion when it",
-        "restarts, so replace the lost replicas right away with pyralog cluster remove."),
+        "restarts, so replace the lost replicas right away with pyralog cluster remove.",
+        "A partition without a surviving replica cannot elect a leader. Delete its topic and",
+        "restore it from a backup, as Lost partition in docs/guides/recovery.md describes."),
     OPTIONS(elect_table, struct elect_options),
     .operand = "TOPIC",
     .is_operand_optional = true,

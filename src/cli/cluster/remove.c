@@ -9,7 +9,7 @@
 #include <unistd.h>
 
 #include "admin/format.h"
-#include "admin/snapshot.h"
+#include "admin/health/diagnosis.h"
 #include "base/assert.h"
 #include "cli/cluster/view.h"
 #include "cli/commands.h"
@@ -110,6 +110,24 @@ static enum pyr_err await_loss_of_vote(struct client *client,
     return PYR_OK;
 }
 
+/* Fail if @node has a partition that can never move, so that its removal would never finish. */
+static enum pyr_err check_replicas_can_move(struct cli_session *session,
+                                            struct node_id node,
+                                            struct pyr_error *reterr)
+{
+    TRY(cli_open_view(session, NULL, reterr));
+    for (uint32_t index = 0; index < session->view->partition_count; index++) {
+        const struct snapshot_partition *partition = &session->view->partitions[index];
+        if (view_replica(partition, node) && partition_is_lost(partition)) {
+            return err_set(reterr, PYR_ERR_CONDITION,
+                           "%s cannot move off node %" PRId32 ", because no replica of it has "
+                           "survived; follow the advice of pyralog why first",
+                           partition->name, node.value);
+        }
+    }
+    return PYR_OK;
+}
+
 static void print_removal_outcome(struct node_id node,
                                   const struct remaining *remaining,
                                   const struct cli_session *session)
@@ -146,6 +164,9 @@ static enum pyr_err remove_run(struct cli_session *session, struct pyr_error *re
     struct node_id node = {0};
     TRY(cli_parse_node(session, &node, reterr));
     TRY(cli_connect(session, reterr));
+    if (!options->is_cancel) {
+        TRY(check_replicas_can_move(session, node, reterr));
+    }
 
     struct remaining remaining = {.held = 0};
     struct wire_message message = {.kind = WIRE_NODE_LEAVE,
@@ -181,7 +202,8 @@ const struct args_command cluster_remove_command = {
         LINES("Decommissions a node: moves its leaderships and replicas to other nodes, after",
               "which it can be stopped. This also works for a dead node. The request is rejected",
               "if fewer nodes would remain than a topic's replication factor. Interrupting the",
-              "command does not cancel the decommission."),
+              "command does not cancel the decommission. It waits until all replicas have moved;",
+              "--timeout limits only each request."),
     OPTIONS(remove_table, struct remove_options),
     .operand = "NODE",
     .examples = LINES("pyralog cluster remove 3", "pyralog cluster remove --cancel 3"),
