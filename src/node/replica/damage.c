@@ -262,10 +262,10 @@ static void report_lost_end(struct hosted_partition *hosted)
 {
     struct broker_shard *broker = hosted->broker;
     const char *cause =
-        "the WALs of too many nodes were damaged, so also check the last changes to "
-        "topics, users, ACLs and schemas";
+        "The WALs of too many nodes were damaged, so also check the last changes to "
+        "topics, users, ACLs and schemas.";
 
-    broker_log_error(broker, "wal_lost", "log '%s' may have lost its last records: %s",
+    broker_log_error(broker, "wal_lost", "log '%s' may have lost its last records. %s",
                      hosted->name, cause);
     health_warn(broker, "wal_lost", cause, broker->now_ns + WAL_LOST_WARNING_NS);
 }

@@ -360,8 +360,9 @@ enum pyr_err dir_open(struct io_loop *loop,
     TRY(marked_dir_read_content(dir.io, dir.path, DIR_MARKER_NAME, &content, reterr));
     if (content == CONTENT_FOREIGN) {
         return err_set(reterr, PYR_ERR_FOREIGN,
-                       "directory '%s' is not empty and is not a Pyralog store; choose another, "
-                       "or if it was one, restore its file pyralog.store",
+                       "directory '%s' is not empty and is not a Pyralog store; choose another. "
+                       "If it was one, restore its file pyralog.store, or if its data was deleted, "
+                       "empty the directory",
                        dir.path); /* FLD-1 */
     }
     if (content == CONTENT_EMPTY && options->must_exist) {

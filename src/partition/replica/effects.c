@@ -144,6 +144,12 @@ static enum pyr_err lost_records_error(const struct replica *replica,
     int64_t first = record_offset_floor(replica, offset).value;
     int64_t count = partition_record_bounds(partition).end.value - first;
 
+    if (count == 0) {
+        return err_set(reterr, PYR_ERR_FAILED,
+                       "log '%s': the other replicas have gone on without this one's last internal "
+                       "entries, at offset %" PRId64 "; they lack none of its records",
+                       partition->name, first);
+    }
     return err_set(reterr, PYR_ERR_FAILED,
                    "log '%s': the other replicas have gone on without this one's %" PRId64
                    " %s from offset %" PRId64 " on",
