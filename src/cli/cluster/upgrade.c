@@ -4,6 +4,7 @@
  */
 #include "cli/cluster/view.h"
 #include "cli/commands.h"
+#include "metadata/records.h"
 
 struct upgrade_options {
     bool is_dry_run;
@@ -34,8 +35,14 @@ static enum pyr_err upgrade_run(struct cli_session *session, struct pyr_error *r
     TRY(cli_connect(session, reterr));
 
     enum pyr_err err = client_run(session->client, NULL, &message, &call, reterr);
-    if (err == PYR_OK) {
-        print_level(&call.response.as.cluster_upgrade_response, session->is_json);
+    const struct wire_cluster_upgrade_response *result = &call.response.as.cluster_upgrade_response;
+    if (err == PYR_OK && result->level_max < FEATURE_LEVEL_MAX) {
+        err = err_set(reterr, PYR_ERR_VERSION,
+                      "cannot raise the feature level from %u to %d: the controller runs an older "
+                      "version; upgrade all nodes first",
+                      result->level, FEATURE_LEVEL_MAX);
+    } else if (err == PYR_OK) {
+        print_level(result, session->is_json);
     }
     client_call_release(session->client, &call);
     return err;
