@@ -125,6 +125,7 @@ void expiry_clock_recall(struct io *io, int64_t time_ms)
 {
     bool has_peers = atomic_load(&io->expiry_clock.lease_end_ms) != 0;
 
+    raise_to(&io->expiry_clock.recorded_ms, time_ms);
     if (has_peers && is_in_range(time_ms)) {
         raise_to(&io->expiry_clock.estimate_offset_ms, time_ms - boot_clock_ms(io));
         time_ms = expiry_clock_cap_at_wall(io, time_ms);
@@ -150,6 +151,19 @@ bool expiry_clock_is_confirmed(struct io *io)
 int64_t expiry_clock_uptime_ms(struct io *io)
 {
     return boot_clock_ms(io) - io->expiry_clock.loaded_ms;
+}
+
+int64_t expiry_clock_recorded_ms(struct io *io)
+{
+    return atomic_load(&io->expiry_clock.recorded_ms);
+}
+
+int64_t expiry_clock_setback_ms(struct io *io)
+{
+    int64_t known_skew_ms = MIN(io->expiry_clock.loaded_skew_ms, 0);
+    int64_t setback_ms = known_skew_ms - expiry_clock_skew_ms(io);
+
+    return is_in_range(io_now_wall_ms(io)) ? MAX(setback_ms, 0) : 0;
 }
 
 void expiry_clock_align(struct io *io)
@@ -281,6 +295,8 @@ enum pyr_err expiry_clock_load(struct io *io,
     } else if (err != PYR_ERR_NOT_FOUND) {
         clock->saved.skew_ms = -EXPIRY_CLOCK_MS_MAX; /* As if the wall clock had not been set. */
     }
+    clock->loaded_skew_ms = clock->saved.skew_ms;
+    clock->recorded_ms = clock->saved.time_ms;
     expiry_clock_advance(io, MAX(clock->saved.time_ms, EXPIRY_CLOCK_MS_MIN));
     if (can_measure_downtime(io)) {
         int64_t estimate_ms = io_now_wall_ms(io) - clock->saved.skew_ms; /* CLK-1 */

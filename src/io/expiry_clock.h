@@ -64,7 +64,9 @@ struct expiry_clock {
     _Atomic int64_t lease_end_ms; /* The time at which the clock stops, or 0 if it has no lease. */
     _Atomic int64_t jumped_ms;    /* The boot clock when its last jump was noticed, or 0. */
     _Atomic bool is_confirmed;
-    int64_t loaded_ms; /* The boot clock when the data directory was opened. */
+    int64_t loaded_ms;           /* The boot clock when the data directory was opened. */
+    int64_t loaded_skew_ms;      /* The skew that the file had at that time. */
+    _Atomic int64_t recorded_ms; /* The latest time that the file or a log had recorded by then. */
     struct expiry_clock_file saved;
 };
 
@@ -123,6 +125,13 @@ bool expiry_clock_delays_appends(struct io *io);
 
 /** Return the time since the data directory was opened. */
 int64_t expiry_clock_uptime_ms(struct io *io);
+
+/** Return the latest time that the data directory had recorded when it was opened, or 0. */
+int64_t expiry_clock_recorded_ms(struct io *io);
+
+/** Return how far the wall clock has fallen behind since the last run, not counting an earlier
+ * skew. If that clock is correct, data has aged too much. Returns 0 if it is not set. */
+int64_t expiry_clock_setback_ms(struct io *io);
 
 /** Catch up with a wall clock that is ahead by at most CLOCK_TOLERANCE_MS, so that small
  * corrections do not add up to a skew. */

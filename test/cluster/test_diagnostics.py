@@ -175,7 +175,9 @@ class Diagnostics(unittest.TestCase):
         preload.give(self.cluster.nodes[3], preload.CLOCK)
         self.cluster.launch(3)
         self.cluster.wait_ready(3)
-        self.assertIn("The clock of node 3 is 365 days ahead of the other nodes.", self.findings()[1])
+        text = self.findings()[1]
+        self.assertIn("The clock of node 3 is 365 days ahead of the other nodes.", text)
+        self.assertIn("it has not made any records expire", text)
         self.run_one("cluster", "transfer", "--to=3", "orders-0")
         subprocess.run(
             [harness.program(), "produce", "-p0", self.server, "orders"],

@@ -8,6 +8,7 @@
 #include "admin/format.h"
 #include "admin/health/diagnosis.h"
 #include "admin/rates.h"
+#include "metadata/records.h"
 
 /* Thresholds for reporting a problem. */
 #define FLUSH_NS       UINT64_C(50000000) /* A median fsync this long is slow. */
@@ -80,6 +81,26 @@ static bool has_wrong_address(const struct view *view, const struct view_node *n
            !node_is_seen_by_peers(view, node->row->node);
 }
 
+/* Return the cluster's feature level, or 0 if no node reports it. */
+static uint32_t cluster_feature_level(const struct view *view)
+{
+    uint32_t level = 0;
+
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
+        level = MAX(level, view->nodes[index].status.feature_level);
+    }
+    return level;
+}
+
+/* Return whether the other nodes refuse @node, which is up, because of its version. */
+static bool is_too_old(const struct view *view, const struct view_node *node)
+{
+    /* Version 0.4.0 does not report which level it supports. */
+    uint32_t supported = MAX(node->status.feature_level_max, (uint32_t)FEATURE_LEVEL_MIN);
+
+    return supported < cluster_feature_level(view);
+}
+
 /* Report running nodes that @node cannot reach, once per pair. Return whether there are any. */
 static bool report_unreachable_peers(const struct diagnosis *diagnosis,
                                      const struct view_node *node)
@@ -100,7 +121,8 @@ static bool report_unreachable_peers(const struct diagnosis *diagnosis,
         }
         has_unreachable_peer = true;
         bool is_mutual = back && !back->is_live;
-        if ((is_mutual && other < node) || has_wrong_address(view, other)) {
+        if ((is_mutual && other < node) || has_wrong_address(view, other) ||
+            is_too_old(view, other)) {
             /* A link that is down in both directions is reported only once, for the first node. */
             continue;
         }
@@ -290,6 +312,26 @@ static uint64_t median_clock_ms(const struct view *view)
     return median_ms;
 }
 
+/* Return whether it is certain that no node's expiry clock is ahead of any node's wall clock. */
+static bool is_expiry_on_time(const struct view *view)
+{
+    uint64_t wall_ms_min = UINT64_MAX;
+    uint64_t expiry_ms_max = 0;
+
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
+        const struct view_node *node = &view->nodes[index];
+        if (!node->is_up) {
+            continue;
+        }
+        if (node->status.expiry_ms == 0) {
+            return false; /* Version 0.4.0 does not report it. */
+        }
+        wall_ms_min = MIN(wall_ms_min, node->status.wall_ms);
+        expiry_ms_max = MAX(expiry_ms_max, node->status.expiry_ms);
+    }
+    return expiry_ms_max < wall_ms_min + CLOCK_MS;
+}
+
 static void report_clock_skew(const struct diagnosis *diagnosis, const struct view_node *node)
 {
     const struct view *view = diagnosis->now;
@@ -298,8 +340,8 @@ static void report_clock_skew(const struct diagnosis *diagnosis, const struct vi
     uint64_t off_ms =
         is_ahead ? node->status.wall_ms - median_ms : median_ms - node->status.wall_ms;
     if (node->status.wall_ms > 0 && off_ms >= CLOCK_MS) {
-        REPORT(diagnosis, RULE_CLOCK_SKEW, node->row->node, format_span(off_ms).text,
-               is_ahead ? "ahead of" : "behind");
+        REPORT(diagnosis, is_expiry_on_time(view) ? RULE_CLOCK_OUTVOTED : RULE_CLOCK_SKEW,
+               node->row->node, format_span(off_ms).text, is_ahead ? "ahead of" : "behind");
     }
 }
 
@@ -764,6 +806,11 @@ void diagnose_nodes(const struct diagnosis *diagnosis)
         report_blocked_removal(diagnosis, node->row);
         if (!node->is_up) {
             report_node_down(diagnosis, node);
+            continue;
+        }
+        if (is_too_old(view, node)) {
+            REPORT(diagnosis, RULE_NODE_TOO_OLD, node->row->node,
+                   format_count(cluster_feature_level(view)).text);
             continue;
         }
         if (node->shards_unresponsive > 0) {

@@ -17,6 +17,7 @@
 #include "base/parse.h"
 #include "base/strbuf.h"
 #include "base/time_units.h"
+#include "io/expiry_clock.h"
 #include "monitor/host/memory_holders.h"
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
@@ -51,6 +52,9 @@ static void put_shard(struct broker_shard *broker, bool may_describe, struct jso
         .shards = broker->node->dir->shards,
         .now_ns = broker->now_ns,
         .wall_ms = (uint64_t)io_now_wall_ms(broker->io),
+        .expiry_ms = (uint64_t)expiry_clock_now_ms(broker->io),
+        .feature_level = broker->node->identity->feature_level,
+        .feature_level_max = FEATURE_LEVEL_MAX,
         .is_formed = broker->node->identity->state == IDENTITY_FORMED,
         .is_stopping = broker->is_stopping,
         .is_filtered = !may_describe,

@@ -21,6 +21,17 @@ enum { CLOCK_LEASE_VERSION = 12 };
  * paused, or an operator has set storage.accept_clock_step. */
 #define DRIFT_MS_MAX INT64_C(60000)
 
+/* A single node logs a warning if a downtime or a suspend ages its data by this much. */
+#define GAP_MS_MIN INT64_C(86400000)
+
+/* A node warns for SETBACK_WARNING_NS after its wall clock has fallen behind by SETBACK_MS_MIN. */
+#define SETBACK_MS_MIN     INT64_C(60000)
+#define SETBACK_WARNING_NS (86400 * NS_PER_S)
+
+#define CLOCK_BEHIND_FORMAT                                                                      \
+    "system clock is %" PRId64 " s behind the clock that retention and TTLs use; if the system " \
+    "clock is correct, data may have expired early by up to that much"
+
 /* The times of this node, which comes first, and of the peers that have reported theirs. */
 struct clock_votes {
     int64_t times_ms[CONFIG_NODES_MAX];
@@ -170,16 +181,51 @@ static void catch_up(struct broker_shard *broker, const struct clock_votes *vote
     }
 }
 
-static void log_clock_step(struct broker_shard *broker)
+/* A single node cannot tell a long downtime or suspend from a clock that is ahead. */
+static void log_clock_gap(struct broker_shard *broker)
+{
+    int64_t last_ms = broker->clock.checked_ms;
+    if (last_ms == 0) {
+        last_ms = expiry_clock_recorded_ms(broker->io);
+    }
+    int64_t gap_ms = expiry_clock_now_ms(broker->io) - last_ms;
+    if (last_ms != 0 && gap_ms >= GAP_MS_MIN) {
+        broker_log_warning(broker, "clock_advanced",
+                           "the clock is %" PRId64 " hours past the last time that this node has "
+                           "recorded, and all data has aged by that much; unless the node was "
+                           "stopped, suspended or idle for so long, the clock is wrong and records "
+                           "expire early",
+                           gap_ms / (3600 * MS_PER_S));
+    }
+}
+
+static void log_clock_step(struct broker_shard *broker, int64_t skew_ms)
+{
+    if (skew_ms < 0) {
+        broker_log_warning(broker, "clock_stepped", "the " CLOCK_BEHIND_FORMAT,
+                           -skew_ms / MS_PER_S);
+    } else {
+        broker_log(broker, "clock_stepped",
+                   "the system clock is %" PRId64 " s ahead of the clock that retention and "
+                   "TTLs use; the difference does not count toward the age of any data",
+                   skew_ms / MS_PER_S);
+    }
+}
+
+static void report_clock_step(struct broker_shard *broker)
 {
     int64_t skew_ms = expiry_clock_skew_ms(broker->io);
 
     if (llabs(skew_ms - broker->clock.logged_skew_ms) > CLOCK_TOLERANCE_MS) {
         broker->clock.logged_skew_ms = skew_ms;
-        broker_log(broker, "clock_stepped",
-                   "the system clock differs by %+" PRId64 " s from the clock that retention and "
-                   "TTLs use; the difference does not count toward the age of any data",
-                   skew_ms / MS_PER_S);
+        broker->clock.stepped_ns = broker->now_ns;
+        log_clock_step(broker, skew_ms);
+    }
+    bool is_recent = broker->now_ns - broker->clock.stepped_ns < SETBACK_WARNING_NS;
+    if (is_recent && expiry_clock_setback_ms(broker->io) >= SETBACK_MS_MIN) {
+        char text[PYR_ERROR_MESSAGE_MAX];
+        (void)snprintf(text, sizeof text, "The " CLOCK_BEHIND_FORMAT ".", -skew_ms / MS_PER_S);
+        health_warn_of_task(broker, "clock_behind", text);
     }
 }
 
@@ -197,14 +243,16 @@ void cluster_clock_step(struct broker_shard *broker, const struct cluster_peer *
     bool is_confirmed = expiry_clock_is_confirmed(io);
     if (votes.node_count == 1) {
         expiry_clock_drop_lease(io);
+        log_clock_gap(broker);
     } else if (!is_confirmed || !runs_fast(&votes, votes.times_ms[0])) {
         expiry_clock_renew_lease(io);
     }
     if (is_confirmed) {
         catch_up(broker, &votes);
-        log_clock_step(broker);
+        report_clock_step(broker);
     } else {
         confirm_by_vote(broker, &votes);
     }
+    broker->clock.checked_ms = expiry_clock_now_ms(io);
     broker->clock.is_confirmed = expiry_clock_is_confirmed(io);
 }

@@ -32,8 +32,10 @@ struct cluster_clock {
     /* The difference between the wall clock and the clock used for retention and TTLs, as last
      * written to the server log. */
     int64_t logged_skew_ms;
-    uint64_t due_ns;   /* When to next renew the clock's lease, and check the wall clock. */
-    bool is_confirmed; /* Whether the expiry clock was confirmed at the end of that step. */
+    uint64_t stepped_ns; /* When that difference was logged. */
+    int64_t checked_ms;  /* The expiry clock at the last step, or 0 before the first. */
+    uint64_t due_ns;     /* When to next renew the clock's lease, and check the wall clock. */
+    bool is_confirmed;   /* Whether the expiry clock was confirmed at the end of that step. */
 };
 
 /** Record the time in the untrusted LEADERS message @report from @peer. */
@@ -42,5 +44,5 @@ void cluster_clock_on_peer(struct broker_shard *broker,
                            const struct wire_leaders *report);
 
 /** Confirm or advance this node's expiry clock as far as the peers' reports allow, renew its lease,
- * and log any step of the wall clock. @nodes lists the cluster's nodes, indexed by id. */
+ * and report any step of the wall clock. @nodes lists the cluster's nodes, indexed by id. */
 void cluster_clock_step(struct broker_shard *broker, const struct cluster_peer *nodes);

@@ -281,6 +281,8 @@ struct host {
     bool is_full;
     bool is_hung;
     bool lacks_replica;
+    bool is_cut_off;        /* The node has no link to any other. */
+    uint32_t feature_level; /* The level that the node uses, and the highest that it supports. */
     struct reported_replica status;
 };
 
@@ -295,13 +297,16 @@ static void fill_node(const struct scene *scene, uint32_t index, struct view_nod
     const struct host *host = &scene->hosts[index];
 
     node->is_up = !host->is_down;
+    node->status.feature_level = host->feature_level;
+    node->status.feature_level_max = host->feature_level;
     node->counters.storage.full_ns = host->is_full ? NS_PER_S : 0;
     node->counters.storage.waiting_ns = host->is_hung ? VIEW_HANG_NS : 0;
     for (uint32_t other = 0; node->is_up && other < scene->node_count; other++) {
+        bool is_cut = host->is_cut_off || scene->hosts[other].is_cut_off;
         if (other != index) {
             node->counters.cluster.links[node->counters.cluster.link_count++] =
                 (struct reported_peer){.node = {(int32_t)other + 1},
-                                       .is_live = !scene->hosts[other].is_down};
+                                       .is_live = !scene->hosts[other].is_down && !is_cut};
         }
     }
 }
@@ -401,6 +406,24 @@ TEST(diagnose, reports_only_the_full_disk_if_that_says_everything)
 
     CHECK_TEXT(last_finding(&has_quorum)->rule->kind, "disk_full");
     CHECK_TEXT(last_finding(&alone)->rule->kind, "disk_full");
+}
+
+TEST(diagnose, does_not_blame_the_network_for_a_node_that_is_too_old)
+{
+    struct scene scene = {NODES,
+                          NODES,
+                          {{.feature_level = 6, .status.role = REPORTED_LEADER},
+                           {.is_cut_off = true},
+                           {.feature_level = 6}}};
+    struct findings *findings = diagnose_scene(&scene);
+
+    CHECK_INT(findings->count, 1);
+    CHECK_TEXT(findings->rows[0].what, "Node 2 is too old for the cluster's feature level 6.");
+    free(findings);
+
+    scene.hosts[0].feature_level = 5;
+    scene.hosts[2].feature_level = 5;
+    CHECK_TEXT(last_finding(&scene)->rule->kind, "peer_unreachable");
 }
 
 TEST(diagnose, blames_a_replica_that_its_node_cannot_create)

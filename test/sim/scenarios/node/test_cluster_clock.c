@@ -32,13 +32,17 @@ static struct {
     uint8_t request;
     char name[16]; /* Of a group and a transactional id that belong to partition 0. */
     int expired_group_count;
+    int gap_count;    /* How often clock_advanced was logged. */
+    int denial_count; /* How often clock_stepped has said that no data has aged. */
 } site;
 
-static void count_expired_group(void *ctx, int32_t number, const char *event, const char *text)
+static void count_events(void *ctx, int32_t number, const char *event, const char *text)
 {
     (void)ctx;
     (void)number;
     site.expired_group_count += strcmp(event, "group_expired") == 0 && strstr(text, site.name);
+    site.gap_count += strcmp(event, "clock_advanced") == 0;
+    site.denial_count += strcmp(event, "clock_stepped") == 0 && strstr(text, "does not count");
 }
 
 static void run_seconds(uint64_t seconds)
@@ -92,13 +96,15 @@ static void site_create(int32_t nodes)
 {
     const struct cluster_sim_options options = {.nodes = nodes,
                                                 .seed = 1,
-                                                .on_log = count_expired_group,
+                                                .on_log = count_events,
                                                 .grace_ns = WEEK_MS * NS_PER_MS};
 
     site.cluster = cluster_sim_create(&options);
     site.nodes = nodes;
     site.request = 0;
     site.expired_group_count = 0;
+    site.gap_count = 0;
+    site.denial_count = 0;
 }
 
 static void site_open(int32_t nodes, int64_t clock_error_ms)
@@ -342,6 +348,39 @@ TEST(expiry_clock, deletes_a_new_key_on_time_after_a_weekend)
     CHECK_INT(table_record_count(), 4);
     CHECK_INT(expiry_clock_skew_ms(io_on(0)), 0);
     cluster_sim_destroy(site.cluster);
+}
+
+static bool warns_of_clock(void)
+{
+    return health_last_error(cluster_sim_broker(site.cluster, 0, 0), "clock_behind") != NULL;
+}
+
+/* Let a single node age its data by a year through @pass, and then correct its clock. */
+static void check_wrong_year(void (*pass)(int64_t ms))
+{
+    site_open(1, 0);
+    create_everything();
+    reboot_after(HOUR_MS);
+    CHECK_INT(site.gap_count, 0);
+    pass(YEAR_MS);
+    run_seconds(12);
+    CHECK_INT(site.gap_count, 1);
+    CHECK(!warns_of_clock());
+
+    reboot_after(-YEAR_MS);
+    run_seconds(12);
+    CHECK_INT(site.denial_count, 0);
+    CHECK(warns_of_clock());
+    reboot_after(0);
+    CHECK(!warns_of_clock());
+    CHECK_INT(site.gap_count, 1);
+    cluster_sim_destroy(site.cluster);
+}
+
+TEST(expiry_clock, admits_that_a_wrong_clock_has_aged_the_data)
+{
+    check_wrong_year(reboot_after);
+    check_wrong_year(suspend_all);
 }
 
 TEST(expiry_clock, ignores_ntp_after_a_boot_in_1970)
