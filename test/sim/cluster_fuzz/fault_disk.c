@@ -92,6 +92,8 @@ bool disks_may_be_lost(struct fuzz *fuzz)
 
 void disks_lose(struct fuzz *fuzz, int32_t number, uint64_t end_ns)
 {
+    /* A node in an earlier snapshot shares no log with the new disk, and would not talk to it. */
+    memset(fuzz->disks.snapshot_ns, 0, sizeof fuzz->disks.snapshot_ns);
     fuzz_crash(fuzz, number, end_ns);
     cluster_sim_disk_replace(fuzz->cluster, number);
     fuzz->disks.has_lost_one = true;

@@ -10,13 +10,10 @@
  */
 #include <string.h>
 
+#include "node/peer/heartbeat.h"
 #include "sim/cluster_fuzz/fuzz_internal.h"
 
-enum {
-    NODES_MIN = 3,
-    /* Heartbeats prove a revert only if some were sent after the snapshot (durability.md). */
-    AGE_TIMEOUTS_MIN = 2,
-};
+enum { NODES_MIN = 3 };
 
 void fuzz_options_add_snapshots(struct fuzz_options *options)
 {
@@ -47,12 +44,29 @@ void snapshots_take(struct fuzz *fuzz, int32_t number)
     }
 }
 
+/* Return whether node @witness has received a heartbeat from node @number after @since_ns. */
+static bool has_heard(const struct fuzz *fuzz, int32_t witness, int32_t number, uint64_t since_ns)
+{
+    if (!cluster_sim_is_up(fuzz->cluster, witness)) {
+        return false;
+    }
+    const struct peer *peer = broker_find_peer(cluster_sim_broker(fuzz->cluster, witness, 0),
+                                               (struct node_id){number + 1});
+    return peer && peer->pairs && heartbeats_in_last_ns(&peer->pairs[0].in) > since_ns;
+}
+
 bool snapshots_may_revert(const struct fuzz *fuzz, int32_t number)
 {
     uint64_t taken_ns = fuzz->disks.snapshot_ns[number];
-    uint64_t age_ns = cluster_sim_now_ns(fuzz->cluster) - taken_ns;
 
-    return taken_ns > 0 && age_ns >= AGE_TIMEOUTS_MIN * fuzz->options->timeout_ns;
+    /* As in durability.md, each other node must know a later state. */
+    for (int32_t other = 0; taken_ns > 0 && other < fuzz->options->nodes; other++) {
+        if (other != number &&
+            !has_heard(fuzz, other, number, taken_ns + 2 * fuzz->options->timeout_ns)) {
+            return false;
+        }
+    }
+    return taken_ns > 0;
 }
 
 void snapshots_revert(struct fuzz *fuzz, int32_t number)
