@@ -69,7 +69,8 @@ static enum tier_result find_reference(struct collection *pass, const struct tie
     while (key->end > 0 && entry.level > TIER_OBJECT) {
         const struct tier_query query = {.from = key->end - 1, .level = entry.level - 1};
         TIER_TRY(tier_find(&pass->reader, pass->manifest, query, &entry));
-        if (tier_stamp_compare(entry.stamp, key->stamp) == 0) {
+        /* A leader that was reverted to a snapshot can use a stamp again, with another end. */
+        if (tier_stamp_compare(entry.stamp, key->stamp) == 0 && entry.key_end == key->end) {
             return TIER_OK;
         }
     }

@@ -70,6 +70,28 @@ TEST(tier_faults, a_reverted_leader_never_replaces_a_key)
     tiered_stop(fixture);
 }
 
+TEST(tier_faults, a_second_object_with_the_stamp_of_a_live_one_is_collected)
+{
+    struct tiered *fixture = start_with_history();
+    char key[OBJECT_KEY_BYTES];
+    tier_key_prefix(key, &fixture->log, 'd');
+    const struct tier_key live = tier_key_parse(sim_store_nth(fixture->store, key, 0)->key);
+    tier_key_data(key, &fixture->log, live.end - 1, live.stamp);
+    sim_store_put(fixture->store, key, (struct bytes){(const uint8_t *)"x", 1});
+
+    /* The next leader starts with a pass over all keys. */
+    int32_t leader = tiered_leader(fixture);
+    cluster_sim_crash(fixture->cluster, leader);
+    cluster_sim_start(fixture->cluster, leader);
+    tiered_run(fixture, 10000);
+    CHECK_INT(tiered_produce(fixture, RECORDS), PYR_OK);
+    tiered_run(fixture, 70000);
+
+    CHECK(!sim_store_find(fixture->store, key));
+    tiered_check_records(fixture, tiered_leader(fixture), 0);
+    tiered_stop(fixture);
+}
+
 TEST(tier_faults, checker_notices_the_loss_of_any_object)
 {
     struct tiered *fixture = start_with_history();
