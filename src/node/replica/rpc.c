@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/replica/rpc.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+
 #include "base/checksum.h"
 #include "node/internal.h"
 #include "node/peer/bundle.h"
@@ -130,6 +133,24 @@ void rpc_send(void *ctx, const struct replica_id *to, const struct peer_msg *msg
 
 /* -- Receiving -- */
 
+/* Report the follower that has sent @msg if its log differs from the leader's. It goes on
+ * responding until a write quorum has settled which side stops (replication/divergence.c). */
+static void report_if_differing(struct hosted_partition *hosted, const struct peer_msg *msg)
+{
+    int64_t offset = replica_peer_differs_at(hosted->replica, &msg->envelope.from);
+    if (offset < 0) {
+        return;
+    }
+
+    char text[PYR_ERROR_MESSAGE_MAX];
+    (void)snprintf(text, sizeof text,
+                   "node %d has other records than the leader from offset %" PRId64
+                   " on; a write quorum decides which log is kept, so start any node that is down",
+                   msg->envelope.from.node.value, offset);
+    health_record_failure(hosted->broker, &hosted->id, "replication", FAILURE_EVENT,
+                          CAUSE_BATCHES_REJECTED, text);
+}
+
 /* Pass @msg to the replica. PYR_ERR_BUSY means that the shard's write cache has no space for the
  * message's batches. */
 static enum pyr_err msg_deliver(struct hosted_partition *hosted, const struct peer_msg *msg)
@@ -142,6 +163,9 @@ static enum pyr_err msg_deliver(struct hosted_partition *hosted, const struct pe
                            msg->envelope.from.node.value, hosted->name, error.message);
         health_record_failure(hosted->broker, &hosted->id, "replication", FAILURE_EVENT,
                               CAUSE_BATCHES_REJECTED, error.message);
+    }
+    if (msg->message.kind == CONSENSUS_APPEND_RESPONSE) {
+        report_if_differing(hosted, msg);
     }
     return err;
 }

@@ -16,6 +16,18 @@ struct replica_peer replica_peer(const struct replica *replica, int32_t index)
                                  .ack_latency_ns = consensus->progress[index].ack_latency_ns};
 }
 
+int64_t replica_peer_differs_at(const struct replica *replica, const struct replica_id *peer)
+{
+    const struct consensus *consensus = &replica->consensus;
+    int32_t index = consensus_find_member(consensus, peer);
+
+    if (consensus->role != CONSENSUS_LEADER || index == QUORUM_NO_MEMBER ||
+        !consensus->progress[index].divergence.is_found) {
+        return -1;
+    }
+    return consensus->progress[index].divergence.offset;
+}
+
 bool replica_peer_is_damaged(const struct replica *replica, int32_t index)
 {
     ASSERT(index >= 0 && index < replica->consensus.peer_count);

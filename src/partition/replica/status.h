@@ -119,6 +119,9 @@ __attribute__((always_inline)) static inline struct replica_status replica_statu
  * replica_status().peer_count. */
 struct replica_peer replica_peer(const struct replica *replica, int32_t index);
 
+/** Return the offset from which @peer has other records than @replica, its leader, or -1. */
+int64_t replica_peer_differs_at(const struct replica *replica, const struct replica_id *peer);
+
 /** Return whether peer @index of @replica has said that it has damaged data to repair. */
 bool replica_peer_is_damaged(const struct replica *replica, int32_t index);
 

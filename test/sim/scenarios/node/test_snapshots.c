@@ -54,6 +54,18 @@ static const char *failure_of(struct scene *scene, int32_t number)
     return replica->failure.code == PYR_OK ? "" : replica->failure.message;
 }
 
+static bool health_mentions(struct scene *scene, int32_t number, const char *text)
+{
+    const struct health *health = &cluster_sim_broker(scene->cluster, number, 0)->health;
+
+    for (uint32_t index = 0; index < health->count; index++) {
+        if (strstr(health->series[index].error, text)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static int32_t await_leader(struct scene *scene)
 {
     for (int turn = 0; turn < 40 * NODES; turn++) {
@@ -317,6 +329,32 @@ TEST(snapshots, a_reverted_leader_does_not_stop_its_intact_followers)
     CHECK_TEXT(failure_of(&scene, (leader + 1) % NODES), "");
     CHECK_TEXT(failure_of(&scene, (leader + 2) % NODES), "");
     expect_records(&scene);
+    scene_end(&scene);
+}
+
+/* The reverted leader continues its epoch with the follower that was away, and then goes down. */
+TEST(snapshots, a_difference_that_no_quorum_can_settle_is_reported)
+{
+    struct scene scene;
+    scene_start(&scene, 11);
+    int32_t leader = await_leader(&scene);
+    int32_t intact = (leader + 1) % NODES;
+    int32_t away = (leader + 2) % NODES;
+    CHECK(cluster_sim_snapshot(scene.cluster, leader));
+    cluster_sim_cut(scene.cluster, leader, away, true);
+    CHECK_INT(ask_produce(scene.cluster, leader, &scene.log, "b").offset, 5);
+    cluster_sim_crash(scene.cluster, intact);
+    revert(&scene, leader);
+    cluster_sim_cut(scene.cluster, leader, away, false);
+    post_batch(&scene, leader, 1);
+    wait_s(&scene, 1);
+
+    cluster_sim_crash(scene.cluster, leader);
+    cluster_sim_start(scene.cluster, intact);
+    wait_s(&scene, 10);
+
+    const char *expected = "has other records than the leader from offset";
+    CHECK(health_mentions(&scene, intact, expected) || health_mentions(&scene, away, expected));
     scene_end(&scene);
 }
 
