@@ -585,7 +585,8 @@ PYR_API void pyr_kv_watch_close(struct pyr_kv_watch *watch);
  *
  * Changes are delivered in order and without gaps, except that compaction may have reduced old
  * changes to the latest one per key. A lookup made after receiving a change sees that change or a
- * later one. An expired key is reported as deleted some time after it expires.
+ * later one. An expired key is reported as deleted within a second, even if the table is idle,
+ * unless more keys expire than can be deleted in that time.
  * Changes to other keys can overtake those to the keys that an open Kafka transaction has written.
  *
  * Errors: those of pyr_reader_next; PYR_ERR_OUT_OF_RANGE if @watch fell so far behind that it

@@ -154,6 +154,10 @@ MUST_CHECK enum pyr_err kv_write_checked(struct pyr_kv *kv,
                                          struct pyr_receipt *ret_receipt,
                                          struct pyr_error *reterr);
 
+/** If it is time, start appending tombstones for some expired keys, without waiting for the commit.
+ * Return when to call this again, as kv_table_sweep_delay_ms does. */
+int64_t kv_delete_expired(struct pyr_kv *kv);
+
 /** Initialize the engine from the table's snapshot, with the indexes that @options lists. Returns
  * false, and leaves the engine zeroed, if there is no usable snapshot. */
 bool kv_load_snapshot(struct pyr_kv *kv,

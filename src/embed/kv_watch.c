@@ -6,6 +6,9 @@
  * In that case the watcher makes all committed records visible itself before it returns the record,
  * so that a subsequent lookup sees that change or a later one.
  *
+ * Expired keys are normally deleted by writes. So that an idle table reports them too, a watcher
+ * deletes them while it waits.
+ *
  * The underlying log reader reports an error if records were removed before the watcher read them.
  */
 #include <inttypes.h>
@@ -208,6 +211,26 @@ static int64_t remaining_ms(struct io *io, uint64_t start_ns, int64_t timeout_ms
     return elapsed_ms < timeout_ms ? timeout_ms - elapsed_ms : 0;
 }
 
+/* Read the next record of an embedded table, and delete the keys that expire meanwhile. */
+static enum pyr_err read_record(struct pyr_kv_watch *watch,
+                                int64_t timeout_ms,
+                                struct pyr_record *ret_record,
+                                struct pyr_error *reterr)
+{
+    struct pyr_kv *kv = watch->kv;
+    uint64_t start_ns = timeout_ms > 0 ? io_now_mono_ns(kv_io(kv)) : 0;
+    TRY(kv_check_fork(kv, reterr));
+    for (int64_t left_ms = timeout_ms;; left_ms = remaining_ms(kv_io(kv), start_ns, timeout_ms)) {
+        int64_t delay_ms = kv_delete_expired(kv->base ? bytes_unconst(kv->base) : kv);
+        bool is_sweep_first = delay_ms >= 0 && (left_ms < 0 || delay_ms <= left_ms);
+        enum pyr_err err =
+            pyr_reader_next(watch->log, is_sweep_first ? delay_ms : left_ms, ret_record, reterr);
+        if (err != PYR_ERR_TIMEOUT || !is_sweep_first) {
+            return err;
+        }
+    }
+}
+
 /* Read the next change to any key. */
 static enum pyr_err read_change(struct pyr_kv_watch *watch,
                                 int64_t timeout_ms,
@@ -217,8 +240,11 @@ static enum pyr_err read_change(struct pyr_kv_watch *watch,
     if (watch->served) {
         return served_watch_next(watch->served, timeout_ms, ret_change, &watch->partition, reterr);
     }
-    TRY(pyr_reader_next(watch->log, timeout_ms, ret_change, reterr));
+    TRY(read_record(watch, timeout_ms, ret_change, reterr));
     watch->positions[0] = ret_change->offset + 1;
+    if (ret_change->offset >= kv_table_visible_end(watch->kv->table)) {
+        publish_committed(watch->kv);
+    }
     return PYR_OK;
 }
 
@@ -233,9 +259,6 @@ enum pyr_err pyr_kv_watch_next(struct pyr_kv_watch *watch,
     TRY(read_change(watch, timeout_ms, &record, reterr));
     while (!is_watched(watch, &record)) {
         TRY(read_change(watch, remaining_ms(io, start_ns, timeout_ms), &record, reterr));
-    }
-    if (watch->log && record.offset >= kv_table_visible_end(watch->kv->table)) {
-        publish_committed(watch->kv);
     }
     *ret_change = record;
     return PYR_OK;

@@ -64,10 +64,11 @@ static void require_clock(struct pyr_kv *kv)
 
 /* Delete a few keys that have expired, or cold keys of a full cache, and return whether there were
  * any. Every write does this, so keys are checked faster than they can be added. */
-static bool sweep(struct pyr_kv *kv)
+static bool sweep(struct pyr_kv *kv, int64_t group_count)
 {
     struct pyr_receipt receipt;
-    return kv_engine_begin_sweep(&kv->engine) && append_staged(kv, &receipt, NULL) == PYR_OK;
+    return kv_engine_begin_sweep(&kv->engine, group_count) &&
+           append_staged(kv, &receipt, NULL) == PYR_OK;
 }
 
 /* Prefetch the hash bucket of change number @index, if there is one. Without this, the cache miss
@@ -119,7 +120,7 @@ static enum pyr_err stage_and_append(struct pyr_kv *kv,
         atomic_store_explicit(&kv->log->partition->compaction_end, horizon > 0 ? horizon : 1,
                               memory_order_relaxed);
     }
-    (void)sweep(kv);
+    (void)sweep(kv, KV_SWEEP_GROUPS_WRITE);
     enum pyr_err err = stage_writes(kv, call, reterr);
     if (err != PYR_OK || engine->write.record_count == 0) {
         kv_engine_rollback(engine);
@@ -152,11 +153,22 @@ static bool reclaim_memory(struct pyr_kv *kv)
     bool has_deleted = false;
     kv_lock(kv);
     for (int round = 0; round < KV_SWEEP_FULL; round++) {
-        has_deleted = sweep(kv) || has_deleted;
+        has_deleted = sweep(kv, KV_SWEEP_GROUPS_IDLE) || has_deleted;
     }
     int64_t offset_end = kv->offset_end;
     kv_unlock(kv);
     return has_deleted && wait_and_publish(kv, offset_end, NULL) == PYR_OK;
+}
+
+int64_t kv_delete_expired(struct pyr_kv *kv)
+{
+    if (kv_table_sweep_delay_ms(kv->table) == 0) {
+        kv_lock(kv);
+        kv_engine_prune(&kv->engine);
+        (void)sweep(kv, KV_SWEEP_GROUPS_IDLE);
+        kv_unlock(kv);
+    }
+    return kv_table_sweep_delay_ms(kv->table);
 }
 
 static enum pyr_err write_once(struct pyr_kv *kv,

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Key expiry, cache eviction and memory prefaulting.
+ * Cache eviction and memory prefaulting.
  *
  * A cache stores its entries in pages, in insertion order (kv/cache_pages.h), and evicts by FIFO
  * with reinsertion. Each entry counts its reads, up to KV_USES_MAX. Eviction scans the oldest page.
@@ -145,9 +145,6 @@ static bool move_to_newest_page(struct kv_table *table,
     memcpy(copy, entry, at);
     atomic_init(kv_entry_uses(copy), uses);
     memcpy((uint8_t *)copy + at + 1, (const uint8_t *)entry + at + 1, bytes - at - 1);
-    /* expiring_count counts the entries that have a TTL. Add the copy to it, because
-     * kv_table_retire() below subtracts the original entry. */
-    table->expiring_count += copy->has_expiry;
     kv_table_replace(table, hash, entry, copy);
     kv_table_retire(table, entry);
     return true;
@@ -248,27 +245,14 @@ size_t kv_table_find_cold(struct kv_table *table, const struct kv_entry **ret_en
     return found;
 }
 
-size_t kv_table_find_expired(struct kv_table *table, const struct kv_entry **ret_entries)
+size_t kv_table_find_expired(struct kv_table *table,
+                             int64_t group_count,
+                             const struct kv_entry **ret_entries)
 {
     ASSERT(table->staged == 0);
-    struct kv_entry *entries[KV_ITER_STEP_MAX];
-    size_t found = 0;
-    if (table->expiring_count == 0) {
-        return 0;
-    }
-    if (table->expiry_iter.is_done) {
-        table->expiry_iter = (struct kv_index_iter){0};
-    }
-    size_t count = kv_index_iter_next(&table->index, &table->expiry_iter, entries);
-    for (size_t index = 0; index < count; index++) {
-        __builtin_prefetch(entries[index]);
-    }
-    for (size_t index = 0; index < count && found < KV_SWEEP_MAX; index++) {
-        const struct kv_entry *entry = entries[index];
-        if (entry->has_expiry && !kv_table_is_live(table, entry)) {
-            remember_removal(table, entry, true);
-            ret_entries[found++] = entry;
-        }
+    size_t found = kv_expiry_find(&table->expiry, &table->index, group_count, ret_entries);
+    for (size_t index = 0; index < found; index++) {
+        remember_removal(table, ret_entries[index], true);
     }
     return found;
 }

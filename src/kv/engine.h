@@ -167,11 +167,11 @@ void kv_engine_confirm(struct kv_engine *engine, int64_t version);
 void kv_engine_rollback(struct kv_engine *engine);
 
 /**
- * Check the next few keys for expiry, or choose keys to evict from a full cache. If any must be
- * deleted, begin a write that stages their tombstones, and return true. Repeated calls cycle
- * through all keys. No write may be in progress.
+ * Check the next @group_count groups of keys for expiry, or choose keys to evict from a full cache.
+ * If any must be deleted, begin a write that stages their tombstones, and return true. Repeated
+ * calls cycle through all keys. No write may be in progress.
  */
-bool kv_engine_begin_sweep(struct kv_engine *engine);
+bool kv_engine_begin_sweep(struct kv_engine *engine, int64_t group_count);
 
 /** Make all versions below @version_end visible to readers. Thread-safe. */
 void kv_engine_publish(struct kv_engine *engine, int64_t version_end);

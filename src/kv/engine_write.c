@@ -466,10 +466,10 @@ enum pyr_err kv_engine_stage_add(struct kv_engine *engine,
     return PYR_OK;
 }
 
-bool kv_engine_begin_sweep(struct kv_engine *engine)
+bool kv_engine_begin_sweep(struct kv_engine *engine, int64_t group_count)
 {
     const struct kv_entry *entries[KV_SWEEP_MAX];
-    size_t expired = kv_table_find_expired(engine->table, entries);
+    size_t expired = kv_table_find_expired(engine->table, group_count, entries);
     size_t count = expired > 0 ? expired : kv_table_find_cold(engine->table, entries);
     if (count == 0 || kv_engine_begin(engine, count, io_now_wall_ms(engine->io), NULL) != PYR_OK) {
         return false;

@@ -42,7 +42,8 @@
 /* Exclusive upper bound of the hash prefixes that select a subtable. */
 #define KV_HASH_PREFIX_END (UINT32_C(1) << KV_INDEX_DEPTH_MAX)
 
-/* An iterator over all keys. Zero it to start. All fields except `is_done` are private. */
+/* An iterator over all keys. Zero it to start. To visit only one bucket's keys in a range of hash
+ * prefixes, set the four numbers instead, and stop when `home` changes. */
 struct kv_index_iter {
     /* The iterator visits keys in ranges of hash prefixes. This is the start of the current
      * range. */

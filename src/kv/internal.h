@@ -5,6 +5,7 @@
  */
 #pragma once
 
+#include "kv/expiry.h"
 #include "kv/hash.h"
 #include "kv/hash_index.h"
 #include "kv/table.h"
@@ -66,9 +67,8 @@ struct kv_table {
     bool can_discard; /* `prune_queue` also holds all other entries that are not visible yet. */
     uint32_t staged;  /* Number of writes that are in the table but not yet accepted by the log. */
     uint32_t pinned;  /* Number of pinned readers. */
-    uint64_t expiring_count;          /* Number of entries with an expiry time. */
-    struct kv_index_iter expiry_iter; /* Position of the scan for expired entries. */
-    uint64_t evicted;                 /* Keys chosen for eviction. */
+    struct kv_expiry expiry;
+    uint64_t evicted;    /* Keys chosen for eviction. */
     uint64_t reinserted; /* Times that a key escaped eviction because it had been read. */
     struct kv_cache_tuner tuner;
     struct usage_source source;

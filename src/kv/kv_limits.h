@@ -45,6 +45,13 @@
 #define KV_SWEEP_MAX  16
 #define KV_SWEEP_FULL 1024
 
+/* The groups of keys (kv/expiry.h) that a sweep checks if it is part of a write, and otherwise. */
+#define KV_SWEEP_GROUPS_WRITE 32
+#define KV_SWEEP_GROUPS_IDLE  1024
+
+/* A host that waits for a key to expire reads the expiry clock this often, because it can jump. */
+#define KV_SWEEP_DELAY_MS_MAX 500
+
 /* Key-value tables in cache mode aim to divide their memory into KV_PAGES_SHARE pages. One write
  * examines at most KV_CACHE_SCAN_MAX entries for eviction, and waits at most KV_CACHE_WAITS_MAX
  * milliseconds for readers to release evicted memory. An entry's use count stops at KV_USES_MAX;

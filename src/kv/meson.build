@@ -2,6 +2,7 @@
 kv_lib = static_library('kv',
   'cache.c',
   'reclaim.c',
+  'expiry.c',
   'field.c',
   'engine.c',
   'engine_scan.c',

@@ -28,6 +28,7 @@ enum pyr_err kv_table_create(const struct kv_table_options *options,
     table->is_ordered = options->is_ordered;
     table->can_discard = options->can_discard;
     table->primary = options->primary;
+    kv_expiry_init(&table->expiry, options->io);
     kv_pool_init(&table->pool, options->io, options->bytes_max);
     if (options->primary) {
         kv_pool_set_parent(&table->pool, &options->primary->pool);
@@ -59,6 +60,7 @@ void kv_table_destroy(struct kv_table *table)
 {
     if (table) {
         usage_unregister(table->io, &table->source);
+        kv_expiry_deinit(&table->expiry);
         io_free(table->io, table->removed);
         io_free(table->io, table->values);
         kv_pages_deinit(&table->pages);
@@ -87,7 +89,6 @@ static bool is_paged(const struct kv_entry *entry)
 /* Count @entry as added to the table (@sign is 1) or as removed from it (@sign is -1). */
 static void count_entry(struct kv_table *table, const struct kv_entry *entry, int sign)
 {
-    table->expiring_count += (uint64_t)(entry->has_expiry ? sign : 0);
     if (table->values && entry->is_on_disk) {
         table->values->on_disk += (uint64_t)sign;
     } else if (table->values && entry->has_uses) {
@@ -203,12 +204,21 @@ static bool reserve(struct kv_table *table)
            kv_epochs_reserve(&table->epochs, staged * KV_RETIRED_PER_CHANGE + RETIRED_PER_STAGE);
 }
 
+/* Call this whenever @entry becomes the newest version of its key (KV-32). */
+static void track_expiry(struct kv_table *table, uint64_t hash, const struct kv_entry *entry)
+{
+    if (entry->has_expiry) {
+        kv_expiry_add(&table->expiry, hash, kv_entry_expiry_ms(entry));
+    }
+}
+
 void kv_table_replace(struct kv_table *table,
                       uint64_t hash,
                       struct kv_entry *from,
                       struct kv_entry *to)
 {
     ASSERT(from != to);
+    track_expiry(table, hash, to);
     kv_index_replace(&table->index, hash, from, to);
     if (table->is_ordered) {
         kv_order_replace(&table->order, from, to);
@@ -217,7 +227,6 @@ void kv_table_replace(struct kv_table *table,
 
 void kv_table_retire(struct kv_table *table, struct kv_entry *entry)
 {
-    ASSERT(table->expiring_count >= entry->has_expiry);
     count_entry(table, entry, -1);
     size_t bytes = (size_t)entry->key_bytes + entry->value_bytes;
     if (is_paged(entry)) {
@@ -231,6 +240,7 @@ void kv_table_retire(struct kv_table *table, struct kv_entry *entry)
 static bool add_to_indexes(struct kv_table *table, uint64_t hash, struct kv_entry *entry)
 {
     ASSERT(!entry->has_older);
+    track_expiry(table, hash, entry);
     if (!kv_index_add(&table->index, hash, entry)) {
         count_entry(table, entry, -1);
         if (is_paged(entry)) {
@@ -484,9 +494,14 @@ uint64_t kv_table_key_bytes(const struct kv_table *table)
     return table->pool.bytes_used;
 }
 
-bool kv_table_has_expiring(const struct kv_table *table)
+int64_t kv_table_sweep_delay_ms(const struct kv_table *table)
 {
-    return table->expiring_count > 0;
+    int64_t sweep_ms = atomic_load_explicit(&table->expiry.sweep_ms, memory_order_relaxed);
+    if (sweep_ms == KV_EXPIRY_NEVER) {
+        return -1;
+    }
+    int64_t delay_ms = sweep_ms - expiry_clock_now_ms(table->io);
+    return delay_ms <= 0 ? 0 : MIN(delay_ms, KV_SWEEP_DELAY_MS_MAX);
 }
 
 void kv_table_stat(const struct kv_table *table, struct kv_table_stat *ret_stat)

@@ -114,8 +114,9 @@ void kv_table_set_limit(struct kv_table *table, uint64_t bytes_max, uint64_t byt
 /** Return the memory in use by the keys and indexes of @table, which eviction cannot free. */
 uint64_t kv_table_key_bytes(const struct kv_table *table);
 
-/** Return whether any entry of @table has an expiry time. */
-bool kv_table_has_expiring(const struct kv_table *table);
+/** Return 0 if it is time to call kv_table_find_expired, and otherwise how long to wait before
+ * asking again. Returns -1 if no key can expire before the next write. Thread-safe. */
+int64_t kv_table_sweep_delay_ms(const struct kv_table *table);
 
 /** Make the cache @table use only as much memory as it needs for a hit rate of @percent, but at
  * least a quarter of its limit. */
@@ -161,10 +162,12 @@ void kv_table_publish(struct kv_table *table, int64_t offset_end);
  * table, or its primary, must have the option can_discard. */
 MUST_CHECK bool kv_table_discard(struct kv_table *table, int64_t version, int64_t *work_left);
 
-/** Check the next few keys for expiry. Stores up to KV_SWEEP_MAX expired entries in @ret_entries
- * and returns their number. Repeated calls cycle through all keys. The entries are valid until the
- * next write. */
-size_t kv_table_find_expired(struct kv_table *table, const struct kv_entry **ret_entries);
+/** Check the next @group_count groups of keys for expiry (kv/expiry.h). Stores up to KV_SWEEP_MAX
+ * expired entries in @ret_entries and returns their number. Repeated calls cycle through all keys.
+ * The entries are valid until the next write. */
+size_t kv_table_find_expired(struct kv_table *table,
+                             int64_t group_count,
+                             const struct kv_entry **ret_entries);
 
 /**
  * Choose keys to evict if the cache @table is low on memory. Stores up to KV_SWEEP_MAX entries in

@@ -289,9 +289,7 @@ static void check_watches(struct fixture *fixture)
     brief.ttl_ms = 1;
     OK(pyr_kv_write(fixture->kv, &brief, 1, NULL, &fixture->error));
     CHECK(expect_change(fixture, watch, "w/brief"));
-    if (info.is_served) { /* An embedded table deletes expired keys only during later writes. */
-        CHECK(!expect_change(fixture, watch, "w/brief"));
-    }
+    CHECK(!expect_change(fixture, watch, "w/brief"));
     pyr_kv_watch_close(watch);
 }
 

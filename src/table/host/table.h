@@ -129,7 +129,7 @@ struct table_host {
     struct op_queue blocked; /* Writes to keys that an open Kafka transaction has written. */
     bool has_new_marker;     /* A marker was applied since those writes were last retried. */
     struct op_queue reading; /* Reads that wait for their consistency level or version. */
-    uint64_t sweep_ns;       /* When the leader next looks for expired keys. */
+    uint64_t sweep_ns;       /* The leader deletes no expired keys before this time. */
     int64_t retry_raw;       /* A batch that did not fit waits until this offset is published. */
     uint64_t changes_accepted;
     uint64_t changes_rejected;

@@ -23,9 +23,8 @@
 enum {
     /* Validating a range visits each of its keys, which must not stall the shard. */
     SEEN_KEYS_MAX = 100000,
-    /* While any key has a TTL, the leader runs SWEEP_STEPS sweeps every SWEEP_INTERVAL_MS. */
-    SWEEP_STEPS = 64,
-    SWEEP_INTERVAL_MS = 100,
+    SWEEP_STEPS = 64,     /* Maximum number of sweeps before the shard does other work. */
+    SWEEP_RETRY_MS = 100, /* Delay of the next sweep if the log takes no tombstones. */
     KEY_PRINT_BYTES_MAX = 40,
 };
 
@@ -541,19 +540,17 @@ static bool sweep_append(struct table_host *table)
     return is_appended;
 }
 
-/* Run up to SWEEP_STEPS sweeps, and return how many of them deleted keys. */
-static int sweep_steps(struct table_host *table)
+/* Run up to SWEEP_STEPS sweeps. Return false if the log does not take their tombstones. */
+static bool sweep_steps(struct table_host *table)
 {
-    bool may_append = true;
-    int found_count = 0;
+    struct kv_engine *engine = &table->engine;
 
-    for (int step = 0; may_append && step < SWEEP_STEPS; step++) {
-        if (kv_engine_begin_sweep(&table->engine)) {
-            may_append = sweep_append(table);
-            found_count += may_append;
+    for (int step = 0; step < SWEEP_STEPS && kv_table_sweep_delay_ms(engine->table) == 0; step++) {
+        if (kv_engine_begin_sweep(engine, KV_SWEEP_GROUPS_IDLE) && !sweep_append(table)) {
+            return false;
         }
     }
-    return found_count;
+    return true;
 }
 
 void table_sweep(struct table_host *table)
@@ -564,15 +561,13 @@ void table_sweep(struct table_host *table)
     if (table->run) {
         return; /* The table is polled again when it can continue. */
     }
-    if (!table->engine.table || !kv_table_has_expiring(table->engine.table) ||
-        !replica_leads(hosted->replica, NULL) || hosted_is_unconfirmed(hosted)) {
+    int64_t delay_ms = table->engine.table ? kv_table_sweep_delay_ms(table->engine.table) : -1;
+    if (delay_ms < 0 || !replica_leads(hosted->replica, NULL) || hosted_is_unconfirmed(hosted)) {
         return;
     }
-    if (table->sweep_ns <= now_ns) {
-        int found_count = table_prepare_write(hosted, NULL) == PYR_OK ? sweep_steps(table) : 0;
-        /* Keep going while expired keys are common. */
-        table->sweep_ns =
-            now_ns + (found_count > SWEEP_STEPS / 4 ? 0 : SWEEP_INTERVAL_MS * NS_PER_MS);
+    if (delay_ms == 0 && table->sweep_ns <= now_ns) {
+        bool is_appended = table_prepare_write(hosted, NULL) == PYR_OK && sweep_steps(table);
+        table->sweep_ns = now_ns + (is_appended ? 0 : SWEEP_RETRY_MS * NS_PER_MS);
     }
-    hosted_wake_at(hosted, table->sweep_ns);
+    hosted_wake_at(hosted, MAX(table->sweep_ns, now_ns + ((uint64_t)delay_ms * NS_PER_MS)));
 }

@@ -272,6 +272,13 @@ TEST(table_host, leader_deletes_expired_keys)
     run_ms(&world, 30000);
     CHECK_INT(partition_record_bounds(hosted_on(&world, 0)->partition).committed.value, 3);
     CHECK_TEXT(contents(&world, 0), "b=2@1");
+    change.ttl_ms = 5000;
+    for (int64_t end = 5; end < 20; end += 2) { /* Each key is in another bucket. */
+        change.key = (struct bytes){(const uint8_t *)&end, sizeof end};
+        CHECK_INT(apply(&world, change).error, PYR_OK);
+        run_ms(&world, 5500);
+        CHECK_INT(partition_record_bounds(hosted_on(&world, 0)->partition).committed.value, end);
+    }
     cluster_sim_destroy(world.cluster);
 }
 
