@@ -2,7 +2,7 @@
 /*
  * End-to-end tests of command lookup, help, completion and the `pyralog log` commands.
  *
- * Covers cli/pyralog.c, cli/commands.c, cli/complete.c, admin/inspect/datadir.c,
+ * Covers cli/pyralog.c, cli/commands.c, cli/complete.c, partition/offline/offline.c,
  * cli/log/stat.c, cli/log/dump.c, cli/log/dump_batch.c, cli/log/verify.c, cli/log/repair.c,
  * admin/inspect/verify.c, admin/inspect/repair.c and cli/common/completion.c.
  */

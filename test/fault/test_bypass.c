@@ -7,13 +7,13 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "admin/inspect/datadir.h"
 #include "base/prng.h"
 #include "fault/shard_case.h"
 #include "io/full_io.h"
 #include "lib/case.h"
 #include "partition/log/bypass.h"
 #include "partition/log/internal.h"
+#include "partition/offline/offline.h"
 #include "partition/shard/internal.h"
 #include "segment/bypass.h"
 

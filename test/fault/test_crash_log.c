@@ -5,7 +5,7 @@
  *
  * Covers partition/log/epoch.c, partition/log/append_follower.c and partition/log/truncate.c. Also
  * covers partition/delete.c (a restored replica keeps its uncommitted batches) and
- * admin/inspect/replay.c (the offline tools must see the same state as recovery).
+ * partition/offline/offline_replay.c (the offline tools must see the same state as recovery).
  *
  * Each operation produces a state: the epoch of every offset, and the promised epoch. The WAL
  * preserves their order, so recovery must find exactly one of these states, no older than the last
@@ -17,12 +17,12 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "admin/inspect/datadir.h"
 #include "base/limits.h"
 #include "base/prng.h"
 #include "fault/shard_case.h"
 #include "lib/case.h"
 #include "partition/log/internal.h"
+#include "partition/offline/offline.h"
 #include "record/builder.h"
 #include "segment/read.h"
 #include "segment/repair/verify.h"

@@ -77,7 +77,7 @@ MAY_INCLUDE = {
 # R1. The subdirectories of a module, lowest first (see its README.md). Each may use only those before
 # it. The last entry stands for the files in the module's own directory.
 LAYERS = {
-    "partition": ["cache", "datadir", "state", "shard", "log", "replica", "cleanup", "recovery", ""],
+    "partition": ["cache", "datadir", "state", "shard", "log", "replica", "cleanup", "recovery", "offline", ""],
     "node": ["shard", "peer", "service", "feature", "data", "replica", "controller", ""],
 }
 # The headers that every layer may include. node/internal.h joins the state that all layers declare.

@@ -13,7 +13,7 @@
  */
 #pragma once
 
-#include "admin/inspect/datadir.h"
+#include "partition/offline/offline.h"
 
 struct cursor_batch {
     int64_t offset;

@@ -4,7 +4,5 @@ inspect_dep = declare_dependency(dependencies: inspect_deps, link_with: static_l
   'compare.c',
   'compare_keys.c',
   'cursor.c',
-  'datadir.c',
-  'replay.c',
   'verify.c',
   implicit_include_directories: false, dependencies: inspect_deps, kwargs: cold_module))

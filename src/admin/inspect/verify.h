@@ -11,7 +11,7 @@
 #pragma once
 
 #include "admin/engine.h"
-#include "admin/inspect/datadir.h"
+#include "partition/offline/offline.h"
 
 struct verify_result {
     enum {

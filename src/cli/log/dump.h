@@ -4,7 +4,7 @@
  */
 #pragma once
 
-#include "admin/inspect/datadir.h"
+#include "partition/offline/offline.h"
 #include "record/batch.h"
 
 struct dump_options {

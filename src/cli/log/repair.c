@@ -9,10 +9,10 @@
 #include <string.h>
 
 #include "admin/format.h"
-#include "admin/inspect/datadir.h"
 #include "base/json.h"
 #include "cli/commands.h"
 #include "partition/datadir/wal_dir.h"
+#include "partition/offline/offline.h"
 
 struct log_names {
     char (*rows)[LOG_NAME_BYTES_MAX];

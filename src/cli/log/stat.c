@@ -5,9 +5,9 @@
 #include <inttypes.h>
 
 #include "admin/format.h"
-#include "admin/inspect/datadir.h"
 #include "base/json.h"
 #include "cli/commands.h"
+#include "partition/offline/offline.h"
 
 static void stat_json(const struct offline *offline)
 {

@@ -8,12 +8,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "admin/inspect/datadir.h"
 #include "base/checksum.h"
 #include "base/time_units.h"
 #include "io/by_path.h"
 #include "lib/case.h"
 #include "partition/datadir/wal_dir.h"
+#include "partition/offline/offline.h"
 #include "sim/io/damage.h"
 #include "sim/scenarios/node/damage_fixture.h"
 

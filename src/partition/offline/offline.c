@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "admin/inspect/datadir.h"
+#include "partition/offline/offline.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -35,7 +35,7 @@ struct offline_log *offline_log_find(const struct offline *offline,
 
 static void log_free(struct offline_log *log)
 {
-    free(log->bases);
+    io_free(log->io, log->bases);
     io_free(log->io, log->epochs);
     io_free(log->io, log->batches);
     io_free(log->io, log->copied_batches.data);
@@ -63,8 +63,11 @@ static enum pyr_err log_count_segments(struct offline *offline,
 {
     struct io_entries entries;
     TRY(io_dir_list(offline->io, path, &entries, reterr));
-    log->bases = calloc(entries.count + 1, sizeof *log->bases);
-    ASSERT(log->bases);
+    log->bases = io_alloc(offline->io, (entries.count + 1) * sizeof *log->bases, _Alignof(int64_t));
+    if (!log->bases) {
+        io_entries_free(offline->io, &entries);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory listing the segments");
+    }
     for (size_t index = 0; index < entries.count; index++) {
         int64_t base =
             segment_name_base(entries.rows[index].name, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE);
@@ -340,7 +343,8 @@ static bool find_missing_batches(struct offline *offline)
  * because a later entry may truncate the batch, so the WALs are then read again. */
 static enum pyr_err offline_read(struct offline *offline, struct pyr_error *reterr)
 {
-    offline->wals = calloc(offline->dir.shards, sizeof *offline->wals);
+    offline->wals = io_alloc(offline->io, offline->dir.shards * sizeof *offline->wals,
+                             _Alignof(struct offline_wal));
     if (!offline->wals) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while opening the WALs");
     }
@@ -426,7 +430,9 @@ enum pyr_err offline_open_batches(const char *path,
 void offline_close(struct offline *offline)
 {
     offline_clear(offline);
-    free(offline->wals);
+    if (offline->wals) {
+        io_free(offline->io, offline->wals);
+    }
     if (offline->logs) {
         io_free(offline->io, offline->logs);
     }

@@ -4,7 +4,7 @@
  *
  * Opening takes the directory lock, as a node would. The last checkpoint says where each log's
  * segments end, and the WAL supplies the batches after that. In a replicated log, those may include
- * uncommitted batches that a later WAL entry truncates (replay.c).
+ * uncommitted batches that a later WAL entry truncates (offline_replay.c).
  *
  * Invariants:
  *   OFF-1  Inspecting a data directory offline changes nothing in it, except the process ID in its

@@ -9,10 +9,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "admin/inspect/datadir.h"
 #include "base/assert.h"
 #include "base/endian.h"
 #include "io/grow.h"
+#include "partition/offline/offline.h"
 #include "partition/recovery/replay_rules.h"
 
 int64_t offline_record_offset(const struct offline_log *log, int64_t offset)
