@@ -193,6 +193,8 @@ def run_side(clients, side, experiment, ages):
         for node in () if servers.is_kafka else servers.cluster.nodes.values():
             preload.give(node, preload.CORES % cell.cores)
             node.program = build_commit(RELEASES[side], "release") if side in RELEASES else None
+            if side == "0.3.0":  # It refuses a directory that is not empty.
+                (node.directory / "data" / "lost+found").rmdir()
         servers.cluster.launch()
         nodes, figures = Nodes(clients, SIDES[side], servers, cell, slowdown), {}
         if NEW in ages:
